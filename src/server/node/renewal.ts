@@ -46,6 +46,11 @@ async function askOthers(
   { island, certificates, clock }: IssuerDependencies,
   signal: AbortSignal,
 ): Promise<Enrolment> {
+  if (island?.list.current.left === true) {
+    const own =
+      "'lockd auth new ca', then 'auth new server --force' and 'auth new tcclient --force'";
+    throw new Error(`this island has left its cluster; invite it again, or give it a CA: ${own}`);
+  }
   const { bundle } = certificates.material;
   const { cert, key } = tlsOptionsOf(bundle);
   const pin = pinOf(issuerAmong(bundle.cas, bundle.leaf) ?? bundle.cas[0]);

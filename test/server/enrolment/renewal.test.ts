@@ -1,4 +1,4 @@
-import { renameSync } from "node:fs";
+import { renameSync, rmSync } from "node:fs";
 import { expect, test } from "vitest";
 import { readClient, readServer } from "../../../src/security/bundle-file.ts";
 import { altNamesOf, serialOf } from "../../../src/security/certificate.ts";
@@ -102,4 +102,13 @@ test("renewed certificates stay listed when the token then moves its server", as
   expect(eu.list().servers.find(({ endpoint }) => endpoint === us.self)?.serials).toEqual(
     expect.arrayContaining(serialsOfIssued({ certificate, tcCertificate })),
   );
+});
+
+test("an island that has left says how to get new certificates", async (context) => {
+  const us = await machine(context, "us");
+  await us.init(Date.now() - 250 * dayMs);
+  rmSync(us.at("ca.pem"));
+  await new IslandFile(us.directory).change(() => ({ servers: [], revoked: [], left: true }));
+  const [failed] = (await us.serve()).said("certificate.renewal.failed");
+  expect(failed?.error).toMatch(/has left its cluster.*lockd auth new ca/);
 });
