@@ -36,8 +36,10 @@ export class DevProcesses {
 
   /** @throws UsageError if there is no usable directory for temporary files */
   constructor(env: NodeJS.ProcessEnv) {
+    // The TMPDIR of macOS is so long that the dashboard would wrap the line to paste.
+    const parent = process.platform === "darwin" ? "/tmp" : tmpdir();
     try {
-      this.directory = mkdtempSync(path.resolve(tmpdir(), "lockd-dev-"));
+      this.directory = mkdtempSync(path.resolve(parent, "lockd-dev-"));
     } catch (error) {
       throw new UsageError(`no temporary directory: ${reasonOf(error)}; set TMPDIR`, error);
     }

@@ -73,7 +73,7 @@ export async function runTransfers(
 }
 
 /**
- * Moves money from the richest account to the poorest, and returns the balances. It holds all
+ * Moves money from the richest account to another one, and returns the balances. It holds all
  * accounts, because only balances that are read under leases have to add up.
  */
 async function transfer(islands: readonly TransferIsland[], namespace: string) {
@@ -98,9 +98,10 @@ async function transfer(islands: readonly TransferIsland[], namespace: string) {
       accounts.push({ island, lease, balance: exists ? JSON.parse(text).balance : openingBalance });
     }
     accounts.sort((one, other) => one.balance - other.balance);
+    const receiver = Math.floor(Math.random() * (accounts.length - 1));
     const amount = 1 + Math.floor(Math.random() * amountMax);
     for (const [at, change] of [
-      [0, amount],
+      [receiver, amount],
       [-1, -amount],
     ] as const) {
       const account = accounts.at(at);
