@@ -292,7 +292,7 @@ const commands: Rows = [
   [":key [NS:]NAME", "the page of any key, held or not"],
   [":filter TEXT", "as /"],
   [":ns NAME ...", "only these namespaces; without a name all"],
-  [":island NAME", "the keys, queues, transactions and events of that island"],
+  [":island NAME", "that island's keys, queues, transactions and events"],
   [":server N", "the Nth server"],
   [":order name|expiry", "as o"],
   [":keys, :queues, ...", "a screen by its name; the beginning is enough"],
