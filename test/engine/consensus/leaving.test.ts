@@ -25,8 +25,8 @@ function depart(rig: Islands, at: string, server: string) {
   return rig.run(rig.engine(at).islands.depart({ backendHash: hashOf(server) }));
 }
 
-/** Long enough for several polls and announcements. */
-const someRounds = (rig: Islands) => rig.clock.advance(12_000);
+/** Long enough for a poll and several announcements. */
+const someRounds = (rig: Islands) => rig.clock.advance(6_000);
 
 async function expectApart(rig: Islands, server: string, others: readonly string[]) {
   await someRounds(rig);
