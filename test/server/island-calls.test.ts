@@ -58,7 +58,7 @@ function filled(fields: AnyFields): Record<string, unknown> {
 }
 
 function sample(name: string, { kind, allowed, of = {} }: Field<unknown>): unknown {
-  if (kind === "string") return allowed?.at(-1) ?? `a ${name}`;
+  if (kind === "string") return allowed?.at(-1) ?? `a-${name}`;
   if (kind === "strings") return [name, "another"];
   if (kind === "list") return [filled(of), filled(of)];
   if (kind === "object") return filled(of);
