@@ -33,6 +33,7 @@ export const slowFiles = [
   "test/docs/quickstart.test.ts",
   "test/engine/keys/attachments/algebra.test.ts",
   "test/engine/keys/attachments/limits.test.ts",
+  "test/engine/consensus/leaving.test.ts",
   "test/engine/membership/churn.test.ts",
   "test/engine/transactions/crash.test.ts",
   "test/engine/transactions/large.test.ts",
@@ -121,7 +122,7 @@ export const onEveryNode = [
   "test/server/enrolment/invited.test.ts",
   "test/server/guarded-connections.test.ts",
   "test/client/transports/http/own-fetch.test.ts",
-  "test/e2e/{auth,cli,client-bundle,command-transport,islands,node-version,serve}.test.ts",
+  "test/e2e/{auth,cli,client-bundle,command-transport,node-version,serve}.test.ts",
 ];
 
 const startsPrograms = /(from |import\()"node:child_process"/;
