@@ -86,6 +86,7 @@ export const slowFiles = [
 
 /** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
 export const longFiles = [
+  "test/e2e/dev-islands.test.ts",
   "test/e2e/named-islands.test.ts",
   "test/e2e/lost-island.test.ts",
   "test/server/enrolment/interrupted.test.ts",
