@@ -67,7 +67,11 @@ export async function survive(on: Director, outage: Outage): Promise<void> {
   const others = stage.clusterOf(leader).filter((server) => server !== leader);
   const { how, latencyMs = 0, changesVoters = false } = outage;
   network.latencyMs = latencyMs;
-  const running = [transfer(on, others, outage)];
+  const epoch = operator.configOf(leader)?.epoch;
+  // The reconciler may begin a change of its own, as it does after admitting an island.
+  const soFar = (): Outage =>
+    operator.configOf(leader)?.epoch === epoch ? outage : { ...outage, changesVoters: true };
+  const running = [transfer(on, others, soFar)];
   // The failure may come at any step of the first transfer, or of the change.
   const stepsMs = rng.between(0, 60 + 16 * latencyMs);
   const change = changesVoters && operator.nameVoters(leader, spareVoters(stage, leader));
@@ -77,7 +81,7 @@ export async function survive(on: Director, outage: Outage): Promise<void> {
   const mend = failures[how](stage, leader, rng.pick(others));
   for (const pauseMs of [100, 1_000, rng.pick([1_000, 1_000, 20_000])]) {
     await on.wait(rng.between(0, pauseMs));
-    running.push(transfer(on, others, outage));
+    running.push(transfer(on, others, soFar));
   }
   await Promise.all(running);
   mend();
@@ -124,10 +128,10 @@ function spareVoters(stage: Stage, leader: Server): string {
 }
 
 /** Commits one transfer over two of these servers, repeating calls as the library would. */
-async function transfer(on: Director, servers: readonly Server[], outage: Outage): Promise<void> {
+async function transfer(on: Director, servers: readonly Server[], outage: () => Outage) {
   const { rng, scheduler, oracle } = on.stage;
   const fromMs = scheduler.now;
-  const isLate = (): boolean => scheduler.now - fromMs > transferMsMax(on.stage, outage);
+  const isLate = (): boolean => scheduler.now - fromMs > transferMsMax(on.stage, outage());
   const islands = [rng.pick(servers), rng.pick(servers)];
   const stageAll = async (): Promise<Transfer> => {
     const staged = on.clients.begin({ namesCluster: true });
@@ -154,6 +158,6 @@ async function transfer(on: Director, servers: readonly Server[], outage: Outage
   const outcome = oracle.outcomeOf(txnId);
   if (outcome === "commit" && !isLate()) return;
   const tookMs = (scheduler.now - fromMs).toFixed(0);
-  const text = `${outcome ?? "undecided"} after ${tookMs} ms, with ${JSON.stringify(outage)}`;
+  const text = `${outcome ?? "undecided"} after ${tookMs} ms, with ${JSON.stringify(outage())}`;
   oracle.violate("no pause", txnId, text);
 }
