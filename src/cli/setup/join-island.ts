@@ -152,7 +152,8 @@ async function admission(read: () => Promise<IslandsStatus>, join: Joining): Pro
     const isStarting = [...status.islands, ...status.witnesses].some(
       ({ role, reachable }) => reachable && (role === "joining" || role === "catching up"),
     );
-    return (named === true || !isDue) && !isStarting;
+    const hasSeenWitness = status.witnesses.every(({ reachable }) => reachable);
+    return (named === true || !isDue) && !isStarting && hasSeenWitness;
   };
   const settled = await statusWhen(read, isSettled, { ...join, waitMs: votersWaitMs });
   return joinedReport(settled ?? (await read()));
