@@ -7,8 +7,8 @@ import { type ListedServer, withServer } from "../../engine/ports/island-list.ts
 import { replaceFile, syncDirectory, writing } from "../../platform/replace-file.ts";
 import { readCa, readClient, readServer } from "../../security/bundle-file.ts";
 import { isEnrolled, serialOf } from "../../security/certificate.ts";
-import { type Claims, claimsFrom, claimUris } from "../../security/claims.ts";
-import { newKey, saveServerBundles } from "../../security/enrolled-bundles.ts";
+import { type Claims, claimsFrom, claimUris, wildcard } from "../../security/claims.ts";
+import { newKey, saveLeafBundle, saveServerBundles } from "../../security/enrolled-bundles.ts";
 import {
   deleteExpiredInvitations,
   invitationFolder,
@@ -46,7 +46,8 @@ export async function createFirstIsland(options: {
   await changeBundlesIn(directory, async () => {
     const hasList = existsSync(at("islands.json"));
     if (existsSync(at("server.pem"))) {
-      if (hasList || !isEnrolled(readServer(at("server.pem")).leaf)) return;
+      if (!isEnrolled(readServer(at("server.pem")).leaf)) return;
+      if (hasList) return await replaceLostTcClient(directory, name, nowMs);
       throw new UsageError(
         `${at("islands.json")} is missing, so this island could start a second cluster; copy it ` +
           `from another server of the cluster, or if there is none, write ${noIslands} into it`,
@@ -74,6 +75,16 @@ export async function createFirstIsland(options: {
     const servers = list.servers.filter((one) => !isOutdated(one));
     return withServer({ ...list, servers }, { name, endpoint, serials });
   });
+}
+
+/** A backup need not include `tc-client.pem`. */
+async function replaceLostTcClient(directory: string, name: string, nowMs: number): Promise<void> {
+  const file = path.join(directory, "tc-client.pem");
+  if (existsSync(file)) return;
+  const [ca, key] = [invitingCa(directory, nowMs), newKey()];
+  const holder = { role: "tc", name, claims: claimsFrom([[wildcard, "rw"]]) } as const;
+  const { certificate } = await issueEnrolled(ca, holder, [publicKeyText(key)], nowMs);
+  await saveLeafBundle(file, { ca: String(ca.certificate), certificate }, key);
 }
 
 export interface InvitationOptions {
