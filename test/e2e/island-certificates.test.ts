@@ -1,0 +1,105 @@
+/** The manual's ways out for an enrolled island whose certificates or machine are gone. */
+import { copyFileSync, readdirSync, rmSync } from "node:fs";
+import path from "node:path";
+import { expect, type TestContext, test } from "vitest";
+import { readCa } from "../../src/security/bundle-file.ts";
+import { newKey, saveServerBundles } from "../../src/security/enrolled-bundles.ts";
+import { issueEnrolled } from "../../src/security/issue-enrolled.ts";
+import { publicKeyText } from "../../src/security/token.ts";
+import { until } from "../support/until.ts";
+import { type Machine, machinesOf } from "./machines.ts";
+
+const slow = { timeout: 600_000 };
+
+const at = ({ directory }: Machine, file: string) => path.join(directory, file);
+
+/** Two islands with a witness. The key `a` on us has a state. */
+async function cluster(context: TestContext, isStoreApart = false) {
+  const { eu, us, sandbox } = await machinesOf(context, ["eu", "us"]);
+  const store = ["--store", `disk://${sandbox.directory}/us-store`];
+  await eu.setUp("init", "eu", "--witness", `disk://${sandbox.directory}/witness`);
+  await us.setUp("join", await eu.token("us"), ...(isStoreApart ? store : []));
+  await us.output("run", "a", "--", "lockd", "mutate", "/n=1");
+  return { eu, us, store };
+}
+
+async function expectData(us: Machine): Promise<void> {
+  expect(JSON.parse(await until(() => us.output("get", "a", "--public")))).toEqual({ n: 1 });
+}
+
+/** Replaces the island's certificates by ones that expired a month ago. */
+async function expire(machine: Machine, name: string, issuer: Machine): Promise<void> {
+  const [ca, keys] = [readCa(at(issuer, "ca.pem")), [newKey(), newKey()]];
+  const holder = { role: "server", name, hosts: ["127.0.0.1"] } as const;
+  const thenMs = Date.now() - 395 * 24 * 3_600_000;
+  const issued = await issueEnrolled(ca, holder, keys.map(publicKeyText), thenMs);
+  const certificates = { ...issued, ca: String(ca.certificate), revoked: [] };
+  await saveServerBundles(at(machine, "server.pem"), certificates, keys);
+}
+
+test("a cluster comes back after all its certificates have expired", slow, async (context) => {
+  const { eu, us } = await cluster(context);
+  await Promise.all([eu.kill(), us.kill()]);
+  await expire(eu, "eu", eu);
+  await expire(us, "us", eu);
+  await eu.serve();
+  await until(() => eu.output("tc", "list"));
+  const joined = await us.setUp("join", await eu.token("us", "--standby"));
+  expect(joined).toMatchObject({ joined: true, voters: ["eu", "us", "witness"] });
+  await until(() => eu.output("check", "islands"));
+  await expectData(us);
+});
+
+test("an island changes its storage key, leaves, and gets its own CA", slow, async (context) => {
+  const { eu, us } = await cluster(context);
+  await us.output("auth", "new", "server", "--rotate-storage-key");
+  await us.kill();
+  await us.serve();
+  await expectData(us);
+  await until(() => eu.output("tc", "leave", "us", "--yes"));
+  await us.output("auth", "new", "ca");
+  for (const kind of ["server", "tcclient"]) await us.output("auth", "new", kind, "--force");
+  await us.kill();
+  await us.serve();
+  await expectData(us);
+  await eu.output("connect", await us.token("--client", "pc"));
+  await expectData(eu);
+});
+
+test("the first island is rebuilt from its two bundles", slow, async (context) => {
+  const { eu, us } = await cluster(context);
+  const clusterOn = async (one: Machine) =>
+    JSON.parse(await one.output("tc", "list", "--json")).config.cluster_id;
+  const id = await clusterOn(us);
+  await eu.kill();
+  const lost = readdirSync(eu.directory).filter((one) => !["ca.pem", "server.pem"].includes(one));
+  for (const name of lost) rmSync(at(eu, name), { recursive: true });
+  expect((await eu.run(["tc", "init", "eu", "--no-serve"])).code).toBe(2);
+  copyFileSync(at(us, "islands.json"), at(eu, "islands.json"));
+  await eu.setUp("init", "eu");
+  await until(() => us.output("check", "islands"));
+  expect(await clusterOn(eu)).toBe(id);
+});
+
+test("another island is rebuilt from server.pem, and joins anew", slow, async (context) => {
+  const { eu, us } = await cluster(context);
+  await us.kill();
+  const lost = readdirSync(us.directory).filter((one) => one !== "server.pem");
+  for (const name of lost) rmSync(at(us, name), { recursive: true });
+  await until(() => eu.output("tc", "leave", "us", "--yes"));
+  expect(await us.setUp("join", await eu.token("us"))).toMatchObject({ joined: true });
+  await until(() => eu.output("check", "islands"));
+  expect(JSON.parse(await us.output("tc", "list", "--json")).config.voters).toHaveLength(3);
+});
+
+test("another island is rebuilt from server.pem on its store", slow, async (context) => {
+  const { eu, us, store } = await cluster(context, true);
+  await us.kill();
+  const lost = readdirSync(us.directory).filter((one) => one !== "server.pem");
+  for (const name of lost) rmSync(at(us, name), { recursive: true });
+  const flags = [...store, "--storage-key", at(us, "server.pem")];
+  const joined = await us.setUp("join", await eu.token("us", "--standby"), ...flags);
+  expect(joined).toMatchObject({ joined: true });
+  await until(() => eu.output("check", "islands"));
+  await expectData(us);
+});
