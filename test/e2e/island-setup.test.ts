@@ -160,8 +160,8 @@ test(
 test("a coordinator's token allows tc vote", slow, async (context) => {
   const { eu, pc } = await machinesOf(context, ["eu", "pc"]);
   await eu.setUp("init", "eu");
-  const token = await eu.token("--client", "admin", "--coordinator", "--rw-all");
-  await pc.run(["connect"], { input: `${token}\n` });
+  const input = await eu.output("tc", "invite", "--client", "admin", "--coordinator", "--rw-all");
+  await pc.run(["connect"], { input });
   expect(await pc.output("tc", "vote", "eu")).toContain("voters   eu\n");
   await pc.output("run", "a", "--", "lockd", "mutate", "/n=+1");
 });

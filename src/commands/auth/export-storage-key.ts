@@ -12,7 +12,10 @@ export default class AuthExportStorageKey extends BaseCommand {
     "The file has no certificate and no private key, but it decrypts the store and its " +
     "backups. Give it to `lockd tc join TOKEN --storage-key FILE`, and delete it afterwards. " +
     "Exit code 4: the file of --out exists.";
-  static override examples = ["lockd auth export-storage-key --out us.key"];
+  static override examples = [
+    "lockd auth export-storage-key --out us.key",
+    "lockd auth export-storage-key --out - | ssh us2 'umask 077; cat >us.key'",
+  ];
   static override flags = {
     out: Flags.string({ description: "file to write, - for a pipe", required: true }),
     force: Flags.boolean({ description: "replace the file if it exists" }),
