@@ -24,6 +24,7 @@ export const slowFiles = [
   "test/cli/connection/retries.test.ts",
   "test/cli/doctor/credentials.test.ts",
   "test/cli/serve/bootstrap.test.ts",
+  "test/cli/tc/init.test.ts",
   "test/conformance/other-set-ups.test.ts",
   "test/conformance/stores.test.ts",
   "test/conformance/http/raw-http.test.ts",
@@ -86,6 +87,8 @@ export const slowFiles = [
 
 /** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
 export const longFiles = [
+  "test/e2e/island-setup.test.ts",
+  "test/e2e/island-certificates.test.ts",
   "test/e2e/dev-islands.test.ts",
   "test/e2e/named-islands.test.ts",
   "test/e2e/lost-island.test.ts",
