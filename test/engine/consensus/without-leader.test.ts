@@ -288,6 +288,18 @@ describe("a frozen participant", () => {
     await rig.until(async () => (await transactions.list({})).transactions.length === 0);
   });
 
+  test("gets no more calls when clients repeat the commit", async () => {
+    const { rig, leader, two, commit, isolate, stageOn } = await cluster();
+    await stageOn(leader, two);
+    isolate(two);
+    for (const _ of [1, 2]) {
+      const repeated = await Promise.all([commit(leader), commit(leader), commit(leader)]);
+      expect(new Set(repeated)).toEqual(new Set(["txn_fanout_failed"]));
+    }
+    const sent = rig.calls.filter(({ name }) => name === "txn.commit");
+    expect(sent.length).toBeLessThanOrEqual(3);
+  });
+
   test("is awaited as the settings say; not so through another island", async () => {
     const { rig, leader, one, two, commit, isolate, msOf, stageOn } = await cluster(3, {
       island: (name) => ({ fanOut: name === "a1" ? tuned : fanOut }),

@@ -68,6 +68,8 @@ export class FanOut {
   readonly #deps: Dependencies;
   /** Pairs of transaction id and backend hash whose last attempt failed. */
   readonly #reported = new Set<string>();
+  /** The attempts that may have outlasted their client, by what they send. */
+  readonly #sending = new Map<string, Promise<readonly SendFailure[]>>();
 
   constructor(deps: Dependencies) {
     this.#deps = deps;
@@ -94,8 +96,9 @@ export class FanOut {
     const sendGroup = async ([hash, group]: (typeof groups)[number]): Promise<void> => {
       let failures: readonly SendFailure[] = [noEndpoint];
       if (island !== undefined) {
-        const sending = this.#sendToIsland(island, outcome, group);
-        failures = await (trigger === "client" ? this.#forClient(island, hash, sending) : sending);
+        failures = await (trigger === "client"
+          ? this.#forClient(island, outcome, group)
+          : this.#sendToIsland(island, outcome, group));
       }
       if (failures.length === 0) done.push(...group);
       const level = this.#isFirstFailure(`${txnId} ${hash}`, failures) ? "warn" : "debug";
@@ -118,16 +121,21 @@ export class FanOut {
 
   /**
    * Limits a client's wait for an island. The attempts go on, and the in-doubt resolver later
-   * collects the confirmation.
+   * collects the confirmation. A repeated request shares them, or its calls would pile up.
    */
   async #forClient(
-    { options, directory, detector }: ClusterAccess,
-    hash: string,
-    sending: Promise<readonly SendFailure[]>,
+    island: ClusterAccess,
+    outcome: FanOutOutcome,
+    participants: readonly Participant[],
   ): Promise<readonly SendFailure[]> {
+    const { options, directory, detector } = island;
+    const send = () => this.#sendToIsland(island, outcome, participants);
     const { clientWaitMs } = options.fanOut;
-    const [endpoint] = directory.endpointsOf(hash);
-    if (clientWaitMs === undefined || endpoint === undefined) return sending;
+    const [endpoint] = directory.endpointsOf(participants[0]?.backendHash ?? "");
+    if (clientWaitMs === undefined || endpoint === undefined) return send();
+    const name = JSON.stringify([outcome.txnId, outcome.state, participants]);
+    const sending = this.#sending.get(name) ?? send().finally(() => this.#sending.delete(name));
+    this.#sending.set(name, sending);
     const waitMs = detector.isSilent(endpoint) ? silentWaitMs : clientWaitMs;
     let failures: readonly SendFailure[] = [
       { endpoint, reason: `no confirmation within ${waitMs} ms`, kind: "error" },
