@@ -50,6 +50,23 @@ export function serverIn({ islands }: Islands, endpoint: string): string {
   return name === undefined ? endpoint : `${name} (${endpoint})`;
 }
 
+/** Why the leader does not lead, although its lease still runs; undefined if it seems to. */
+export function leaderTrouble(status: IslandsStatus): "does not answer" | "has left" | undefined {
+  const { leaderEndpoint: leader, islands, members } = status;
+  if (leader === undefined || islands.length === 0) return undefined;
+  const at = islands.filter(({ endpoint }) => endpoint === leader);
+  if (at.length > 0) return at.some(({ reachable }) => reachable) ? undefined : "does not answer";
+  const mayBeAt = ({ endpoint, endpoints }: IslandSighting) =>
+    endpoint === undefined || endpoints?.includes(leader);
+  return members.includes(leader) || islands.some(mayBeAt) ? undefined : "has left";
+}
+
+/** `term 3`, or `term 3, does not answer`. */
+export function termText(status: IslandsStatus): string {
+  const trouble = leaderTrouble(status);
+  return `term ${status.term}${trouble === undefined ? "" : `, ${trouble}`}`;
+}
+
 export function majorityOf(voters: readonly unknown[]): number {
   return Math.floor(voters.length / 2) + 1;
 }
@@ -148,10 +165,11 @@ function exclusionOf(status: IslandsStatus): IslandProblem | undefined {
   if (own === undefined || own.leaving === true) return undefined;
   const others = islands.filter((one) => one !== own);
   if (others.some(({ refuses }) => refuses) && !others.some(({ reachable }) => reachable)) {
+    const leave = `lockd tc leave ${own.name ?? argumentFor(own, status)} --finish`;
     return problem(
       "the other islands refuse this server's certificate: it is revoked, or not trusted there",
-      `if this island was made to leave, run lockd tc leave ${argumentFor(own, status)} once ` +
-        "more on another island; otherwise see tc.peer.refused in this server's log",
+      `if this island was made to leave, run ${leave} on another island; ` +
+        "otherwise see tc.peer.refused in this server's log",
     );
   }
   if (config?.islands.includes(backendHash) !== false) return undefined;
@@ -316,11 +334,11 @@ function noWitness(status: IslandsStatus): IslandProblem {
 
 /** One line with the number of islands, the voters that respond, and the leader. */
 export function islandsSummary(status: IslandsStatus): string {
-  const { config, leaderEndpoint, term } = status;
+  const { config, leaderEndpoint } = status;
   const leader =
     leaderEndpoint === undefined
       ? "no leader"
-      : `leader ${serverIn(status, leaderEndpoint)}, term ${term}`;
+      : `leader ${serverIn(status, leaderEndpoint)}, ${termText(status)}`;
   if (config === undefined) return `no cluster yet, ${leader}`;
   const { length } = config.islands;
   const islands = length === 1 ? "1 island" : `${length} islands`;

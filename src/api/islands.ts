@@ -272,6 +272,14 @@ export interface DepartRequest {
   readonly name?: string | undefined;
 }
 
+export interface DepartOptions {
+  /**
+   * Only sends an island that has already left its outcomes, and never touches one that has taken
+   * its name. The result then says nothing of certificates.
+   */
+  readonly finish?: boolean | undefined;
+}
+
 /** What became of the certificates of an island that has left. The first three hold serials. */
 export interface Revocation {
   readonly revoked: readonly string[];
@@ -300,6 +308,11 @@ export interface DepartureRequest {
   readonly epoch?: number | undefined;
   /** The voters no longer need the island's votes, so it may become a cluster of its own. */
   readonly isFinal?: boolean | undefined;
+  /**
+   * The id of the store that has this backend hash in the cluster now, or "none". Any other store
+   * with that hash has left, whatever the configuration lists.
+   */
+  readonly keptStoreId?: string | undefined;
 }
 
 export interface DepartureResult {
@@ -332,7 +345,7 @@ export interface Islands extends VotingStore {
    * Makes an island leave for good, and revokes its certificates. Needs no leader. Repeat it while
    * it throws txn_pending: the island is still ending its transactions.
    */
-  depart(request: DepartRequest, call?: LockdCall): Promise<DepartResult>;
+  depart(request: DepartRequest & DepartOptions, call?: LockdCall): Promise<DepartResult>;
   /** Between islands: records that an island, perhaps this one, is leaving. */
   recordDeparture(request: DepartureRequest, call?: LockdCall): Promise<DepartureResult>;
   /** Between islands: admits this island to a cluster. @throws txn_pending while it is not ready */

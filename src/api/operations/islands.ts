@@ -231,7 +231,7 @@ export const islandCalls = plainOperations("islands", {
     verb: "make an island leave",
     path: "/v1/tc/cluster/depart",
     noTimeout: true,
-    request: { backendHash: is.optionalText, name: is.optionalText },
+    request: { backendHash: is.optionalText, name: is.optionalText, finish: is.optionalFlag },
     response: {
       ...{ name, backendHash: is.optionalText, ...changed, isApart: is.flag },
       ...{ revoked: is.texts, shared: is.texts, unproven: is.texts, unconfirmed: is.texts },
@@ -249,6 +249,7 @@ export const islandCalls = plainOperations("islands", {
       backendHash: is.optionalText,
       epoch: is.optionalInteger,
       isFinal: is.optionalFlag,
+      keptStoreId: is.optionalText,
     },
     response: { held: is.texts, isApart: is.flag },
   },

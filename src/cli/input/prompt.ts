@@ -30,8 +30,12 @@ export function notConfirmed(): UsageError {
 }
 
 /** Prompts on a terminal; elsewhere `--yes` is required. @throws UsageError */
-export async function confirm(question: string, yes: boolean | undefined): Promise<void> {
+export async function confirm(
+  question: string,
+  yes: boolean | undefined,
+  why = "this cannot be undone",
+): Promise<void> {
   if (yes === true) return;
-  if (!canAsk()) throw new UsageError("this cannot be undone; say --yes");
+  if (!canAsk()) throw new UsageError(`${why}; say --yes`);
   if (!/^y(es)?$/i.test(await ask(`${question} [y/N]`))) throw notConfirmed();
 }

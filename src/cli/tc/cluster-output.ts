@@ -1,5 +1,5 @@
 /** Output of `lockd tc list` and of the commands that reconfigure the voters. */
-import { islandProblems, quorumOf, shortHash } from "../../api/island-health.ts";
+import { islandProblems, quorumOf, shortHash, termText } from "../../api/island-health.ts";
 import type {
   IslandSighting,
   IslandsStatus,
@@ -9,6 +9,7 @@ import type {
 } from "../../api/islands.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
+import { rejoinAdvice } from "../../client/admin/cluster.ts";
 import { plainText, plural, spanText } from "../../platform/text.ts";
 import type { IslandNames } from "../connection/island-names.ts";
 import { type FormatFlags, writeResult } from "../output/output.ts";
@@ -28,7 +29,7 @@ export function adviceOf(status: IslandsStatus, names: IslandNames): string | un
     return "this is a standby; the server that owns its store knows the islands";
   }
   if (status.left === "island") {
-    return "this island has left its cluster, and serves by itself until lockd tc join";
+    return `this island has left its cluster, and serves by itself; ${rejoinAdvice}`;
   }
   const [problem] = islandProblems(status);
   if (problem !== undefined) return names.inText(`${problem.text}; ${problem.fix}`);
@@ -46,12 +47,12 @@ export function clusterJson(status: IslandsStatus, names: IslandNames) {
 }
 
 export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: number): string {
-  const { leaderEndpoint: leader, term, members, config } = status;
+  const { leaderEndpoint: leader, members, config } = status;
   const servers = members.length === 0 ? ["none"] : members.map((one) => names.server(one));
   const { voters: all, answering, needed } = quorumOf(status);
   const voters = `${answering} of ${all} answer, ${needed} needed (epoch ${config?.epoch})`;
   const head = columns([
-    ["leader", leader === undefined ? "none" : `${names.server(leader)}, term ${term}`],
+    ["leader", leader === undefined ? "none" : `${names.server(leader)}, ${termText(status)}`],
     ...servers.map((server, at) => [at === 0 ? "members" : "", server]),
     ["voters", config === undefined ? "none" : voters],
   ]);

@@ -1,7 +1,7 @@
 /** `lockd tc leave NAME`: confirms, repeats the call while the island is busy, and reports. */
-import { failure } from "../../api/errors.ts";
+import { failure, LockdTransportError } from "../../api/errors.ts";
 import { isIslandName } from "../../api/island-name.ts";
-import type { DepartRequest, DepartResult } from "../../api/islands.ts";
+import type { DepartOptions, DepartRequest, DepartResult } from "../../api/islands.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
 import { checkIsIsland, type WaitOptions } from "../../client/admin/cluster.ts";
@@ -21,20 +21,22 @@ const contestedMax = 3;
 export async function leaveIsland(
   view: ClusterView,
   text: string,
-  flags: FormatFlags & { readonly yes?: boolean | undefined },
+  flags: FormatFlags & Partial<Record<"yes" | "finish", boolean | undefined>>,
   wait: Omit<WaitOptions, "clock">,
 ): Promise<void> {
   const { status, names } = view;
   checkIsIsland(status);
+  if (flags.finish) return await finish(view, text, flags, wait);
   const island = await islandInput(view, text);
   const label = plainText(island.name ?? names.label(island.backendHash ?? ""));
-  const say = (line: string): void => void (formatOf(flags) === "json" || note(plainText(line)));
+  const say = noting(flags);
   if (status.left === "island" && island.backendHash === status.backendHash) {
     say("note: to check that its certificates are revoked, run this on one of the other islands");
     const json = { name: status.name, backend_hash: status.backendHash, is_apart: true };
     return await writeResult(flags, json, asLines(`${label} has left and keeps its data.`));
   }
-  await confirm(`Make ${label} leave for good, and revoke its certificates?`, flags.yes);
+  const effect = `${label} would need a new token to join again`;
+  await confirm(`Make ${label} leave for good, and revoke its certificates?`, flags.yes, effect);
   const result = await depart(view, island, wait, say);
   const { config, revoked, shared, unproven, backendHash } = result;
   const voters = config.voters.map((one) =>
@@ -54,6 +56,28 @@ export async function leaveIsland(
   for (const line of notesOn(result, label, view)) say(line);
 }
 
+function noting(flags: FormatFlags): (line: string) => void {
+  return (line) => void (formatOf(flags) === "json" || note(plainText(line)));
+}
+
+/** `--finish`. A name is sent as it is, because here it may stand for the island's replacement. */
+async function finish(
+  view: ClusterView,
+  text: string,
+  flags: FormatFlags,
+  wait: Omit<WaitOptions, "clock">,
+): Promise<void> {
+  const island = isIslandName(text) ? { name: text } : await islandInput(view, text);
+  const result = await depart(view, { ...island, finish: true }, wait, noting(flags));
+  const label = `former island ${plainText(result.name ?? text)}`;
+  if (!result.isApart) {
+    const message = `the ${label} does not answer; start its server, and repeat this command`;
+    throw new LockdTransportError("transport", message);
+  }
+  const json = { name: result.name, backend_hash: result.backendHash, is_apart: true };
+  await writeResult(flags, json, asLines(`The ${label} now serves by itself.`));
+}
+
 /** Only the server knows the names of islands that were removed, or never admitted. */
 async function islandInput({ names, input }: ClusterView, text: string): Promise<DepartRequest> {
   const backendHash = await names.find(text, input).catch((error: unknown) => {
@@ -67,7 +91,7 @@ async function islandInput({ names, input }: ClusterView, text: string): Promise
 
 function depart(
   { connection, names }: ClusterView,
-  island: DepartRequest,
+  island: DepartRequest & DepartOptions,
   { waitMs, signal }: Omit<WaitOptions, "clock">,
   say: (line: string) => void,
 ): Promise<DepartResult> {
@@ -83,6 +107,9 @@ function depart(
       if (!isNoted) say(`waiting: ${names.inText(detail)}`);
       isNoted = true;
       return retryAfter(pollMs);
+    }
+    if (code === "invalid_voters" && island.name && detail.startsWith("no island of")) {
+      return giveUp(names.unknown(island.name));
     }
     if ((error as { status?: number }).status === 404 && code !== "txn_not_found") {
       const advice = "upgrade it, or stop the island that is to leave and use `lockd tc remove`";
@@ -107,7 +134,8 @@ function notesOn(result: DepartResult, label: string, { status }: ClusterView): 
     const effect =
       revoked.length === 0
         ? "it ends its transactions as the others did, and then serves by itself"
-        : "it is refused, and its transactions over islands stay held; repeat this command then, " +
+        : "it is refused, and its transactions over islands stay held; then run " +
+          `lockd tc leave ${result.name ?? label} --finish, ` +
           "which ends them as the others did and lets it serve by itself";
     notes.push(`note: ${label} does not answer. When it returns, ${effect}`);
   }
@@ -136,8 +164,9 @@ function notesOn(result: DepartResult, label: string, { status }: ClusterView): 
   }
   if (status.name === undefined) notes.push(`next: take ${label} off the other servers' --join`);
   if (holdsCa) {
+    const way = isApart ? "move it to" : "if that machine is lost, restore the backup of ca.pem on";
     const fix = result.isCaGone
-      ? "move it to another island, or the cluster can neither invite nor renew"
+      ? `${way} another island, or the cluster can neither invite nor renew`
       : "delete it there";
     notes.push(`warning: ${label} has ca.pem, and can issue certificates for the cluster; ${fix}`);
   }

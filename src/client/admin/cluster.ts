@@ -99,6 +99,11 @@ export function callLeader<Result>(
   return retry(attempt, { clock, signal, policy });
 }
 
+/** For an island that has left for good, and whose certificates are therefore revoked. */
+export const rejoinAdvice =
+  "to join again, get a token from lockd tc invite where ca.pem is, stop this island's server, " +
+  "and run lockd tc join TOKEN";
+
 interface JoinOptions extends WaitOptions {
   /** The endpoint of the joining server. */
   readonly self: string;
@@ -113,8 +118,12 @@ interface JoinOptions extends WaitOptions {
 export async function joinCluster(own: Lockd, other: Lockd, options: JoinOptions) {
   const { self, clock, waitMs, signal } = options;
   const before = await checkSelf(own, self);
-  const theirs = await statusOf(other).catch(explainDistrust);
+  const theirs = await statusOf(other).catch((error: unknown) => explainDistrust(error, before));
   checkIsIsland(theirs, "the other server");
+  if (before.left === "island" && theirs.selfEndpoint === self) {
+    const valid = "if its certificates were not revoked, --endpoint with another island is enough";
+    throw new UsageError(`this island has left its cluster; ${rejoinAdvice}; ${valid}`);
+  }
   // Once announced, the servers of two clusters would elect one leader.
   if (!isSameCluster(before, theirs) && isClustered(before) && isClustered(theirs)) {
     const why = "each already has other islands or a witness, and clusters never merge";
@@ -150,11 +159,14 @@ function isSameCluster(one: IslandsStatus, other: IslandsStatus): boolean {
   return isUnknown || one.config?.clusterId === other.config?.clusterId;
 }
 
-function explainDistrust(error: unknown): never {
+function explainDistrust(error: unknown, { left, islands }: IslandsStatus): never {
   const { code, detail } = describeFailure(error);
   if (code !== "tls_fatal") throw error;
   const way = "on each side: lockd tc trust add with the other's lockd tc ca-export, then SIGHUP";
-  const text = `${detail}; islands with different CAs must trust each other; ${way}`;
+  const trust = `islands with different CAs must trust each other; ${way}`;
+  const revoked = `an island that was made to leave has revoked certificates; ${rejoinAdvice}`;
+  if (left === "island") throw failure("tc_not_joined", `${revoked} (${detail})`, { cause: error });
+  const text = `${detail}; ${trust}${islands.some(({ refuses }) => refuses) ? `; ${revoked}` : ""}`;
   throw new LockdTransportError(code, text, { cause: error });
 }
 

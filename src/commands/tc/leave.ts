@@ -1,6 +1,6 @@
 import { UsageError } from "../../api/usage-error.ts";
 import { serverInput } from "../../cli/connection/cluster-servers.ts";
-import { optionalArg, serverBundleFlag } from "../../cli/flags.ts";
+import { Flags, optionalArg, serverBundleFlag } from "../../cli/flags.ts";
 import { formatOf, note } from "../../cli/output/output.ts";
 import { ClusterCommand, clusterFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
 import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
@@ -15,12 +15,13 @@ export default class TcLeave extends ClusterCommand {
   static override description =
     "With ISLAND: it ends its transactions over islands, gives up its vote, and from then on " +
     "serves its data by itself. Its certificates are revoked, unless other servers use them. " +
-    "Any island may be asked; ISLAND may be down. If the command is interrupted, repeat it.\n\n" +
+    "Any island may be asked; ISLAND may be down, and needs --finish when it is back.\n" +
     "Without ISLAND: send it to the server that leaves, with that server's own bundle. It no " +
     "longer leads or elects, and stays out until lockd tc join or a restart. Its island and the " +
     "voters stay as they are. Prints the members that remain.";
   static override examples = [
     "lockd tc leave us",
+    "lockd tc leave us --finish",
     "lockd tc leave 3f9c0a1b --yes --endpoint https://eu.example:9341",
     "lockd tc leave --island us --server-bundle us.pem",
   ];
@@ -29,6 +30,9 @@ export default class TcLeave extends ClusterCommand {
   };
   static override flags = {
     yes: yesFlag,
+    finish: Flags.boolean({
+      description: "only free an island that left while it was down; never removes an island",
+    }),
     "server-bundle": serverBundleFlag,
     ...clusterFlags,
     ...waitFlags("for the island's transactions", leaveWait),
@@ -42,7 +46,7 @@ export default class TcLeave extends ClusterCommand {
       const { leaveIsland } = await import("../../cli/tc/leave-island.ts");
       return await leaveIsland(view, args.island, flags, { waitMs, signal: this.interruptible() });
     }
-    if (flags.yes || flags.wait || flags.block || flags["no-wait"]) {
+    if (flags.yes || flags.finish || flags.wait || flags.block || flags["no-wait"]) {
       throw new UsageError("name the island that is to leave for good: lockd tc leave ISLAND");
     }
     const { lockd } = await this.connect(await serverInput(this.input, flags));

@@ -14,6 +14,7 @@ import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
 import { reasonOf } from "../membership/dependencies.ts";
+import type { ListedServer } from "../ports/island-list.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { applyConfig, hasDeparted, setApart, withDepartures } from "./acceptor-state.ts";
 import { checkConfig } from "./checked-votes.ts";
@@ -50,11 +51,17 @@ export class Departures {
   }
 
   /** Takes all steps that remain. @throws txn_pending, tc_unavailable, invalid_voters */
-  depart(request: api.DepartRequest): Promise<api.DepartResult> {
+  depart(request: api.DepartRequest & api.DepartOptions): Promise<api.DepartResult> {
     const { node, operator } = this.#deps;
     return operator.exclusively(async (before) => {
+      const revoked = request.finish ? this.#revokedServers(request) : [];
+      if (revoked.length > 0) return await this.#finish(before, revoked);
       const island = this.#find(request, before);
       const { backendHash } = island;
+      if (request.finish && (backendHash === undefined || before.islands.includes(backendHash))) {
+        const why = "this server knows of no former one at another address; try on another island";
+        throw invalid(`the island of that name has not left, and stays; ${why}`);
+      }
       const config = backendHash === undefined ? before : await this.#remove(before, backendHash);
       // Planned first, because this island forgets the other servers if it is the one that leaves.
       const revoke = node.planRevocation(island, config.islands);
@@ -68,18 +75,19 @@ export class Departures {
   async record(request: api.DepartureRequest): Promise<api.DepartureResult> {
     const { acceptor, backendHash, undecidedIds, leasedIds } = this.#deps;
     const config = checkConfig(request.config);
-    const { backendHash: leaving = "", epoch = 0, isFinal = false } = request;
-    const { config: own } = await acceptor.change(undefined, (now) =>
-      now.config?.clusterId === config.clusterId
+    const { backendHash: leaving = "", epoch = 0, isFinal = false, keptStoreId } = request;
+    const { config: own, storeId } = await acceptor.change(undefined, (now) =>
+      now.config?.clusterId === config.clusterId && keptStoreId === undefined
         ? withDepartures(applyConfig(now, config), [{ backendHash: leaving, epoch }])
         : now,
     );
-    if (leaving !== backendHash) return { held: [], isApart: false };
+    if (leaving !== backendHash || storeId === keptStoreId) return { held: [], isApart: false };
     if (!isFinal) await this.endInvitation();
     const isMember = own?.clusterId === config.clusterId;
     // A lease counts only until the removal: afterwards its transaction can stage nothing here.
     const held = isMember ? [...(await undecidedIds()), ...(isFinal ? [] : leasedIds())] : [];
-    if (isFinal && held.length === 0) await this.#setApart(config.clusterId);
+    const isRevoked = keptStoreId !== undefined;
+    if (isFinal && held.length === 0) await this.#setApart(config.clusterId, isRevoked);
     return {
       held: [...new Set(held)].sort(),
       isApart: this.#deps.acceptorState().isApart === true,
@@ -131,6 +139,41 @@ export class Departures {
     throw invalid("no island of this cluster has that name or hash");
   }
 
+  /** The island's former servers whose certificates are revoked, and whose addresses are free. */
+  #revokedServers({ backendHash, name }: api.DepartRequest): readonly ListedServer[] {
+    const { servers = [], former = [], revoked = [] } = this.#deps.node.islandList?.current ?? {};
+    return former.filter(
+      (one) =>
+        (backendHash ? one.backendHash === backendHash : name && one.name === name) &&
+        [...(one.serials ?? []), ...(one.presented ?? [])].some((it) => revoked.includes(it)) &&
+        !servers.some(({ endpoint }) => endpoint === one.endpoint),
+    );
+  }
+
+  /**
+   * Step 3 for revoked servers. It calls them by endpoint, because an island that has replaced them
+   * has their name and, if its store has the same path, their backend hash too.
+   */
+  async #finish(config: api.VoterConfig, gone: readonly ListedServer[]): Promise<api.DepartResult> {
+    this.#checkStarted(config);
+    const { directory } = this.#deps;
+    const released: ListedServer[] = [];
+    for (const server of gone) {
+      const { backendHash, endpoint } = server;
+      if (backendHash === undefined) continue;
+      const kept = config.islands.includes(backendHash)
+        ? (directory.islands.get(backendHash)?.report ??
+          config.voters.find((one) => one.backendHash === backendHash))
+        : undefined;
+      const at = { endpoint, keptStoreId: kept?.storeId ?? "none" };
+      if (await this.#release(config, backendHash, at)) released.push(server);
+    }
+    const { backendHash, name } = released[0] ?? gone[0] ?? {};
+    const none = { revoked: [], shared: [], unproven: [], unconfirmed: [] };
+    const isApart = released.length > 0;
+    return { backendHash, name, config, isApart, ...none, holdsCa: false, isCaGone: false };
+  }
+
   /** Steps 1 and 2. Returns a configuration without the island, whose voters have started. */
   async #remove(config: api.VoterConfig, backendHash: string): Promise<api.VoterConfig> {
     const { directory, operator } = this.#deps;
@@ -146,10 +189,7 @@ export class Departures {
       const [endpoint] = directory.endpointsOf(old);
       throw invalid(`the server at ${endpoint} is too old for this; ${advice}`);
     }
-    if (!this.#hasStarted(config)) {
-      const advice = "bring them back; if that can never be, run `lockd tc recover` first";
-      throw failure("tc_unavailable", `no majority of the voters answers; ${advice}`);
-    }
+    this.#checkStarted(config);
     const present = operator.stores(config);
     const epoch = config.epoch + (isListed ? 1 : 0);
     const responses = await Promise.all(
@@ -164,19 +204,30 @@ export class Departures {
   }
 
   /** Step 3; false if the island does not respond. @throws txn_pending */
-  async #release(config: api.VoterConfig, backendHash: string): Promise<boolean> {
+  async #release(
+    config: api.VoterConfig,
+    backendHash: string,
+    { endpoint, keptStoreId }: { endpoint?: string; keptStoreId?: string } = {},
+  ): Promise<boolean> {
     const { directory, proposer } = this.#deps;
-    const request = { config, backendHash, epoch: config.epoch, isFinal: true };
+    const request = { config, backendHash, epoch: config.epoch, isFinal: true, keptStoreId };
     // Its registration would outlive the island's knowledge of the other servers.
-    if (backendHash === this.#deps.backendHash) await this.#deps.node.forget(backendHash);
-    const response = await this.#send(backendHash, request).catch(() => undefined);
+    if (!endpoint && backendHash === this.#deps.backendHash)
+      await this.#deps.node.forget(backendHash);
+    const sent = endpoint
+      ? directory.callAt(endpoint, islandCalls.recordDeparture, request)
+      : this.#send(backendHash, request);
+    const response = await sent.catch(() => undefined);
     if (response === undefined || response.held.length === 0) return response?.isApart === true;
     // The island was down when it was removed, and may no longer be allowed to ask the voters.
     const forgotten: string[] = [];
     for (const txnId of response.held) {
       try {
         const told = [{ txnId, state: await proposer.decide(txnId, "rollback") }];
-        const call = directory.island(backendHash).vote({ clusterId: config.clusterId, told });
+        const vote = { clusterId: config.clusterId, told };
+        const call = endpoint
+          ? directory.callAt(endpoint, islandCalls.vote, vote)
+          : directory.island(backendHash).vote(vote);
         await this.#responseOf(backendHash, call);
       } catch (error) {
         if ((error as { code?: string }).code !== "txn_not_found") throw error;
@@ -207,19 +258,26 @@ export class Departures {
     return nameOf({ backendHash, name: this.#deps.directory.islandName(backendHash) });
   }
 
+  #checkStarted(config: api.VoterConfig): void {
+    if (this.#hasStarted(config)) return;
+    const advice = "bring them back; if that can never be, run `lockd tc recover` first";
+    throw failure("tc_unavailable", `no majority of the voters answers; ${advice}`);
+  }
+
   #hasStarted({ voters, epoch }: api.VoterConfig): boolean {
     const { directory } = this.#deps;
     const started = voters.filter((one) => (directory.liveReport(one)?.votedEpoch ?? 0) >= epoch);
     return started.length >= majorityOf(voters);
   }
 
-  async #setApart(clusterId: string): Promise<void> {
+  async #setApart(clusterId: string, isRevoked = false): Promise<void> {
     const { acceptor, node, clock, random, backendHash, log } = this.#deps;
     const options = { newId: random.uuid(), leftAt: toSeconds(clock.wallMs()) + 1 };
     const { isApart } = await acceptor.change(undefined, (now) => {
       const { config } = now;
       // A delayed request must not take an island out of a cluster that it has joined since.
-      if (config?.clusterId === clusterId && !hasDeparted(now, backendHash)) return now;
+      const hasLeft = isRevoked || hasDeparted(now, backendHash);
+      if (config?.clusterId === clusterId && !hasLeft) return now;
       if (config === undefined || config.clusterId === clusterId) return setApart(now, options);
       return isAlone(config) ? { ...now, isApart: true } : now;
     });

@@ -157,6 +157,11 @@ export class Directory {
       if (hash === backendHash) all.add(endpoint);
       else all.delete(endpoint);
     }
+    // An island that has replaced one with the same hash does not inherit that one's addresses.
+    const { former = [] } = this.#deps.node.islandList?.current ?? {};
+    for (const { endpoint } of listed.length > 0 ? former : []) {
+      if (!listed.includes(endpoint)) all.delete(endpoint);
+    }
     return [...all];
   }
 
@@ -215,7 +220,7 @@ export class Directory {
       try {
         const found = await (endpoint === node.self
           ? this.#own.standing({})
-          : this.#call(endpoint, islandCalls.standing, {}));
+          : this.callAt(endpoint, islandCalls.standing, {}));
         responded.add(endpoint);
         return [this.noteIsland({ ...found, backendHash: found.backendHash ?? "", endpoint })];
       } catch (error) {
@@ -290,6 +295,8 @@ export class Directory {
       });
       return report;
     } catch (error) {
+      // A server that stops has aborted the call itself.
+      if (this.#deps.ended.aborted) return undefined;
       if (before !== undefined) this.#witnesses.set(url, { ...before, isReachable: false });
       const level = this.#unreachableWitnesses.has(url) ? "debug" : "warn";
       this.#unreachableWitnesses.add(url);
@@ -323,7 +330,7 @@ export class Directory {
     );
     for (const endpoint of this.endpointsOf(backendHash)) {
       try {
-        return await this.#call(endpoint, operation, request);
+        return await this.callAt(endpoint, operation, request);
       } catch (error) {
         if (error instanceof LockdApiError && error.status < 500) throw error;
         last = error;
@@ -332,7 +339,7 @@ export class Directory {
     throw last;
   }
 
-  #call<Request, Result>(
+  callAt<Request, Result>(
     endpoint: string,
     operation: PlainOperation<Request, Result>,
     request: Request,

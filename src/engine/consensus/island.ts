@@ -255,7 +255,7 @@ export class Island implements api.Islands {
     return this.#operator.recover(request);
   }
 
-  async depart(request: api.DepartRequest): Promise<api.DepartResult> {
+  async depart(request: api.DepartRequest & api.DepartOptions): Promise<api.DepartResult> {
     return this.#departures.depart(request);
   }
 

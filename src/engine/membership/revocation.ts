@@ -103,7 +103,7 @@ export class Revocations {
    */
   plan(island: DepartRequest, { islands, members, isOwn }: Remaining): () => Promise<Revocation> {
     const { self, islandList, certificates } = this.#deps;
-    const { servers = [], former = [] } = islandList?.current ?? {};
+    const { servers = [], former = [], revoked: earlier = [] } = islandList?.current ?? {};
     const leaving = [...former, ...servers].filter((one) => isOf(island, one));
     const staying = servers.filter((one) => !leaving.includes(one));
     if (islandList) (isOwn ? leaving : staying).push({ endpoint: self, ...certificates?.() });
@@ -118,7 +118,9 @@ export class Revocations {
     const unused = known.filter((one) => !used.includes(one));
     const issued = leaving.flatMap((one) => one.serials ?? []);
     const serials = unused.filter((one) => isAllKnown || issued.includes(one));
-    const holdsCa = leaving.some((one) => one.holdsCa);
+    // An island that left earlier may have had the same hash, and its files are not this one's.
+    const valid = leaving.filter((one) => !serialsOf(one).some((it) => earlier.includes(it)));
+    const holdsCa = (valid.length > 0 ? valid : leaving.slice(-1)).some((one) => one.holdsCa);
     const isCaGone = holdsCa && !staying.some((one) => one.holdsCa);
     const ask = ({ endpoint }: ListedServer) =>
       callPeer(this.#deps, endpoint, clusterCalls.revoke, { ...island, serials }).then(

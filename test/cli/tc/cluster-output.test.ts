@@ -1,4 +1,5 @@
 import { describe, expect, it } from "vitest";
+import { islandsSummary } from "../../../src/api/island-health.ts";
 import type { IslandSighting, IslandsStatus } from "../../../src/api/islands.ts";
 import { IslandNames } from "../../../src/cli/connection/island-names.ts";
 import type { NamedIsland } from "../../../src/cli/connection/named-islands.ts";
@@ -76,6 +77,15 @@ describe("the table of tc list", () => {
     expect(text).toContain("2 of 3 answer, 2 needed");
     expect(text).toMatch(/^us +voter +NO, for 1m 30s +7 +2 in doubt, 1 old transaction +ab12ef/m);
   });
+});
+
+it.each<[string, Partial<IslandsStatus>]>([
+  ["does not answer", { islands: usAway }],
+  ["has left", { islands: [island(eu)], members: ["https://eu:9341"] }],
+])("a leader whose lease still runs is shown as one that %s", (trouble, change) => {
+  const status = { ...healthy, leaderEndpoint: "https://us:9341", ...change };
+  expect(clusterText(status, names, 0)).toContain(`, term 3, ${trouble}\n`);
+  expect(islandsSummary(status)).toContain(`, term 3, ${trouble}`);
 });
 
 describe("an island that is typed", () => {

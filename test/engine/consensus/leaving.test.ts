@@ -173,7 +173,7 @@ describe("an island that is down", () => {
     await expectApart(rig, "a1", ["b1", "c1"]);
   });
 
-  test("and returns revoked names the command that gives it its outcomes", async () => {
+  test.each([false, true])("and returns revoked gets its outcomes; finish: %s", async (finish) => {
     const { rig, committed } = await removedWhileDown(named);
     for (const server of rig.running) {
       expect(rig.node(server).liveMembers()).not.toContain(endpointOf("a1"));
@@ -183,15 +183,15 @@ describe("an island that is down", () => {
     };
     await rig.run(rig.start("a1"));
     await someRounds(rig);
-    const fix = "run lockd tc leave a once more on another island";
+    const fix = "run lockd tc leave a --finish on another island";
     expect(islandProblems(await statusOf(rig, "a1"))[0]?.fix).toContain(fix);
     const { story } = await rig.run(rig.engine("a1").transactions.explain({ txnId: committed }));
     expect(story.join("\n")).toContain(fix);
     rig.abort("c1");
     await rig.run(rig.start("c1"));
-    const again = () => rig.run(rig.engine("c1").islands.depart({ name: "a" }));
+    const again = () => rig.run(rig.engine("c1").islands.depart({ name: "a", finish }));
     await expect(again()).rejects.toMatchObject({ code: "txn_pending" });
-    expect(await again()).toMatchObject({ isApart: true, revoked: ["a1"] });
+    expect(await again()).toMatchObject({ isApart: true, revoked: finish ? [] : ["a1"] });
     expect([await shown(rig, "a1"), await shown(rig, "a1", "open")]).toEqual([
       committed,
       undefined,
@@ -274,9 +274,27 @@ describe("revocation", () => {
   });
 });
 
+test("a server that stops during a poll does not blame the witness", async () => {
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true });
+  // While a voter is down, every round polls the witness, after the islands.
+  rig.abort("b1");
+  await someRounds(rig);
+  let stopped: Promise<unknown> | undefined;
+  rig.intercept = async ({ name }) => {
+    if (name !== "tc.standing") return;
+    stopped ??= rig.stop("a1");
+    await pause(rig.clock, 3_000);
+  };
+  await rig.until(() => stopped !== undefined);
+  await rig.run(stopped ?? Promise.resolve());
+  expect(rig.logs.filter(({ event }) => event === "tc.witness.silent")).toEqual([]);
+});
+
 test("nothing changes if the island is unknown or the last, or the voters are lost", async () => {
   const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
   await expect(depart(rig, "a1", "x1")).rejects.toThrow("no island of this cluster");
+  const finishing = rig.engine("a1").islands.depart({ backendHash: hashOf("b1"), finish: true });
+  await expect(rig.run(finishing)).rejects.toThrow("has not left");
   await expect(rig.run(rig.engine("a1").islands.depart({}))).rejects.toThrow("no island of this");
   rig.abort("a1");
   await expect(depart(rig, "b1", "a1")).rejects.toThrow("lockd tc recover");

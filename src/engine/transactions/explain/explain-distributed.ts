@@ -5,6 +5,7 @@ import {
   type IslandProblem,
   islandName,
   islandProblems,
+  leaderTrouble,
   majorityOf,
   noMajority,
   problemsOf,
@@ -212,7 +213,13 @@ function quorumNow({ voters: reports, status }: Inquiry): Quorum {
 function leaderSentence(inquiry: Inquiry): string {
   const { leaderEndpoint, term, config } = inquiry.status;
   const server = leaderEndpoint && serverIn(inquiry.status, leaderEndpoint);
-  const leader = server ? `${server} leads in term ${term}` : "no leader is known";
+  // This inquiry is more recent than the status, which is that of the last poll.
+  const island = inquiry.status.islands.find(({ endpoint }) => endpoint === leaderEndpoint);
+  const report =
+    island && inquiry.voters.find((one) => one.voter.backendHash === island.backendHash);
+  const trouble = report?.failure === undefined ? leaderTrouble(inquiry.status) : "does not answer";
+  const state = trouble ? `was elected in term ${term}, and ${trouble}` : `leads in term ${term}`;
+  const leader = server ? `${server} ${state}` : "no leader is known";
   const isAsked = config !== undefined && inquiry.voters.length > 0;
   return isAsked ? `${leader}; ${quorumText(quorumNow(inquiry))}` : leader;
 }
