@@ -67,6 +67,9 @@ async function checkedWitness(setup: IslandSetup, text: string): Promise<string>
   const { input, options, config } = setup;
   const { witnessUrl } = await import("../../storage/open-witness.ts");
   try {
+    if (!text.includes("://")) {
+      throw new Error(`it must be a URL; for a directory, write disk://${path.resolve(text)}`);
+    }
     const url = witnessUrl(expandStoreUrl(text, input.env), options.blobs);
     // A witness that is down must not keep its island from starting again.
     if (url === serverValue(config, "tc-witness")) return url;

@@ -4,6 +4,7 @@
  */
 import type { X509Certificate } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
+import { createServer } from "node:net";
 import path from "node:path";
 import { printJson } from "../../api/json-text.ts";
 import { UsageError } from "../../api/usage-error.ts";
@@ -26,7 +27,7 @@ import { fileText } from "../input/input-text.ts";
 import { parseYaml } from "../input/yaml-json.ts";
 import { type FormatFlags, formatOf, note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { isLoopback } from "../serve/listener-options.ts";
+import { isLoopback, listenAddressOf } from "../serve/listener-options.ts";
 import { serve } from "../serve/serve.ts";
 import { serveOptionsOf } from "../serve/serve-options.ts";
 import {
@@ -128,14 +129,18 @@ function listenAt(self: string): string {
 
 /**
  * Each of `self` and `listen` defaults to what the other implies. A saved value that was such a
- * default follows a change of the other, so that one flag corrects a wrong address.
+ * default follows a change of the other, so that one flag corrects a wrong address. In a
+ * repeated command, a `--listen` that names a host replaces any saved `self`.
  */
 function addressesOf(settings: SettingValues, config: LoadedConfig) {
   const saved = readSettings({ flags: {}, env: {}, config });
   const isOpen = (name: "self" | "listen", implied: () => string): boolean =>
     settings[name].text === "" ||
     (settings[name].source === "file" && saved.self.text !== "" && saved[name].text === implied());
-  const isSelfOpen = isOpen("self", () => selfAt(saved));
+  const namesHost =
+    settings.listen.source === "flag" && !/^(|0\.0\.0\.0|\[::\]):\d+$/.test(settings.listen.text);
+  const isRepeated = saved["island-name"].text !== "" && settings.self.source === "file";
+  const isSelfOpen = (isRepeated && namesHost) || isOpen("self", () => selfAt(saved));
   const self = isSelfOpen ? selfAt(settings) : endpointInput(settings.self.text, "--self");
   if (!self.startsWith("https:")) throw new UsageError(`--self must be https://, not ${self}`);
   const isListenOpen = !isSelfOpen && isOpen("listen", () => listenAt(saved.self.text));
@@ -150,6 +155,23 @@ export function refuseOtherCa(directory: string, isOwn: (ca: X509Certificate) =>
   if (other === undefined) return;
   const way = "move it away, or set LOCKD_CONFIG_DIR to a new directory";
   throw new UsageError(`${other} belongs to another CA; ${way}`);
+}
+
+/** @throws UsageError if the directory has an island, and its address is taken */
+export async function refuseRunningServer({ knownName, provided }: IslandSetup): Promise<void> {
+  if (knownName === undefined) return;
+  const config = { path: undefined, values: {} };
+  const settings = readSettings({ flags: { listen: provided.listen }, env: {}, config });
+  const address = listenAddressOf(settings, true);
+  if (address.proto === "unix") return;
+  const isTaken = await new Promise<boolean>((resolve) => {
+    const probe = createServer((socket) => socket.destroy());
+    probe.on("error", ({ code }: NodeJS.ErrnoException) => resolve(code === "EADDRINUSE"));
+    probe.listen(address.port, address.host || undefined, () => probe.close(() => resolve(false)));
+  });
+  if (!isTaken) return;
+  const way = `stop the server of ${knownName} first; if none runs, choose another --listen`;
+  throw new UsageError(`${provided.listen} is in use; ${way}`);
 }
 
 /** A new bundle has a new storage key. @throws UsageError if the store needs another key */

@@ -24,6 +24,7 @@ import {
   probeWitness,
   readSetup,
   refuseOtherCa,
+  refuseRunningServer,
   refuseUnreadableStore,
   type SetupReport,
   saveSettings,
@@ -54,6 +55,7 @@ export async function joinIsland(input: ConnectInput, request: JoinRequest): Pro
     throw new UsageError(`${self} is the server that made the token; ${way}`);
   }
   refuseOtherCa(directory, (ca) => isPinnedCa(token, ca));
+  if (request.serves) await refuseRunningServer(setup);
   const storageBlocks = await storageKeysFor(setup, request);
   const enrolment = await enrolServer({ directory, token, self, storageBlocks, expectedName });
   const { name, witness, inviterEndpoint: inviter } = enrolment;
@@ -90,10 +92,14 @@ async function storageKeysFor(setup: IslandSetup, { token, storageKeyFile }: Joi
     }
     // A standby on a store of its own would be a second island of the same name.
     const { storeExists } = await import("../../storage/open.ts");
-    const isOwn = knownName === undefined && options.storeUrl === defaultStoreUrl(input.env);
-    if (isOwn || !(await storeExists(options.storeUrl, { settings: options.blobs }))) {
-      const way = "give a standby the --store of its island, once that has started";
-      throw new UsageError(`no island is in ${withoutSecrets(options.storeUrl)}; ${way}`);
+    const store = withoutSecrets(options.storeUrl);
+    const way = "give a standby the --store of its island";
+    if (!(await storeExists(options.storeUrl, { settings: options.blobs }))) {
+      throw new UsageError(`no island is in ${store}; ${way}, once that has started`);
+    }
+    const isDefault = options.storeUrl === defaultStoreUrl(input.env) && !input.typed.has("store");
+    if (isDefault && knownName === undefined) {
+      throw new UsageError(`${way}; if that is the store on this machine, add --store ${store}`);
     }
   }
   await refuseUnreadableStore(setup, blocks);

@@ -57,12 +57,16 @@ test("one flag corrects both addresses, and the former one is forgotten", async 
   expect(textAt("islands.json")).not.toContain("7001");
   await init("eu", "--listen", ":7003");
   expect(await saved()).toMatchObject({ self: "https://eu.example.org:7002", listen: ":7003" });
+  await init("eu", "--listen", "127.0.0.1:7004", "--self", "https://127.0.0.1:7014");
+  await init("eu", "--listen", "127.0.0.1:7004");
+  expect(await saved()).toMatchObject({ self: "https://127.0.0.1:7004" });
 });
 
 test.each([
   [["EU"], "must be 1 to 32"],
   [["eu", "--invite", "eu"], "this island itself"],
   [["eu", "--listen", "127.0.0.1:0"], "fixed port"],
+  [["eu", "--witness", "/plain/path"], "write disk:///plain/path"],
   [["eu", "--self", "http://eu:1"], "must be https://"],
   [["eu", "--store", "dsk:///x"], "dsk"],
   [["eu", "--max-ttl", "soon"], "max-ttl"],
