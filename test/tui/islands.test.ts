@@ -162,6 +162,13 @@ describe("losing an island", () => {
     expect(driver.speech).toContain("The cluster as seen by us.");
   });
 
+  test("it has no current data, and no uptime", () => {
+    const driver = new ClusterDriver().hearsAll().loses(0);
+    expect(driver.screen).toContain("No current data from eu: nothing was stuck when last seen");
+    const rowOf = (screen: string) => screen.split("\n").find((row) => /^.{1,3}✗ +eu /.test(row));
+    expect(rowOf(driver.type("5").screen)).toMatch(/ -$/);
+  });
+
   test("a lost majority is on the first screen although the selected island is down", () => {
     const driver = new ClusterDriver().hearsAll().loses(0).loses(1);
     driver.hears(2, "ap", { down: ["eu", "us"] });

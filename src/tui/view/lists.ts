@@ -314,7 +314,8 @@ export function serverTable(context: RenderContext): readonly Line[] {
     right(
       "UP",
       7,
-      ({ snapshot }) => (snapshot?.uptimeMs === undefined ? "-" : ageText(snapshot.uptimeMs)),
+      ({ snapshot, phase }) =>
+        phase !== "live" || snapshot?.uptimeMs === undefined ? "-" : ageText(snapshot.uptimeMs),
       { minWindowWidth: 52 },
     ),
     column("PACING", 10, ({ snapshot }) => snapshot?.qrfState ?? "-", { minWindowWidth: 90 }),

@@ -47,7 +47,6 @@ export function healthSummaryOf(state: DashboardState): HealthSummary | undefine
     inDoubtTxns.length > 0 && `${counted(inDoubtTxns.length, "transaction")} in doubt`,
   ].filter((text) => text !== false);
   const where = state.servers.length > 1 ? ` on ${label}` : "";
-  const is = phase === "live" ? "is" : "was";
   if (found.length > 0) {
     const lead = `${phase === "live" ? "Stuck" : "Stuck when last seen"}${where}:`;
     return { isHealthy: false, lead, text: found.join(", ") };
@@ -56,14 +55,17 @@ export function healthSummaryOf(state: DashboardState): HealthSummary | undefine
     snapshot.counts?.waiters === undefined && "who waits is not known here",
     snapshot.moreQueues && `only ${counted(snapshot.queues.length, "queue")} were looked at`,
     snapshot.trouble.length > 0 && "not everything could be read",
-    phase !== "live" && "that was when the server last answered",
   ].filter((text) => text !== false);
+  if (phase !== "live") {
+    const text = [
+      `nothing ${unseen.length > 0 ? "known " : ""}was stuck when last seen`,
+      ...unseen,
+    ];
+    const lead = `No current data${state.servers.length > 1 ? ` from ${label}` : ""}:`;
+    return { isHealthy: false, lead, text: text.join("; ") };
+  }
   if (unseen.length > 0) {
-    return {
-      isHealthy: false,
-      lead: `Nothing known ${is} stuck${where}:`,
-      text: unseen.join("; "),
-    };
+    return { isHealthy: false, lead: `Nothing known is stuck${where}:`, text: unseen.join("; ") };
   }
   const text = "nobody waits, no dead letters, nothing in doubt";
   return { isHealthy: true, lead: `Nothing is stuck${where}:`, text };
