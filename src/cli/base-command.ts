@@ -1,6 +1,7 @@
 /** The base class of all commands: it parses flags, connects, and reports failures. */
 import type { Interfaces } from "@oclif/core";
 import { parse } from "@oclif/core/parser";
+import { LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
 import { printJson } from "../api/json-text.ts";
 import { parseSwitch } from "../platform/values.ts";
 import { refuseBytes } from "../runner/process/raw-bytes.ts";
@@ -176,6 +177,16 @@ export abstract class BaseCommand {
     process.exitCode = exitCode ?? report.exitCode;
     if (asJson) note(printJson({ ...report.json, exit_code: process.exitCode }));
     else noteLines(report.text);
+    const isSilence = error instanceof LockdTransportError || error instanceof LockdTimeoutError;
+    if (asJson || !isSilence || this.input.typed.has("server")) return;
+    const { otherIslandsAdvice } = await import("./connection/other-islands.ts");
+    for (const line of await otherIslandsAdvice(this.input, error).catch(() => [])) note(line);
+  }
+
+  /** For a question about the cluster: `input`, or another island if the one in use is silent. */
+  protected async anyIsland(input: ConnectInput = this.input): Promise<ConnectInput> {
+    const { answeringInput } = await import("./connection/other-islands.ts");
+    return await answeringInput(input, { usesOwnServer: this.context.id.startsWith("tc:") });
   }
 
   protected async parse<

@@ -29,6 +29,8 @@ export interface KnownCluster {
   readonly islands: readonly ClusterIsland[];
   /** When the home was last asked, in Unix milliseconds. */
   readonly askedAtMs: number;
+  /** The list is that of an island that has left its cluster, and serves by itself. */
+  readonly hasLeft?: true;
 }
 
 /** An older list is fetched again, because a removed or renamed island may still respond. */
@@ -38,7 +40,8 @@ const listAgeMsMax = 60_000;
 const patienceMs = { list: 1_500, island: 4_000 };
 
 /** The islands in a server's voter configuration; none if it belongs to no cluster. */
-export function clusterOf({ config, islands }: IslandsStatus, askedAtMs: number): KnownCluster {
+export function clusterOf(status: IslandsStatus, askedAtMs: number): KnownCluster {
+  const { config, islands, left } = status;
   const members = islands.filter(({ backendHash }) => config?.islands.includes(backendHash));
   const listed = members.map(({ name, backendHash, endpoint = "", endpoints = [endpoint] }) => {
     return { name, backendHash, endpoints: endpoints.flatMap((one) => endpointList([one])) };
@@ -48,7 +51,13 @@ export function clusterOf({ config, islands }: IslandsStatus, askedAtMs: number)
     epoch: config?.epoch ?? 0,
     islands: listed,
     askedAtMs,
+    ...(left === "island" && listed.length <= 1 && { hasLeft: true }),
   };
+}
+
+/** An island that was made to leave while it was down is refused, and keeps its outdated list. */
+export function isRefusedByOthers({ islands }: IslandsStatus): boolean {
+  return islands.some(({ refuses }) => refuses);
 }
 
 /** The word that selects an island: its name, unless it has none or shares it. */
@@ -85,6 +94,10 @@ export class ClusterIslands<Client extends IslandClient> {
   constructor(deps: Dependencies<Client>) {
     this.#deps = deps;
     this.#known = deps.cached;
+  }
+
+  get known(): KnownCluster | undefined {
+    return this.#known;
   }
 
   /** Opens no more clients, and returns the open ones, which the caller closes. */
@@ -130,12 +143,26 @@ export class ClusterIslands<Client extends IslandClient> {
     call.signal?.throwIfAborted();
     // A standby, and an island that waits for its admission, do not know the cluster.
     const isFinal = status && (status.config !== undefined || status.selfEndpoint === undefined);
-    const fresh = isFinal ? status : known && (await this.#askOthers(known, briefly));
+    const fresh = isFinal
+      ? await this.#newest(status, briefly)
+      : known && (await this.#askOthers(known, briefly));
     const askedAtMs = clock.wallMs();
     const cluster = fresh ? clusterOf(fresh, askedAtMs) : { ...(known ?? noCluster), askedAtMs };
     this.#known = cluster;
     await save?.(cluster);
     return cluster;
+  }
+
+  /** The home's status, or a newer one of another island if the home may have missed a change. */
+  async #newest(status: IslandsStatus, call: TransportCall): Promise<IslandsStatus> {
+    const [own, known] = [clusterOf(status, 0), this.#known];
+    const isBehind = known?.clusterId === own.clusterId && known.epoch > own.epoch;
+    const isOther = (one: { backendHash: string }) => one.backendHash !== status.backendHash;
+    const isInTouch = status.islands.some((one) => isOther(one) && one.reachable !== false);
+    if (!isBehind && isInTouch && !isRefusedByOthers(status)) return status;
+    const list = isBehind ? known : own;
+    const others = { ...list, islands: list.islands.filter(isOther) };
+    return (await this.#askOthers(others, call)) ?? status;
   }
 
   /** The first status of the same cluster that is at least as new as `known`. */

@@ -11,6 +11,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import {
   ClusterIslands,
   clusterOf,
+  isRefusedByOthers,
   type KnownCluster,
   selectorOf,
 } from "../../client/cluster-islands.ts";
@@ -18,7 +19,7 @@ import { SystemClock } from "../../platform/clock.ts";
 import { configDirectory } from "../../platform/home-directory.ts";
 import { listedLeases } from "../lease/listed-leases.ts";
 import type { LoadedConfig } from "./config-file.ts";
-import { readContexts } from "./contexts.ts";
+import { islandContexts } from "./contexts.ts";
 import { type ConnectInput, homeOf, islandNames, type ServerMode } from "./mode.ts";
 import { openServer, routeTo, timeLimits } from "./server-options.ts";
 
@@ -30,11 +31,14 @@ interface OpenIsland {
 }
 
 /** The target of a command, and the servers that it asks for the names. */
-interface Lookup {
+export interface Lookup {
   readonly input: ConnectInput;
   readonly config: LoadedConfig;
   readonly home: ServerMode;
 }
+
+export const leftAdvice =
+  "to follow the cluster, run lockd connect with a token from one of its islands";
 
 /** Connects to the island of that name, with the bundle for `home`. @throws UsageError */
 export async function openClusterIsland(lookup: Lookup, name: string): Promise<OpenIsland> {
@@ -46,13 +50,36 @@ export async function openClusterIsland(lookup: Lookup, name: string): Promise<O
   if (known !== undefined) return await openAt(lookup, known);
   let reached: OpenIsland | undefined;
   const reach = async (islands: ClusterIslands<OpenIsland>): Promise<OpenIsland> => {
-    reached = await islands.reach(name, {}, retryMode !== "always");
+    reached = await islands
+      .reach(name, {}, retryMode !== "always")
+      .finally(() => refuseDeparted(lookup, islands.known));
     return reached;
   };
   return await withIslands(lookup, reach, (one) => one === reached).catch((error: unknown) => {
     const isOfName = error instanceof LockdConfigError && error.code === "invalid_option";
     throw isOfName ? new UsageError(error.message, error) : error;
   });
+}
+
+/** An island that has left keeps its name, which its former cluster may give to another. */
+function refuseDeparted({ config, home }: Lookup, cluster: KnownCluster | undefined): void {
+  const { name, settings } = config.context ?? {};
+  if (!cluster?.hasLeft || !settings?.inviter || settings.server !== home.endpoints) return;
+  throw new UsageError(
+    `the island of context ${name} has left its cluster, and cannot look up islands; ` +
+      `${leftAdvice}; to stay with this island, name no island`,
+  );
+}
+
+/** The current list of the configured server's cluster. @throws that server's errors */
+export async function clusterIslandList(input: ConnectInput, config: LoadedConfig) {
+  const home = homeOf(input, config);
+  return home && (await withIslands({ input, config, home }, (islands) => islands.list({})));
+}
+
+/** The list as it is known without asking a server. */
+export async function knownCluster(lookup: Lookup): Promise<KnownCluster | undefined> {
+  return (await readCache(lookup.input.env, lookup.home.endpoints)) ?? (await ownCluster(lookup));
 }
 
 /** The islands of the configured server's cluster; none without a server. @throws its errors */
@@ -62,10 +89,9 @@ export async function clusterIslands(
   { prefersCache = false } = {},
 ) {
   const home = homeOf(input, config);
-  if (home === undefined) return [];
-  const cached = prefersCache ? await readCache(input.env, home.endpoints) : undefined;
-  const cluster =
-    cached ?? (await withIslands({ input, config, home }, (islands) => islands.list({})));
+  const cached = home && prefersCache ? await readCache(input.env, home.endpoints) : undefined;
+  const cluster = cached ?? (await clusterIslandList(input, config));
+  if (cluster === undefined) return [];
   return cluster.islands.map((one) => {
     const endpoints = one.endpoints.join(",") || undefined;
     return { name: selectorOf(one, cluster), endpoints, isNamed: one.name !== undefined };
@@ -83,7 +109,7 @@ export async function allIslands(
 ): Promise<readonly ({ readonly name: string } & Pick<ConnectInput, "clusterIsland">)[]> {
   const configured = islandNames(config);
   if (configured.length > 0) return configured.map((name) => ({ name }));
-  const { contexts } = readContexts(input.env);
+  const contexts = islandContexts(input.env);
   const served = [...contexts].filter(([, { server }]) => server !== undefined);
   const listed = await clusterIslands(input, config).catch((error: unknown) => {
     // With a single context, a failure of its server must not pass for a cluster of one island.
@@ -99,14 +125,15 @@ export async function allIslands(
   if (served.length > 0) return served.map(([name]) => ({ name }));
   throw new UsageError(
     "--all-islands: the config file has no client.islands, and no context names a server; " +
-      "name a server of the cluster with --server, or run lockd connect or lockd context add",
+      "name a server of the cluster with --server, or run lockd context add",
   );
 }
 
 /** Caches the named islands in a status of the servers at `endpoints`. Never rejects. */
 export async function rememberIslands(env: Env, endpoints: string, status: IslandsStatus) {
   const isNamed = status.config !== undefined && status.islands.some(({ name }) => name);
-  if (isNamed) await save(env, endpoints, clusterOf(status, Date.now()));
+  if (isNamed && !isRefusedByOthers(status))
+    await save(env, endpoints, clusterOf(status, Date.now()));
 }
 
 /** Calls `use`, and then closes the clients that were opened, except one that is kept. */
@@ -116,7 +143,7 @@ async function withIslands<Result>(
   isKept = (_: OpenIsland) => false,
 ): Promise<Result> {
   const { input, home } = lookup;
-  const cached = (await readCache(input.env, home.endpoints)) ?? (await ownCluster(lookup));
+  const cached = await knownCluster(lookup);
   // With a list to fall back on, the command does not wait for a restart of these servers.
   const flags = { ...input.flags, ...(cached && { retries: "-1" }) };
   const own = await openAt({ ...lookup, input: { ...input, flags } });
@@ -134,7 +161,10 @@ async function withIslands<Result>(
 }
 
 /** A client of `endpoints`, which are tried in order, or else of the home. */
-async function openAt({ input, config, home }: Lookup, endpoints?: string): Promise<OpenIsland> {
+export async function openAt(
+  { input, config, home }: Lookup,
+  endpoints?: string,
+): Promise<OpenIsland> {
   const { variables: _, ...route } = await routeTo(input, config, home);
   const options = { ...route, ...timeLimits(input.flags, config) };
   if (endpoints !== undefined) Object.assign(options, { endpoints, shuffle: false });

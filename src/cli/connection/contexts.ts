@@ -33,7 +33,8 @@ export const contextSettings = [
 
 export type ContextSetting = (typeof contextSettings)[number];
 
-export type Context = Readonly<Partial<Record<ContextSetting, string>>>;
+/** Only `lockd connect` sets `inviter`: the URL by which the cluster knows the inviting server. */
+export type Context = Readonly<Partial<Record<ContextSetting | "inviter", string>>>;
 
 export interface ContextFile {
   readonly current: string | undefined;
@@ -71,14 +72,23 @@ export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
   }
 }
 
+/**
+ * The contexts that `--island` may name. Those of `lockd connect` do not count: the cluster may
+ * have given the name to another island since, and two clients could then both hold one key
+ * "there".
+ */
+export function islandContexts(env: NodeJS.ProcessEnv): ReadonlyMap<string, Context> {
+  return new Map([...readContexts(env).contexts].filter(([, one]) => one.inviter === undefined));
+}
+
 function parseContexts(value: unknown): ContextFile {
   const json = asObject(value, "the file");
   const { current, contexts } = json;
   const parsed = new Map<string, Context>();
   for (const [name, entry] of Object.entries(asObject(contexts ?? {}, "contexts"))) {
-    const settings: Partial<Record<ContextSetting, string>> = {};
+    const settings: Partial<Record<keyof Context, string>> = {};
     const provided = asObject(entry, `context "${name}"`);
-    for (const setting of contextSettings) {
+    for (const setting of [...contextSettings, "inviter"] as const) {
       // Written by hand, a value may be a number, a boolean or a list.
       const text = String(provided[setting] ?? "");
       if (text !== "") settings[setting] = text;

@@ -13,7 +13,7 @@ import { withoutSecrets } from "../../platform/text.ts";
 import { firstGiven, parseTtlSeconds } from "../../platform/values.ts";
 import type { globalFlags, ParsedFlags } from "../flags.ts";
 import { clientValue, type LoadedConfig, loadConfig, serverValue } from "./config-file.ts";
-import { type ActiveContext, activeContext, readContexts } from "./contexts.ts";
+import { type ActiveContext, activeContext, islandContexts } from "./contexts.ts";
 
 /** The global flags as parsed, environment included. */
 export type ConnectFlags = ParsedFlags<typeof globalFlags>;
@@ -83,7 +83,7 @@ export async function clientConfig({ flags, typed, env }: ConnectInput): Promise
   const isContext =
     island !== undefined &&
     !islandNames(config).includes(island) &&
-    readContexts(env).contexts.has(island);
+    islandContexts(env).has(island);
   return { ...config, context: isContext ? activeContext(island, env) : context };
 }
 
@@ -133,7 +133,10 @@ function targetsOf({ flags, typed, env }: ConnectInput, config: LoadedConfig): r
   const exportedStore = env[inlineVariable] === "1" ? env.LOCKD_CLIENT_STORE : undefined;
   // `--island` may name a context, which is then the active one.
   const isContext =
-    context?.typed && context.name === flags.island && !islandNames(config).includes(context.name);
+    context?.typed &&
+    context.name === flags.island &&
+    context.settings.inviter === undefined &&
+    !islandNames(config).includes(context.name);
   const candidates: readonly Candidate[] = [
     [typed.has("server") ? flags.server : undefined, "--server", "server"],
     [typed.has("island") && !isContext ? flags.island : undefined, "--island", "island"],
@@ -177,7 +180,7 @@ function clusterMode(
 ): Mode {
   const home = homeOf(input, config);
   if (home !== undefined) return { ...home, source, island: name, home };
-  const known = [...islandNames(config), ...readContexts(input.env).contexts.keys()];
+  const known = [...islandNames(config), ...islandContexts(input.env).keys()];
   const near = nearest(name, known);
   const list = known.length === 0 ? "" : `; known are ${known.join(", ")}`;
   throw new UsageError(

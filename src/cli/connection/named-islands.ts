@@ -8,7 +8,7 @@ import { collectOut, note, noteLines, prettyJson, writeOut } from "../output/out
 import { allIslands } from "./cluster-names.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
 import { type Connection, connect } from "./connect.ts";
-import { readContexts } from "./contexts.ts";
+import { islandContexts } from "./contexts.ts";
 import { type ConnectInput, clientConfig, islandNames } from "./mode.ts";
 
 export interface NamedIsland {
@@ -34,7 +34,7 @@ export function namedIslands(config: LoadedConfig, env: NodeJS.ProcessEnv): read
   });
   const names = islandNames(config);
   const all = names.map((name): NamedIsland => ({ name, flag: "island", ...configured(name) }));
-  for (const [name, { server, island, store, bundle }] of readContexts(env).contexts) {
+  for (const [name, { server, island, store, bundle }] of islandContexts(env)) {
     if (names.includes(name) || (server ?? island ?? store) === undefined) continue;
     const own = { endpoints: server, backendHash: undefined, hasBundle: false };
     const target = island === undefined ? own : configured(island);

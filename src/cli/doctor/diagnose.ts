@@ -22,12 +22,14 @@ import {
   type Mode,
   selectMode,
 } from "../connection/mode.ts";
+import { answeringInput } from "../connection/other-islands.ts";
 import { namedDatabase, poolOf } from "../connection/postgres.ts";
 import { encryptionOptionsOf } from "../serve/encryption-options.ts";
 import { haOptionsOf } from "../serve/ha-options.ts";
 import { readSettings } from "../serve/settings.ts";
 import { logOptionsOf } from "../store/store-options.ts";
 import { configFindings } from "./config-findings.ts";
+import { contextFindings } from "./context-findings.ts";
 import { credentialFindings } from "./credential-findings.ts";
 import { encryptionFindings } from "./encryption-findings.ts";
 import { type Diagnosis, diagnosisOf, type Finding, failFinding, warnFinding } from "./finding.ts";
@@ -98,7 +100,14 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
         ...(await encryptionFindings(served, encryptionOptionsOf(settings, env), shared)),
       );
     }
-    if (mode.kind === "server") return [...findings, ...(await serversFindings(input, version))];
+    if (mode.kind === "server") {
+      const [own, other] = await Promise.all([
+        serversFindings(input, version),
+        answeringInput(input, { isQuiet: true }),
+      ]);
+      const ofOther = other === input ? [] : await serversFindings(other, version);
+      return [...findings, ...own, ...ofOther, ...(await contextFindings(input, config))];
+    }
     findings.push(...homeFindings(mode.storeUrl, env));
     // A client bundle has no storage key, but it is needed to reach the owner of a shared log.
     const { encryption, ignored: clientBundle } = await inlineKeys(input, config);

@@ -9,6 +9,7 @@ import { HttpLockd } from "../../client/transports/http/http-lockd.ts";
 import { configDirectory } from "../../platform/home-directory.ts";
 import { bundleFilesIn, readClient } from "../../security/bundle-file.ts";
 import { commonNameOf } from "../../security/certificate.ts";
+import { wildcard } from "../../security/claims.ts";
 import { readCredentials } from "../../security/client-credentials.ts";
 import { isPinnedCa, type Token } from "../../security/token.ts";
 import { rememberIslands } from "../connection/cluster-names.ts";
@@ -30,10 +31,14 @@ export async function connectClient(token: Token, env: NodeJS.ProcessEnv, signal
     ({ name, endpoint }) => name === inviterName && endpoint !== enrolment.inviterEndpoint,
   );
   const server = [inviter, ...standbys.map(({ endpoint }) => endpoint)].join();
-  await changeContexts(env, ({ contexts }) => ({
-    current: context,
-    contexts: new Map(contexts).set(context, { ...contexts.get(context), server, bundle }),
-  }));
+  const { namespace: chosen } = before.contexts.get(context) ?? {};
+  const namespace = usableNamespace(rights, chosen);
+  const settings = { server, bundle, inviter: enrolment.inviterEndpoint ?? inviter };
+  await changeContexts(env, ({ contexts }) => {
+    const { namespace: _, ...kept } = contexts.get(context) ?? {};
+    const saved = { ...kept, ...settings, ...(namespace && { namespace }) };
+    return { current: context, contexts: new Map(contexts).set(context, saved) };
+  });
   noteContextOverrides(context, env);
   // With the names saved, the other islands can be reached while this one is down.
   const lockd = clientOf(server, bundle);
@@ -43,6 +48,9 @@ export async function connectClient(token: Token, env: NodeJS.ProcessEnv, signal
   const islands = [...new Set(servers.flatMap(({ name }) => name ?? []))];
   const list = islands.length === 0 ? "" : ` Islands: ${islands.join(", ")}.`;
   const lines = [`Connected to ${inviterName ?? inviter} with ${rights}.${list}`];
+  if (namespace !== chosen) {
+    lines.push(`Commands use the namespace ${namespace ?? "default"}, unless -n names another.`);
+  }
   if (path.basename(bundle) !== "client.pem") lines.push(`The context ${context} uses ${bundle}.`);
   const hadStore = ["store", "config.yaml"].some((one) => existsSync(path.join(directory, one)));
   if (before.current !== context && (before.current !== undefined || hadStore)) {
@@ -50,7 +58,17 @@ export async function connectClient(token: Token, env: NodeJS.ProcessEnv, signal
       `Commands use it from now on. To go back: lockd context use ${before.current ?? "--none"}`,
     );
   }
-  return { json: { context, server, bundle, rights, islands }, lines };
+  return { json: { context, server, bundle, namespace, rights, islands }, lines };
+}
+
+/**
+ * The context's namespace: the chosen one or the default if `rights` cover it, else their first.
+ */
+export function usableNamespace(rights: string, chosen: string | undefined): string | undefined {
+  const names = rights.split(",").map((claim) => claim.split("=")[0]);
+  const isCovered = (name: string): boolean => names.includes(name) || names.includes(wildcard);
+  if (chosen !== undefined && isCovered(chosen)) return chosen;
+  return isCovered("default") ? undefined : names[0] || undefined;
 }
 
 /** The context and bundle of an earlier `connect` of this client, or else unused ones. */

@@ -17,6 +17,7 @@ export default class CheckIslands extends CheckCommand {
 
   protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckIslands);
+    this.input = await this.anyIsland();
     const { probeIslands, islandMetrics } = await import("../../cli/check/probes.ts");
     return { flags, metrics: islandMetrics, collect: probeIslands };
   }

@@ -22,6 +22,7 @@ export default class TcLeader extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcLeader);
+    this.input = await this.anyIsland();
     await this.onIslands(formatOf(flags), async () => {
       const { lockd } = await this.connect(await clusterInput(this.input, flags));
       const leader = await lockd.cluster

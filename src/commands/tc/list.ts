@@ -29,6 +29,7 @@ export default class TcList extends ClusterCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcList);
+    this.input = await this.anyIsland();
     await this.onIslands(formatOf(flags), async () => {
       if (flags.rm !== true) {
         const { status, names } = await this.view(flags);

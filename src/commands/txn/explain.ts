@@ -1,3 +1,4 @@
+import { LockdTransportError } from "../../api/errors.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { txnCalls } from "../../api/operations/transactions.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
@@ -5,6 +6,7 @@ import { withTxnTarget } from "../../cli/connection/exported-target.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { txnArgs, txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
 import { explanationText, namesFor } from "../../cli/txn/txn-output.ts";
+import { describeFailure } from "../../platform/text.ts";
 
 export default class TxnExplain extends BaseCommand {
   static override summary = "Show the participants and history of one transaction";
@@ -17,8 +19,15 @@ export default class TxnExplain extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(TxnExplain);
     const txnId = txnIdInput(flags, args.txn, process.env);
-    const connection = await this.connect(withTxnTarget(this.input, txnId));
-    const txn = await connection.lockd.transactions.explain({ txnId }, this.call);
+    const input = await this.anyIsland(withTxnTarget(this.input, txnId));
+    const connection = await this.connect(input);
+    const txn = await connection.lockd.transactions.explain({ txnId }, this.call).catch((error) => {
+      const other = input.clusterIsland?.name;
+      if (other === undefined || describeFailure(error).code !== "txn_not_found") throw error;
+      // The silent island may have committed it alone, so "not found" would be a guess.
+      const text = `the island in use does not answer, and ${other} has no record of ${txnId}`;
+      throw new LockdTransportError("transport", text);
+    });
     const text = explanationText(txn, await namesFor({ input: this.input, connection }, txn));
     await writeResult(flags, writeFields(txnCalls.explain.response, txn), text);
   }

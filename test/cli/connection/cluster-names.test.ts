@@ -9,6 +9,7 @@ import { connect, connectEach } from "../../../src/cli/connection/connect.ts";
 import { IslandNames } from "../../../src/cli/connection/island-names.ts";
 import type { ConnectFlags, ConnectInput } from "../../../src/cli/connection/mode.ts";
 import { connectIsland } from "../../../src/cli/connection/named-islands.ts";
+import { answeringInput } from "../../../src/cli/connection/other-islands.ts";
 import { clusterText } from "../../../src/cli/tc/cluster-output.ts";
 import { statusOf } from "../../../src/client/admin/cluster.ts";
 import { createClient } from "../../../src/index.ts";
@@ -55,6 +56,18 @@ test("a client that knows one server uses all islands by name", { timeout: 90_00
   const lookup = { kind: "names", source: "island", prefix: "", typed } as const;
   expect(await liveNames(lookup as never, { ...env }, 60_000)).toEqual(["eu", "us"]);
 
+  // A context hides the cluster's island of its name, unless `lockd connect` made it.
+  const stale = { server: "https://127.0.0.1:1", bundle: bundlePath };
+  const saveContext = (us: object) =>
+    writeFileSync(`${home}/contexts.json`, JSON.stringify({ contexts: { us } }));
+  saveContext(stale);
+  expect(await reached(connect(input({ island: "us" })))).toMatchObject({
+    endpoints: stale.server,
+  });
+  saveContext({ ...stale, inviter: stale.server });
+  expect(await reached(connect(input({ island: "us" })))).toMatchObject(onUs);
+  expect(await reached(connectIsland(input({}), "us"))).toMatchObject(onUs);
+
   await using lockd = createClient({ endpoints: eu.url, bundlePath, namespace: "shop" });
   await using west = createClient({ endpoints: us.url, bundlePath, namespace: "shop" });
   const options = { islands: true, retries: 5 };
@@ -73,6 +86,10 @@ test("a client that knows one server uses all islands by name", { timeout: 90_00
   await expect(lockd.transaction(async (tx) => tx.on("us"))).rejects.toThrow("{ islands: true }");
 
   await eu.stop();
+  const asked = async (flags: ConnectFlags) =>
+    (await answeringInput(input(flags), { isQuiet: true })).clusterIsland;
+  await expect.poll(() => asked({}), patiently).toEqual({ name: "us", endpoints: us.url });
+  expect(await asked({ server: eu.url })).toBeUndefined();
   expect(await reached(connect(input({ island: "us" })))).toMatchObject(onUs);
   // On eu's own machine nothing is cached, and islands.json names the others.
   writeFileSync(`${eu.directory}/config.yaml`, `{island-name: eu, self: "${eu.url}"}`);
