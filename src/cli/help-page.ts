@@ -55,6 +55,8 @@ const otherNames: Readonly<Record<string, string>> = {
   run: "exec",
   serve: "server start",
   status: "show who",
+  "tc invite": "invite",
+  "tc join": "join",
   "top --once": "ls list ps keys",
   tui: "dashboard ui",
   "txn begin": "begin transaction",
@@ -67,6 +69,7 @@ const otherNames: Readonly<Record<string, string>> = {
 /** Suggests a command for an unknown one: by synonym, else by closest spelling. */
 export function commandFor(typed: readonly string[], known: readonly string[]): string | undefined {
   const [first = ""] = typed;
+  if (typed.join(" ") === "tc connect") return "connect";
   const entries = Object.entries(otherNames);
   const [meant] = entries.find(([, names]) => names.split(" ").includes(first)) ?? [];
   if (meant !== undefined) return meant;

@@ -13,6 +13,8 @@ import { failure } from "../api/errors.ts";
 import { normalizeNamespace } from "../api/names.ts";
 import {
   altNamesOf,
+  commonNameOf,
+  enrolledUri,
   identityOf,
   mayBeUsedFor,
   nodeIdIn,
@@ -51,7 +53,9 @@ export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules
   const { uris } = altNamesOf(leaf);
   const isUser = uris.some((uri) => /^spiffe:/i.test(uri));
   const roleRefusalFor = (role: PeerRole) => roleRefusal(role, { leaf, uris }, trust, rules);
-  return callerWith({ identity: identityOf(leaf), uris, isUser, roleRefusalFor }, rules);
+  const isInvited = uris.includes(enrolledUri) && rolesOf(uris)[0]?.role !== "server";
+  const invitedAs = isInvited ? commonNameOf(leaf) : undefined;
+  return callerWith({ identity: identityOf(leaf), uris, isUser, invitedAs, roleRefusalFor }, rules);
 }
 
 /** The client on whose behalf another island's server forwards a request. */
@@ -67,11 +71,13 @@ interface CertificateHolder {
   readonly uris: readonly string[];
   /** Only a certificate with a SPIFFE id has rights in namespaces. */
   readonly isUser: boolean;
+  /** The name of a client whose certificate came from an invitation. */
+  readonly invitedAs?: string | undefined;
   readonly roleRefusalFor: (role: PeerRole) => string | undefined;
 }
 
 function callerWith(
-  { identity, uris, isUser, roleRefusalFor }: CertificateHolder,
+  { identity, uris, isUser, invitedAs, roleRefusalFor }: CertificateHolder,
   rules: NamespaceRules,
 ): Caller {
   let claims: Claims | undefined;
@@ -93,7 +99,14 @@ function callerWith(
         ? requested
         : normalizeNamespace(requested, rules.defaultNamespace);
     const reason = accessRefusal(claims, access, namespace);
-    if (reason !== undefined) refuse(reason);
+    if (reason === undefined) return;
+    if (invitedAs === undefined) refuse(reason);
+    const coordinator = rolesOf(uris)[0]?.role === "tc" ? " --coordinator" : "";
+    const flags = `${widerRights(claims, access, namespace)}${coordinator}`;
+    refuse(
+      `${reason}; run this on an island's machine, or connect with a token from ` +
+        `\`lockd tc invite --client ${invitedAs} ${flags}\``,
+    );
   };
   return {
     identity,
@@ -102,6 +115,21 @@ function callerWith(
     rights: () => ({ identity, claims: claimUris(claims ?? readClaims(uris)) }),
     actingFor: (other) => forwardedCaller(other, rules),
   };
+}
+
+/** The flags for a certificate with `claims` and that access, since a new one replaces the old. */
+function widerRights(claims: Claims, access: Access, namespace: string | symbol): string {
+  const needed = access === "read" ? "r" : "rw";
+  const any = namespace === anyNamespace ? ([...claims.keys()][0] ?? "default") : wildcard;
+  const name = typeof namespace === "string" ? namespace : any;
+  const wider = new Map(claims).set(name, permIn(claims, name) ?? needed);
+  const flags = [...wider].map(([one, had]) => {
+    const isAffected = one === name || namespace === allNamespaces;
+    const perm = isAffected && !grants(had, access) ? "rw" : had;
+    if (one !== wildcard) return `-n ${one}=${perm}`;
+    return { r: "--read-all", w: "--write-all", rw: "--rw-all" }[perm];
+  });
+  return flags.join(" ");
 }
 
 function accessRefusal(

@@ -3,6 +3,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { IslandSites } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
+import { machinesOf } from "./machines.ts";
 import { Sandbox } from "./sandbox.ts";
 
 const transfer = "lockd mutate -k anna /balance=-10; lockd mutate -k bert /balance=+10 --island us";
@@ -52,4 +53,44 @@ test("an ordinary client works with both islands by their names", async (context
   );
   expect(again.code).toBe(2);
   expect(again.stderr).toContain(`${eu.directory}/islands.json is damaged`);
+});
+
+test("a client of lockd connect outlives its island", { timeout: 400_000 }, async (context) => {
+  const { us, eu, eu2, pc, old, sandbox } = await machinesOf(context, [
+    ...(["us", "eu", "eu2", "pc", "old"] as const),
+  ]);
+  await us.setUp("init", "us", "--witness", `disk://${sandbox.directory}/witness`);
+  await eu.setUp("join", await us.token("eu"));
+  // The island eu invites its own clients.
+  await eu.shell(`cp ${us.directory}/ca.pem ${eu.directory}/`);
+  const printed = await pc.output("connect", await eu.token("--client", "pc", "-n", "orders=rw"));
+  expect(printed).toContain("Commands use the namespace orders");
+  await pc.output("run", "a", "--", "true");
+  const { stderr: forbidden } = await pc.run(["txn", "list"]);
+  expect(forbidden).toContain("lockd tc invite --client pc -n orders=rw --read-all");
+  expect(forbidden).not.toContain("auth new");
+  await old.output("connect", await eu.token("--client", "old", "--rw-all"));
+
+  await eu.kill();
+  const note = expect.stringContaining("note: eu does not answer; asking us");
+  const listed = { code: 0, stdout: expect.stringContaining("us (asked)"), stderr: note };
+  expect(await pc.run(["tc", "list"])).toMatchObject(listed);
+  expect(await eu.run(["tc", "list"])).toMatchObject(listed);
+  expect((await pc.run(["check", "islands"])).stdout).not.toContain("UNKNOWN");
+  expect((await pc.run(["doctor"])).stdout).toContain(`${us.url}: `);
+  const unknown = await old.run(["txn", "explain", "d3kq0ls2v1g0005fn5g0"]);
+  expect(unknown.stderr).toContain("us has no record");
+  const failed = await pc.run(["run", "a", "--retries", "-1", "--", "true"]);
+  expect(failed.stderr).toContain("may answer: --island us");
+
+  await until(() => us.output("tc", "leave", "eu", "--yes"));
+  await eu2.setUp("join", await us.token("eu"));
+  await pc.output("connect", await us.token("--client", "pc", "-n", "orders=rw"));
+  await eu.serve();
+  await pc.output("acquire", "y", "--island", "eu", "--ttl", "5m", "--owner", "the-holder");
+  expect((await eu2.run(["status", "y", "-n", "orders"])).stdout).toContain("the-holder");
+  expect((await pc.run(["doctor"])).stdout).toContain("lockd context remove eu");
+  // A client that still asks the departed island never gets its keys by the name eu.
+  expect((await old.run(["doctor"])).stdout).toContain("no longer an island of the cluster");
+  expect(await old.output("status", "y", "-n", "orders", "--island", "eu")).toContain("the-holder");
 });

@@ -41,7 +41,7 @@ export function failureReport(error: unknown): FailureReport {
   if (api?.outcomeUnknown && api.status < 500 && api.code !== "waiting") {
     lines.push("an earlier attempt got no answer, and may have been carried out");
   }
-  const next = isBusy ? "try waiting longer, or see `lockd status KEY`" : nextStep(error);
+  const next = isBusy ? "try waiting longer, or see `lockd status KEY`" : nextStep(error, detail);
   if (next !== undefined && error.code !== "usage") lines.push(`next: ${next}`);
   return {
     exitCode,
@@ -64,12 +64,30 @@ export function failureReport(error: unknown): FailureReport {
 }
 
 /** What the registry advises for the code, unless the cause shows that it cannot help. */
-function nextStep({ code, cause, outcomeUnknown }: LockdError): string | undefined {
+function nextStep({ code, cause, outcomeUnknown }: LockdError, detail: string): string | undefined {
   if (code === "transport" && outcomeUnknown) {
     return "this may have been carried out; check before you repeat it";
   }
+  // The server has named the invitation that this client needs.
+  if (code === "namespace_forbidden" && detail.includes("lockd tc invite")) return undefined;
+  const [, key, island] = /^key "([\w./-]+)@([a-z][a-z0-9-]*)"/.exec(detail) ?? [];
+  if (code === "invalid_key" && island !== undefined) {
+    return `for a key on an island, write ${key} --island ${island}; only --also takes KEY@ISLAND`;
+  }
+  if (code === "lease_required" && isLeaseOfOtherKey(detail, process.env)) {
+    return "that lease is for another key; acquire this one, or use `run --also KEY[@ISLAND]`";
+  }
   const isMissing = (cause as NodeJS.ErrnoException | undefined)?.code === "ENOENT";
   return code === "invalid_bundle" && isMissing ? "check the path" : errorEntry(code)?.next;
+}
+
+/**
+ * True if the lease that `run` or `acquire` exported was presented for a key other than its own.
+ */
+function isLeaseOfOtherKey(detail: string, env: NodeJS.ProcessEnv): boolean {
+  const [, key, leaseId] = /^[^/\s]+\/(\S+) is not held under lease (\S+)$/.exec(detail) ?? [];
+  const own = env.LOCKD_CLIENT_KEY?.replace(/^\//, "").toLowerCase();
+  return key !== undefined && leaseId === env.LOCKD_CLIENT_LEASE && !!own && own !== key;
 }
 
 export interface PartialProgress {

@@ -1,4 +1,5 @@
 /** Creates invitations on the machine that has the CA, for `tc invite` and `tc init`. */
+import { existsSync } from "node:fs";
 import { hostname } from "node:os";
 import path from "node:path";
 import { UsageError } from "../../api/usage-error.ts";
@@ -21,7 +22,14 @@ export async function invite({ flags, env }: ConnectInput, invitee: Invitee, sel
   const { kind, name } = invitee;
   const config = await loadConfig(flags.config, env);
   const settings = readSettings({ flags: { self }, env, config });
+  const directory = path.dirname(serverPathsIn(settings, env).bundle());
   if (kind !== "client" && settings["island-name"].text === "") {
+    if (!existsSync(path.join(directory, "ca.pem"))) {
+      throw new UsageError(
+        `there is no ca.pem in ${directory}; run this on the machine that has it, where ` +
+          "lockd tc init made the first island, or set LOCKD_CONFIG_DIR to its directory",
+      );
+    }
     const client = `to invite a client, say lockd tc invite --client ${name}`;
     throw new UsageError(
       `this server is no island yet; run lockd tc init NAME first, or ${client}`,
@@ -29,7 +37,7 @@ export async function invite({ flags, env }: ConnectInput, invitee: Invitee, sel
   }
   const { token, expiresAtMs } = await createInvitation({
     ...invitee,
-    directory: path.dirname(serverPathsIn(settings, env).bundle()),
+    directory,
     endpoint: endpointInput(settings.self.text || selfAt(settings), "--self"),
     witness: kind === "client" ? undefined : withoutToken(settings["tc-witness"].text) || undefined,
     nowMs: Date.now(),

@@ -135,7 +135,9 @@ export async function createInvitation(options: InvitationOptions) {
 function invitingCa(directory: string, nowMs: number) {
   const [file, server] = [path.join(directory, "ca.pem"), path.join(directory, "server.pem")];
   if (!existsSync(file)) {
-    const advice = "invite on the machine that has it, or put its backup here";
+    const advice =
+      "invite on the machine that has it, or put its backup here; for a server of " +
+      "serve --bootstrap DIR, set LOCKD_CONFIG_DIR=DIR";
     throw new UsageError(`an invitation needs the CA, and there is no ${file}; ${advice}`);
   }
   const ca = readCa(file);
