@@ -36,7 +36,8 @@ export const votesPerBatchMax = batchStepsMax - 1;
 export class VoteRecords {
   readonly records: Records;
   readonly #store: Store;
-  readonly #votes = new RecordKind(voteCodec, { bytesMax: 8 * 1024 * 1024, isPermanent: true });
+  /** About 900 votes. A vote is used for the few moments in which its transaction commits. */
+  readonly #votes = new RecordKind(voteCodec, { bytesMax: 1024 * 1024, isPermanent: true });
   readonly #stateRef: Ref<AcceptorState> = {
     kind: new RecordKind(acceptorStateCodec, { bytesMax: 1024 * 1024, isPermanent: true }),
     name: acceptorStateName,
