@@ -1,5 +1,5 @@
 /** The manual's ways out for an enrolled island whose certificates or machine are gone. */
-import { copyFileSync, readdirSync, rmSync } from "node:fs";
+import { copyFileSync, readdirSync, renameSync, rmSync } from "node:fs";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { readCa } from "../../src/security/bundle-file.ts";
@@ -101,5 +101,70 @@ test("another island is rebuilt from server.pem on its store", slow, async (cont
   const joined = await us.setUp("join", await eu.token("us", "--standby"), ...flags);
   expect(joined).toMatchObject({ joined: true });
   await until(() => eu.output("check", "islands"));
+  await expectData(us);
+});
+
+test(
+  "a lost island that returns is set apart, and its replacement stays",
+  slow,
+  async (context) => {
+    const { eu, us, ap, eu2, sandbox } = await machinesOf(context, ["eu", "us", "ap", "eu2"]);
+    const store = `${sandbox.directory}/eu-store`;
+    const witness = `disk://${sandbox.directory}/witness`;
+    await eu.setUp("init", "eu", "--witness", witness, "--store", `disk://${store}`);
+    await us.setUp("join", await eu.token("us"));
+    await ap.setUp("join", await eu.token("ap"));
+    await until(() => expect(us.files()["islands.json"]).toMatch(/holds_?ca/i));
+    await eu.kill();
+    const left = await us.run(["tc", "leave", "eu", "--yes"]);
+    expect(left.stderr).toMatch(/lockd tc leave eu --finish.*restore the backup of ca\.pem/s);
+    expect((await us.run(["doctor"])).stdout).toContain("can neither invite nor renew");
+    copyFileSync(at(eu, "ca.pem"), at(us, "ca.pem"));
+    expect((await us.run(["doctor"])).stdout).not.toContain("can neither invite nor renew");
+
+    // The replacement's store has the same path, as it would on another machine.
+    renameSync(store, `${store}.old`);
+    await eu2.setUp("join", await us.token("eu"), "--store", `disk://${store}`);
+    await eu2.kill();
+    renameSync(store, `${store}.new`);
+    renameSync(`${store}.old`, store);
+    await eu.serve();
+    await until(async () => expect(await eu.output("tc", "list")).toContain("leave eu --finish"));
+    const listOn = async (one: Machine) => JSON.parse(await one.output("tc", "list", "--json"));
+    const { config } = await listOn(us);
+    expect(config.islands).toContain((await listOn(eu)).backend_hash);
+    expect(await us.output("tc", "leave", "eu", "--finish")).toContain("now serves by itself");
+    expect(await listOn(eu)).toMatchObject({ left: "island" });
+    expect((await listOn(us)).config).toEqual(config);
+    await eu.kill();
+    renameSync(store, `${store}.old`);
+    renameSync(`${store}.new`, store);
+    await eu2.serve();
+    await until(() => us.output("check", "islands"));
+    for (const unknown of [eu.url, "usa"]) {
+      expect(await us.run(["tc", "leave", unknown, "--yes"])).toMatchObject({ code: 2 });
+    }
+    const second = await us.output("tc", "leave", "eu", "--yes", "--json");
+    expect(JSON.parse(second)).toMatchObject({ holds_ca: false });
+  },
+);
+
+test("an island that has left is told to join with a token", slow, async (context) => {
+  const { eu, us } = await cluster(context);
+  await until(() => eu.output("tc", "leave", "us", "--yes"));
+  const token = await eu.token("us");
+  const before = us.files();
+  for (const [words, code, text] of [
+    [[], 2, "lockd tc join TOKEN"],
+    [["--endpoint", eu.url], 8, "lockd tc join TOKEN"],
+    [[token], 2, "stop the server of us first"],
+  ] as const) {
+    const refused = await us.run(["tc", "join", ...words]);
+    expect(refused).toMatchObject({ code, stderr: expect.stringContaining(text) });
+  }
+  expect(us.files()).toEqual(before);
+  expect(await us.output("tc", "list")).toContain("has left its cluster");
+  await us.kill();
+  expect(await us.setUp("join", token)).toMatchObject({ joined: true });
   await expectData(us);
 });

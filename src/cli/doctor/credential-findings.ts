@@ -102,6 +102,19 @@ function admissionFindings(server: string, paths: ServerPaths) {
   }
 }
 
+/** The list of islands records which servers have said that they have `ca.pem`. */
+export async function lostCaFindings(directory: string | undefined): Promise<Finding[]> {
+  if (directory === undefined || existsSync(path.join(directory, "ca.pem"))) return [];
+  if (!existsSync(path.join(directory, "islands.json"))) return [];
+  const { IslandFile } = await import("../../storage/island-file.ts");
+  const { servers = [], former = [] } = orUndefined(() => new IslandFile(directory).current) ?? {};
+  const holder = former.findLast(({ holdsCa }) => holdsCa);
+  if (holder === undefined || servers.some(({ holdsCa }) => holdsCa)) return [];
+  const effect = "so the cluster can neither invite nor renew certificates";
+  const text = `no island has had ca.pem since ${holder.name ?? holder.endpoint} left, ${effect}`;
+  return [warnFinding(name, text, `restore ca.pem from its backup into ${shellWord(directory)}`)];
+}
+
 function denylistFindings(paths: ServerPaths): Finding[] {
   const file = orUndefined(paths.denylist);
   const lines =

@@ -30,7 +30,7 @@ import { readSettings } from "../serve/settings.ts";
 import { logOptionsOf } from "../store/store-options.ts";
 import { configFindings } from "./config-findings.ts";
 import { contextFindings } from "./context-findings.ts";
-import { credentialFindings } from "./credential-findings.ts";
+import { credentialFindings, lostCaFindings } from "./credential-findings.ts";
 import { encryptionFindings } from "./encryption-findings.ts";
 import { type Diagnosis, diagnosisOf, type Finding, failFinding, warnFinding } from "./finding.ts";
 import { logFindings } from "./log-findings.ts";
@@ -91,6 +91,7 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
     const settings = readSettings({ flags: {}, env, config });
     const setup = { directory: knownConfigDirectory(env), settings, env, nowMs: Date.now() };
     findings.push(...credentialFindings({ ...setup, named: namedBundles(input, config, mode) }));
+    findings.push(...(await lostCaFindings(setup.directory)));
     // A server on this machine may have another store than the one that commands use.
     const served = expandStoreUrl(settings.store.text.trim(), env);
     if (mode.kind === "server" || mode.storeUrl !== served) {
