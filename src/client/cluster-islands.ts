@@ -125,6 +125,8 @@ export class ClusterIslands<Client extends IslandClient> {
     } catch (error) {
       // A TC client certificate without rights in any namespace may not read an island's status.
       const isUnreadable = describeFailure(error).code === "namespace_forbidden";
+      // A store that waits for its admission does respond, and may not be the listed one.
+      if (describeFailure(error).code === "tc_unavailable") throw error;
       if (error instanceof LockdConfigError || !(mayBeDown || isUnreadable)) naming(name)(error);
       return await this.#clientOf(islandIn(cluster, name));
     }

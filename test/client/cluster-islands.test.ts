@@ -102,6 +102,13 @@ test.each([
   await expect(reach("us", true)).rejects.toMatchObject(refusal);
 });
 
+test("a store that waits for its admission is unavailable, and is not used", async () => {
+  const { reach, up } = servers();
+  up.set("b", { ...statusAt("b", first), config: undefined });
+  const refusal = { code: "tc_unavailable", retryAfterMs: 1_000, outcomeUnknown: false };
+  await expect(reach("us", true)).rejects.toMatchObject(refusal);
+});
+
 test("forgets within a minute a removed island that still takes itself for a member", async () => {
   const { reach, arrange, clock, up } = servers();
   await reach("us");

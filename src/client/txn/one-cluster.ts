@@ -3,7 +3,7 @@
  * the same id for a transaction of its own, and decide it alone.
  */
 
-import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
+import { failure, LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
@@ -41,7 +41,7 @@ export class OneCluster {
 
   /**
    * Await this before anything of the transaction is sent to `lockd`. `name` is for errors.
-   * @throws LockdConfigError `not_one_cluster`; what `islands.status` throws
+   * @throws LockdConfigError `not_one_cluster`; tc_unavailable; what `islands.status` throws
    */
   async admit(
     lockd: IslandClient,
@@ -93,9 +93,11 @@ function memberOf(status: IslandsStatus, name: string): ClusterMember {
   }
   if (config?.islands.includes(backendHash) !== true) {
     const when = "a new or restored store is admitted within seconds";
-    throw notOneClusterError(
-      `${endpoint} belongs to no cluster at present; ${when}, else see \`lockd tc list\` there`,
-    );
+    const reason = `${endpoint} belongs to no cluster at present; ${when}`;
+    const detail = `${reason}, else see \`lockd tc list\` there`;
+    // A store that waits for its admission is configured correctly.
+    if (config === undefined) throw failure("tc_unavailable", detail, { retryAfterMs: 1_000 });
+    throw notOneClusterError(detail);
   }
   const { clusterId, islands } = config;
   return { clusterId, backendHash, endpoint, islands, isApart: status.left === "island" };
