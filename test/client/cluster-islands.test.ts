@@ -75,6 +75,15 @@ test("reaches an island while the home is down, and learns new ones from the oth
   expect(await reach("sa")).toBe("d");
 });
 
+test("a home that the others have replaced does not pass for the island of its name", async () => {
+  const { reach, up, arrange } = servers();
+  const outdated = statusAt("a", first);
+  arrange({ d: ["eu", "4"], b: ["us", "2"], c: ["ap", "3"] }, { epoch: 3 });
+  const islands = outdated.islands.map((one) => ({ ...one, reachable: one.name === "eu" }));
+  up.set("a", { ...outdated, islands });
+  expect(await reach("eu")).toBe("d");
+});
+
 test("says what it could not look up when the home is down and nothing is cached", async () => {
   const { reach, up } = servers();
   up.delete("a");
