@@ -94,3 +94,15 @@ test("a client of lockd connect outlives its island", { timeout: 400_000 }, asyn
   expect((await old.run(["doctor"])).stdout).toContain("no longer an island of the cluster");
   expect(await old.output("status", "y", "-n", "orders", "--island", "eu")).toContain("the-holder");
 });
+
+test("a client of an island that has left is refused names", async (context) => {
+  const { eu, us, pc } = await machinesOf(context, ["eu", "us", "pc"]);
+  await eu.setUp("init", "eu");
+  await us.setUp("join", await eu.token("us"));
+  await pc.output("connect", await eu.token("--client", "pc"));
+  await us.output("tc", "leave", "eu", "--yes");
+  expect((await pc.run(["doctor"])).stdout).toContain("no longer an island of the cluster");
+  const { stderr } = await pc.run(["status", "y", "--island", "eu"]);
+  expect(stderr).toContain("has left its cluster");
+  await pc.output("status", "y");
+});
