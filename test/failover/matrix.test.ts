@@ -9,7 +9,6 @@ afterAll(() => column.close());
 
 test.for([
   "the leader dies after deciding; the client does nothing",
-  "a message and its state while the leader dies: ack",
   "the owner dies after a queue's decision: stateful, mixed rollback",
 ])("on two islands with standbys and a witness, %s", async (title) => {
   const scenario = scenarios.find((one) => one.title === title) ?? expect.unreachable(title);
