@@ -28,7 +28,8 @@ const standby: Need = ({ islands }) =>
 const forwardingStandby: Need = ({ islands }) =>
   islands.every(({ store }) => store === "disk") && "a standby on a local disk does not forward";
 const oldStores: Need = ({ islands }) =>
-  islands.some(({ store }) => store === "PostgreSQL") && "the old release has no PostgreSQL store";
+  islands.some(({ store }) => store === "Azurite" || store === "PostgreSQL") &&
+  "the old release can use neither Azurite nor PostgreSQL as its store";
 
 function row(title: string, run: Scenario["run"], ...needs: Need[]): Scenario {
   return { title, run, needs };
