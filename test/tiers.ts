@@ -87,6 +87,8 @@ export const slowFiles = [
 
 /** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
 export const longFiles = [
+  "test/e2e/bench.test.ts",
+  "test/client/queue/blocked-loop.test.ts",
   "test/e2e/island-setup.test.ts",
   "test/e2e/island-certificates.test.ts",
   "test/e2e/dev-islands.test.ts",
@@ -119,7 +121,7 @@ export const longFiles = [
 /** The supported lines of Node.js. The full tier tests the current release of each. */
 export const nodeMajors = ["22", "24", "26"];
 
-/** The files that run on each of them, besides their run on the version in package.json. */
+/** The files that run on each of them, unless they are in the long tier. */
 export const onEveryNode = [
   "test/**/*{tls,certificate}*.test.ts",
   "test/server/tls/**",

@@ -77,8 +77,9 @@ test("the first island is rebuilt from its two bundles", slow, async (context) =
   expect((await eu.run(["tc", "init", "eu", "--no-serve"])).code).toBe(2);
   copyFileSync(at(us, "islands.json"), at(eu, "islands.json"));
   await eu.setUp("init", "eu");
+  // The other island may report a healthy cluster before it has noticed the empty store.
+  await until(async () => expect(await clusterOn(eu)).toBe(id));
   await until(() => us.output("check", "islands"));
-  expect(await clusterOn(eu)).toBe(id);
 });
 
 test("another island is rebuilt from server.pem, and joins anew", slow, async (context) => {
