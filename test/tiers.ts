@@ -111,6 +111,7 @@ export const longFiles = [
   "test/cloud/main.test.ts",
   "test/conformance/shared/azurite-sas-set-ups.test.ts",
   "test/docs/backup.test.ts",
+  "test/docs/failover.test.ts",
   "test/sim/bank/bank-sim.test.ts",
   "test/sim/databases/databases-sim.test.ts",
   "test/sim/log/log-sim.test.ts",

@@ -8,6 +8,7 @@ import { expandHome } from "../platform/home-directory.ts";
 import { withoutSecrets } from "../platform/text.ts";
 import { firstGiven, parseWhole } from "../platform/values.ts";
 import {
+  activeContext,
   type Context,
   type ContextFile,
   type ContextSetting,
@@ -16,21 +17,47 @@ import {
 import { note } from "./output/output.ts";
 import { columns, table } from "./output/plain-text.ts";
 
+type FlagValues = Readonly<Record<string, unknown>>;
+
+const targetSettings = ["server", "island", "store"] as const;
+
+/** The context that a command names, or else the one in effect. @throws UsageError */
+export function namedOrActive(name: string | undefined, flag: string | undefined): string {
+  const found = name ?? activeContext(flag, process.env)?.name;
+  if (found !== undefined) return found;
+  throw new UsageError("no context is in effect; name one (see lockd context list)");
+}
+
 /** Takes only flags from the command line, never environment variables. @throws UsageError */
-export function contextInput(
-  flags: Readonly<Record<string, unknown>>,
-  typed: ReadonlySet<string>,
-): Context {
+export function contextInput(flags: FlagValues, typed: ReadonlySet<string>): Context {
+  return withOneTarget(typedSettings(flags, typed));
+}
+
+/** `before` with the typed settings; a new target replaces the old one. @throws UsageError */
+export function changedContext(before: Context, flags: FlagValues, typed: ReadonlySet<string>) {
+  const changes = typedSettings(flags, typed);
+  if (Object.keys(changes).length === 0) {
+    throw new UsageError("name a setting to change, such as --server A,B or --namespace NAME");
+  }
+  if (!targetSettings.some((target) => changes[target])) return { ...before, ...changes };
+  const { server, island: _, store: __, inviter, ...kept } = before;
+  // `inviter` identifies the island, so it stays only while one of that island's servers does.
+  const isSameStore = serverUrls(changes.server).some((url) => serverUrls(server).includes(url));
+  return withOneTarget({ ...kept, ...(inviter && isSameStore && { inviter }), ...changes });
+}
+
+function withOneTarget(context: Context): Context {
+  if (targetSettings.filter((target) => context[target]).length === 1) return context;
+  throw new UsageError("a context needs exactly one of --server, --island and --store");
+}
+
+function typedSettings(flags: FlagValues, typed: ReadonlySet<string>): Context {
   const settings: Partial<Record<ContextSetting, string>> = {};
   for (const setting of contextSettings) {
     const value = typed.has(setting) ? String(flags[setting]).trim() : "";
     if (value !== "") settings[setting] = value;
   }
-  const targets = (["server", "island", "store"] as const).filter((target) => settings[target]);
-  if (targets.length !== 1) {
-    throw new UsageError("a context needs exactly one of --server, --island and --store");
-  }
-  if (settings.server !== undefined) checkServer(settings.server);
+  serverUrls(settings.server);
   const { store } = settings;
   if (store !== undefined && !/^[a-z0-9+.-]+:\/\/\S/i.test(store)) {
     const examples = "disk:///var/lib/lockd or aws://bucket/prefix";
@@ -47,9 +74,10 @@ export function contextInput(
   return settings;
 }
 
-function checkServer(text: string): void {
+/** The URLs in a value of `--server`, each once. @throws UsageError */
+export function serverUrls(text: string | undefined): string[] {
   try {
-    parseEndpoints(text);
+    return text === undefined ? [] : parseEndpoints(text).map(({ url }) => url);
   } catch (error) {
     throw new UsageError(reasonOf(error), error);
   }

@@ -54,6 +54,17 @@ test("add, list, show, use and remove; the file is readable by its owner only", 
   expect(await run("context use --none")).toBe("no context is used\n");
 });
 
+test("set changes the named settings, and a new target replaces the old one", async () => {
+  await run("context add prod --server a -n shop --timeout 5s --use");
+  const set = async (words: string) => JSON.parse(await run(`context set ${words} --json`));
+  const kept = { name: "prod", current: true, timeout: "5s" };
+  expect(await set("--server a,b")).toEqual({ ...kept, server: "a,b", namespace: "shop" });
+  const store = storeAt("a");
+  expect(await set(`prod --store ${store} -n mail`)).toEqual({ ...kept, store, namespace: "mail" });
+  const empty = await sandbox.run(["context", "set"]);
+  expect([empty.code, empty.stderr]).toEqual([2, expect.stringContaining("name a setting")]);
+});
+
 test("a world-readable contexts file becomes private when it is rewritten", async () => {
   await run(`context add a --store ${storeAt("a")}`);
   const { chmodSync } = await import("node:fs");

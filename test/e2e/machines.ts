@@ -53,9 +53,8 @@ export class Machine {
     return JSON.parse(server.stdout() || succeeded(await server.ended));
   }
 
-  /** Plain `lockd serve`. */
-  async serve(): Promise<void> {
-    await this.#start(["serve"]).waitForStderr('"network":"tcp"');
+  async serve(...flags: readonly string[]): Promise<void> {
+    await this.#start(["serve", ...flags]).waitForStderr('"network":"tcp"');
   }
 
   /** Kills the server, and returns what it has printed. */

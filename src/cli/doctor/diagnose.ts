@@ -2,6 +2,7 @@
 
 import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { HaStatus } from "../../api/observation.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import {
   expandStoreUrl,
@@ -43,7 +44,12 @@ import {
   readLimits,
   versionFindings,
 } from "./machine-findings.ts";
-import { serverFindings, storeSocket } from "./server-findings.ts";
+import {
+  haStatusOf,
+  serverFindings,
+  storeSocket,
+  unnamedOwnerFindings,
+} from "./server-findings.ts";
 import { storeFindings } from "./store-findings.ts";
 
 /** The most servers that one run checks. */
@@ -180,11 +186,17 @@ async function serversFindings(input: ConnectInput, version: string): Promise<Fi
   const each = { each: true, allIslands: false, max: serversMax };
   const connections = await connectEach(input, each);
   const found: Finding[] = [];
+  const statuses: (HaStatus | undefined)[] = [];
   for (const { label, lockd } of connections) {
-    found.push(...(await serverFindings({ label, lockd, version })));
+    const findings = await serverFindings({ label, lockd, version });
+    found.push(...findings);
+    // A server that reported no role is not asked again: it may be silent.
+    const hasRole = findings.some(({ name }) => name === "server role");
+    statuses.push(hasRole ? await haStatusOf(lockd) : undefined);
     await lockd.close();
   }
-  return found;
+  const labels = connections.map(({ label }) => label);
+  return [...found, ...unnamedOwnerFindings(labels, statuses)];
 }
 
 /** Checks the server that owns the store directory, or reports its stale socket. */

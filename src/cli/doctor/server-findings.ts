@@ -3,6 +3,7 @@
 import net from "node:net";
 import path from "node:path";
 import { awaitedDecider, deciderName, settleAdvice } from "../../api/deciders.ts";
+import { normalEndpoint } from "../../api/endpoints.ts";
 import { errorEntry, exitCodes } from "../../api/error-registry.ts";
 import { LockdError } from "../../api/errors.ts";
 import { islandProblems, islandsSummary } from "../../api/island-health.ts";
@@ -13,7 +14,7 @@ import type { TxnSummary } from "../../api/transactions.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
 import { usableSocketPath } from "../../platform/socket-path.ts";
-import { plural, spanText } from "../../platform/text.ts";
+import { plural, shellWord, spanText } from "../../platform/text.ts";
 import { statOf } from "./config-findings.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
@@ -66,10 +67,28 @@ export async function serverFindings(server: ServerToCheck): Promise<Finding[]> 
  * Requests the role separately, because a standby refuses the overview or forwards it to the owner.
  */
 async function roleFindings({ label, lockd }: ServerToCheck): Promise<Finding[]> {
+  const status = await haStatusOf(lockd);
+  return status ? roleFinding(label, status) : [];
+}
+
+export async function haStatusOf(lockd: Lockd): Promise<HaStatus | undefined> {
   const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
   // Older servers do not have this call.
-  const status = lockd instanceof HttpLockd && (await lockd.haStatus().catch(() => undefined));
-  return status ? roleFinding(label, status) : [];
+  return lockd instanceof HttpLockd ? await lockd.haStatus().catch(() => undefined) : undefined;
+}
+
+/** Reports that commands name only standbys. `statuses` has an entry for each of `labels`. */
+export function unnamedOwnerFindings(
+  labels: readonly string[],
+  statuses: readonly (HaStatus | undefined)[],
+): Finding[] {
+  const { owner, mode } = statuses.find((status) => status?.owner !== undefined) ?? {};
+  if (owner === undefined || statuses.some((status) => status?.active !== false)) return [];
+  const servers = shellWord([...labels, normalEndpoint(owner) ?? "OWNER"].join());
+  const text = `commands name only standbys, and not the owner ${owner}`;
+  const fix = `use --server ${servers}, or save that with lockd context set --server`;
+  // In this mode a standby forwards calls, so they work while it runs.
+  return [(mode === "concurrent" ? warnFinding : failFinding)("server role", text, fix)];
 }
 
 async function clusterFindings({ label, lockd }: ServerToCheck): Promise<Finding[]> {

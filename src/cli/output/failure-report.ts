@@ -2,7 +2,7 @@
 import { errorEntry } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
 import { exitCodeOf } from "../../api/usage-error.ts";
-import { describeFailure, plainText } from "../../platform/text.ts";
+import { describeFailure, plainText, shellWord } from "../../platform/text.ts";
 import { asLines } from "./plain-text.ts";
 
 export interface FailureReport {
@@ -64,7 +64,12 @@ export function failureReport(error: unknown): FailureReport {
 }
 
 /** What the registry advises for the code, unless the cause shows that it cannot help. */
-function nextStep({ code, cause, outcomeUnknown }: LockdError, detail: string): string | undefined {
+function nextStep(error: LockdError, detail: string): string | undefined {
+  const { code, cause, outcomeUnknown } = error;
+  if (code === "node_passive" && error instanceof LockdApiError && error.leaderEndpoint) {
+    const servers = shellWord([error.endpoint ?? "STANDBY", error.leaderEndpoint].join());
+    return plainText(`name the owner too, with --server ${servers} or lockd context set --server`);
+  }
   if (code === "transport" && outcomeUnknown) {
     return "this may have been carried out; check before you repeat it";
   }

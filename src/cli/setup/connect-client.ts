@@ -1,6 +1,7 @@
 /** `lockd connect`: enrols this machine as a client, and makes that server the current context. */
 import { existsSync } from "node:fs";
 import path from "node:path";
+import { normalEndpoint } from "../../api/endpoints.ts";
 import type { Enrolment } from "../../api/enrolment.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
@@ -14,14 +15,23 @@ import { readCredentials } from "../../security/client-credentials.ts";
 import { isPinnedCa, type Token } from "../../security/token.ts";
 import { rememberIslands } from "../connection/cluster-names.ts";
 import { type ContextFile, changeContexts, readContexts } from "../connection/contexts.ts";
-import { noteContextOverrides } from "../context.ts";
+import { noteContextOverrides, serverUrls } from "../context.ts";
 
-/** Returns the JSON and the lines of the result. @throws UsageError, and as `enrolClient` */
-export async function connectClient(token: Token, env: NodeJS.ProcessEnv, signal: AbortSignal) {
+/**
+ * Returns the JSON and the lines of the result.
+ * @param named the value of `--server`: further servers of the inviter's store
+ * @throws UsageError, and as `enrolClient`
+ */
+export async function connectClient(
+  token: Token,
+  named: string | undefined,
+  env: NodeJS.ProcessEnv,
+  signal: AbortSignal,
+) {
   if (token.kind !== "client") throw new UsageError("this token is a server's; use lockd tc join");
   const directory = configDirectory(env);
-  // Reading first refuses a damaged file before the token is used up.
-  const before = readContexts(env);
+  // A damaged file or a wrong address is refused before the token is used up.
+  const [before, namedUrls] = [readContexts(env), serverUrls(named)];
   const inviter = `https://${token.address}`;
   const fileFor = (enrolment: Enrolment) => placeFor(enrolment, token, directory, before).file;
   const enrolment = await enrolClient({ directory, token, fileFor, signal });
@@ -30,8 +40,15 @@ export async function connectClient(token: Token, env: NodeJS.ProcessEnv, signal
   const standbys = servers.filter(
     ({ name, endpoint }) => name === inviterName && endpoint !== enrolment.inviterEndpoint,
   );
-  const server = [inviter, ...standbys.map(({ endpoint }) => endpoint)].join();
-  const { namespace: chosen } = before.contexts.get(context) ?? {};
+  const { namespace: chosen, server: earlier } = before.contexts.get(context) ?? {};
+  // An island lists its standbys. Those of another server are known only to the user.
+  const kept = named === undefined && inviterName === undefined ? serverUrls(earlier) : [];
+  const listed = [inviter, ...standbys.map(({ endpoint }) => endpoint), ...namedUrls, ...kept];
+  const ha = await haStatusAt(inviter, bundle, signal);
+  // The machine with the CA is a standby after a failover.
+  const owner = ha?.active === false ? normalEndpoint(ha.owner ?? "") : undefined;
+  const urls = serverUrls([...listed, ...(owner ? [owner] : [])].join());
+  const server = urls.join();
   const namespace = usableNamespace(rights, chosen);
   const settings = { server, bundle, inviter: enrolment.inviterEndpoint ?? inviter };
   await changeContexts(env, ({ contexts }) => {
@@ -48,6 +65,10 @@ export async function connectClient(token: Token, env: NodeJS.ProcessEnv, signal
   const islands = [...new Set(servers.flatMap(({ name }) => name ?? []))];
   const list = islands.length === 0 ? "" : ` Islands: ${islands.join(", ")}.`;
   const lines = [`Connected to ${inviterName ?? inviter} with ${rights}.${list}`];
+  if (urls.length > 1 && inviterName === undefined) lines.push(`Servers: ${urls.join(", ")}.`);
+  else if (inviterName === undefined && ha?.frame !== undefined && ha.mode !== "single") {
+    lines.push(`If it has a standby, add that: lockd context set --server ${server},STANDBY`);
+  }
   if (namespace !== chosen) {
     lines.push(`Commands use the namespace ${namespace ?? "default"}, unless -n names another.`);
   }
@@ -59,6 +80,13 @@ export async function connectClient(token: Token, env: NodeJS.ProcessEnv, signal
     );
   }
   return { json: { context, server, bundle, namespace, rights, islands }, lines };
+}
+
+async function haStatusAt(server: string, bundle: string, signal: AbortSignal) {
+  const lockd = clientOf(server, bundle);
+  const status = await lockd.haStatus({ signal }).catch(() => undefined);
+  await lockd.close();
+  return status;
 }
 
 /**
@@ -86,6 +114,12 @@ function placeFor(
     const bundle = file === undefined ? undefined : orUndefined(() => readClient(file));
     return !!bundle && commonNameOf(bundle.leaf) === name && isPinnedCa(token, bundle.cas[0]);
   };
+  // The token may come from another server of the same store than the first one did.
+  const inviter = serverUrls(token.address)[0] ?? "";
+  for (const [context, { server, bundle, inviter: first }] of before.contexts) {
+    const isListed = first !== undefined && orUndefined(() => serverUrls(server).includes(inviter));
+    if (isListed && inviterName === undefined && isOwn(bundle)) return { context, file: bundle };
+  }
   for (let number = 1; ; number += 1) {
     const context = number === 1 ? wanted : `${wanted}-${number}`;
     const known = before.contexts.get(context);

@@ -9,6 +9,7 @@ import { serverPathsIn } from "../auth/bundle-paths.ts";
 import { endpointInput } from "../connection/cluster-servers.ts";
 import { loadConfig } from "../connection/config-file.ts";
 import type { ConnectInput } from "../connection/mode.ts";
+import { serverUrls } from "../context.ts";
 import { listenAddressOf } from "../serve/listener-options.ts";
 import { readSettings, type SettingValues } from "../serve/settings.ts";
 
@@ -18,8 +19,9 @@ type Invitee = Pick<
 >;
 
 /** Returns the JSON of `tc invite`. `self` replaces the server's own URL. @throws UsageError */
-export async function invite({ flags, env }: ConnectInput, invitee: Invitee, self?: string) {
+export async function invite({ flags, typed, env }: ConnectInput, invitee: Invitee, self?: string) {
   const { kind, name } = invitee;
+  const servers = serverUrls(typed.has("server") ? flags.server : undefined).join();
   const config = await loadConfig(flags.config, env);
   const settings = readSettings({ flags: { self }, env, config });
   const directory = path.dirname(serverPathsIn(settings, env).bundle());
@@ -44,7 +46,8 @@ export async function invite({ flags, env }: ConnectInput, invitee: Invitee, sel
   });
   const more = kind === "standby" ? " --store STORE_URL --storage-key FILE" : "";
   const word = shellWord(token);
-  const command = kind === "client" ? `lockd connect ${word}` : `lockd tc join ${word}${more}`;
+  const connect = `lockd connect ${word}${servers && ` --server ${shellWord(servers)}`}`;
+  const command = kind === "client" ? connect : `lockd tc join ${word}${more}`;
   return { kind, name, token, command, expires_at_unix: Math.floor(expiresAtMs / 1000) };
 }
 

@@ -1,7 +1,6 @@
-import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { activeContext, knownContext, readContexts } from "../../cli/connection/contexts.ts";
-import { contextJson, contextText } from "../../cli/context.ts";
+import { knownContext, readContexts } from "../../cli/connection/contexts.ts";
+import { contextJson, contextText, namedOrActive } from "../../cli/context.ts";
 import { optionalArg } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 
@@ -15,11 +14,7 @@ export default class ContextShow extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(ContextShow);
     const file = readContexts(process.env);
-    const active = args.name === undefined ? activeContext(flags.context, process.env) : undefined;
-    const name = args.name ?? active?.name;
-    if (name === undefined) {
-      throw new UsageError("no context is in effect; name one (see lockd context list)");
-    }
+    const name = namedOrActive(args.name, flags.context);
     const context = knownContext(file, name);
     const current = flags.context?.trim() || file.current;
     const json = contextJson(name, context, current);

@@ -11,11 +11,13 @@ export default class TcInvite extends BaseCommand {
   static override description =
     "Run it on the server's machine that has ca.pem. The command holds a token that works " +
     "once; whoever uses it first gets the certificate, so pass it on like a password. The " +
-    "server needs no restart. Clients can also be invited to a server of `serve --bootstrap`.";
+    "server needs no restart. Clients can also be invited to a server of `serve --bootstrap`; " +
+    "if that has a standby, name both with --server, which the printed command then includes.";
   static override examples = [
     "lockd tc invite ap",
     "lockd tc invite us --standby",
     "lockd tc invite --client worker-1 -n orders=rw",
+    "lockd tc invite --client worker-2 --server locks-a,locks-b",
     "lockd tc invite --client admin --coordinator --rw-all",
   ];
   static override args = { name: requiredArg("name of the island or client") };
