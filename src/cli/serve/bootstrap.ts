@@ -9,16 +9,18 @@ import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { expandHome, expandStoreUrl } from "../../platform/home-directory.ts";
-import { shellWord, withoutSecrets, withoutToken } from "../../platform/text.ts";
+import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import { admissionOf, bundleProblems } from "../../security/inspect-bundle.ts";
 import type { BootstrapFiles, BootstrapStore } from "../../server/node/bootstrap.ts";
 import { resolveConfigPath, serverPathsIn } from "../auth/bundle-paths.ts";
-import { loadConfig } from "../connection/config-file.ts";
+import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { asLines } from "../output/plain-text.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
+import { bootstrapConfigText } from "./bootstrap-config.ts";
 import type { ConfigConflict } from "./config-conflicts.ts";
 import { listenAddressOf } from "./listener-options.ts";
-import { configText, readSettings, type SettingValues, settingReaders } from "./settings.ts";
+import { serveOptionsOf } from "./serve-options.ts";
+import { readSettings, type SettingValues } from "./settings.ts";
 
 export interface BootstrapInput {
   readonly directory: string;
@@ -37,21 +39,14 @@ export async function bootstrap(input: BootstrapInput): Promise<BootstrapFiles> 
   const { provided, env, nowMs, telemetry } = input;
   const files = filesOf(input);
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
-  // A mistyped store must not end up in the file.
+  // A mistyped store or address leaves no file behind.
   const store = provided.store.text.trim();
   if (store !== "") parseStoreUrl(expandStoreUrl(store, env));
-  const text = configText({
-    // A SAS token or a password is a secret, and has to be provided again at each start.
-    store: withoutToken(store) || "mem://",
-    ...(existsSync(files.config) ? {} : addressOf(provided)),
-    bundle: files.server,
-    "denylist-path": files.denylist,
-    "tc-client-bundle": files.tcClient,
-  });
+  if (!existsSync(files.config)) listenAddressOf(provided, true);
   const { bootstrapNode } = await import("../../server/node/bootstrap.ts");
   await bootstrapNode({
     files,
-    configText: text,
+    configText: () => checkedConfigText(files, input),
     store: () => storeOf(files, input),
     nowMs,
     telemetry,
@@ -83,25 +78,29 @@ async function storeOf(
 ): Promise<BootstrapStore | undefined> {
   const none = { path: undefined, values: {} };
   const config = existsSync(files.config) ? await loadConfig(files.config, env) : none;
-  const explicit = Object.entries(provided).filter(([, { source }]) => source !== "default");
-  const flags = Object.fromEntries(explicit.map(([name, { text }]) => [name, text]));
-  const settings = readSettings({ flags, env, config });
+  const settings = settingsWith(config, provided, env);
   const store = settings.store.text.trim();
   if (store === "") return undefined;
   const blobs = blobSettingsOf(settings, env);
   return { url: expandStoreUrl(store, env), label: withoutSecrets(store), blobs };
 }
 
-/** The listener's settings are saved, so that a later start without flags uses this address. */
-function addressOf(provided: SettingValues) {
-  const { text, isOn } = settingReaders(provided);
-  const listen = listenAddressOf(provided, true);
-  const defaults = {
-    "listen-proto": listen.proto,
-    ...(isOn("disable-mtls") && { "disable-mtls": "true" }),
+/** A later run does not change the file, so it gets only settings that a server accepts. */
+function checkedConfigText(files: BootstrapFiles, { provided, env }: BootstrapInput): string {
+  const values = {
+    store: "mem://",
+    bundle: files.server,
+    "denylist-path": files.denylist,
+    "tc-client-bundle": files.tcClient,
   };
-  if (listen.proto === "unix") return { ...defaults, listen: path.resolve(listen.path) };
-  return listen.port === 0 ? defaults : { ...defaults, listen: text("listen") };
+  serveOptionsOf(settingsWith({ path: files.config, values }, provided, env), env);
+  return bootstrapConfigText(provided, values, env);
+}
+
+function settingsWith(config: LoadedConfig, provided: SettingValues, env: NodeJS.ProcessEnv) {
+  const explicit = Object.entries(provided).filter(([, { source }]) => source !== "default");
+  const flags = Object.fromEntries(explicit.map(([name, { text }]) => [name, text]));
+  return readSettings({ flags, env, config });
 }
 
 /** What a bootstrapped server prints once it listens: how to connect the next machine. */

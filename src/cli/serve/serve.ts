@@ -10,6 +10,7 @@ import type { ServingNode } from "../../server/node/node.ts";
 import type { NodeOptions } from "../../server/node/options.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
+import { unsavedSettings } from "./bootstrap-config.ts";
 import { configConflictsOf } from "./config-conflicts.ts";
 import { ignoredSettings } from "./retired-settings.ts";
 import { serveOptionsOf } from "./serve-options.ts";
@@ -47,6 +48,7 @@ export async function serve(input: ServeInput): Promise<number> {
     settings["log-level"].source !== "flag";
   const telemetry = openLog(isQuiet ? "warn" : options.logLevel);
   const conflicts = await configConflictsOf(settings, config, env);
+  if (files !== undefined) conflicts.push(...unsavedSettings(settings, config, env));
   for (const conflict of conflicts)
     telemetry.warn("cli.root", "config.overridden", { ...conflict });
   for (const key of ignoredSettings(input.flags, env, config)) {

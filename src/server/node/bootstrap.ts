@@ -31,8 +31,8 @@ export interface BootstrapStore {
 
 export interface BootstrapOptions {
   readonly files: BootstrapFiles;
-  /** The content of the config file, if that has to be created. */
-  readonly configText: string;
+  /** The content of the config file, if that has to be created; the bundles exist by then. */
+  configText(): string;
   /** The store that the server will use, if any. Called only before a CA is created. */
   store(): Promise<BootstrapStore | undefined>;
   readonly nowMs: number;
@@ -47,7 +47,7 @@ const yearMs = 8760 * 3_600_000;
  */
 export async function bootstrapNode(options: BootstrapOptions): Promise<void> {
   const { files, nowMs, telemetry } = options;
-  if (missingFiles(files).includes("ca")) await refuseEncryptedStore(options);
+  if (missingFiles(files).includes("ca")) await refuseStoreOfOtherCa(options);
   // The lock is taken only if there is work, because a complete directory may be read-only.
   if (missingFiles(files).length > 0) {
     const writers = await writersOf(options);
@@ -77,22 +77,33 @@ function missingFiles(files: BootstrapFiles): (keyof BootstrapFiles)[] {
 }
 
 /**
- * A new CA has a new storage key, which cannot read an encrypted store. Creating one would also
- * hide that the old CA is lost.
+ * A new CA has a new storage key, which cannot read an encrypted store, and its server would refuse
+ * the clients of the store's other servers. Creating one would also hide that the old CA is lost.
  */
-async function refuseEncryptedStore(options: BootstrapOptions): Promise<void> {
-  const { ca } = options.files;
+async function refuseStoreOfOtherCa(options: BootstrapOptions): Promise<void> {
+  const { ca, server } = options.files;
   const store = await options.store();
-  if (store === undefined) return;
-  const { storeEncryption } = await import("../../storage/open.ts");
-  const keyIds = (await storeEncryption(store.url, { settings: store.blobs }))?.keyIds;
+  const reason = store && (await signOfOtherCa(store));
   // Another server that starts at the same time may have made both the CA and the store.
-  if (keyIds === undefined || existsSync(ca)) return;
+  if (reason === undefined || existsSync(ca)) return;
   throw new UsageError(
-    `${store.label} is encrypted with the storage key ${keyIds.join(" and ")}, which a ` +
-      `new CA would not have, so none is made; put ${ca} back from your backup, or serve ` +
-      "another store",
+    `${reason}, so no CA is made. For a second server, run 'lockd auth new server --hosts ` +
+      `THIS_HOST --out second.pem' on the first host, copy that file to ${server}, and start ` +
+      `again. If this is the first host, put ${ca} back from your backup, or serve another store`,
   );
+}
+
+async function signOfOtherCa({ url, label, blobs }: BootstrapStore): Promise<string | undefined> {
+  const { storeEncryption } = await import("../../storage/open.ts");
+  const keyIds = (await storeEncryption(url, { settings: blobs }))?.keyIds.join(" and ");
+  if (keyIds) return `${label} is encrypted with the storage key ${keyIds}, which a new CA lacks`;
+  const location = await (await import("../../storage/store-location.ts")).locationOf(url);
+  if (location.kind !== "log") return undefined;
+  const { readLogOwner, openError } = await import("../../storage/log/open-log.ts");
+  const owner = await readLogOwner(location.url, { settings: blobs }).catch((error: unknown) => {
+    throw openError(error);
+  });
+  return owner?.cas?.length ? `${label} is served by ${owner.node}, which has a CA` : undefined;
 }
 
 async function writersOf({ files, configText, nowMs }: BootstrapOptions) {
@@ -113,8 +124,9 @@ async function writersOf({ files, configText, nowMs }: BootstrapOptions) {
     tcClient: (file: string) => writeClient(file, ca(), subject("lockd-tc-client", 1)),
     denylist: (file: string) => replaceFile(file, "", { durable: true }),
     async config(file: string) {
+      const text = configText();
       await writing(file, () => makeDirectory(path.dirname(file), 0o700, "owner"));
-      await replaceFile(file, configText, { durable: true });
+      await replaceFile(file, text, { durable: true });
     },
   };
 }

@@ -9,7 +9,7 @@ import type { LogUrl } from "../store-url.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
 import type { LogFrame, LogPosition } from "./log-frame.ts";
-import { getFrames, hasFrame, highestFrame, type LogNode } from "./log-handle.ts";
+import { getFrames, hasFrame, highestFrame, type LogHandle, type LogNode } from "./log-handle.ts";
 import { type LogPorts, logTimes } from "./log-ports.ts";
 import { LogRequests } from "./log-requests.ts";
 import { LogStandby, unwrapOutcomeUnknown } from "./log-standby.ts";
@@ -173,10 +173,23 @@ async function openExclusively(node: OpenNode): Promise<LogStore> {
 }
 
 /** Undefined for a plaintext store, and where there is none. @throws StoreFailure */
-export async function readLogMetadata(url: LogUrl, options: PersistentStoreOptions["log"]) {
+export function readLogMetadata(url: LogUrl, options: PersistentStoreOptions["log"]) {
+  return readLog(url, options, (handle) => handle.position.keyNote);
+}
+
+/** The server that owns the log, unless its lease has ended. @throws StoreFailure */
+export function readLogOwner(url: LogUrl, options: PersistentStoreOptions["log"]) {
+  return readLog(url, options, (handle) => handle.liveOwner()?.owner);
+}
+
+async function readLog<Result>(
+  url: LogUrl,
+  options: PersistentStoreOptions["log"],
+  read: (handle: LogHandle) => Result,
+): Promise<Result> {
   const node = await openNode(url, { accessMode: "shared", log: options });
   try {
-    return (await retryIfOutdated(() => openHandle(node, {}))).position.keyNote;
+    return read(await retryIfOutdated(() => openHandle(node, {})));
   } finally {
     await node.close();
   }

@@ -8,11 +8,13 @@ import {
   connectHelpFor,
   connectHelpText,
 } from "../../../src/cli/serve/bootstrap.ts";
+import { unsavedSettings } from "../../../src/cli/serve/bootstrap-config.ts";
 import { configConflictsOf } from "../../../src/cli/serve/config-conflicts.ts";
 import { serveOptionsOf } from "../../../src/cli/serve/serve-options.ts";
 import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
 import { openTelemetry } from "../../../src/platform/telemetry.ts";
 import { openStore, storeEncryption } from "../../../src/storage/open.ts";
+import { openStandby } from "../../../src/storage/standby.ts";
 import { at, inspect, issue, run, textAt, useAuthPlace } from "../auth/auth-sandbox.ts";
 
 useAuthPlace();
@@ -70,6 +72,67 @@ test.each<[Flags, object]>([
   [{ "disable-mtls": "true" }, { listen: { host: "127.0.0.1" }, tls: undefined }],
 ])("after a first start with %j, one without flags has %j", async (flags, nodeOptions) => {
   expect(serveOptionsOf((await boot({}, flags)).settings, {})).toMatchObject(nodeOptions);
+});
+
+test("the config file has the given flags, with absolute paths, and nothing else", async () => {
+  const given = {
+    store: "disk:///srv/l",
+    self: "https://a:9341",
+    "metrics-listen": ":9342",
+    "otlp-endpoint": "https://traces:4318",
+    "connguard-enabled": "false",
+  };
+  const { config } = await boot({}, { ...given, "tc-trust-dir": "trusted" });
+  expect(config.values).toEqual({
+    ...given,
+    "tc-trust-dir": `${process.cwd()}/trusted`,
+    bundle: at("server.pem"),
+    "denylist-path": at("server.denylist"),
+    "tc-client-bundle": at("tc-client.pem"),
+  });
+});
+
+test.each<Flags>([
+  { "azure-key": "hunter2", "azure-sas-token": "hunter2" },
+  { "azure-endpoint": "https://a.example/?sv=1&sig=hunter2" },
+  { "tc-witness": "postgres://u:hunter2@db/locks" },
+  { "otlp-endpoint": "https://u:hunter2@traces" },
+  { "otlp-endpoint": "https://traces/v1/traces?key=hunter2" },
+  { "otlp-endpoint": "https://traces/hunter2/v1/traces" },
+])("the secret in %j is not saved", async (flags) => {
+  await boot({}, flags);
+  expect(textAt("config.yaml")).not.toContain("hunter2");
+  expect(textAt("config.yaml")).toContain("Secrets are not saved: give LOCKD_");
+});
+
+test("a flag that the server refuses is not saved, so the corrected one is", async () => {
+  await expect(boot({}, { "max-ttl": "soon" })).rejects.toThrow("max-ttl");
+  expect((await boot({}, { "max-ttl": "1h" })).settings["max-ttl"].text).toBe("1h");
+});
+
+test("a later run with other flags says that the file was not changed", async () => {
+  const first = { self: "https://a:1", "tc-trust-dir": "trusted", listen: "127.0.0.1:0" };
+  const { config } = await boot({}, first);
+  const unsaved = (flags: Flags) =>
+    unsavedSettings(readSettings({ flags, env: {}, config }), config, {});
+  expect(unsaved({ ...first, "max-ttl": "30m", "azure-key": "hunter2" })).toEqual([]);
+  expect(unsaved({ ...first, self: "https://b:1" })).toEqual([
+    {
+      problem: expect.stringContaining("config.yaml was not changed"),
+      fix: expect.stringMatching(/there self: "https:..b:1"$/),
+    },
+  ]);
+});
+
+test("a second host gets no CA for a plaintext store whose server has one", async () => {
+  const store = `disk://${at("../store")}?shared=1`;
+  const standby = await openStandby(store, {});
+  const taken = await standby.take({ node: "a", endpoints: [], leaseMs: 600_000, cas: ["ca"] });
+  const refusal = await boot({}, { store }).catch((error: Error) => error.message);
+  if ("store" in taken) await taken.store.close();
+  await standby.close();
+  expect(refusal).toMatch(/served by a.*lockd auth new server.*copy that file to \S+server.pem/);
+  expect(existsSync(at(""))).toBe(false);
 });
 
 test("a mistyped address makes nothing", async () => {
