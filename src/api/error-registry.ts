@@ -495,8 +495,8 @@ export const errorRegistry = {
     "pass queue, message_id, lease_id and meta_etag as the delivery gave them",
   ),
   invalid_content_type: rejected(
-    "the body of enqueue is not multipart",
-    'send multipart/related with the parts "meta" and "payload"',
+    "the body of enqueue is neither JSON nor multipart",
+    'send application/json, or multipart/related with the parts "meta" and "payload"',
   ),
   multipart_error: rejected(
     "the multipart body has no boundary, is malformed or truncated",

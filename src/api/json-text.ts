@@ -7,7 +7,7 @@ import { isUtf8 } from "node:buffer";
 
 /** A JSON value that would not survive JSON.parse and JSON.stringify unchanged. */
 export class JsonText {
-  /** Without white space outside strings. */
+  /** The parsers of this file leave out white space outside strings. */
   readonly text: string;
 
   constructor(text: string) {
@@ -88,12 +88,14 @@ export function parseJson(text: string, names: readonly string[]): unknown {
 }
 
 /** The text of each field of a valid JSON object; of duplicates, the last. */
-export function fieldTexts(json: string): ReadonlyMap<string, string> {
+export function fieldTexts(json: string, { keepsSpace = false } = {}): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
   for (let at = json.indexOf('"'); at !== -1; ) {
     const nameEnd = stringEnd(json, at);
-    const { compact, end } = valueAt(json, json.indexOf(":", nameEnd) + 1);
-    texts.set(JSON.parse(json.slice(at, nameEnd)), compact);
+    const begin = json.indexOf(":", nameEnd) + 1;
+    const { compact, end } = valueAt(json, begin);
+    const text = keepsSpace ? json.slice(begin, end).trim() : compact;
+    texts.set(JSON.parse(json.slice(at, nameEnd)), text);
     at = json.indexOf('"', end);
   }
   return texts;

@@ -15,6 +15,8 @@ export interface OutlineRules {
   readonly code: ErrorCode;
   /** Limit of values and field names together. */
   readonly valuesMax: number;
+  /** Limit of the nesting; default `bodyDepthMax`. */
+  readonly depthMax?: number;
   /** Receives the field `namespace` of the outermost object as soon as it has been read. */
   readonly onNamespace?: (namespace: string) => void;
 }
@@ -61,7 +63,7 @@ export class JsonOutline {
 
   /** Counts the value that begins just before `at`, and skips it unless it is a container. */
   #value(bytes: Uint8Array, at: number): number {
-    const { code, valuesMax, onNamespace } = this.#rules;
+    const { code, valuesMax, depthMax = bodyDepthMax, onNamespace } = this.#rules;
     const first = bytes[at - 1];
     this.#values += 1;
     if (this.#values > valuesMax) {
@@ -76,8 +78,8 @@ export class JsonOutline {
       return scan.scalarEndFrom(bytes, at, bytes.length);
     }
     this.#depth += 1;
-    if (this.#depth <= bodyDepthMax) return at;
-    throw failure(code, `the JSON is nested more than ${bodyDepthMax} levels deep`);
+    if (this.#depth <= depthMax) return at;
+    throw failure(code, `the JSON is nested more than ${depthMax} levels deep`);
   }
 
   /** Returns the offset after the string, or one beyond the chunk if the string continues. */

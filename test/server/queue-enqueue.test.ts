@@ -143,7 +143,7 @@ describe("enqueue", () => {
   });
 
   test.each([
-    ["application/json", "invalid_content_type"],
+    ["text/plain", "invalid_content_type"],
     ["multipart", "invalid_content_type"],
     ["", "invalid_content_type"],
     ["multipart/related", "multipart_error"],

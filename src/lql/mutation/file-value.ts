@@ -1,6 +1,7 @@
 /** Contents of local files as JSON strings, streamed. */
 import { failure } from "../../api/errors.ts";
 import { utf8Text } from "../../platform/bytes/buffers.ts";
+import { base64Chunks } from "../../platform/bytes/chunks.ts";
 import {
   type Encoding,
   encodingOf,
@@ -19,7 +20,7 @@ const utf8Mark = Buffer.from("\ufeff");
 export async function* fileString(value: FileValue, open: OpenFile): AsyncGenerator<Uint8Array> {
   const asText = value.mode === "text" || (value.mode === "auto" && (await isText(value, open)));
   yield quoteMark;
-  yield* asText ? escapedText(value, open) : base64Text(open(value.file));
+  yield* asText ? escapedText(value, open) : base64Chunks(open(value.file));
   yield quoteMark;
 }
 
@@ -75,15 +76,4 @@ async function* escapedText({ file }: FileValue, open: OpenFile): AsyncGenerator
     const detail = `${error.message} (base64file: takes any bytes)`;
     throw failure("invalid_document", detail, { cause: error });
   }
-}
-
-async function* base64Text(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  let rest = Buffer.alloc(0);
-  for await (const chunk of source) {
-    const bytes = rest.length === 0 ? Buffer.from(chunk) : Buffer.concat([rest, chunk]);
-    const whole = bytes.length - (bytes.length % 3);
-    if (whole > 0) yield Buffer.from(bytes.subarray(0, whole).toString("base64"), "latin1");
-    rest = Buffer.from(bytes.subarray(whole));
-  }
-  if (rest.length > 0) yield Buffer.from(rest.toString("base64"), "latin1");
 }

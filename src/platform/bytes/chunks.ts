@@ -20,3 +20,15 @@ export async function* abortableChunks(
     yield chunk;
   }
 }
+
+/** The base64 text of a stream, in ASCII. */
+export async function* base64Chunks(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let rest = Buffer.alloc(0);
+  for await (const chunk of source) {
+    const bytes = rest.length === 0 ? Buffer.from(chunk) : Buffer.concat([rest, chunk]);
+    const whole = bytes.length - (bytes.length % 3);
+    if (whole > 0) yield Buffer.from(bytes.subarray(0, whole).toString("base64"), "latin1");
+    rest = Buffer.from(bytes.subarray(whole));
+  }
+  if (rest.length > 0) yield Buffer.from(rest.toString("base64"), "latin1");
+}

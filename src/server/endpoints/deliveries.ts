@@ -1,4 +1,4 @@
-/** The dequeue and subscribe endpoints, which send deliveries as a multipart response. */
+/** The dequeue and subscribe endpoints, which send deliveries as multipart or as JSON. */
 
 import assert from "node:assert";
 import { randomUUID } from "node:crypto";
@@ -6,22 +6,25 @@ import { setImmediate } from "node:timers/promises";
 import { failure } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { BodyOut } from "../../api/lockd.ts";
-import { writeFields } from "../../api/operations/fields.ts";
-import { deliveredState, queueCalls } from "../../api/operations/queues.ts";
-import type { Delivery, DeliveryStream, ServedQueues } from "../../api/queues.ts";
+import { type Json, writeFields } from "../../api/operations/fields.ts";
+import { deliveredState, queueCalls, receipt } from "../../api/operations/queues.ts";
+import type { Delivery, DeliveryStream, DequeueRequest, ServedQueues } from "../../api/queues.ts";
 import { ClientGone, type Exchange, StreamBroken } from "../http/exchange.ts";
-import { lentChunks } from "../http/response-streams.ts";
+import { exactChunks } from "../http/response-streams.ts";
 import { headerFlag, requestReader } from "./from-table.ts";
+import { formatReader, JsonMessageWriter } from "./json-messages.ts";
 
-const readBody = requestReader(queueCalls.dequeue);
+const readDequeue = formatReader(queueCalls.dequeue);
+const readSubscribe = requestReader(queueCalls.subscribe);
 
-async function readRequest(exchange: Exchange) {
-  const request = await readBody(exchange);
+/** Adds what the headers and the path say. */
+function completed(request: DequeueRequest, exchange: Exchange, withState: boolean) {
   const { txnLocal, txnBound } = queueCalls.dequeue.request;
   return {
     ...request,
     txnLocal: request.txnLocal ?? headerFlag(exchange, txnLocal),
     txnBound: request.txnBound ?? headerFlag(exchange, txnBound),
+    withState,
   };
 }
 
@@ -29,10 +32,10 @@ export async function dequeue(
   exchange: Exchange,
   operation: typeof queueCalls.dequeue,
 ): Promise<void> {
-  const withState = operation === queueCalls.dequeueWithState;
-  const request = { ...(await readRequest(exchange)), withState };
+  const read = await readDequeue(exchange);
+  const request = completed(read.request, exchange, operation === queueCalls.dequeueWithState);
   const { queues } = exchange.lockdFor(operation, request);
-  await sendBatch(queues, exchange, await queues.dequeue(request, exchange));
+  await sendBatch(queues, exchange, await queues.dequeue(request, exchange), read.isJson);
 }
 
 /** A small batch goes out in one write, a large one as the client reads. */
@@ -40,11 +43,21 @@ async function sendBatch(
   queues: ServedQueues,
   exchange: Exchange,
   deliveries: readonly Delivery[],
+  isJson: boolean,
 ): Promise<void> {
   exchange.responseCorrelationId = deliveries[0]?.correlationId ?? exchange.responseCorrelationId;
   const waiting = [...deliveries];
   try {
     if (exchange.response.destroyed) throw new ClientGone();
+    if (isJson) {
+      const json = new JsonMessageWriter(exchange, ['{"messages":[', "]}"]);
+      for (const delivery of deliveries) {
+        waiting.shift();
+        await json.write({ ...messageFields(delivery), receipt: receiptOf(delivery) }, delivery);
+      }
+      json.end();
+      return;
+    }
     const joined = joinedBatch(deliveries);
     if (joined !== undefined) {
       waiting.length = 0;
@@ -98,7 +111,7 @@ export async function subscribe(
   operation: typeof queueCalls.subscribe,
 ): Promise<void> {
   const withState = operation === queueCalls.subscribeWithState;
-  const request = { ...(await readRequest(exchange)), withState };
+  const request = completed(await readSubscribe(exchange), exchange, withState);
   const { queues } = exchange.lockdFor(operation, request);
   const stream = await queues.subscribe(request, exchange.endless);
   const closeStream = (): void => void stream.close().catch(() => {});
@@ -161,10 +174,20 @@ function newBoundary(): string {
 
 /** JSON of the meta part. Add no fields: an existing client rejects more than 4096 bytes. */
 function deliveryMeta(delivery: Delivery): string {
+  return `${printJson({ message: messageFields(delivery) })}\n`;
+}
+
+function messageFields(delivery: Delivery): Json {
   const message = writeFields(queueCalls.dequeue.response, delivery);
   const { state } = delivery;
   if (state !== undefined) Object.assign(message, writeFields(deliveredState, state));
-  return `${printJson({ message })}\n`;
+  return message;
+}
+
+/** The body of the delivery's ack, nack or extend. */
+function receiptOf({ state, ...delivery }: Delivery): Json {
+  const ofState = { stateLeaseId: state?.leaseId, stateFencingToken: state?.fencingToken };
+  return writeFields(receipt, { ...delivery, ...ofState });
 }
 
 /** The values in the headers of a payload part. */
@@ -236,7 +259,9 @@ export class DeliveryWriter {
       }
       this.#isInPayload = true;
       await this.#exchange.write(head);
-      await this.#stream(payload, payloadBytes);
+      for await (const chunk of exactChunks(payload, payloadBytes)) {
+        await this.#exchange.write(chunk);
+      }
       await this.#exchange.write(tail);
       this.#isInPayload = false;
     } finally {
@@ -261,17 +286,5 @@ export class DeliveryWriter {
     const headers = ["Content-Type", type, "X-Accel-Buffering", "no"];
     if (!response.destroyed) response.writeHead(200, this.#exchange.head(headers, undefined));
     return `--${this.#boundary}`;
-  }
-
-  /** Checks the length: one byte too few or too many would corrupt the framing. */
-  async #stream(payload: BodyOut, announced: number): Promise<void> {
-    let left = announced;
-    const chunks = payload instanceof Uint8Array ? [payload] : lentChunks(payload);
-    for await (const chunk of chunks) {
-      left -= chunk.length;
-      if (left < 0) break;
-      await this.#exchange.write(chunk);
-    }
-    if (left !== 0) throw new Error("a payload is not as long as its record says");
   }
 }

@@ -5,6 +5,7 @@ import { printJson } from "../../api/json-text.ts";
 import type { BodyIn } from "../../api/lockd.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
+import type { EnqueueRequest } from "../../api/queues.ts";
 import { MultipartDecoder, MultipartReader } from "../../platform/multipart/multipart-decoder.ts";
 import { MalformedMultipart, parseHeaderValue } from "../../platform/multipart/part-headers.ts";
 import { isPlainCoding, unsupportedEncoding } from "../http/content-coding.ts";
@@ -15,30 +16,42 @@ import { eventStream } from "../http/response-streams.ts";
 import { bodyBytesMaxDefault, collectedBodyBytesMax } from "../limits.ts";
 import { DeliveryWriter, dequeue, subscribe } from "./deliveries.ts";
 import { bodyReader, jsonOf, plainRoute, requestReader, routesOf } from "./from-table.ts";
+import { formatReader, JsonMessageWriter, readJsonEnqueue } from "./json-messages.ts";
 
 /** Interval of keepalive comments on an event stream. */
 const eventKeepAliveMs = 20_000;
 
 const readMeta = bodyReader(queueCalls.enqueue, { ignoresUnknown: true });
 
+/** The second type is what `curl -d` and Python's urllib send unless they are told otherwise. */
+const jsonTypes = /^application\/(json|x-www-form-urlencoded)\s*(;|$)/i;
+
 async function enqueue(exchange: Exchange): Promise<void> {
-  const boundary = boundaryOf(exchange.header("content-type"));
+  const contentType = exchange.header("content-type");
+  if (jsonTypes.test(contentType ?? "")) {
+    const { request, payload } = await readJsonEnqueue(exchange);
+    return await enqueueMessage(exchange, request, payload);
+  }
+  const boundary = boundaryOf(contentType);
   const body = bodyChunks(exchange);
   try {
     const form = await readEnqueueForm(body, boundary);
-    const request = readMeta(form.meta ?? "{}", exchange);
-    const { queues } = exchange.lockdFor(queueCalls.enqueue, request);
-    const result = await queues.enqueue(request, form.payload, exchange);
-    const json = writeFields(queueCalls.enqueue.response, result);
-    // `duplicate` is sent only to clients that gave a dedupe key; older clients do not know it.
-    if (request.dedupeKey === undefined) json.duplicate = undefined;
-    exchange.responseCorrelationId = result.correlationId;
-    exchange.json(200, `${JSON.stringify(json)}\n`, []);
+    await enqueueMessage(exchange, readMeta(form.meta ?? "{}", exchange), form.payload);
   } finally {
     await body.return?.();
   }
   // Drain whatever follows the payload, so that the connection can be reused.
   discardBody(exchange.request);
+}
+
+async function enqueueMessage(exchange: Exchange, request: EnqueueRequest, payload: BodyIn) {
+  const { queues } = exchange.lockdFor(queueCalls.enqueue, request);
+  const result = await queues.enqueue(request, payload, exchange);
+  const json = writeFields(queueCalls.enqueue.response, result);
+  // `duplicate` is sent only to clients that gave a dedupe key; older clients do not know it.
+  if (request.dedupeKey === undefined) json.duplicate = undefined;
+  exchange.responseCorrelationId = result.correlationId;
+  exchange.json(200, `${JSON.stringify(json)}\n`, []);
 }
 
 const readWatch = requestReader(queueCalls.watch);
@@ -63,19 +76,22 @@ async function watch(exchange: Exchange): Promise<void> {
   }
 }
 
-const readShow = requestReader(queueCalls.deadLetter);
+const readShow = formatReader(queueCalls.deadLetter);
 
-/** Sends one dead letter with its payload, in the multipart format of a delivery. */
+/** Sends one dead letter with its payload, in either format of a delivery. */
 async function showDeadLetter(exchange: Exchange): Promise<void> {
-  const request = await readShow(exchange);
+  const { request, isJson } = await readShow(exchange);
   const { queues } = exchange.lockdFor(queueCalls.deadLetter, request);
   const { letter, payload } = await queues.deadLetter(request, exchange);
   exchange.responseCorrelationId = letter.correlationId;
+  const fields = writeFields(queueCalls.deadLetter.response, letter);
+  if (isJson) {
+    const json = new JsonMessageWriter(exchange, ['{"letter":', "}"]);
+    await json.write(fields, { ...letter, payload });
+    return json.end();
+  }
   const writer = new DeliveryWriter(exchange);
-  const json = { letter: writeFields(queueCalls.deadLetter.response, letter) };
-  const { payloadBytes, payloadContentType } = letter;
-  const meta = `${printJson(json)}\n`;
-  await writer.write({ meta, payload, payloadBytes, payloadContentType });
+  await writer.write({ ...letter, payload, meta: `${printJson({ letter: fields })}\n` });
   writer.end();
 }
 
@@ -104,7 +120,8 @@ function boundaryOf(contentType: string | undefined): string {
   const type = parseHeaderValue(contentType ?? "");
   if (type === undefined || !/^multipart\/[^\s/]+$/.test(type.main)) {
     const shown = JSON.stringify((contentType ?? "").slice(0, 100));
-    throw failure("invalid_content_type", `content type ${shown} is not multipart/related`);
+    const detail = `content type ${shown} is neither application/json nor multipart/related`;
+    throw failure("invalid_content_type", detail);
   }
   const boundary = type.parameters.get("boundary") ?? "";
   if (/^[\x20-\x7e]*[\x21-\x7e]$/.test(boundary) && boundary.length <= boundaryLengthMax) {

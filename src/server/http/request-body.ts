@@ -99,14 +99,15 @@ function join(parts: readonly Buffer[]): Buffer {
 
 /**
  * A JSON body as text. A release or a nack must not fail for a garbled byte in a free-text field,
- * so bytes that are not UTF-8 become U+FFFD.
+ * so bytes that are not UTF-8 become U+FFFD, unless `isExact` is set.
  */
 export async function collectText(
   exchange: Exchange,
   bytesMax: number,
   code: ErrorCode,
+  isExact = false,
 ): Promise<string> {
-  return bodyText(await collect(exchange, bytesMax, code), code, false);
+  return bodyText(await collect(exchange, bytesMax, code), code, isExact);
 }
 
 /** `isExact` refuses invalid Unicode; use it for text that is stored. @throws `code` */

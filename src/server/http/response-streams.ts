@@ -51,6 +51,17 @@ export function lentChunks(body: BodyOutStream): AsyncIterable<Uint8Array> {
   return (body as BodyStream).lent?.() ?? body;
 }
 
+/** Like `lentChunks`, but checks the length: a byte too few or too many would corrupt a message. */
+export async function* exactChunks(payload: BodyOut, size: number): AsyncGenerator<Uint8Array> {
+  let left = size;
+  for await (const chunk of payload instanceof Uint8Array ? [payload] : lentChunks(payload)) {
+    left -= chunk.length;
+    if (left < 0) break;
+    yield chunk;
+  }
+  if (left !== 0) throw new Error("a payload is not as long as its record says");
+}
+
 /**
  * A response of server-sent events. Headers, including `more`, are sent at once. `send` waits for a
  * slow client, so that no more than one socket buffer is queued. A periodic keepalive comment lets

@@ -41,7 +41,7 @@ export function httpEnqueueCases(http: HttpFixture): void {
     const whole = queue.form({ queue: queue.queue }, "x".repeat(500));
     const refused = (form: string, type: string) =>
       http.refused(queue.send(form, { "Content-Type": type }));
-    expect(await refused("{}", "application/json")).toBe("400 invalid_content_type");
+    expect(await refused("{}", "text/plain")).toBe("400 invalid_content_type");
     expect(await refused(whole, "multipart/related")).toBe("400 multipart_error");
     for (const cut of [whole.slice(0, -20), whole.slice(0, 40), "", "no form"]) {
       expect(await refused(cut, "multipart/related; boundary=b")).toBe("400 multipart_error");
