@@ -1,7 +1,17 @@
 /** The Ink components: they draw the view model and dispatch key presses. */
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Box, type Key, Text, type TextProps, useApp, useInput, usePaste, useStdout } from "ink";
+import {
+  Box,
+  type Key,
+  Text,
+  type TextProps,
+  useApp,
+  useInput,
+  usePaste,
+  useStdin,
+  useStdout,
+} from "ink";
 import { memo, type ReactNode, useEffect, useRef, useSyncExternalStore } from "react";
 import type { Dashboard } from "./dashboard.ts";
 import { type Glyphs, type Line, sameLine, type Tone } from "./view/line.ts";
@@ -20,8 +30,31 @@ export function KeyListener({ dispatch, children }: KeyListenerProps) {
     for (const press of keyPresses(input, key)) dispatch({ kind: "key", press });
   });
   usePaste((text) => dispatch({ kind: "pasted", text }));
+  const { stdin } = useStdin();
+  useEffect(() => {
+    const onData = (chunk: Buffer | string): void => {
+      const name = rareKeys.get(String(chunk));
+      if (name !== undefined) dispatch({ kind: "key", press: { name, text: "" } });
+    };
+    stdin.on("data", onData);
+    return () => void stdin.off("data", onData);
+  }, [stdin, dispatch]);
   return <>{children}</>;
 }
+
+/** Sequences that Ink drops: those of PuTTY's rxvt mode, and of the SCO, Hurd and Sun consoles. */
+const rareKeys = new Map<string, KeyPress["name"]>([
+  ["\u001b[214z", "home"],
+  ["\u001bOw", "end"],
+  ["\u001b[Y", "end"],
+  ["\u001b[220z", "end"],
+  ["\u001b[I", "pageUp"],
+  ["\u001b[V", "pageUp"],
+  ["\u001b[216z", "pageUp"],
+  ["\u001b[G", "pageDown"],
+  ["\u001b[U", "pageDown"],
+  ["\u001b[222z", "pageDown"],
+]);
 
 const namedKeys: readonly (readonly [keyof Key, KeyPress["name"]])[] = [
   ["upArrow", "up"],

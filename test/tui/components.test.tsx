@@ -74,6 +74,10 @@ test.each([
   ["\u001b[6~", "pageDown"],
   ["\u001b[H", "home"],
   ["\u001b[F", "end"],
+  ...["OH", "[1~", "[7~", "[1;5H", "[214z"].map((rest) => [`\u001b${rest}`, "home"]),
+  ...["OF", "[4~", "[8~", "[1;5F", "Ow", "[Y", "[220z"].map((rest) => [`\u001b${rest}`, "end"]),
+  ...["[[5~", "[I", "[V", "[216z"].map((rest) => [`\u001b${rest}`, "pageUp"]),
+  ...["[[6~", "[G", "[U", "[222z"].map((rest) => [`\u001b${rest}`, "pageDown"]),
   ["\r", "enter"],
   ["\t", "tab"],
   ["\u001b[Z", "backTab"],
@@ -82,7 +86,7 @@ test.each([
   ["\u0006", "pageDown"],
   ["\u0002", "pageUp"],
   ["\u001b", "escape"],
-])("%j is %s", async (sent, name) => {
+])("%j is %s", async (sent = "", name) => {
   const { stdin, events } = await listening();
   stdin.write(sent);
   await until(() => events.length > 0);

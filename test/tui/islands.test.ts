@@ -169,6 +169,11 @@ describe("losing an island", () => {
     expect(rowOf(driver.type("5").screen)).toMatch(/ -$/);
   });
 
+  test("a voter that is down is in the headline, although nothing is stuck", () => {
+    const { screen } = new ClusterDriver().hearsAll({ down: ["ap"] });
+    expect(screen).toMatch(/! Nothing is stuck on eu, but island ap \S+ does not\s+answer/);
+  });
+
   test("a lost majority is on the first screen although the selected island is down", () => {
     const driver = new ClusterDriver().hearsAll().loses(0).loses(1);
     driver.hears(2, "ap", { down: ["eu", "us"] });

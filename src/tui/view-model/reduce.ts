@@ -4,7 +4,7 @@ import { discoverIslands } from "./islands.ts";
 import { handleKeyPress, handlePaste } from "./keys.ts";
 import { applyDetail, reloadPage, withPageEvents } from "./pages.ts";
 import { applyEvents, applyPoll, applyPollFailure } from "./polls.ts";
-import { keepSelection, rowsOf } from "./rows.ts";
+import { continueToEnd, keepSelection, rowsOf } from "./rows.ts";
 import {
   type DashboardEvent,
   type DashboardState,
@@ -37,10 +37,14 @@ export function reduce(state: DashboardState, event: DashboardEvent): Update {
       return noEffects({ ...state, nowMs, notice: isOver ? undefined : notice });
     }
     case "polled": {
-      const found = discoverIslands(applyPoll(state, event), event.server);
+      const polled = applyPoll(state, event);
+      const found = discoverIslands(polled, event.server);
       const next = keepSelections(found.state);
-      const page = event.server === state.focus ? reloadPage(next) : noEffects(next);
-      return { state: page.state, effects: [...found.effects, ...page.effects] };
+      if (event.server !== state.focus) return { ...found, state: next };
+      // An outdated response leaves the state as it was.
+      const moved = polled === state ? noEffects(next) : continueToEnd(next);
+      const page = reloadPage(moved.state);
+      return { ...page, effects: [...found.effects, ...moved.effects, ...page.effects] };
     }
     case "pollFailed": {
       const found = discoverIslands(applyPollFailure(state, event), event.server);

@@ -66,6 +66,7 @@ export function keepSelection(
   selection: Selection,
   height: number,
 ): Selection {
+  if (selection.seeksEnd === true) return selection;
   const { selectedId, index, top } = selection;
   const found = selectedId === undefined ? -1 : rows.findIndex((row) => rowId(row) === selectedId);
   if (found === -1) return selectRow(rows, index, top, height);
@@ -84,10 +85,18 @@ export function moveSelection(state: DashboardState, by: number): Update {
   }
   // Going back a page selects its last row; the index is clamped when the page arrives.
   const isBack = by < 0 && by !== Number.NEGATIVE_INFINITY;
-  const selection = { ...firstSelection, index: isBack ? Number.MAX_SAFE_INTEGER : 0 };
+  const first = { ...firstSelection, seeksEnd: by === Number.POSITIVE_INFINITY };
+  const selection = isBack ? { ...firstSelection, index: Number.MAX_SAFE_INTEGER } : first;
   // The current rows stay on screen until the other page arrives.
   const next = updateServer(state, state.focus, (server) => ({ ...server, leasePages }));
   return withRefresh({ ...next, selections: { ...next.selections, keys: selection } });
+}
+
+/** After a poll, goes on to the end of the leases if the user has asked for it. */
+export function continueToEnd(state: DashboardState): Update {
+  if (state.selections.keys.seeksEnd !== true) return noEffects(state);
+  const moved = moveSelection({ ...state, screen: "keys" }, Number.POSITIVE_INFINITY);
+  return { ...moved, state: { ...moved.state, screen: state.screen } };
 }
 
 /** The page stack after moving past either end of a page; undefined if the page stays the same. */
@@ -102,8 +111,10 @@ function leasePagesAfter(
     if (wanted === Number.NEGATIVE_INFINITY) return leasePages.slice(0, 1);
     if (index === 0) return leasePages.slice(0, -1);
   }
-  const isOver = wanted >= count && wanted !== Number.POSITIVE_INFINITY && index >= count - 1;
+  const isOver = wanted === Number.POSITIVE_INFINITY || (wanted >= count && index >= count - 1);
   if (!isOver || snapshot?.cursor === undefined) return undefined;
+  // The next page is on its way.
+  if (leasePages.at(-1)?.after === snapshot.cursor) return leasePages;
   const offset = (leasePages.at(-1)?.offset ?? 0) + snapshot.leases.length;
   return [...leasePages, { after: snapshot.cursor, offset }];
 }

@@ -34,6 +34,8 @@ export interface Selection {
   readonly index: number;
   /** First row that is shown. */
   readonly top: number;
+  /** True while End is turning the pages of leases, one for each poll, to reach the last. */
+  readonly seeksEnd?: boolean;
 }
 
 export interface ServerState {

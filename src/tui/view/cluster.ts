@@ -105,7 +105,7 @@ export function ownerLines({ state }: RenderContext): readonly Line[] {
     column("ENDPOINT", 16, ({ endpoint }) => span(endpoint, "strong"), grows),
     column("ROLE", 9, role),
     right("BEHIND", 7, behind),
-    right("FRAME", 9, ({ status }) => String(status?.frame ?? "-"), { minWindowWidth: 72 }),
+    right("LOG ENTRY", 9, ({ status }) => String(status?.frame ?? "-"), { minWindowWidth: 72 }),
     column("OWNER", 12, ({ status }) => status?.owner ?? "-", { ...grows, minWindowWidth: 60 }),
   ];
   const { head, row } = table(columns, state.size.columns, servers);
@@ -133,7 +133,7 @@ export function islandLines(context: RenderContext): readonly Line[] {
   const nowMs = nowUnixMs + snapshotAgeMs(state, server);
   const { config, members } = status;
   const quorum = quorumOf(status);
-  const votes = `${quorumText(quorum)}${neededText(quorum)}; epoch ${config?.epoch}`;
+  const votes = `${quorumText(quorum)}${neededText(quorum)}`;
   const voters = voterLines(context, status, nowMs);
   return [
     ...(server === focused(state) ? [] : fieldLines(state, "as seen by", server.label, "caution")),
@@ -143,7 +143,7 @@ export function islandLines(context: RenderContext): readonly Line[] {
       : fieldLines(state, "votes", votes, quorum.answering < quorum.needed ? "bad" : "plain")),
     ...fieldLines(
       state,
-      "members",
+      "servers",
       members.map((one) => islandNameAt(status, one) ?? one).join("  ") || "none",
     ),
     ...(voters.length > 1 ? [emptyLine, ...voters] : []),
@@ -187,6 +187,7 @@ function fieldLines(
 type VoterRow = VoterSighting & Partial<IslandSighting> & { readonly store?: string };
 
 function voterLines({ state, glyphs }: RenderContext, status: IslandsStatus, nowMs: number) {
+  const voters: readonly VoterRow[] = [...status.islands, ...status.witnesses];
   const reachability = ({ reachable, seenAtMs }: VoterRow): Span => {
     if (reachable) return span("yes", "good");
     return span(seenAtMs === undefined ? "no" : `no, ${ageText(nowMs - seenAtMs)}`, "bad");
@@ -199,20 +200,24 @@ function voterLines({ state, glyphs }: RenderContext, status: IslandsStatus, now
     reachable ? span(glyphs.live, "good") : span(glyphs.lost, "bad");
   const address = ({ name = "", store, endpoint, backendHash = "" }: VoterRow): Span =>
     span(`${name} ${store ?? endpoint ?? shortHash(backendHash)}`.trim(), "strong");
+  const voterList = ({ epoch }: VoterRow): Span => {
+    if (!epoch) return span("-");
+    return epoch < (status.config?.epoch ?? 0) ? span("outdated", "caution") : span("current");
+  };
   const columns: readonly Column<VoterRow>[] = [
     column("", 1, sign),
     column("ISLAND OR WITNESS", 17, address, { grow: 1, widthMax: 48, cut: "middle" }),
     column("HASH", 12, hash, { minWindowWidth: 100 }),
     column("ROLE", 11, roleOf),
     column("ANSWERS", 11, reachability, { minWindowWidth: 52 }),
-    right("EPOCH", 5, ({ epoch }) => String(epoch || "-"), { minWindowWidth: 76 }),
-    right("LAG", 4, ({ lag }) => countCell(lag, "caution"), { minWindowWidth: 66 }),
+    column("VOTER LIST", 10, voterList, { minWindowWidth: 80 }),
+    right("UNSENT", 6, ({ lag }) => countCell(lag, "caution"), { minWindowWidth: 68 }),
     right("DOUBT", 5, (one) => countCell(one.reachable ? one.inDoubt : undefined, "bad"), {
       minWindowWidth: 59,
     }),
   ];
-  const { head, row } = table(columns, state.size.columns);
-  return [head, ...[...status.islands, ...status.witnesses].map(row)];
+  const { head, row } = table(columns, state.size.columns, voters);
+  return [head, ...voters.map(row)];
 }
 
 function roleOf({ role }: VoterRow): Span {

@@ -1,6 +1,6 @@
 /** The tables of servers, leases, queues, transactions and events. */
 import { awaitedDecider } from "../../api/deciders.ts";
-import type { OverviewLease } from "../../api/observation.ts";
+import type { OverviewLease, QrfState } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { appliedText, type TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, fitText, wrapText } from "../../cli/output/cells.ts";
@@ -32,11 +32,12 @@ import {
 } from "./line.ts";
 import {
   ageText,
-  clockText,
   compact,
+  counted,
   durationText,
   grouped,
   isAtLeast,
+  momentText,
   rateText,
 } from "./numbers.ts";
 import { type Column, column, countCell, right, type Table, table } from "./table.ts";
@@ -255,7 +256,6 @@ function participantsOf({ participants, waitsFor }: TxnSummary): Span {
 }
 
 const eventColumns: readonly Column<StoreEvent>[] = [
-  column("TIME", 8, ({ atUnixMs }) => span(clockText(atUnixMs), "faint")),
   column("WHAT", 15, ({ kind }) => span(kind.replaceAll("_", " "), toneOf(kind))),
   column("WHERE", 11, subjectCell, { grow: 3, widthMax: 70, cut: "middle" }),
   column("HOW", 12, detailOf, { grow: 2, minWindowWidth: 64 }),
@@ -269,7 +269,12 @@ function subjectCell({ namespace, key, queue, txnId }: StoreEvent): Span {
 }
 
 function eventTable({ state }: RenderContext, shown: readonly StoreEvent[]): Table<StoreEvent> {
-  return table(eventColumns, state.size.columns, shown);
+  // A narrow window has no room for the date of an older event; its page has it.
+  const timeOf = ({ atUnixMs }: StoreEvent): string =>
+    momentText(atUnixMs, serverNowMs(state)).slice(state.size.columns < 76 ? -8 : 0);
+  const width = Math.max(8, ...shown.map((event) => timeOf(event).length));
+  const time = column("TIME", width, (event: StoreEvent) => span(timeOf(event), "faint"));
+  return table([time, ...eventColumns], state.size.columns, shown);
 }
 
 /** Highlights failures and losses. */
@@ -299,11 +304,27 @@ function detailOf(event: StoreEvent, width: number): string {
   );
 }
 
+/** What the server does about its load. */
+const loadTexts: Readonly<Record<QrfState, string>> = {
+  disengaged: "normal",
+  soft_arm: "high",
+  engaged: "overloaded",
+  recovery: "recovering",
+};
+
+/** The label or, for several endpoints of one store, the owner's and the number of standbys. */
+export function serverName({ label, owners = [] }: ServerState): string {
+  const owner = owners.find(({ status }) => status?.active);
+  const standbys = owners.filter(({ status }) => status?.active === false).length;
+  if (owner === undefined || !label.includes(",")) return label;
+  return standbys === 0 ? owner.endpoint : `${owner.endpoint} + ${counted(standbys, "standby")}`;
+}
+
 export function serverTable(context: RenderContext): readonly Line[] {
   const { state } = context;
   const columns: readonly Column<ServerState>[] = [
     column("", 1, (server) => statusSymbolOf(context, server)),
-    column(serverNoun(state).toUpperCase(), 18, ({ label }) => span(label, "strong"), {
+    column(serverNoun(state).toUpperCase(), 18, (server) => span(serverName(server), "strong"), {
       grow: 1,
       widthMax: 60,
       cut: "middle",
@@ -318,7 +339,9 @@ export function serverTable(context: RenderContext): readonly Line[] {
         phase !== "live" || snapshot?.uptimeMs === undefined ? "-" : ageText(snapshot.uptimeMs),
       { minWindowWidth: 52 },
     ),
-    column("PACING", 10, ({ snapshot }) => snapshot?.qrfState ?? "-", { minWindowWidth: 90 }),
+    column("LOAD", 10, ({ snapshot }) => (snapshot ? loadTexts[snapshot.qrfState] : "-"), {
+      minWindowWidth: 90,
+    }),
     column("STORE", 10, ({ snapshot }) => snapshot?.store ?? "-", { grow: 2, minWindowWidth: 100 }),
   ];
   const { head, row } = table(columns, state.size.columns, state.servers);

@@ -19,7 +19,7 @@ import {
 } from "../view-model/state.ts";
 import { ownerText } from "./cluster.ts";
 import { lineText } from "./line.ts";
-import { clockText, grouped } from "./numbers.ts";
+import { grouped, momentText } from "./numbers.ts";
 import { linksOf, sheetOf } from "./sheets.ts";
 import { deadText, doubtText, healthSummaryOf } from "./stuck.ts";
 
@@ -71,7 +71,8 @@ function serverSentence(state: DashboardState, server: ServerState): string {
   if (server.phase === "connecting") return `${name}: connecting.`;
   if (server.phase === "passive") return `${name}: passive.`;
   if (server.phase === "lost") {
-    const since = server.polledAtMs === undefined ? "" : ` since ${clockText(server.polledAtMs)}`;
+    const { polledAtMs } = server;
+    const since = polledAtMs === undefined ? "" : ` since ${momentText(polledAtMs, state.nowMs)}`;
     return `${name}: not reachable${since}: ${clean(server.failure?.detail ?? "")}.`;
   }
   const counts = server.snapshot?.counts;
@@ -87,19 +88,20 @@ function rowSentences(state: DashboardState): readonly string[] {
     return [...(owner ? [`Store: ${owner}.`] : []), ...islandSentences(state)].map(clean);
   }
   const rows = rowsOf(state);
+  const sentence = (row: Row): string => rowSentence(row, state.nowMs);
   const { index, top } = state.selections[state.screen];
   if (rows.length === 0) return state.screen === "overview" ? [] : ["The list is empty."];
   if (state.screen === "overview") {
     // Of the leases and queues, only the selected row is read aloud.
     return rows.flatMap((row, at) => {
-      if (at === index) return [`${selectedSign}${rowSentence(row)}`];
-      return row.kind === "lease" || row.kind === "queue" ? [] : [rowSentence(row)];
+      if (at === index) return [`${selectedSign}${sentence(row)}`];
+      return row.kind === "lease" || row.kind === "queue" ? [] : [sentence(row)];
     });
   }
   const shown = rows.slice(top, top + listRows(state));
   return [
     `Row ${grouped(index + 1)} of ${grouped(rows.length)}.`,
-    ...shown.map((row, at) => `${top + at === index ? selectedSign : ""}${rowSentence(row)}`),
+    ...shown.map((row, at) => `${top + at === index ? selectedSign : ""}${sentence(row)}`),
   ];
 }
 
@@ -116,7 +118,7 @@ function islandSentences(state: DashboardState): readonly string[] {
   ];
 }
 
-function rowSentence(row: Row): string {
+function rowSentence(row: Row, nowMs: number): string {
   switch (row.kind) {
     case "server":
       return clean(row.item.label);
@@ -127,7 +129,9 @@ function rowSentence(row: Row): string {
     }
     case "contended": {
       const { owner = "nobody", waiters, waiting = [] } = row.item;
-      const who = waiting.map((one) => `, ${one.owner} since ${clockText(one.sinceUnixMs)}`);
+      const who = waiting.map(
+        (one) => `, ${one.owner} since ${momentText(one.sinceUnixMs, nowMs)}`,
+      );
       return clean(`Key ${keyId(row.item)}, held by ${owner}, ${waiters} waiting${who.join("")}.`);
     }
     case "letter":
@@ -150,7 +154,7 @@ function rowSentence(row: Row): string {
     case "event": {
       const { kind, namespace = "", key, queue, atUnixMs } = row.item;
       const where = `${namespace}/${key ?? queue ?? ""}`;
-      return clean(`${clockText(atUnixMs)} ${kind.replaceAll("_", " ")} ${where}.`);
+      return clean(`${momentText(atUnixMs, nowMs)} ${kind.replaceAll("_", " ")} ${where}.`);
     }
   }
 }

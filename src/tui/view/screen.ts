@@ -36,7 +36,14 @@ import {
   selectedLines,
   span,
 } from "./line.ts";
-import { listBody, listErrorOf, noticeLines, phaseText, statusSymbolOf } from "./lists.ts";
+import {
+  listBody,
+  listErrorOf,
+  noticeLines,
+  phaseText,
+  serverName,
+  statusSymbolOf,
+} from "./lists.ts";
 import { ageText, clockText, durationText, grouped } from "./numbers.ts";
 import { overviewBody } from "./overview.ts";
 import { linksOf, sheetOf } from "./sheets.ts";
@@ -229,9 +236,9 @@ function oneServer(context: RenderContext, server: ServerState): Line {
   ].filter((detail) => typeof detail === "string");
   // The label may be shortened, but each detail is shown whole or not at all.
   const restOf = (): string => details.map((detail) => `  ${clean(detail)}`).join("");
-  const labelWidth = Math.min(30, cellWidth(server.label));
+  const labelWidth = Math.min(30, cellWidth(serverName(server)));
   while (details.length > 0 && labelWidth + restOf().length > room) details.pop();
-  const label = cut(server.label, room - restOf().length, "middle");
+  const label = cut(serverName(server), room - restOf().length, "middle");
   return line(
     " ",
     statusSymbolOf(context, server),
@@ -333,8 +340,10 @@ function positionText(state: DashboardState): string {
   const count = rowsOf(state).length;
   if (count === 0) return "";
   const position = Math.min(state.selections[screen].index, count - 1) + 1;
-  if (screen !== "keys") return `${position} of ${grouped(count)}`;
   const { snapshot, leasePages } = focused(state);
+  const isCut =
+    screen === "queues" ? snapshot?.moreQueues : screen !== "events" && snapshot?.moreTransactions;
+  if (screen !== "keys") return `${position} of ${grouped(count)}${isCut ? "+" : ""}`;
   const offset = leasePages.at(-1)?.offset ?? 0;
   const known = `${grouped(offset + count)}${snapshot?.cursor === undefined ? "" : "+"}`;
   const all = snapshot?.counts === undefined ? known : grouped(snapshot.counts.keysMatching);

@@ -26,10 +26,15 @@ export class SheetWriter {
     this.isScreenReader = isScreenReader;
   }
 
+  /** `14:05:09`, after its date unless that is today's. */
+  moment(unixMs: number): string {
+    return momentText(unixMs, this.#nowMs);
+  }
+
   /** `14:05:09 (3m 20s ago)`. */
   time(unix: number | undefined): string {
     if (!unix) return "-";
-    const moment = momentText(unix * 1000, this.#nowMs);
+    const moment = this.moment(unix * 1000);
     const aheadMs = unix * 1000 - this.#nowMs;
     if (this.isScreenReader) return moment;
     return `${moment} (${aheadMs >= 1000 ? `in ${ageText(aheadMs)}` : `${ageText(-aheadMs)} ago`})`;

@@ -17,7 +17,7 @@ import {
   serverNowMs,
 } from "../view-model/state.ts";
 import { eventDetails, toneOf } from "./lists.ts";
-import { ageText, clockText, counted, grouped, isAtLeast } from "./numbers.ts";
+import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
 import { type Field, type SheetLine, SheetWriter } from "./sheet-writer.ts";
 
 export interface Sheet {
@@ -46,7 +46,10 @@ export function sheetOf(
   if (overlay.kind === "event") {
     const subject = subjectOfEvent(overlay.event);
     if (subject !== undefined) out.link(subject, [titleOf(subject)]).gap();
-    out.text(JSON.stringify(overlay.event, undefined, 2));
+    const { atUnixMs, expiresAtUnix, ...rest } = overlay.event;
+    const ends: Field = expiresAtUnix !== undefined && ["ends", out.time(expiresAtUnix)];
+    out.fields([["time", out.time(atUnixMs / 1000)], ends]).gap();
+    out.text(JSON.stringify(rest, undefined, 2));
     return titled(overlay.event.kind.replaceAll("_", " "));
   }
   const { subject, detail, failure } = overlay;
@@ -146,7 +149,7 @@ function eventLines(out: SheetWriter, events: readonly StoreEvent[]): void {
   for (const event of events.slice(-shownEventsMax).toReversed()) {
     const what = event.kind.replace(/^(lease|state|queue)_/, "").replaceAll("_", " ");
     const how = eventDetails({ ...event, messageId: undefined }).join("  ");
-    out.entry([clockText(event.atUnixMs), what.padEnd(9), how], toneOf(event.kind));
+    out.entry([out.moment(event.atUnixMs), what.padEnd(9), how], toneOf(event.kind));
   }
 }
 
@@ -231,6 +234,8 @@ function errorLines(error: unknown): readonly string[] {
   });
 }
 
+const isoTimes = /(?<![\w/-])\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z/g;
+
 function transactionPage(
   out: SheetWriter,
   { txn }: DetailOf<"transaction">,
@@ -247,7 +252,9 @@ function transactionPage(
     ],
     ["term", String(txn.tcTerm)],
   ]);
-  out.heading("story").text(txn.story.join("\n"));
+  // The server writes its times in UTC; the rest of the page is in local time.
+  const inLocalTime = (text: string): string => out.moment(Date.parse(text));
+  out.heading("story").text(txn.story.join("\n").replace(isoTimes, inLocalTime));
   if (txn.participants.length > 0) out.heading("participants");
   const { backendHash: here, islands = [] } = focused(state).snapshot?.islands ?? {};
   for (const { namespace, key, applied, now, owner, backendHash } of txn.participants) {

@@ -1,4 +1,5 @@
 /** What is stuck: a health summary in one sentence, and the tables that follow it. */
+import { islandProblems } from "../../api/island-health.ts";
 import { beginningOf, causeText } from "../../api/last-error.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, cut, wrapText } from "../../cli/output/cells.ts";
@@ -31,6 +32,19 @@ export interface HealthSummary {
 
 /** Undefined until a server has responded. Reports good health only if everything could be read. */
 export function healthSummaryOf(state: DashboardState): HealthSummary | undefined {
+  const summary = stuckSummaryOf(state);
+  const { snapshot, phase } = focused(state);
+  const problems = phase === "live" && snapshot?.islands ? islandProblems(snapshot.islands) : [];
+  // The loss of one voter blocks nothing yet, but the next one may.
+  const away = problems.filter(({ kind }) => kind === "away").map(({ text }) => text);
+  if (summary === undefined || away.length === 0) return summary;
+  const text = `${away.join("; ")}; press 5 for what to do`;
+  return summary.isHealthy
+    ? { isHealthy: false, lead: summary.lead.replace(/:$/, ", but"), text }
+    : { ...summary, text: `${summary.text}; ${text}` };
+}
+
+function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
   const { snapshot, phase, label } = focused(state);
   if (snapshot === undefined) return undefined;
   const { awaited, dead, inDoubtTxns, blocks } = stuckItemsOf(snapshot);

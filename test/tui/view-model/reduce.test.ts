@@ -102,7 +102,7 @@ describe("lists", () => {
 
   test("moving past either end of a page requests the next or the previous one", () => {
     const driver = new DashboardDriver().poll({ leases: leases(200), cursor: "200" }).type("2");
-    driver.press("end");
+    driver.type("j".repeat(199));
     expect(driver.asked()).toEqual([]);
     driver.press("down");
     expect(driver.asked()).toEqual([{ kind: "refresh" }]);
@@ -116,6 +116,22 @@ describe("lists", () => {
     expect(driver.selected).toBe(sampleLease(199).key);
   });
 
+  test("End turns every page up to the last lease, and Home goes back to the first", () => {
+    const driver = new DashboardDriver().poll({ leases: leases(200), cursor: "200" }).type("2GG");
+    expect(focused(driver.state).leasePages).toHaveLength(2);
+    driver.poll({ leases: leases(200, 200), cursor: "400" });
+    expect(pollRequest(driver.state, 0).after).toBe("400");
+    expect(driver.poll({ leases: leases(60, 400) }).selected).toBe(sampleLease(459).key);
+    expect(driver.screen).toContain("460 of");
+    expect(pollRequest(driver.press("home").state, 0).after).toBeUndefined();
+  });
+
+  test("another key stops End on its way", () => {
+    const driver = new DashboardDriver().poll({ leases: leases(200), cursor: "200" }).type("2Gj");
+    driver.poll({ leases: leases(200, 200), cursor: "400" });
+    expect(pollRequest(driver.state, 0).after).toBe("200");
+  });
+
   test("a response to an outdated request is dropped", () => {
     const driver = new DashboardDriver().poll({ leases: leases(3) });
     const requestKey = requestKeyOf(pollRequest(driver.state, 0));
@@ -127,7 +143,7 @@ describe("lists", () => {
 
   test("a page that has become empty falls back to the previous one", () => {
     const driver = new DashboardDriver().poll({ leases: leases(200), cursor: "200" }).type("2");
-    driver.press("end", "down").poll({ leases: [] });
+    driver.press("end").poll({ leases: [] });
     expect(pollRequest(driver.state, 0).after).toBeUndefined();
   });
 });

@@ -114,7 +114,7 @@ describe("on an island", () => {
     const state = cluster(well);
     expect(text(state).split("\n")[1]).toMatch(/live {2}leader us:1$/);
     expect(text(state)).toMatch(
-      /https:\/\/us:1 +voter +yes +2 +7 +3\n.*aws:\/\/third\/place +voter/,
+      /https:\/\/us:1 +voter +yes +current +7 +3\n.*aws:\/\/third\/place +voter/,
     );
     expect(text({ ...state, nowMs: sampleNowMs + 2_000 })).toContain("us:1, term 9, 10s left");
   });
@@ -283,6 +283,31 @@ describe("status texts", () => {
     expect(text(state)).toContain("not reachable, data 1m 05s old");
     expect(text({ ...state, screen: "keys" })).toContain("transport: connection refused");
     expect(text({ ...state, screen: "keys" })).toContain("ended");
+  });
+
+  test("an event has its time of day, and its date once the day is over", () => {
+    const atUnixMs = new Date(2001, 1, 3, 4, 5, 6).getTime();
+    const event = { id: "1", kind: "lease_granted", atUnixMs, expiresAtUnix: atUnixMs / 1000 + 30 };
+    const batch = { kind: "eventsReceived", server: 0, events: [event], tally: new Map() } as const;
+    const state = { ...reduce(made(), batch).state, screen: "events" } as const;
+    expect(text(state)).toContain("2001-02-03 04:05:06  lease granted");
+    expect(screenReaderLines(state).join()).toContain("2001-02-03 04:05:06 lease granted");
+    const page = text({ ...state, overlay: { kind: "event", event, top: 0 } });
+    expect(page).toMatch(/time +2001-02-03 04:05:06 .*\n +ends +2001-02-03 04:05:36/);
+    expect(page).not.toContain(String(atUnixMs));
+  });
+
+  test("an owner and its standby go by the owner's address", () => {
+    const status = (active: boolean) => ({ active, owner: "b", ownerEndpoints: [] }) as never;
+    const owners = [
+      { endpoint: "http://a:1", status: status(false) },
+      { endpoint: "http://b:1", status: status(true) },
+    ];
+    const before = made({ labels: ["http://a:1,http://b:1"] });
+    const { state } = reduce(before, { kind: "owners", server: 0, owners });
+    expect(text({ ...state, screen: "cluster" }).match(/● +http:..b:1 \+ 1 standby/g)).toHaveLength(
+      2,
+    );
   });
 
   test("a standby is passive, not lost", () => {
