@@ -34,7 +34,7 @@ export class Sandbox {
       throw new Error("run `npm run build` first: these tests use the built program");
     }
     // The built program chooses its compile cache itself, as it does for a user.
-    const dropped = /^(LOCKD_|NODE_COMPILE_CACHE$)/;
+    const dropped = /^(LOCKD_|OTEL_|NODE_COMPILE_CACHE$)/;
     const own = Object.entries(process.env).filter(([name]) => !dropped.test(name));
     this.env = {
       ...Object.fromEntries(own),

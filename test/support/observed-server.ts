@@ -2,6 +2,7 @@ import { Engine } from "../../src/engine/engine.ts";
 import { silentTelemetry, type Telemetry } from "../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
 import { parseOtlpEndpoint } from "../../src/platform/otlp/otlp-endpoint.ts";
+import { tracingSettingsOf } from "../../src/platform/otlp/tracing-settings.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { openObservers } from "../../src/server/node/observers.ts";
 import { startServer } from "../../src/server/server.ts";
@@ -33,7 +34,7 @@ export async function startObservedServer(
       metricsListen: { proto: "tcp", host: "127.0.0.1", port: 0 },
       profilingMetrics: false,
       shedding: protectionOf(options.flags).shedding,
-      otlpEndpoint: options.otlp === undefined ? undefined : parseOtlpEndpoint(options.otlp),
+      tracing: tracingSettingsOf(parseOtlpEndpoint(options.otlp ?? ""), {}),
     },
     clock,
     version: "1.2.3",

@@ -17,6 +17,8 @@ export interface Collector {
   readonly url: string;
   readonly spans: CollectedSpan[];
   readonly services: Set<unknown>;
+  /** The request headers and the resource attributes of each export. */
+  readonly exports: Readonly<Record<"headers" | "resource", Readonly<Record<string, unknown>>>>[];
   stop(): Promise<void>;
 }
 
@@ -48,6 +50,7 @@ interface OtlpBody {
 export async function startCollector(): Promise<Collector> {
   const spans: CollectedSpan[] = [];
   const services = new Set<unknown>();
+  const exports: Collector["exports"] = [];
   const server = createServer(async (request, response) => {
     const chunks: Buffer[] = [];
     for await (const chunk of request) chunks.push(chunk as Buffer);
@@ -58,12 +61,13 @@ export async function startCollector(): Promise<Collector> {
     const body = JSON.parse(Buffer.concat(chunks).toString()) as OtlpBody;
     for (const { resource, scopeSpans } of body.resourceSpans) {
       services.add(plain(resource.attributes)["service.name"]);
+      exports.push({ headers: request.headers, resource: plain(resource.attributes) });
       spans.push(...scopeSpans.flatMap((scope) => scope.spans.map(collected)));
     }
     response.writeHead(200, { "content-type": "application/json" }).end("{}");
   });
   const port = await listening(server);
-  return { url: `http://127.0.0.1:${port}`, spans, services, stop: () => closed(server) };
+  return { url: `http://127.0.0.1:${port}`, spans, services, exports, stop: () => closed(server) };
 }
 
 /** A gRPC collector that keeps the raw messages. */

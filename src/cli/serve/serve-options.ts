@@ -2,6 +2,7 @@
 
 import { UsageError } from "../../api/usage-error.ts";
 import { type OtlpEndpoint, parseOtlpEndpoint } from "../../platform/otlp/otlp-endpoint.ts";
+import { tracingSettingsOf } from "../../platform/otlp/tracing-settings.ts";
 import { type LogLevel, parseLogLevel } from "../../platform/telemetry.ts";
 import { parseSize } from "../../platform/values.ts";
 import type { EngineSettings, NodeOptions } from "../../server/node/options.ts";
@@ -72,7 +73,7 @@ export function serveOptionsOf(
     logLevel: logLevelOf(text("log-level")),
     metricsListen: metricsAddressOf(text("metrics-listen")),
     profilingMetrics,
-    otlpEndpoint: otlpEndpointOf(text("otlp-endpoint")),
+    tracing: tracingSettingsOf(otlpEndpointOf(settings), env),
   };
 }
 
@@ -137,12 +138,14 @@ function checkUnused(settings: SettingValues): void {
   isOn("disable-mem-queue-watch");
 }
 
-function otlpEndpointOf(text: string): OtlpEndpoint | undefined {
-  if (text === "") return undefined;
+function otlpEndpointOf(settings: SettingValues): OtlpEndpoint | "off" | undefined {
+  const text = settingReaders(settings).text("otlp-endpoint");
+  if (text === "") return settings["otlp-endpoint"].source === "flag" ? "off" : undefined;
   const endpoint = parseOtlpEndpoint(text);
   if (endpoint !== undefined) return endpoint;
   throw new UsageError(
-    `otlp-endpoint "${text}" must be http(s)://host:4318 (OTLP over HTTP), or host:4317 or ` +
+    // The value is not quoted: a collector's URL may hold a token anywhere.
+    "otlp-endpoint must be http(s)://host:4318 (OTLP over HTTP), or host:4317 or " +
       "grpc(s)://host:4317 (OTLP over gRPC)",
   );
 }

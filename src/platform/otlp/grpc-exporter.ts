@@ -15,9 +15,15 @@ const prefixBytes = 5;
 export class GrpcSpanExporter implements SpanExporter {
   readonly #url: string;
   readonly #timeoutMs: number;
+  readonly #headers: Readonly<Record<string, string>>;
   #session: ClientHttp2Session | undefined;
 
-  constructor(options: { readonly url: string; readonly timeoutMs: number }) {
+  constructor(options: {
+    readonly url: string;
+    readonly timeoutMs: number;
+    readonly headers?: Readonly<Record<string, string>>;
+  }) {
+    this.#headers = options.headers ?? {};
     this.#url = options.url;
     this.#timeoutMs = options.timeoutMs;
   }
@@ -39,6 +45,7 @@ export class GrpcSpanExporter implements SpanExporter {
     const session = this.#open();
     return new Promise((resolve, reject) => {
       const stream = session.request({
+        ...this.#headers,
         ":method": "POST",
         ":path": exportPath,
         "content-type": "application/grpc",

@@ -24,7 +24,7 @@ function httpEndpoint(text: string): OtlpEndpoint | undefined {
   const url = URL.parse(text);
   if (url === null || url.hostname === "") return undefined;
   // URL drops the scheme's default port, so check the text for an explicit one.
-  if (!/^https?:\/\/(?:\[[^\]]*\]|[^/:?#]*):\d/i.test(text)) url.port = httpPort;
+  if (!/^https?:\/\/[^/?#]*:\d+(?:[/?#]|$)/i.test(text)) url.port = httpPort;
   if (url.pathname === "/") url.pathname = "/v1/traces";
   return { protocol: "http", url: url.href };
 }

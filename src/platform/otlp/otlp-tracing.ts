@@ -1,4 +1,5 @@
 /** Exports spans to an OTLP collector. Loaded only if one is configured. */
+import { validateHeaderName, validateHeaderValue } from "node:http";
 import {
   type Attributes,
   type Context,
@@ -14,16 +15,32 @@ import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-ho
 import {
   CompositePropagator,
   ExportResultCode,
+  parseKeyPairsIntoRecord,
   W3CBaggagePropagator,
   W3CTraceContextPropagator,
 } from "@opentelemetry/core";
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http";
-import { resourceFromAttributes } from "@opentelemetry/resources";
-import { BatchSpanProcessor, type SpanExporter, TracerProvider } from "@opentelemetry/sdk-trace";
+import {
+  detectResources,
+  resourceAttributesEnvDetector,
+  resourceFromAttributes,
+  serviceInstanceIdDetector,
+  serviceNameEnvDetector,
+} from "@opentelemetry/resources";
+import {
+  AlwaysOnSampler,
+  BatchSpanProcessor,
+  ParentBasedSampler,
+  type Sampler,
+  type SpanExporter,
+  TraceIdRatioBasedSampler,
+  TracerProvider,
+} from "@opentelemetry/sdk-trace";
 import { type Telemetry, telemetryOf } from "../../engine/ports/telemetry.ts";
 import type { RunningSpan, SpanStart, Tracing } from "../../engine/ports/tracing.ts";
 import { GrpcSpanExporter } from "./grpc-exporter.ts";
 import type { OtlpEndpoint } from "./otlp-endpoint.ts";
+import type { Sampling } from "./tracing-settings.ts";
 
 const exportTimeoutMs = 10_000;
 
@@ -51,7 +68,61 @@ const fromHeaders: TextMapGetter<Headers> = {
   },
 };
 
-export class OtlpTracing implements Tracing {
+interface TracingOptions {
+  readonly endpoint: OtlpEndpoint;
+  readonly sampling: Sampling;
+  readonly version: string;
+  readonly telemetry: Telemetry;
+}
+
+const sys = "observability.telemetry.exporter";
+
+/** Undefined, after a warning, if the headers in the environment would make every export fail. */
+export function openTracing(options: TracingOptions): OtlpTracing | undefined {
+  const { endpoint, telemetry } = options;
+  const { protocol, url } = endpoint;
+  const headers: Record<string, string> = {};
+  for (const variable of ["OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"]) {
+    const text = process.env[variable]?.trim() ?? "";
+    const pairs = Object.entries(parseKeyPairsIntoRecord(text));
+    const valid = pairs.filter(isHeader);
+    // The SDK's exporter for HTTP would send the invalid ones too.
+    const isFatal = valid.length < pairs.length && protocol === "http";
+    if (text !== "" && valid.length < Math.max(1, pairs.length)) {
+      const reason = `it must be name=value,name=value${isFatal ? ", so tracing is off" : ""}`;
+      telemetry.warn(sys, "telemetry.variable.ignored", { variable, reason });
+    }
+    if (isFatal) return undefined;
+    for (const [name, value] of valid) headers[name.toLowerCase()] = value;
+  }
+  telemetry.info(sys, "telemetry.tracing.enabled", { protocol, collector: URL.parse(url)?.origin });
+  const exporter = exporterOf(endpoint, headers);
+  return new OtlpTracing(options, loggingExporter(exporter, telemetry, Object.values(headers)));
+}
+
+function isHeader([name, value]: readonly [string, string]): boolean {
+  try {
+    validateHeaderName(name);
+    validateHeaderValue(name, value);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function samplerOf({ ratio, followsParent }: Sampling): Sampler {
+  const root = ratio === 1 ? new AlwaysOnSampler() : new TraceIdRatioBasedSampler(ratio);
+  return followsParent ? new ParentBasedSampler({ root }) : root;
+}
+
+/** Of two that give the same attribute, the later one wins. */
+const detectors = [
+  serviceInstanceIdDetector,
+  resourceAttributesEnvDetector,
+  serviceNameEnvDetector,
+];
+
+class OtlpTracing implements Tracing {
   readonly #provider: TracerProvider;
   readonly #tracer: ReturnType<TracerProvider["getTracer"]>;
   readonly #contexts = new AsyncLocalStorageContextManager().enable();
@@ -59,15 +130,11 @@ export class OtlpTracing implements Tracing {
     propagators: [new W3CTraceContextPropagator(), new W3CBaggagePropagator()],
   });
 
-  constructor(options: {
-    readonly endpoint: OtlpEndpoint;
-    readonly version: string;
-    readonly telemetry: Telemetry;
-  }) {
-    const { endpoint, version, telemetry } = options;
-    const exporter = loggingExporter(exporterOf(endpoint), telemetry);
+  constructor({ sampling, version }: TracingOptions, exporter: SpanExporter) {
+    const own = resourceFromAttributes({ "service.name": "lockd", "service.version": version });
     this.#provider = new TracerProvider({
-      resource: resourceFromAttributes({ "service.name": "lockd", "service.version": version }),
+      resource: own.merge(detectResources({ detectors })),
+      sampler: samplerOf(sampling),
       spanProcessors: [
         new BatchSpanProcessor({
           exporter,
@@ -137,16 +204,27 @@ function runningSpan(span: Span): RunningSpan {
   };
 }
 
-function exporterOf({ protocol, url }: OtlpEndpoint): SpanExporter {
-  if (protocol === "grpc") return new GrpcSpanExporter({ url, timeoutMs: exportTimeoutMs });
+/** The SDK's exporter reads the headers from the environment itself. */
+function exporterOf(
+  { protocol, url }: OtlpEndpoint,
+  headers: Record<string, string>,
+): SpanExporter {
+  if (protocol === "grpc")
+    return new GrpcSpanExporter({ url, headers, timeoutMs: exportTimeoutMs });
   return new OTLPTraceExporter({ url, timeoutMillis: exportTimeoutMs });
 }
 
 /** Export failures are only logged; an unreachable collector just at debug level. */
-function loggingExporter(inner: SpanExporter, telemetry: Telemetry): SpanExporter {
+function loggingExporter(
+  inner: SpanExporter,
+  telemetry: Telemetry,
+  headerValues: readonly string[],
+): SpanExporter {
+  // A collector may quote the token that it refuses. Very short words are no tokens.
+  const secrets = headerValues.flatMap((value) => value.match(/\S{4,}/g) ?? []);
   const log = (error: Error | undefined, spans: number): void => {
-    const sys = "observability.telemetry.exporter";
-    const text = String(error?.message ?? "no reason given");
+    const message = String(error?.message ?? "no reason given");
+    const text = secrets.reduce((masked, secret) => masked.replaceAll(secret, "***"), message);
     if (/ECONNREFUSED|ENOTFOUND|EAI_AGAIN/.test(text)) {
       telemetry.debug(sys, "waiting for connection", { error: text, spans });
     } else telemetry.warn(sys, "telemetry.exporter.error", { error: text, spans });

@@ -111,7 +111,15 @@ async function openMetrics({ options, ...settings }: ObserversInput) {
 }
 
 async function openTraces({ options, ...settings }: ObserversInput) {
-  if (options.otlpEndpoint === undefined) return undefined;
-  const { OtlpTracing } = await import("../../platform/otlp/otlp-tracing.ts");
-  return new OtlpTracing({ ...settings, endpoint: options.otlpEndpoint });
+  const { endpoint, sampling, ignored } = options.tracing;
+  for (const fields of ignored) {
+    settings.telemetry.warn(
+      "observability.telemetry.exporter",
+      "telemetry.variable.ignored",
+      fields,
+    );
+  }
+  if (endpoint === undefined) return undefined;
+  const { openTracing } = await import("../../platform/otlp/otlp-tracing.ts");
+  return openTracing({ ...settings, endpoint, sampling });
 }

@@ -4,7 +4,7 @@
 import type { HaStatus } from "../../api/observation.ts";
 import type { EngineOptions } from "../../engine/options.ts";
 import type { FanOutSettings, IslandOptions } from "../../engine/ports/peers.ts";
-import type { OtlpEndpoint } from "../../platform/otlp/otlp-endpoint.ts";
+import type { TracingSettings } from "../../platform/otlp/tracing-settings.ts";
 import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { AccessRules } from "../access.ts";
@@ -39,8 +39,7 @@ export interface ObserverOptions {
   readonly metricsListen: ListenerAddress | undefined;
   /** Also export metrics of the runtime. */
   readonly profilingMetrics: boolean;
-  /** Undefined: tracing is off. */
-  readonly otlpEndpoint: OtlpEndpoint | undefined;
+  readonly tracing: TracingSettings;
   /** Undefined: load shedding is off. */
   readonly shedding: SheddingOptions | undefined;
 }
