@@ -80,6 +80,15 @@ export type QrfState = "disengaged" | "soft_arm" | "engaged" | "recovery";
 /** The values of `--ha`: what a server does while another owns its store. */
 export const haModes = ["failover", "concurrent", "single"] as const;
 
+/** Why a server cannot use its store. */
+export interface StoreFault {
+  /** The error code, such as `store_full`. */
+  readonly code: string;
+  readonly detail: string;
+  /** True if the server does not expect to recover; its health checks then fail. */
+  readonly needsRestart: boolean;
+}
+
 /** One server's view of who owns its store. */
 export interface HaStatus {
   readonly mode: (typeof haModes)[number];
@@ -99,6 +108,8 @@ export interface HaStatus {
   readonly behindMs: number | undefined;
   /** How often this server has gained or lost the store. */
   readonly changes: number;
+  /** Absent while the store works, and from older servers. */
+  readonly storeFault?: StoreFault | undefined;
 }
 
 /** A snapshot of a store: its held keys, queues and transactions. */

@@ -67,6 +67,11 @@ export const haStatus: is.Fields<api.HaStatus> = {
   checkpoint: is.optionalInteger,
   behindMs: is.optionalMilliseconds,
   changes: is.count,
+  storeFault: is.optionalObjectOf<api.StoreFault>({
+    code: is.textOr(""),
+    detail: is.textOr(""),
+    needsRestart: is.flag,
+  }),
 };
 
 const { diedAtUnix: _, ...storedMessage } = deadLetter;

@@ -5,14 +5,17 @@
 import { hostname } from "node:os";
 import { pagesOf } from "../../api/call.ts";
 import { awaitedDecider, deciderName, settleAdvice } from "../../api/deciders.ts";
+import type { LockdError } from "../../api/errors.ts";
 import { islandProblems, islandsSummary, quorumOf } from "../../api/island-health.ts";
 import type { StatusResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { QueueAddress } from "../../api/queues.ts";
+import { type HealthProblem, healthOf } from "../../api/server-health.ts";
 import type { DamagedTxn, TxnSummary } from "../../api/transactions.ts";
 import { listedQueues } from "../../client/queue/bulk-calls.ts";
 import { spanText } from "../../platform/text.ts";
 import { heldForMs } from "../lease/lease-output.ts";
+import { haStatusOf, isAboutStore } from "../observe/ha-report.ts";
 import { countText } from "../queue/queue-output.ts";
 import type { CheckFinding, Metric, ProbeResult } from "./verdict.ts";
 
@@ -110,18 +113,39 @@ export async function probeQueue(
 
 export const serverMetrics = ["latency", "held", "waiters"] as const;
 
+interface ServerProbe {
+  readonly namespace: string | undefined;
+  /** Also acquire and release a lease, to detect a store that cannot be written. */
+  readonly write: boolean;
+  /** The namespaces that our certificate names for reading; undefined if it may read all. */
+  readonly readable?: readonly string[] | undefined;
+}
+
 /** Whether the server responds, how fast, and which problems it reports. */
 export async function probeServer(
   lockd: Lockd,
-  probe: {
-    readonly namespace: string | undefined;
-    /** Also acquire and release a lease, to detect a store that cannot be written. */
-    readonly write: boolean;
-    /** The namespaces that our certificate names for reading; undefined if it may read all. */
-    readonly readable?: readonly string[] | undefined;
-  },
+  probe: ServerProbe,
   call: LockdCall,
 ): Promise<ProbeResult> {
+  try {
+    return await probeCalls(lockd, probe, call);
+  } catch (error) {
+    const ha = isAboutStore(error) ? await haStatusOf(lockd, call) : undefined;
+    const [problem] = healthOf({ ha }).problems;
+    if (problem === undefined) throw error;
+    // Even a healthy standby is of no use to clients that know only its address.
+    const findings = [healthFinding({ ...problem, level: "fail" })];
+    const text = `calls get ${(error as LockdError).code}`;
+    return { subject: "lockd", metrics: [], findings, text };
+  }
+}
+
+function healthFinding({ level, text, fix }: HealthProblem): CheckFinding {
+  const status = ({ ok: "OK", warn: "WARNING", fail: "CRITICAL" } as const)[level];
+  return { status, text: `it ${text} (${fix})` };
+}
+
+async function probeCalls(lockd: Lockd, probe: ServerProbe, call: LockdCall): Promise<ProbeResult> {
   const { write, readable } = probe;
   const namespace = probe.namespace ?? readable?.find((one) => one === "default") ?? readable?.[0];
   const host = hostname()
@@ -139,9 +163,8 @@ export async function probeServer(
   // one.
   const namespaces = readable?.length === 0 ? [first.namespace] : undefined;
   const overview = await lockd.observation.overview({ limit: 0, namespaces }, call);
-  const { mode, draining, version, uptimeMs, counts, trouble } = overview;
+  const { mode, version, uptimeMs, counts, trouble } = overview;
   const warnings = trouble.map(({ part, code }) => `${part}: ${code}`);
-  if (draining) warnings.push("it is shutting down");
   const asServer = `lockd ${version ?? "of an unknown version"}, up ${spanText(uptimeMs)}`;
   const done = write ? "a lease was taken and given back" : "it answers";
   return {
@@ -151,7 +174,10 @@ export async function probeServer(
       metric("held", counts.keysHeld),
       ...waitersOf(counts.waiters),
     ],
-    findings: warnings.map((text): CheckFinding => ({ status: "WARNING", text })),
+    findings: [
+      ...healthOf(overview).problems.map(healthFinding),
+      ...warnings.map((text): CheckFinding => ({ status: "WARNING", text })),
+    ],
     text: `${done} in ${latencyMs.toFixed(1)} ms`,
   };
 }

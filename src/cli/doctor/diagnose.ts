@@ -25,6 +25,7 @@ import {
 } from "../connection/mode.ts";
 import { answeringInput } from "../connection/other-islands.ts";
 import { namedDatabase, poolOf } from "../connection/postgres.ts";
+import { haStatusOf } from "../observe/ha-report.ts";
 import { encryptionOptionsOf } from "../serve/encryption-options.ts";
 import { haOptionsOf } from "../serve/ha-options.ts";
 import { readSettings } from "../serve/settings.ts";
@@ -44,12 +45,7 @@ import {
   readLimits,
   versionFindings,
 } from "./machine-findings.ts";
-import {
-  haStatusOf,
-  serverFindings,
-  storeSocket,
-  unnamedOwnerFindings,
-} from "./server-findings.ts";
+import { serverFindings, storeSocket, unnamedOwnerFindings } from "./server-findings.ts";
 import { storeFindings } from "./store-findings.ts";
 
 /** The most servers that one run checks. */
@@ -186,7 +182,7 @@ async function serversFindings(input: ConnectInput, version: string): Promise<Fi
   const each = { each: true, allIslands: false, max: serversMax };
   const connections = await connectEach(input, each);
   const found: Finding[] = [];
-  const statuses: (HaStatus | undefined)[] = [];
+  const statuses: (Partial<HaStatus> | undefined)[] = [];
   for (const { label, lockd } of connections) {
     const findings = await serverFindings({ label, lockd, version });
     found.push(...findings);

@@ -10,11 +10,13 @@ import { islandProblems, islandsSummary } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import type { HaStatus, Overview } from "../../api/observation.ts";
+import { type HealthProblem, healthOf } from "../../api/server-health.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
 import { usableSocketPath } from "../../platform/socket-path.ts";
 import { plural, shellWord, spanText } from "../../platform/text.ts";
+import { haStatusOf, isAboutStore } from "../observe/ha-report.ts";
 import { statOf } from "./config-findings.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
@@ -23,9 +25,6 @@ const clockOffsetMsWarn = 2_000;
 
 /** Above this latency, lease requests are likely to take longer than the work they guard. */
 const latencyMsWarn = 250;
-
-/** A standby reads the log once a second, so this much lag is abnormal. */
-const behindMsWarn = 5_000;
 
 const refusing = " cannot be used: ";
 
@@ -58,7 +57,7 @@ export async function serverFindings(server: ServerToCheck): Promise<Finding[]> 
       const more = [...(await roleFindings(server)), ...(await clusterFindings(server))];
       return [errorFinding(label, error), ...more];
     }
-    const role = code === "node_passive" ? await roleFindings(server) : [];
+    const role = isAboutStore(error) ? await roleFindings(server) : [];
     return role.length > 0 ? role : [errorFinding(label, error)];
   }
 }
@@ -71,16 +70,10 @@ async function roleFindings({ label, lockd }: ServerToCheck): Promise<Finding[]>
   return status ? roleFinding(label, status) : [];
 }
 
-export async function haStatusOf(lockd: Lockd): Promise<HaStatus | undefined> {
-  const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
-  // Older servers do not have this call.
-  return lockd instanceof HttpLockd ? await lockd.haStatus().catch(() => undefined) : undefined;
-}
-
 /** Reports that commands name only standbys. `statuses` has an entry for each of `labels`. */
 export function unnamedOwnerFindings(
   labels: readonly string[],
-  statuses: readonly (HaStatus | undefined)[],
+  statuses: readonly (Partial<HaStatus> | undefined)[],
 ): Finding[] {
   const { owner, mode } = statuses.find((status) => status?.owner !== undefined) ?? {};
   if (owner === undefined || statuses.some((status) => status?.active !== false)) return [];
@@ -109,24 +102,16 @@ function islandFindings(label: string, status: IslandsStatus): Finding[] {
     : problems;
 }
 
-/** Returns no findings for the owner of a local directory, which is the usual case. */
-export function roleFinding(label: string, status: HaStatus): Finding[] {
-  const { active, mode, owner, frame, behindMs = 0 } = status;
-  const name = "server role";
-  if (active) {
-    return frame === undefined ? [] : [okFinding(name, `${label} owns the log, at frame ${frame}`)];
-  }
-  const standby = `${label} is a standby (${mode})`;
-  if (frame === undefined) return [okFinding(name, `${standby}, waiting for its store`)];
-  const read = `it read up to frame ${frame} ${behindMs} ms ago`;
-  if (behindMs > behindMsWarn) {
-    const fix = "see its log, and run lockd verify store on its machine";
-    return [warnFinding(name, `${standby} that has fallen behind: ${read}`, fix)];
-  }
-  if (owner !== undefined) return [okFinding(name, `${standby} of ${owner}; ${read}`)];
-  return [
-    warnFinding(name, `${standby}, and nobody owns the log; ${read}`, "if that lasts, see its log"),
-  ];
+/** Returns no findings for the owner of a local directory that works, which is the usual case. */
+export function roleFinding(label: string, ha: Partial<HaStatus>): Finding[] {
+  const problems = healthOf({ ha }).problems.map((one) => healthFinding(label, one));
+  if (!ha.active || ha.frame === undefined) return problems;
+  return [okFinding("server role", `${label} owns the log, at frame ${ha.frame}`), ...problems];
+}
+
+function healthFinding(label: string, { kind, level, text, fix }: HealthProblem): Finding {
+  const name = { store: "server store", role: "server role", drain: "server" }[kind];
+  return { name, level, text: `${label} ${text}`, ...(level !== "ok" && { fix }) };
 }
 
 /** True for the finding about a server that is there, but does not accept this client. */
@@ -171,9 +156,9 @@ export function sampleFindings(label: string, version: string, sample: ServerSam
     clockFinding(label, sample),
     versionFinding(label, version, overview.version),
   ];
-  if (overview.draining) {
-    findings.push(warnFinding("server", `${label} is shutting down`, "use another one, or wait"));
-  }
+  // The role and the store are reported by `roleFinding`: `overview.ha` may be another server's.
+  const { problems } = healthOf({ draining: overview.draining });
+  findings.push(...problems.map((one) => healthFinding(label, one)));
   for (const { part, code, detail } of overview.trouble) {
     findings.push(failFinding("server", `${label}: ${part}: ${code}: ${detail}`, "see its log"));
   }

@@ -1,5 +1,8 @@
 /** `lockd status --ha`: who owns the store, and how far each standby is behind. */
 
+import { LockdApiError } from "../../api/errors.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import type { HaStatus } from "../../api/observation.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { haStatus } from "../../api/operations/observation.ts";
 import { probeServers, type StoreServer } from "../../client/admin/owner-probes.ts";
@@ -36,9 +39,28 @@ export async function ownerProbes({ mode, credentials }: Connection) {
   return mode.kind === "inline" ? undefined : await probeServers(mode.endpoints, credentials);
 }
 
+/** True for an error that the server's own status explains. */
+export function isAboutStore(error: unknown): boolean {
+  return error instanceof LockdApiError && /^(node_passive$|store_)/.test(error.code);
+}
+
+/** What the server itself knows, also as a standby. Undefined for a store or an older server. */
+export async function haStatusOf(
+  lockd: Lockd,
+  call?: LockdCall,
+): Promise<Partial<HaStatus> | undefined> {
+  const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
+  if (!(lockd instanceof HttpLockd)) return undefined;
+  return lockd.haStatus(call).catch((error: unknown) => {
+    if (!(error instanceof LockdApiError) || error.code !== "store_failed") return undefined;
+    return { storeFault: { code: error.code, detail: error.detail, needsRestart: true } };
+  });
+}
+
 function cellsOf({ endpoint, status, error }: StoreServer): string[] {
   if (status === undefined) {
-    const state = error === undefined ? "too old to say" : "no answer";
+    const failure = error?.startsWith("store_failed") === true ? "store failed" : "no answer";
+    const state = error === undefined ? "too old to say" : failure;
     return [endpoint, state, "-", "-", "-", "-"];
   }
   const { active, mode, frame, behindMs, owner } = status;

@@ -315,6 +315,9 @@ export interface Store {
    */
   watch?(changed: () => void): { close(): void };
 
+  /** The failure after which this instance refuses all writes, if there has been one. */
+  fatalFailure?(): StoreFailure | undefined;
+
   /** Stops background work, makes everything durable, frees files and locks; idempotent. */
   close(): Promise<void>;
 }

@@ -1,5 +1,7 @@
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import { healthOf } from "../../api/server-health.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { Query } from "../http/query-string.ts";
 import { headersTimeoutMs } from "../limits.ts";
 import { type ListenerAddress, listen } from "../listener.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
@@ -20,18 +22,16 @@ export interface RunningMetrics {
 }
 
 /**
- * Serves `/metrics` and, for orchestrators without certificates, `/healthz` and `/readyz` (503
- * until the server listens and while it drains). Plain and without authentication: bind it to a
- * private address.
+ * Serves `/metrics` and, for orchestrators and load balancers without certificates, `/healthz` and
+ * `/readyz`. Plain and without authentication: bind it to a private address.
  * @throws listen_failed
  */
 export async function startMetrics(options: MetricsOptions): Promise<RunningMetrics> {
-  const { metrics, telemetry, ready } = options;
+  const { metrics, telemetry } = options;
   const respond = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     request.resume();
-    const path = (request.url ?? "/").split("?")[0];
-    if (path === "/healthz") response.writeHead(200).end();
-    else if (path === "/readyz") response.writeHead(ready() ? 200 : 503).end();
+    const [path, search = ""] = (request.url ?? "/").split("?");
+    if (path === "/healthz" || path === "/readyz") sendHealth(options, path, search, response);
     else if (path !== "/metrics") response.writeHead(404).end();
     else {
       const wantsOpen = request.headers.accept?.includes("application/openmetrics-text") === true;
@@ -58,4 +58,17 @@ export async function startMetrics(options: MetricsOptions): Promise<RunningMetr
         server.closeAllConnections();
       }),
   };
+}
+
+/** Unlike on the main port, `serving` starts no poll and `renew` is ignored: both can write. */
+function sendHealth(
+  { ha, ready }: MetricsOptions,
+  path: string,
+  search: string,
+  response: ServerResponse,
+): void {
+  const health = healthOf({ ha: ha?.(), draining: !ready() });
+  const usual = path === "/healthz" ? health.isAlive : health.isReady;
+  const passes = new Query(search).flag("serving") ? health.isServing : usual;
+  response.writeHead(passes ? 200 : 503).end();
 }

@@ -7,6 +7,7 @@ import { rmSync } from "node:fs";
 import { hostname } from "node:os";
 import type { Lockd } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
+import { type Health, healthOf } from "../../api/server-health.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
 import { type Clock, type MachineClock, pause, within } from "../../engine/ports/clock.ts";
@@ -52,6 +53,7 @@ export interface ServingNode {
   /** The engine of the current ownership. */
   readonly lockd: Lockd;
   keys(): KeyWatch | undefined;
+  health(): Health;
   stop(): Promise<void>;
 }
 
@@ -107,9 +109,11 @@ class Node {
     };
     // Leases survive in a shared log, so a drain would only keep a standby waiting.
     this.#drains = location.kind !== "log" || options.ha.mode === "single";
+    const { StoreFaults } = await import("../../storage/store-faults.ts");
     const ownership = new Ownership({
       ...deps,
       standby,
+      faults: new StoreFaults({ place: location, clock, telemetry }),
       telemetry,
       ha: effectiveHaOptions(location, options, telemetry),
       // A server may take the store at once from an owner with its own name. Process ids repeat in
@@ -143,6 +147,7 @@ class Node {
       server,
       lockd: forwarding(() => ownership.owned().engine),
       keys: () => ownership.served?.keys,
+      health: () => healthOf({ ha: ownership.status(), draining: ended.aborted }),
       stop: () => this.stop(),
     };
   }

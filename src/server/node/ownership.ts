@@ -14,6 +14,7 @@ import { type Clock, pause, within } from "../../engine/ports/clock.ts";
 import { type Store, StoreFailure } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { Occupied, Standby } from "../../storage/standby.ts";
+import type { StoreFaults } from "../../storage/store-faults.ts";
 import type { KnownOwner, OwnershipGate, Redirect } from "../gate.ts";
 import type { HaOptions } from "./options.ts";
 import type { ServedEngine } from "./served-engine.ts";
@@ -33,6 +34,7 @@ const sys = "server.lifecycle.core";
 
 export interface OwnershipDependencies {
   readonly standby: Standby;
+  readonly faults: StoreFaults;
   readonly ha: HaOptions;
   /** This server's name in its claim, the entry that makes it the owner of a shared log. */
   readonly node: string;
@@ -48,6 +50,7 @@ export interface OwnershipDependencies {
 export class Ownership implements OwnershipGate {
   readonly #deps: OwnershipDependencies;
   readonly #stopping = new AbortController();
+  readonly #faults: StoreFaults;
   #endpoints: readonly string[] = [];
   #served: ServedEngine | undefined;
   /** The engine during a stop, until the calls in flight have finished. */
@@ -66,6 +69,7 @@ export class Ownership implements OwnershipGate {
 
   constructor(deps: OwnershipDependencies) {
     this.#deps = deps;
+    this.#faults = deps.faults;
   }
 
   /** Undefined while this server is a standby. */
@@ -154,6 +158,7 @@ export class Ownership implements OwnershipGate {
       checkpoint: log?.checkpoint,
       behindMs: log && (active ? 0 : log.behindMs),
       changes: this.#changes,
+      storeFault: this.#faults.current(),
     };
   }
 
@@ -256,20 +261,23 @@ export class Ownership implements OwnershipGate {
     if (!("store" in taken)) return this.#recordOccupancy(taken);
     this.#hasStore = true;
     try {
-      const served = await openEngine(taken.store);
+      const served = await openEngine(this.#faults.watch(taken.store));
       if (this.#stopped === undefined) this.#served = served;
       else return await served.close();
     } catch (error) {
+      this.#faults.unwatch();
       await taken.store.close();
       this.#hasStore = false;
       throw error;
     }
+    this.#faults.succeeded("poll");
     this.#setKnownOwner(undefined);
     this.#notifyChange();
   }
 
   #recordOccupancy(occupancy: Occupied): void {
     if (this.#stopped !== undefined) return;
+    this.#faults.succeeded("poll");
     const isNew = occupancy.detail !== this.#occupancy.detail;
     const { node, cas, telemetry } = this.#deps;
     if (occupancy.owner?.node === node && occupancy.owner.writer !== this.#owner?.writer) {
@@ -294,6 +302,7 @@ export class Ownership implements OwnershipGate {
 
   #resign(served: ServedEngine): void {
     this.#served = undefined;
+    this.#faults.unwatch();
     served.engine.beginDrain(0, () => this.#refusal());
     this.#notifyChange();
   }
@@ -326,6 +335,7 @@ export class Ownership implements OwnershipGate {
       if (detail !== this.#lastFailure)
         telemetry.warn(sys, "ha.lease.claim_failed", { error: detail });
       this.#lastFailure = detail;
+      this.#faults.failed("poll", error);
     }
   }
 

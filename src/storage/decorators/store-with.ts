@@ -20,6 +20,7 @@ export function storeWith(inner: Store, overrides: Partial<Store>): Store {
     close: () => inner.close(),
     ...(inner.changesSince && { changesSince: inner.changesSince.bind(inner) }),
     ...(inner.watch && { watch: inner.watch.bind(inner) }),
+    ...(inner.fatalFailure && { fatalFailure: inner.fatalFailure.bind(inner) }),
     ...overrides,
   };
 }
@@ -34,16 +35,18 @@ export function keptOpen(inner: Store): Store {
   return storeWith(inner, {
     apply: (batch) => (isClosed ? refused() : inner.apply(batch)),
     putStream: (...args) => (isClosed ? refused() : inner.putStream(...args)),
-    /**
-     * Waits for earlier writes by applying a batch that changes nothing: batches are applied in
-     * order.
-     */
+    /** Waits for earlier writes by making one more: batches are applied in order. */
     async close() {
       if (isClosed) return;
       isClosed = true;
-      const nothing = { kind: "delete", name: ".lockd/nothing", when: { kind: "any" } } as const;
       // A store that cannot be written has no writes in flight either.
-      await inner.apply([nothing]).catch(() => undefined);
+      await writeNothing(inner);
     },
   });
+}
+
+/** Applies a batch that is written like any other, but changes no record. Never rejects. */
+export async function writeNothing(store: Store): Promise<void> {
+  const nothing = { kind: "delete", name: ".lockd/nothing", when: { kind: "any" } } as const;
+  await store.apply([nothing]).catch(() => undefined);
 }

@@ -7,6 +7,7 @@ import type {
   ApplyResult,
   Snapshot,
   StoreCapabilities,
+  StoreFailure,
   WriteBatch,
 } from "../../../engine/ports/store.ts";
 import type { PersistentStore } from "../../persistent-store.ts";
@@ -50,6 +51,10 @@ class ExclusiveStore extends DiskStore {
       this.refuseWhenClosed();
       this.#writer.apply(batch, { resolve, reject });
     });
+  }
+
+  fatalFailure(): StoreFailure | undefined {
+    return this.#writer.failed;
   }
 
   /** SQLite always holds a prefix of the journal in whole frames, so any moment is consistent. */

@@ -121,9 +121,14 @@ export class JournalWriter {
     return new JournalWriter(dependencies, layout, first);
   }
 
+  /** The failure after which no batch is taken any more. */
+  get failed(): StoreFailure | undefined {
+    return this.#failed ?? this.#sealed.failed;
+  }
+
   /** @throws StoreFailure if the batch is refused at once; every other result goes to the waiter */
   apply(batch: WriteBatch, { resolve, reject }: Waiter<ApplyResult>): void {
-    const failed = this.#failed ?? this.#sealed.failed;
+    const { failed } = this;
     if (failed !== undefined) throw failed;
     // A frame without entries would seal the segment, and there is nothing to make durable.
     if (batch.length === 0) {

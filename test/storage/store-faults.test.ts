@@ -1,0 +1,69 @@
+import { expect, test, vi } from "vitest";
+import { StoreFailure, type StoreFailureKind } from "../../src/engine/ports/store.ts";
+import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import { writeNothing } from "../../src/storage/decorators/store-with.ts";
+import { openError } from "../../src/storage/log/open-log.ts";
+import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
+import { StoreFaults } from "../../src/storage/store-faults.ts";
+import { ManualClock } from "../support/manual-clock.ts";
+
+/** A store whose first write has failed, as all further ones do. */
+async function failing(kind: StoreFailureKind) {
+  const [clock, inner] = [new ManualClock(), new MemoryStore()];
+  const faults = new StoreFaults({ place: { kind: "memory" }, clock, telemetry: silentTelemetry });
+  const apply = vi.spyOn(inner, "apply").mockRejectedValue(new StoreFailure(kind, "why"));
+  const store = faults.watch(inner);
+  await writeNothing(store);
+  return { clock, faults, apply, inner, store };
+}
+
+test("an idle server notices by itself that writes work again", async () => {
+  const { clock, faults, apply, store } = await failing("full");
+  await store.get("reads/work");
+  await clock.advance(120_000);
+  expect(faults.current()).toEqual({ code: "store_full", detail: "why", needsRestart: false });
+  apply.mockRestore();
+  await clock.advance(5_000);
+  expect(faults.current()).toBeUndefined();
+  expect(clock.scheduled).toBe(0);
+});
+
+test.for([
+  ["failed", true],
+  ["unavailable", false],
+  ["read_only", false],
+  ["replaced", false],
+] as const)("writes that stay %s for 30 s ask for a restart: %s", async ([kind, needsRestart]) => {
+  const { clock, faults } = await failing(kind);
+  await clock.advance(29_000);
+  expect(faults.current()?.needsRestart).toBe(false);
+  await clock.advance(1_000);
+  expect(faults.current()?.needsRestart).toBe(needsRestart);
+});
+
+test("polls count after the store is lost, and one that works ends the fault", async () => {
+  const { clock, faults } = await failing("failed");
+  faults.unwatch();
+  expect(clock.scheduled).toBe(0);
+  const poll = () => faults.failed("poll", openError(new StoreFailure("failed", "no bucket")));
+  poll();
+  await clock.advance(30_000);
+  poll();
+  expect(faults.current()).toEqual({
+    code: "store_failed",
+    detail: "no bucket",
+    needsRestart: true,
+  });
+  faults.succeeded("poll");
+  expect(faults.current()).toBeUndefined();
+});
+
+test("a read that failed once is forgotten, and a damaged record is no fault", async () => {
+  const { clock, faults, inner, store } = await failing("corrupt");
+  expect(faults.current()).toBeUndefined();
+  vi.spyOn(inner, "get").mockRejectedValue(new StoreFailure("failed", "EIO"));
+  await store.get("k").catch(() => {});
+  expect(faults.current()?.code).toBe("store_failed");
+  await clock.advance(60_000);
+  expect(faults.current()).toBeUndefined();
+});
