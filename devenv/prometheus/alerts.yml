@@ -2,6 +2,46 @@
 groups:
   - name: lockd
     rules:
+      - alert: LockdDown
+        expr: up{job="lockd"} == 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} does not answer; see its log, and start it again"
+      # Also fires when service discovery has dropped all servers, so that `up` is gone. With several
+      # stores, copy the rule for each, with a label that selects its servers.
+      - alert: LockdNoOwner
+        expr: absent(lockd_ha_active == 1)
+        for: 1m
+        annotations:
+          summary: "no server owns the store, so calls fail; see lockd status --ha"
+      # Looks back, because a supervisor may restart the server before the next evaluation.
+      - alert: LockdStoreFailed
+        expr: max_over_time(lockd_storage_failed[5m]) == 1
+        annotations:
+          summary: "the store of {{ $labels.instance }} has failed; see storage.failed in its log, remove the cause, and restart it"
+      - alert: LockdStoreUnusable
+        expr: lockd_storage_fault == 1
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its store: {{ $labels.lockd_error_code }}; see lockd doctor"
+      - alert: LockdDeadLetters
+        expr: lockd_queue_dead_letters > 0
+        annotations:
+          summary: "{{ $labels.lockd_namespace }}/{{ $labels.lockd_queue }} has dead letters; see lockd queue dlq ls"
+      - alert: LockdMessagesWait
+        expr: lockd_queue_oldest_age_seconds > 600
+        for: 5m
+        annotations:
+          summary: "messages in {{ $labels.lockd_namespace }}/{{ $labels.lockd_queue }} have waited for over ten minutes; start or add workers"
+      - alert: LockdQueuesNotCovered
+        expr: lockd_queue_truncated == 1
+        for: 15m
+        annotations:
+          summary: "the gauges of {{ $labels.instance }} cover only its first 1,000 queues; watch the others with lockd check queue"
+      - alert: LockdTransactionAbandoned
+        expr: increase(lockd_txn_abandoned_total[1h]) > 0
+        annotations:
+          summary: "{{ $labels.instance }} has given up applying a {{ $labels.lockd_txn_state }}; see txn.abandoned in its log"
       - alert: LockdTransactionsStuck
         expr: lockd_txn_stuck > 0
         for: 5m

@@ -59,6 +59,7 @@ test("after a failed sync every health check fails, and says to restart", async 
   await server.acquire("k");
   expect(server.said("storage.failed")).toMatchObject([{ level: "error" }]);
   expect(await server.probes()).toEqual([503, 503, 503]);
+  expect((await call(`${server.metrics}/metrics`)).text).toContain("\nlockd_storage_failed 1\n");
   const text = expect.stringMatching(/store_failed: .*EIO.*restart the server/);
   expect(await server.check()).toEqual([{ status: "CRITICAL", text }]);
   expect(await server.doctor()).toMatchObject([{ fix: expect.stringContaining("restart") }]);
@@ -68,6 +69,9 @@ test("a full disk fails no health check, and is reported until a write works", a
   const server = await onFailingDisk(context, "ENOSPC");
   expect(await server.acquire("k")).toMatchObject({ error: "store_full" });
   expect(await server.probes()).toEqual([200, 200, 200]);
+  const { text: page } = await call(`${server.metrics}/metrics`);
+  expect(page).toContain("\nlockd_storage_failed 0\n");
+  expect(page).toContain('\nlockd_storage_fault{lockd_error_code="store_full"} 1\n');
   const text = expect.stringMatching(/store_full: .*free space/);
   expect(await server.check()).toEqual([{ status: "CRITICAL", text }]);
   expect(await server.doctor()).toMatchObject([{ fix: expect.stringContaining("free space") }]);

@@ -29,6 +29,9 @@ lockd_queue_dequeue_bytes_total counter namespace queue queue_stateful
 lockd_queue_dequeue_duration_ms_milliseconds histogram namespace queue queue_stateful
 lockd_queue_waiters gauge namespace queue
 lockd_queue_pending gauge namespace queue
+lockd_queue_dead_letters gauge namespace queue
+lockd_queue_oldest_age_seconds gauge namespace queue
+lockd_queue_truncated gauge
 lockd_queue_consumers gauge
 lockd_attachments_attach_total counter namespace attachment_result
 lockd_attachments_list_total counter namespace attachment_result
@@ -126,6 +129,8 @@ lockd_tc_vote_duration_ms_milliseconds histogram tc_voter
 lockd_lsf_lag_ms_milliseconds gauge
 lockd_certificate_expiry_timestamp_seconds gauge certificate_kind
 lockd_denylist_serials gauge
+lockd_storage_failed gauge
+lockd_storage_fault gauge error_code
 lockd_storage_encrypted gauge
 lockd_storage_retired_keys gauge
 `;
@@ -133,9 +138,11 @@ lockd_storage_retired_keys gauge
 const millisecondBounds = "1 2 5 10 25 50 100 250 500 1000 2500 5000 10000 30000 +Inf".split(" ");
 
 let server: ObservedServer;
+let firstPage: string;
 let page: string;
 beforeAll(async () => {
   server = await startObservedServer();
+  firstPage = await server.scrape();
   await useALittle(server.url);
   page = await server.scrape();
 });
@@ -239,4 +246,17 @@ test("acquires, HTTP requests and store calls are counted", () => {
   expect(page).toMatch(/^lockd_http_requests_total\{lockd_operation="unknown",.*="404"\} 1$/m);
   const applied = /^lockd_storage_operations_total\{.*="apply",.*="success"\} (\d+)$/m;
   expect(Number(applied.exec(page)?.[1])).toBeGreaterThan(3);
+});
+
+test("counters exist before their first event, unless their labels cannot be known", () => {
+  const series = (text: string) => text.match(/^lockd_\w+_total(\{.*\})?(?= )/gm) ?? [];
+  const isOpen = (name: string) => /_(queue_..queue|http_requests|fanout|transition)_/.test(name);
+  const atStart = series(firstPage).map(String);
+  const late = series(page).filter((one) => !atStart.includes(one) && !isOpen(one));
+  expect(late).toEqual([]);
+  const counters = [...firstPage.matchAll(/^# TYPE (\S+) counter$/gm)].map(([, name = ""]) => name);
+  const empty = counters.filter((name) => !atStart.some((one) => one.startsWith(name)));
+  expect(empty.filter((name) => !isOpen(name))).toEqual([]);
+  // Nothing was dequeued.
+  expect(page).toMatch(/^lockd_queue_dequeue_total\{.*"jobs".*"false"\} 0$/m);
 });

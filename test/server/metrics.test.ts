@@ -17,6 +17,7 @@ import { until } from "../support/until.ts";
 let engine: Engine;
 let lockd: ServedLockd;
 let store: ScriptedStore;
+let clock: ReturnType<typeof testEngine>["clock"];
 let metrics: RunningMetrics;
 let ready = false;
 beforeAll(async () => {
@@ -25,7 +26,7 @@ beforeAll(async () => {
     version: "1.2.3",
     profiling: true,
   });
-  ({ engine, store } = testEngine({ meter: counted.engineMeter }));
+  ({ engine, store, clock } = testEngine({ meter: counted.engineMeter }));
   const machine = new MachineLoadSampler();
   const inFlight = new CallsInFlight();
   metrics = await startMetrics({
@@ -107,7 +108,11 @@ test("queues: messages, bytes, dequeued and streamed deliveries, and their lease
   const delivered = { ...labels, lockd_queue_stateful: "false" };
   expect(await value("lockd_queue_dequeue_total", delivered)).toBe(2);
   expect(await value("lockd_queue_dequeue_bytes_total", delivered)).toBe(8);
-  const lease = { lockd_namespace: "mail", lockd_lease_kind: "queue_message" };
+  const lease = {
+    lockd_namespace: "mail",
+    lockd_lease_kind: "queue_message",
+    lockd_lease_result: "success",
+  };
   expect(await value("lockd_lease_acquire_total", lease)).toBe(2);
   expect(await value("lockd_lease_active", { lockd_lease_kind: "queue_message" })).toBe(1);
   await lockd.queues.nack({ ...first });
@@ -245,4 +250,23 @@ test("a label never has more than a thousand values", () => {
   for (let n = 0; n < 1_000; n += 1) pairs.of(`q${n}`, "_none", `n${n % 40}`);
   expect(pairs.of("q1", "_none", "n1")).toBe("q1");
   expect(pairs.of("q1", "_none", "n2")).toBe("_other");
+});
+
+test("dead letters and the oldest message's age, also beyond the first 100 queues", async () => {
+  for (let n = 0; n < 100; n += 1) {
+    await engine.queues.enqueue({ namespace: "many", queue: `q${n}` }, Buffer.from("one"));
+  }
+  const at = { namespace: "many", queue: "z" };
+  const labels = { lockd_namespace: "many", lockd_queue: "z" };
+  await engine.queues.enqueue({ ...at, maxAttempts: 1 }, Buffer.from("dies"));
+  expect(await value("lockd_queue_dead_letters", labels)).toBe(0);
+  // The queue is known from the store alone, as after a restart.
+  expect(await value("lockd_queue_enqueue_total", labels)).toBe(0);
+  const [message] = await engine.queues.dequeue({ ...at, owner: "me", waitSeconds: -1 });
+  await engine.queues.nack({ ...message });
+  await engine.queues.enqueue(at, Buffer.from("waits"));
+  await clock.advance(7_000);
+  expect(await value("lockd_queue_dead_letters", labels)).toBe(1);
+  expect(await value("lockd_queue_oldest_age_seconds", labels)).toBe(7);
+  expect(await value("lockd_queue_truncated")).toBe(0);
 });

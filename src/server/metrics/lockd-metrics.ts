@@ -20,6 +20,7 @@ import {
   type Meter,
 } from "../../engine/ports/metrics.ts";
 import { type MetricName, type MetricRow, metricTable, prometheusName } from "./metric-table.ts";
+import { zeroSeries } from "./zero-series.ts";
 
 type NamesOf<Kind extends MetricRow["kind"]> = {
   [Name in MetricName]: (typeof metricTable)[Name]["kind"] extends Kind ? Name : never;
@@ -37,8 +38,12 @@ export class LockdMetrics implements IndexMeasures {
   readonly engineMeter: Meter;
   readonly registry = new Registry();
   readonly #metrics: ReadonlyMap<string, Counter | Histogram | Gauge>;
-  readonly #namespaces = new LabelValues();
-  readonly #queues = new LabelValues();
+  readonly #namespaces = new LabelValues((lockd_namespace) =>
+    this.#startAtZero({ lockd_namespace }),
+  );
+  readonly #queues = new LabelValues((lockd_queue, lockd_namespace) =>
+    this.#startAtZero({ lockd_namespace, lockd_queue }),
+  );
   #scrapes: Promise<unknown> = Promise.resolve();
 
   constructor(settings: MetricsSettings) {
@@ -54,6 +59,7 @@ export class LockdMetrics implements IndexMeasures {
     }).set({ service_name: "lockd", service_version: settings.version }, 1);
     if (settings.profiling) collectDefaultMetrics({ register: registry });
     this.engineMeter = engineMeterIn(registry);
+    this.namespaceLabel(undefined);
   }
 
   count(name: NamesOf<"counter">, by: number, labels: MeasureLabels): void {
@@ -89,6 +95,14 @@ export class LockdMetrics implements IndexMeasures {
     return scrape;
   }
 
+  #startAtZero(given: MeasureLabels): void {
+    for (const [name, { kind, labels }] of Object.entries<MetricRow>(metricTable)) {
+      if (kind !== "counter") continue;
+      const counter = this.#metrics.get(name) as Counter;
+      for (const series of zeroSeries(name, labels, given)) counter.inc(series, 0);
+    }
+  }
+
   /** Bounds the namespace label, whose values come from callers even in the engine's metrics. */
   #bounded(labels: MeasureLabels): MeasureLabels {
     const { lockd_namespace: namespace } = labels;
@@ -117,7 +131,10 @@ function declareMetric(
   const { kind, labels: labelNames, help, buckets = histogramBounds } = row;
   const shared = { name: prometheusName(name, row), help, labelNames, registers: [registry] };
   if (kind === "histogram") return new Histogram({ ...shared, buckets: [...buckets] });
-  return kind === "gauge" ? new Gauge(shared) : new Counter(shared);
+  if (kind === "gauge") return new Gauge(shared);
+  const counter = new Counter(shared);
+  for (const series of zeroSeries(name, labelNames, {})) counter.inc(series, 0);
+  return counter;
 }
 
 /** Declares the engine's metrics. The label `txn.state` becomes `lockd_txn_state`. */
@@ -153,6 +170,12 @@ const valuesMax = 1_000;
 /** Bounds the cardinality of a label: values beyond the limit are reported as `_other`. */
 export class LabelValues {
   readonly #known = new Set<string>();
+  readonly #onNew: ((value: string, otherLabel: string) => void) | undefined;
+
+  /** `onNew` is called when `of` admits a value for the first time. */
+  constructor(onNew?: (value: string, otherLabel: string) => void) {
+    this.#onNew = onNew;
+  }
 
   /**
    * `otherLabel` is the value of a second label. The limit applies to pairs, because a thousand
@@ -160,7 +183,10 @@ export class LabelValues {
    */
   of(raw: string | undefined, fallback: string, otherLabel = ""): string {
     const value = raw?.trim().toLowerCase() || fallback;
-    return this.admits(`${otherLabel}/${value}`) ? value : "_other";
+    const { size } = this.#known;
+    if (!this.admits(`${otherLabel}/${value}`)) return "_other";
+    if (this.#known.size > size) this.#onNew?.(value, otherLabel);
+    return value;
   }
 
   admits(value: string): boolean {

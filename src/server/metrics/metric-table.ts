@@ -59,6 +59,9 @@ export const metricTable = {
   "lockd.queue.dequeue.duration_ms": ms(dequeue, "time of a dequeue, its wait included"),
   "lockd.queue.waiters": gauge(queue, "consumers that wait for a message"),
   "lockd.queue.pending": gauge(queue, "messages ready for delivery"),
+  "lockd.queue.dead_letters": gauge(queue, "dead letters"),
+  "lockd.queue.oldest_age_seconds": gauge(queue, "age of the message that is next to be delivered"),
+  "lockd.queue.truncated": gauge([], "1 if more queues have messages than the gauges cover"),
   "lockd.queue.consumers": gauge([], "consumers that wait or stream, of all queues"),
 
   "lockd.attachments.attach": counter(attachment, "attachments put"),
@@ -150,6 +153,8 @@ export const metricTable = {
   "lockd.tc.in_doubt.age_seconds": gauge([], "for how long the oldest of them has been in doubt"),
   "lockd.tc.mark.age_seconds": gauge([], "age of the mark below which votes are forgotten"),
   "lockd.tc.mark.overdue_seconds": gauge([], "by how much that mark is behind the retention"),
+  "lockd.storage.failed": gauge([], "1 if the store has failed, and the server needs a restart"),
+  "lockd.storage.fault": gauge(["lockd_error_code"], "1 while the store cannot be used, by cause"),
   "lockd.storage.retries": counter(["lockd_storage_operation"], "retried store calls"),
 
   // Certificates and keys.

@@ -1,10 +1,12 @@
 /** Gauges of current state, sampled at each scrape. */
 
 import { awaitedDecider } from "../../api/deciders.ts";
+import { LockdError } from "../../api/errors.ts";
 import { quorumOf } from "../../api/island-health.ts";
 import type { ServedLockd } from "../../api/lockd.ts";
 import type { HaStatus, Overview, OverviewTrouble } from "../../api/observation.ts";
 import type { QueueSummary, ServedQueues } from "../../api/queues.ts";
+import { healthOf } from "../../api/server-health.ts";
 import type { MachineSample, QueueConsumers } from "../../engine/ports/metrics.ts";
 import type { StoreEncryption } from "../../engine/ports/store.ts";
 import type { CallsInFlight } from "../protection/calls-in-flight.ts";
@@ -45,10 +47,20 @@ interface CertificateInfo {
 
 const qrfStateNumbers = { disengaged: 0, soft_arm: 1, engaged: 2, recovery: 3 } as const;
 
+/** The queues that have gauges, so that the series and the time of a scrape are bounded. */
+const queuesMax = 1_000;
+
+const queueGauges = [
+  ["lockd.queue.pending", "ready"],
+  ["lockd.queue.dead_letters", "dead"],
+  ["lockd.queue.oldest_age_seconds", "oldestAgeSeconds"],
+] as const;
+
 /** A former owner must not go on reporting these: sums over all servers would count them twice. */
 const ownersGauges = [
   "lockd.lease.active",
-  "lockd.queue.pending",
+  ...queueGauges.map(([name]) => name),
+  "lockd.queue.truncated",
   "lockd.queue.waiters",
   "lockd.queue.consumers",
   "lockd.txn.pending",
@@ -65,10 +77,27 @@ export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources)
   setIndexGauges(metrics, sources.indexBacklog());
   setLoadGauges(metrics, sources);
   setSecurityGauges(metrics, sources);
-  const overview = await lockd?.observation.overview({ limit: 0 });
-  setIslandGauges(metrics, overview);
-  if (lockd !== undefined && overview !== undefined) setLockdGauges(metrics, lockd, overview);
-  else for (const name of ownersGauges) metrics.gauge(name).reset();
+  metrics.gauge("lockd.storage.failed").set(healthOf({ ha }).isAlive ? 0 : 1);
+  const fault = metrics.gauge("lockd.storage.fault");
+  fault.reset();
+  if (ha?.storeFault) fault.set({ lockd_error_code: ha.storeFault.code }, 1);
+  try {
+    const overview = lockd && (await overviewOf(lockd));
+    setIslandGauges(metrics, overview);
+    if (lockd !== undefined && overview !== undefined) setLockdGauges(metrics, lockd, overview);
+    else for (const name of ownersGauges) metrics.gauge(name).reset();
+  } catch (error) {
+    // The scrape that reports a failed store must not fail with it.
+    if (!(error instanceof LockdError)) throw error;
+  }
+}
+
+/** An overview with more queues than a dashboard gets. */
+async function overviewOf({ observation, queues }: MeteredEngine): Promise<Overview> {
+  const overview = await observation.overview({ limit: 0 });
+  if (!overview.moreQueues) return overview;
+  const page = await queues.list({ limit: queuesMax });
+  return { ...overview, queues: page.queues, moreQueues: page.cursor !== undefined };
 }
 
 function setSecurityGauges(metrics: LockdMetrics, sources: GaugeSources): void {
@@ -95,11 +124,13 @@ function setLockdGauges(metrics: LockdMetrics, lockd: MeteredEngine, overview: O
   if (isRead("queues")) {
     const messages = queues.reduce((sum, { inFlight }) => sum + inFlight, 0);
     active.set({ lockd_lease_kind: "queue_message" }, messages);
-    const pending = metrics.gauge("lockd.queue.pending");
-    pending.reset();
-    // At most the queues of one overview, so that the series are bounded.
-    for (const { namespace, queue, ready } of queues) {
-      pending.set({ lockd_namespace: namespace, lockd_queue: queue }, ready);
+    metrics.gauge("lockd.queue.truncated").set(overview.moreQueues ? 1 : 0);
+    for (const [name, field] of queueGauges) {
+      const gauge = metrics.gauge(name);
+      gauge.reset();
+      for (const one of queues) {
+        gauge.set({ lockd_namespace: one.namespace, lockd_queue: one.queue }, one[field] ?? 0);
+      }
     }
   }
   setConsumersGauges(metrics, queues, lockd.queues.consumers());
