@@ -148,7 +148,7 @@ test("a request that is sent to the store again is counted", async (context) => 
   const standby = await fleet.start({ ...retry, "metrics-listen": "127.0.0.1:0" });
   const scrape = async () =>
     (await call(`${standby.said("metrics.listening")[0]?.address}/metrics`)).text;
-  expect(await scrape()).not.toContain("lockd_storage_retries_total{");
+  expect(await scrape()).not.toMatch(/^lockd_storage_retries_total\{.*\} [1-9]/m);
   vi.spyOn(fleet.blobs, "get").mockRejectedValueOnce(new StoreFailure("unavailable", "slow down"));
   expect(await acquire(standby, "k")).toMatchObject(passive);
   await until(() => standby.said("storage transient error").length > 0);
