@@ -8,6 +8,7 @@ import { refuseBytes } from "../runner/process/raw-bytes.ts";
 import { interruption } from "../runner/process/signals.ts";
 import { type Connection, connect } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
+import { noteEnvFile } from "./connection/env-file.ts";
 import type { ConnectInput } from "./connection/mode.ts";
 import { globalFlags } from "./flags.ts";
 import { normalizeArgv, parseFailure } from "./grammar.ts";
@@ -177,6 +178,10 @@ export abstract class BaseCommand {
     process.exitCode = exitCode ?? report.exitCode;
     if (asJson) note(printJson({ ...report.json, exit_code: process.exitCode }));
     else noteLines(report.text);
+    const lacksSetting = /^invalid_store|^no_client_bundle|^usage --store is required/;
+    if (!asJson && lacksSetting.test(`${report.json.error} ${report.json.detail}`)) {
+      noteEnvFile(process.env, /^LOCKD_/);
+    }
     const isSilence = error instanceof LockdTransportError || error instanceof LockdTimeoutError;
     if (asJson || !isSilence || this.input.typed.has("server")) return;
     const { otherIslandsAdvice } = await import("./connection/other-islands.ts");
@@ -251,6 +256,11 @@ export abstract class BaseCommand {
       this.input = input;
       await work();
     });
+  }
+
+  /** The command line without `lockd`, with each flag as `--name` or `--name=value`. */
+  protected get words(): readonly string[] {
+    return [...this.context.id.split(":"), ...this.argv];
   }
 
   /** One id for all requests of a command, to find them in the server's log. */

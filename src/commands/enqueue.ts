@@ -69,7 +69,7 @@ export default class Enqueue extends BaseCommand {
       const { runBulk } = await import("../cli/queue/bulk-enqueue.ts");
       return await runBulk(flags, { queues, address, defaults: messageOptions, call }, asJson);
     }
-    const payload = payloadInput(address.queue, typed, flags);
+    const payload = payloadInput(this.words, typed, flags);
     const result = await queues.enqueue({ ...address, ...messageOptions }, payload, call);
     await writeResult(flags, enqueueJson(result), enqueueText(result));
   }

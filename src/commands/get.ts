@@ -39,6 +39,10 @@ export default class Get extends BaseCommand {
     const written = await printState(state, { file: flags.output, type });
     noteIfFormatName(flags.output, "--type");
     if (flags.quiet) return;
+    // Only for people: scripts may parse the summary on stderr.
+    if (!state.exists && process.stderr.isTTY && !flags.json) {
+      note("note: the key has no state; with --require that is exit code 3");
+    }
     const version = state.exists ? String(state.version) : "";
     note(JSON.stringify({ bytes: written, etag: state.exists ? state.etag : undefined, version }));
     if (flags["show-meta"]) noteLines(fieldLines({ version, etag: String(state.etag) }));

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputFlag } from "../cli/flags.ts";
-import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
+import { casInput, writerLease } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
 import { changeLocal, mutationArgs, readMutations } from "../cli/state/mutations.ts";
 
@@ -31,7 +31,7 @@ export default class Mutate extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Mutate);
     const input = await readMutations(argv, flags, flags.local ? "allow" : "refuse");
-    const lease = leaseInput(flags, undefined, { env: process.env, txn: "required" });
+    const lease = writerLease(flags, undefined, this.words);
     const cas = casInput(flags);
     const { lockd } = await this.connect();
     const result = flags.local

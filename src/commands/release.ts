@@ -40,7 +40,8 @@ export default class Release extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Release);
     const { env } = process;
-    const own = flags.force ? undefined : leaseInput(flags, args.key, { env, txn: "required" });
+    const options = { env, txn: "required", isRelease: true } as const;
+    const own = flags.force ? undefined : leaseInput(flags, args.key, options);
     const { lockd } = await this.connect();
     const request = own
       ? { ...own, rollback: flags.rollback }

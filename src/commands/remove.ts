@@ -1,6 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, destructiveFlags, keyArgs, leaseFlags, outputFlag } from "../cli/flags.ts";
-import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
+import { casInput, writerLease } from "../cli/lease/lease-input.ts";
 import { formatOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeWouldRemove } from "../cli/state/change-output.ts";
 
@@ -24,7 +24,7 @@ export default class Remove extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Remove);
-    const lease = leaseInput(flags, args.key, { env: process.env, txn: "required" });
+    const lease = writerLease(flags, args.key, this.words);
     const request = { ...lease, ...casInput(flags) };
     const { lockd } = await this.connect();
     if (flags["dry-run"]) return await writeWouldRemove(lockd, request, this.call, flags);

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputFlag } from "../cli/flags.ts";
-import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
+import { casInput, writerLease } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
 import { changeLocal, mutationArgs, readMutations } from "../cli/state/mutations.ts";
 
@@ -28,7 +28,7 @@ export default class SetState extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(SetState);
     const { mutations } = await readMutations(argv, flags, "allow");
-    const lease = leaseInput(flags, undefined, { env: process.env, txn: "required" });
+    const lease = writerLease(flags, undefined, this.words);
     const fetchedCas = flags["no-cas"] !== true;
     const cas = fetchedCas ? casInput(flags) : {};
     const { lockd } = await this.connect();

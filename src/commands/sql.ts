@@ -54,7 +54,7 @@ export default class Sql extends BaseCommand {
     supervisorSocket(process.env);
     const parameters = this.argv.slice(end).map((word) => (word === flags.null ? null : word));
     for (const file of flags["param-file"] ?? []) {
-      const input = commandInput(file);
+      const input = commandInput(file, "give it as a PARAMETER after TEXT");
       const bytes = Buffer.from(await input.bytes());
       if (file === "-" && bytes.length === 0) throw emptyInput(input.name);
       parameters.push(flags.binary ? `\\x${bytes.toString("hex")}` : fileText(bytes, input.name));

@@ -9,7 +9,8 @@ import {
   optionalArg,
   outputFlag,
 } from "../cli/flags.ts";
-import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
+import { isJsonText, jsonAsFileName } from "../cli/input/input.ts";
+import { casInput, writerLease } from "../cli/lease/lease-input.ts";
 import { formatOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeChange } from "../cli/state/change-output.ts";
 import { type StateType, sendState, stateTypes } from "../cli/state/state-format.ts";
@@ -17,10 +18,11 @@ import { type StateType, sendState, stateTypes } from "../cli/state/state-format
 export default class Update extends BaseCommand {
   static override summary = "Stage a new state for a key you hold";
   static override description =
-    "Reads JSON or YAML from -d, a file or stdin. Nobody else sees the change before release.";
+    "Reads JSON or YAML from -d, a file or stdin. Nobody else sees the change before release. " +
+    "To take the key only for this change, put `lockd run KEY --` in front.";
   static override examples = [
     "echo '{\"step\":2}' | lockd update",
-    "lockd update -k orders -d '{\"step\":3}'",
+    "lockd run orders -- lockd update -d '{\"step\":3}'",
     'lockd update state.yaml --if-version "$LOCKD_CLIENT_VERSION"',
     "lockd update --metadata-only --query-hidden",
   ];
@@ -45,10 +47,13 @@ export default class Update extends BaseCommand {
     if ([args.input, data, file].filter((one) => one !== undefined).length > 1) {
       throw new UsageError("give only one of INPUT, --data and --file; a key is named with -k");
     }
-    if (args.input !== undefined && /^\w[^.]*$/.test(args.input) && !existsSync(args.input)) {
-      throw new UsageError(`${args.input} cannot be read: no such file; a key is named with -k`);
+    if (args.input !== undefined && !existsSync(args.input)) {
+      if (isJsonText(args.input)) throw jsonAsFileName(args.input);
+      if (/^\w[^.]*$/.test(args.input)) {
+        throw new UsageError(`${args.input} cannot be read: no such file; a key is named with -k`);
+      }
     }
-    const lease = leaseInput(flags, undefined, { env: process.env, txn: "required" });
+    const lease = writerLease(flags, undefined, this.words);
     const request = { ...lease, ...casInput(flags), queryHidden: flags["query-hidden"] };
     const call = this.call;
     const { lockd } = await this.connect();

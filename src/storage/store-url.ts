@@ -1,7 +1,7 @@
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { isPostgresUrl, parsePostgresUrl, wrongOption } from "../platform/postgres/url.ts";
-import { withoutSecrets } from "../platform/text.ts";
+import { shellWord, withoutSecrets } from "../platform/text.ts";
 
 export interface DiskUrl {
   readonly kind: "disk";
@@ -52,7 +52,25 @@ export type StoreUrl = { readonly kind: "memory" } | LogUrl;
 
 type Refuse = (why: string) => Error;
 
-const examples = "for example disk:///var/lib/lockd, aws://bucket/prefix or mem://";
+const examples =
+  "for example disk:///var/lib/lockd, s3://host/bucket, aws://bucket, azure://account/container, " +
+  "postgres://user@host/database or mem://";
+
+/** What to write instead of a text that is no store URL: the URL that was probably meant. */
+function adviceFor(label: string): string {
+  const [, scheme, host = "", path = ""] = /^(?:(\w+):\/\/)?([^/]*)(.*)$/s.exec(label) ?? [];
+  const write = (url: string) => `write ${shellWord(url)}`;
+  if (/^(file|sqlite)?$/i.test(scheme ?? "") && host === "" && path.length > 1) {
+    return `for a directory, ${write(`disk://${path}`)}`;
+  }
+  if (!/^(https?|minio)$/i.test(scheme ?? "")) return `write ${examples}`;
+  if (path.length <= 1) return `name a lockd server with --server; for a store write ${examples}`;
+  const account = /^(\w+)\.blob\.core\.windows\.net$/i.exec(host)?.[1];
+  if (account !== undefined) return `for Azure, ${write(`azure://${account}${path}`)}`;
+  if (/\.amazonaws\.com$/i.test(host)) return "for AWS, write aws://bucket/prefix";
+  const option = scheme?.toLowerCase() === "http" ? "?insecure=1" : "";
+  return `for a bucket, ${write(`s3://${host}${path}${option}`)}`;
+}
 
 const optionsOf: Readonly<Record<string, readonly string[]>> = {
   mem: [],
@@ -103,7 +121,7 @@ export function parseStoreUrl(text: string): StoreUrl {
   const match = /^([a-z0-9+.-]+):\/\/([^?#]*)([?#].*)?$/i.exec(text.trim());
   if (match === null) {
     const shown = storeLabel(withoutSecrets(text));
-    throw failure("invalid_store", `"${shown}" is not a store URL; write ${examples}`);
+    throw failure("invalid_store", `"${shown}" is not a store URL; ${adviceFor(shown)}`);
   }
   const [, written = "", rest = "", query] = match;
   const scheme = written.toLowerCase();
@@ -113,8 +131,9 @@ export function parseStoreUrl(text: string): StoreUrl {
   if (scheme === "https" || scheme === "http") refuseGoogle(rest, storeLabel(text));
   const known = Object.hasOwn(optionsOf, scheme) ? optionsOf[scheme] : undefined;
   if (known === undefined) {
-    const why = `the scheme ${scheme}:// is unknown; write ${examples}`;
-    throw failure("invalid_store", `"${storeLabel(withoutSecrets(text))}": ${why}`);
+    const shown = storeLabel(withoutSecrets(text));
+    const why = `the scheme ${scheme}:// is unknown; ${adviceFor(shown)}`;
+    throw failure("invalid_store", `"${shown}": ${why}`);
   }
   if (query !== undefined && known.length === 0) throw refuse(`${scheme}:// takes no options`);
   const options = new URLSearchParams(query);
@@ -271,7 +290,8 @@ function decoded(rest: string, refuse: Refuse): string {
 function diskDirectory(rest: string, refuse: Refuse): string {
   const text = decoded(rest, refuse);
   const path = `/${text.replace(/^\/+/, "").replace(/\/+$/, "")}`;
-  if (path === "/" || text.includes("\0")) throw refuse(`name a directory, ${examples}`);
+  if (path === "/" || text.includes("\0"))
+    throw refuse("name a directory, for example disk:///var/lib/lockd");
   if (path.split("/").some((part) => part === "." || part === "..")) {
     throw refuse('the path must not contain . or ..; write it whole, such as "disk://$PWD/store"');
   }

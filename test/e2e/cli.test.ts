@@ -134,7 +134,7 @@ describe.concurrent("usage", () => {
     [["run", "k"], /no command to run.* lockd run k -- \.\/backup/],
     [["run", "k", "echo", "hi"], /no command to run.* lockd run k -- echo hi\n/],
     [["get", "k", "--fencing-token", "1"], /--lease is required/],
-    [["update", "-k", "k"], /take it first with eval "\$\(lockd acquire k\)"\n/],
+    [["update", "-k", "k"], /take it first with eval "\$\(lockd acquire k\)", or in one step/],
     [["run", "k", "--ttl", "1s", "--", "true"], /no room to renew/],
     [["serve", "--store", "s3://bucket"], /name a host and a bucket/],
     [["serve", "--store", "mem://", "--listen", "0.0.0.0:0"], /--disable-mtls/],

@@ -51,6 +51,14 @@ test("a shell and the command of a run keep the bundle in another directory", as
   expect(ended.stderr).not.toContain("is over");
 });
 
+test.each(["check txn", "txn list"])("%s takes the bundle that its refusal names", async (text) => {
+  put("tc-client.pem", await ca.tcClient());
+  const words = [...text.split(" "), "-s", host, "--timeout", "30s", "-b"];
+  const { stdout, stderr } = await sandbox.run([...words, "user.pem"]);
+  expect(stdout + stderr).toContain("next: use --bundle with tc-client.pem");
+  expect((await sandbox.run([...words, "tc-client.pem"])).code).toBe(0);
+});
+
 test("a worker that may not commit stops after its first message", async () => {
   await sandbox.run(["enqueue", "jobs", "x", "-s", host, "-b", "user.pem"]);
   const words = ["work", "jobs", "--transaction", "-s", host, "-b", "reader.pem", "--", "true"];

@@ -52,10 +52,41 @@ test.each([
     ["-s", "http//h", "status", "a"],
     '2 lockd: invalid_option: endpoint "http//h" is not an address',
   ],
+  [["update", '{"a":1}'], `2 lockd: usage: JSON is given in place of .* write -d '{"a":1}'$`],
+  [["enqueue", "q", "-f", "[1, 2]"], "2 lockd: usage: JSON is given in place of .* write -d '"],
+  [["mutate", '{"a":1}'], `2 lockd: usage: JSON is not a mutation .* lockd update -d '{"a":1}'$`],
+  [["tc", "join", "https://eu:9341"], "2 lockd: usage: that is an address, .* --server-bundle"],
+  [
+    ["tc", "leave", "--endpoint", "https://127.0.0.1:1"],
+    "2 lockd: invalid_bundle: .* name its bundle with --server-bundle$",
+  ],
 ])("%j", async (words, text) => {
   // The shell holds another key; an empty key must not fall back to it.
   const failure = await failureOf(words, { LOCKD_CLIENT_KEY: "other" });
   expect(failure.replace(/\n.*/s, "")).toMatch(new RegExp(`^${text}`));
+});
+
+test("the one-step command that a write without a lease suggests works as printed", async () => {
+  const state = JSON.stringify({ text: "it's $HOME; `id` \\" });
+  const failure = await failureOf(["update", "-k", "orders", "-n", "shop", "-d", state]);
+  const command = failure.split("in one step: ")[1];
+  const { stdout } = await sandbox.runScript(`${command} >&2; lockd get orders -n shop --type raw`);
+  expect(stdout).toBe(`${state}\n`);
+});
+
+test("verify store without a store names the one in use", async () => {
+  const [, flag] = (await failureOf(["verify", "store"])).split(", add ");
+  expect(flag).toBe(`--store ${sandbox.storeUrl}`);
+});
+
+test("enqueue warns of input that it does not read", async () => {
+  const { stderr } = await sandbox.runScript(`
+    echo hi | lockd enqueue unread --group 'a b'
+    lockd enqueue unread -d @script.sh
+    echo '{}' | lockd enqueue unread --jsonl -`);
+  expect(stderr).toContain("standard input: lockd enqueue unread --group='a b' -\n");
+  expect(stderr).toContain("to read that file, write -f script.sh\n");
+  expect(stderr).toContain("warning: no payload in 1 line (first: line 1)");
 });
 
 test("flock's -n in front of the key is explained", async () => {

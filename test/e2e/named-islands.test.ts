@@ -30,7 +30,7 @@ test("an ordinary client works with both islands by their names", async (context
   expect(run.code, run.stderr).toBe(0);
   const { stdout: list } = await lockd("tc list");
   expect(list).toContain(`members  eu (${eu.url})\n         us (${us.url})\n`);
-  expect(list).toMatch(/^eu \(asked\) +voter.*\nus +member/m);
+  expect(list).toMatch(/^eu \(asked\) +voter.*\nus +no vote/m);
   const described = await lockd("describe bert --all-islands --json");
   expect(Object.keys(JSON.parse(described.stdout))).toEqual(["eu", "us"]);
   const unknown = await lockd("get bert --island asia");

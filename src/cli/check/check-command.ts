@@ -108,7 +108,10 @@ export abstract class CheckCommand extends BaseCommand {
     // A missing right says nothing about the server; a failed handshake may be its fault.
     const lacksRight = report.exitCode === exitCodes.denied && report.json.error !== "tls_fatal";
     const status = lacksRight || report.exitCode === exitCodes.usage ? "UNKNOWN" : this.unreachable;
-    const [line = ""] = report.text.replace(/^lockd: /, "").split("\n");
+    const [first = "", ...more] = report.text.replace(/^lockd: /, "").split("\n");
+    const line = [first, ...more.filter((one) => lacksRight && one.startsWith("next: "))].join(
+      "; ",
+    );
     const result: CheckResult = { check: this.#name, status, text: line, metrics: [] };
     await print(result, this.argv.includes("--json")).catch(() => {});
     process.exitCode = checkExit(status);

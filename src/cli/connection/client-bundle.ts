@@ -40,6 +40,12 @@ export function findClientBundle(
 ): FoundBundle {
   const { credentials: provided } = input;
   if (provided !== undefined) return { credentials: provided, source: "given", problems: [] };
+  if (input.readsAllNamespaces === true) {
+    const plain = { ...input, readsAllNamespaces: false };
+    const usual = orUndefined(() => findClientBundle(plain, config, mode));
+    if (usual?.credentials !== undefined && usual.credentials.readable === undefined) return usual;
+    return findClientBundle({ ...plain, takesTcBundle: true, needsTcBundle: true }, config, mode);
+  }
   // A machine that `tc init` or `tc join` has set up has only a TC client bundle.
   const usual: ClientRole[] = serverValue(config, "island-name") ? ["sdk", "tc"] : ["sdk"];
   const roles: readonly ClientRole[] = input.takesTcBundle === true ? ["tc", "sdk"] : usual;

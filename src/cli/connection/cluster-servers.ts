@@ -1,6 +1,8 @@
 /** How commands reach the servers of a cluster, the leader among them. */
+import { existsSync } from "node:fs";
 import type { Credentials } from "../../api/credentials.ts";
 import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
+import { LockdConfigError } from "../../api/errors.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { withoutSecrets } from "../../platform/text.ts";
 import { readBundleFile } from "../../security/bundle-file.ts";
@@ -76,7 +78,10 @@ export async function clusterInput(
   if (mode.kind === "server" || mode.source !== "default" || input.typed.has("store")) return input;
   const self = (await loadServerPaths(input.flags, input.env)).self();
   if (self !== undefined) return inputAt(input, [endpointInput(self, "self")]);
-  throw new UsageError("name a server with --endpoint, --server, --island or --context");
+  throw new UsageError(
+    "name a server with --endpoint, --server, --island or --context; " +
+      "on a server's own machine, `self: URL` in its config file does that too",
+  );
 }
 
 /** As {@link clusterInput}, but presents the server bundle of this machine. */
@@ -90,6 +95,12 @@ export async function serverInput(
   const input = await clusterInput(provided, flags);
   if (input.flags["disable-mtls"] === true) return input;
   const file = (await loadServerPaths(input.flags, input.env)).bundle(flags["server-bundle"]);
+  if (!existsSync(file)) {
+    // A new bundle would belong to another server, so the usual advice to issue one is wrong here.
+    const advice = "run this on that server's machine, or name its bundle with --server-bundle";
+    const problem = `bundle ${file} not found, and this command speaks for a server; ${advice}`;
+    throw new LockdConfigError("invalid_bundle", problem, { cause: { code: "ENOENT" } });
+  }
   return { ...input, credentials: credentialsIn(readBundleFile(file, "server"), file) };
 }
 

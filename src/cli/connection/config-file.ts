@@ -7,6 +7,7 @@ import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { expandHome, knownConfigDirectory } from "../../platform/home-directory.ts";
 import { fileText } from "../input/input-text.ts";
 import type { ActiveContext, ContextSetting } from "./contexts.ts";
+import { loadAdvice, variablesIn } from "./env-file.ts";
 
 export interface LoadedConfig {
   /** Undefined when there is no file. */
@@ -65,7 +66,8 @@ async function parseConfig(file: string, text: string): Promise<Record<string, u
   }
   if (parsed === null || parsed === undefined) return {};
   if (typeof parsed !== "object" || Array.isArray(parsed)) {
-    throw new UsageError(`the config file ${file} must be a mapping of names to values`);
+    const advice = variablesIn(text).length > 0 ? `; ${loadAdvice(file)}` : "";
+    throw new UsageError(`the config file ${file} must be a mapping of names to values${advice}`);
   }
   return parsed as Record<string, unknown>;
 }

@@ -30,6 +30,8 @@ export interface ConnectInput {
    * False: never. Undefined: if an earlier `acquire` exported that bundle.
    */
   readonly needsTcBundle?: boolean | undefined;
+  /** The command reads every namespace: a TC client bundle replaces a client bundle that cannot. */
+  readonly readsAllNamespaces?: boolean;
   /** True for long-running commands, which make many calls and so may open a WebSocket. */
   readonly isLongRunning?: boolean;
   /**

@@ -1,11 +1,14 @@
 /** Command input from files, pipes and standard input. */
 
-import { createReadStream } from "node:fs";
+import { createReadStream, statSync } from "node:fs";
 import { type FileHandle, open, readFile } from "node:fs/promises";
 import type { ReplayableBody } from "../../api/bodies.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { emptyInput, UsageError, unreadableFile } from "../../api/usage-error.ts";
 import { fileBody } from "../../platform/body-spool.ts";
 import { readAll } from "../../platform/bytes/chunks.ts";
+import { note } from "../output/output.ts";
+import { shellLine } from "../output/suggestions.ts";
 
 /** A file, or standard input when the argument is `-` or missing. */
 export interface CommandInput {
@@ -14,22 +17,57 @@ export interface CommandInput {
   readonly stream: () => AsyncIterable<Uint8Array>;
 }
 
-/** @throws UsageError (from its readers) when the file cannot be read */
-export function commandInput(argument: string | undefined): CommandInput {
+/** True for a JSON object or array, which nobody means as the name of a file. */
+export function isJsonText(word: string): boolean {
+  return /^\s*(\{.*\}|\[.*\])\s*$/s.test(word);
+}
+
+/** The error for JSON that stands where the name of a file belongs. */
+export function jsonAsFileName(text: string, advice?: string): UsageError {
+  const fix = advice ?? `write -d ${shellLine([text]) ?? "TEXT"}`;
+  return new UsageError(`JSON is given in place of the name of a file; ${fix}`);
+}
+
+function unreadableInput(file: string, cause: unknown, textAdvice?: string): UsageError {
+  return isJsonText(file) ? jsonAsFileName(file, textAdvice) : unreadableFile(file, cause);
+}
+
+/** What to write instead, if the text of `--data` names a file or standard input, as for curl. */
+export function fileAdvice(data: string): string | undefined {
+  const file = data.replace(/^@/, "");
+  if (file !== "-" && !orUndefined(() => statSync(file).isFile())) return undefined;
+  const what = file === "-" ? "standard input" : "that file";
+  return `-d takes the text itself; to read ${what}, write -f ${shellLine([file]) ?? "FILE"}`;
+}
+
+/** Any text is valid content, so only the spellings `-d @FILE` and `-d -` get a warning. */
+export function noteFileAsData(data: string | undefined): void {
+  const advice = data?.startsWith("@") || data === "-" ? fileAdvice(data) : undefined;
+  if (advice !== undefined) note(`warning: ${advice}`);
+}
+
+/**
+ * @param textAdvice how to give a text in place of the file, if not with `-d`
+ * @throws UsageError (from its readers) when the file cannot be read
+ */
+export function commandInput(argument: string | undefined, textAdvice?: string): CommandInput {
   if (argument === undefined || argument === "-") {
+    if (argument === undefined && process.stdin.isTTY) {
+      note("reading standard input until Ctrl-D; or give a text with -d, or a file with -f");
+    }
     return { name: "stdin", bytes: () => readAll(process.stdin), stream: () => process.stdin };
   }
   return {
     name: argument,
     bytes: () =>
       readFile(argument).catch((error: unknown) => {
-        throw unreadableFile(argument, error);
+        throw unreadableInput(argument, error, textAdvice);
       }),
     stream: async function* () {
       try {
         yield* createReadStream(argument) as AsyncIterable<Uint8Array>;
       } catch (error) {
-        throw unreadableFile(argument, error);
+        throw unreadableInput(argument, error, textAdvice);
       }
     },
   };
@@ -68,7 +106,7 @@ export async function openFileBody(file: string): Promise<FileBody> {
     return { body: fileBody(opened, found.size, cut), size: found.size, close };
   } catch (error) {
     await handle?.close();
-    throw error instanceof UsageError ? error : unreadableFile(file, error);
+    throw error instanceof UsageError ? error : unreadableInput(file, error);
   }
 }
 

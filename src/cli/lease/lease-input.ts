@@ -8,8 +8,15 @@ import type { Lockd } from "../../api/lockd.ts";
 import { sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { firstGiven, parseWhole } from "../../platform/values.ts";
-import type { casFlags, keyFlags, leaseFlags, ParsedFlags } from "../flags.ts";
+import {
+  type casFlags,
+  globalFlags,
+  type keyFlags,
+  type leaseFlags,
+  type ParsedFlags,
+} from "../flags.ts";
 import { note } from "../output/output.ts";
+import { shellLine } from "../output/suggestions.ts";
 import { type IslandFlags, leaseOf, leaseOfIsland, refuseOtherIsland } from "./listed-leases.ts";
 
 type Env = NodeJS.ProcessEnv;
@@ -17,9 +24,9 @@ type Env = NodeJS.ProcessEnv;
 type KeyInput = ParsedFlags<typeof keyFlags>;
 export type LeaseFlags = ParsedFlags<typeof leaseFlags> & IslandFlags;
 
-function required(value: string | undefined, flag: string, variable: string): string {
+function required(value: string | undefined, flag: string, variable: string, advice = ""): string {
   if (value !== undefined) return value;
-  throw new UsageError(`--${flag} is required (or set ${variable})`);
+  throw new UsageError(`--${flag} is required (or set ${variable})${advice}`);
 }
 
 /** The key from the command line. @throws UsageError for two different ones */
@@ -32,22 +39,49 @@ export function typedKey(flags: KeyInput, argument: string | undefined): string 
 }
 
 /** @throws UsageError when no key is given anywhere, or two different ones are */
-export function keyInput(flags: KeyInput, argument: string | undefined, env: Env): KeyAddress {
+export function keyInput(
+  flags: KeyInput,
+  argument: string | undefined,
+  env: Env,
+  advice?: string,
+): KeyAddress {
   const given = typedKey(flags, argument);
-  const key = required(firstGiven(given, env.LOCKD_CLIENT_KEY), "key", "LOCKD_CLIENT_KEY");
+  const key = required(firstGiven(given, env.LOCKD_CLIENT_KEY), "key", "LOCKD_CLIENT_KEY", advice);
   return { key, namespace: firstGiven(flags.namespace) };
 }
 
 /** As `keyInput`, but naming an island on which exactly one key is held selects that key. */
-export function heldKey(flags: LeaseFlags, argument: string | undefined, env: Env): KeyAddress {
+export function heldKey(
+  flags: LeaseFlags,
+  argument: string | undefined,
+  env: Env,
+  advice?: string,
+): KeyAddress {
   const only = typedKey(flags, argument) === undefined ? leaseOfIsland(flags, env) : undefined;
-  if (only === undefined) return keyInput(flags, argument, env);
+  if (only === undefined) return keyInput(flags, argument, env, advice);
   return { namespace: only.namespace, key: only.key };
 }
 
 interface LeaseInputOptions {
   readonly env: Env;
   readonly txn: "required" | "optional";
+  /** The command line of a command that changes the key, for the advice if there is no lease. */
+  readonly words?: readonly string[];
+  readonly isRelease?: boolean;
+}
+
+/** How to get a lease: for the one command in `words`, or for the shell. */
+function leaseAdvice(key: string, words: readonly string[] = []): string {
+  const flagOf = (word: string) => /^--(?:no-)?([\w-]+)/.exec(word)?.[1] ?? "";
+  const isTarget = (word: string) =>
+    flagOf(word) === "namespace" || (flagOf(word) !== "json" && flagOf(word) in globalFlags);
+  const named = [key.startsWith("-") ? `--key=${key}` : key, ...words.filter(isTarget)];
+  const target = shellLine(named) ?? "KEY ...";
+  const forShell = `take it first with eval "$(lockd acquire ${target})"`;
+  if (words.length === 0) return forShell;
+  const rest = words.filter((word) => !isTarget(word) && flagOf(word) !== "key");
+  const command = shellLine(rest) ?? `${words[0]} ...`;
+  return `${forShell}, or in one step: lockd run ${target} -- lockd ${command}`;
 }
 
 /** Key, lease id and token; the transaction id when `txn` says it is needed. */
@@ -56,8 +90,8 @@ export function leaseInput(
   argument: string | undefined,
   options: LeaseInputOptions,
 ): LeaseAddress {
-  const { env } = options;
-  const address = heldKey(flags, argument, env);
+  const { env, words } = options;
+  const address = heldKey(flags, argument, env, words && `: ${leaseAdvice("KEY", words)}`);
   const known = leaseOf(address, env, flags);
   if (known !== undefined && flags.lease === undefined) refuseOtherIsland(known, flags, env);
   const leaseId = firstGiven(
@@ -67,8 +101,9 @@ export function leaseInput(
     env.LOCKD_CLIENT_LEASE_ID,
   );
   if (leaseId === undefined) {
-    const first = "--lease is required (or set LOCKD_CLIENT_LEASE): take it first with ";
-    throw new UsageError(`${first}eval "$(lockd acquire ${address.key})"`);
+    const forced = options.isRelease ? "; to free the key of a dead holder, add --force" : "";
+    const advice = leaseAdvice(address.key ?? "KEY", words) + forced;
+    throw new UsageError(`--lease is required (or set LOCKD_CLIENT_LEASE): ${advice}`);
   }
   const token = required(
     firstGiven(flags["fencing-token"], known?.token, env.LOCKD_CLIENT_FENCING_TOKEN),
@@ -82,6 +117,15 @@ export function leaseInput(
     fencingToken: parseWhole(token, "--fencing-token", 1),
     txnId: options.txn === "required" ? required(txnId, "txn-id", "LOCKD_CLIENT_TXN_ID") : txnId,
   };
+}
+
+/** The lease under which the command in `words` changes a key. @throws UsageError */
+export function writerLease(
+  flags: LeaseFlags,
+  argument: string | undefined,
+  words: readonly string[],
+) {
+  return leaseInput(flags, argument, { env: process.env, txn: "required", words });
 }
 
 /** The conditions of `--if-version` and `--if-etag`. */

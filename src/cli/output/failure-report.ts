@@ -75,6 +75,9 @@ function nextStep(error: LockdError, detail: string): string | undefined {
   }
   // The server has named the invitation that this client needs.
   if (code === "namespace_forbidden" && detail.includes("lockd tc invite")) return undefined;
+  if (code === "namespace_forbidden" && detail.includes("lacks read access to all namespaces")) {
+    return "use --bundle with tc-client.pem, or with a bundle of `lockd auth new client --read-all`";
+  }
   const [, key, island] = /^key "([\w./-]+)@([a-z][a-z0-9-]*)"/.exec(detail) ?? [];
   if (code === "invalid_key" && island !== undefined) {
     return `for a key on an island, write ${key} --island ${island}; only --also takes KEY@ISLAND`;

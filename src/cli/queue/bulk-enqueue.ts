@@ -6,6 +6,7 @@ import type { LockdCall } from "../../api/lockd.ts";
 import type { EnqueueResult, QueueAddress, Queues } from "../../api/queues.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { enqueueAll } from "../../client/queue/bulk-calls.ts";
+import { plural, shellWord } from "../../platform/text.ts";
 import type { ParsedFlags } from "../flags.ts";
 import { delaySeconds, lifetimeSeconds } from "../input/dates.ts";
 import { commandInput } from "../input/input.ts";
@@ -43,8 +44,8 @@ export async function runBulk(
   const noteProgress = (): void => note(`${done} enqueued`);
   const progress = process.stderr.isTTY ? setInterval(noteProgress, progressMs) : undefined;
   try {
-    const input = commandInput(flags.jsonl);
-    const { enqueued, failed, error } = await bulkEnqueue(input.stream(), {
+    const input = commandInput(flags.jsonl, "pipe it into --jsonl -");
+    const { enqueued, failed, error, withoutPayload } = await bulkEnqueue(input.stream(), {
       ...target,
       name: input.name,
       parallel,
@@ -55,6 +56,10 @@ export async function runBulk(
       },
       failed: (line, reason) => note(`line ${line}: ${reason.message}`),
     });
+    if (withoutPayload.count > 0) {
+      const lines = `${plural(withoutPayload.count, "line")} (first: line ${withoutPayload.first})`;
+      note(`warning: no payload in ${lines}, so the message is empty; if meant, add "payload": ""`);
+    }
     const summary = `enqueued=${enqueued} failed=${failed}`;
     if (asJson || error !== undefined) note(summary);
     else await writeOut(asLines(summary));
@@ -78,10 +83,15 @@ export interface BulkOptions extends BulkTarget {
 export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, options: BulkOptions) {
   const { queues, address, defaults, name } = options;
   let first: LockdError | undefined;
+  const withoutPayload = { count: 0, first: 0 };
   const counts = await enqueueAll(queues, inputLines(source, name), {
     ...options,
-    messageOf: ({ bytes }) => {
-      const { payload, messageOptions } = parseMessageLine(lineText(bytes), defaults);
+    messageOf: ({ bytes, number }) => {
+      const { payload, messageOptions, hasPayload } = parseMessageLine(lineText(bytes), defaults);
+      if (!hasPayload) {
+        withoutPayload.count += 1;
+        withoutPayload.first ||= number;
+      }
       return { request: { ...address, ...messageOptions }, payload };
     },
     onEnqueued: options.done,
@@ -91,7 +101,7 @@ export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, options: Bu
       options.failed(number, error);
     },
   });
-  return { ...counts, error: first };
+  return { ...counts, error: first, withoutPayload };
 }
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -120,23 +130,39 @@ const optionFields = {
 export function parseMessageLine(
   text: string,
   defaults: MessageOptions,
-): { readonly payload: Uint8Array; readonly messageOptions: MessageOptions } {
+): {
+  readonly payload: Uint8Array;
+  readonly messageOptions: MessageOptions;
+  readonly hasPayload: boolean;
+} {
   const { payload, payload_base64: base64, ...rest } = lineFields(text);
+  const hasPayload = payload !== undefined || base64 !== undefined;
   const messageOptions: Record<string, unknown> = { ...defaults };
   for (const [name, value] of Object.entries(rest)) {
     if (!Object.hasOwn(optionFields, name)) {
       const known = ["payload", "payload_base64", ...Object.keys(optionFields)].join(", ");
-      throw new UsageError(`field "${name}" is unknown; known are ${known}`);
+      const advice = hasPayload ? "" : `; to send each line as it is, ${through("{payload: .}")}`;
+      throw new UsageError(`field "${name}" is unknown; known are ${known}${advice}`);
     }
     const [option, read] = optionFields[name as keyof typeof optionFields];
     messageOptions[option] = read(value, name);
   }
   const isJson = payload !== undefined && typeof payload !== "string";
   if (isJson) messageOptions.payloadContentType ??= "application/json";
-  return { payload: payloadOf(payload, base64), messageOptions };
+  return { payload: payloadOf(payload, base64), messageOptions, hasPayload };
+}
+
+function through(filter: string): string {
+  return `pipe the input through jq -c ${shellWord(filter)} into --jsonl -`;
 }
 
 function lineFields(text: string): Fields {
+  if (text.trimStart().startsWith("[")) {
+    throw new UsageError(`a JSON array, not a JSON object on each line; ${through(".[]")}`);
+  }
+  if (text.trim() === "{") {
+    throw new UsageError(`not JSON: each object must be on one line; ${through(".")}`);
+  }
   let value: unknown;
   try {
     value = parseJson(text, ["payload", "attributes"]);

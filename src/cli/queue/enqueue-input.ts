@@ -11,9 +11,10 @@ import { maxDeliveriesDefault } from "../../client/queue/message-fields.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { Flags, type ParsedFlags } from "../flags.ts";
 import { delaySeconds, lifetimeSeconds } from "../input/dates.ts";
-import { commandInput } from "../input/input.ts";
+import { commandInput, noteFileAsData } from "../input/input.ts";
 import { note } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
+import { shellLine } from "../output/suggestions.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";
 
 export const enqueueFlags = {
@@ -150,10 +151,11 @@ export function enqueueArgsOf(
 
 /**
  * The payload from the argument, `--file` or `--data`, else empty.
+ * @param words the command line, for the advice if piped input is left unread
  * @throws UsageError for an argument beside one of the flags
  */
 export function payloadInput(
-  queue: string,
+  words: readonly string[],
   typed: string | undefined,
   { data, file }: { readonly data?: string | undefined; readonly file?: string | undefined },
 ): BodyIn {
@@ -167,8 +169,10 @@ export function payloadInput(
   if (typed === "-") return commandInput("-").stream();
   const text = typed ?? data;
   if (text === undefined && isPiped()) {
-    note(`the message is empty; to send standard input: lockd enqueue ${queue} -`);
+    const command = shellLine([...words, "-"]) ?? "enqueue QUEUE -";
+    note(`warning: the message is empty; to send standard input: lockd ${command}`);
   }
+  noteFileAsData(data);
   return Buffer.from(text ?? "");
 }
 

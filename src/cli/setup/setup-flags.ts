@@ -18,12 +18,19 @@ export const islandFlags = {
   "no-serve": Flags.boolean({ description: "only write the files; lockd serve starts the island" }),
 };
 
+export const joinForms =
+  "write lockd tc join TOKEN with a token of lockd tc invite, or for a server that already runs, " +
+  "lockd tc join --self ITS_URL --server-bundle ITS_BUNDLE --endpoint URL_OF_THE_CLUSTER";
+
 /**
  * True if `tc join` is to use a token, false if it is to join a running server to another.
  * @throws UsageError for flags of the other form
  */
 export function hasToken(argument: string | undefined, { typed, env }: ConnectInput): boolean {
   const typedAmong = (names: readonly string[]) => names.find((name) => typed.has(name));
+  if (argument !== undefined && /^(https?:\/\/)?[^/\s]+:\d+\/?$/.test(argument)) {
+    throw new UsageError(`that is an address, not a token; ${joinForms}`);
+  }
   const target = typedAmong(["endpoint", "server", "island", "context", "server-bundle"]);
   if (target === undefined && (argument !== undefined || env.LOCKD_TOKEN)) return true;
   if (argument !== undefined)

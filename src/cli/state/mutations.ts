@@ -16,9 +16,10 @@ import type { Mutation } from "../../lql/mutation/mutation.ts";
 import { readAll } from "../../platform/bytes/chunks.ts";
 import { encodeText, encodingOf } from "../../platform/bytes/text-encoding.ts";
 import { optionalArg } from "../flags.ts";
-import { commandInput } from "../input/input.ts";
+import { commandInput, isJsonText } from "../input/input.ts";
 import { fileText } from "../input/input-text.ts";
-import { prettyJson, writeTo } from "../output/output.ts";
+import { note, prettyJson, writeTo } from "../output/output.ts";
+import { shellLine } from "../output/suggestions.ts";
 import { compactInput } from "./state-format.ts";
 
 export const mutationArgs = { mutation: optionalArg("LQL expression, several allowed") };
@@ -32,21 +33,31 @@ export async function readMutations(
   { data = "", file }: { readonly data?: string | undefined; readonly file?: string | undefined },
   files: "refuse" | "allow",
 ): Promise<MutationInput> {
-  if (file === undefined) return mutationWords([...words, data], files);
+  if (file === undefined) return mutationWords([...words, data], files, ", or -f - for stdin");
   const input = commandInput(file);
   return mutationWords([...words, data, fileText(await input.bytes(), input.name)], files);
 }
 
 /** Each word may hold several expressions. @throws LqlSyntaxError, UsageError */
-export function mutationWords(words: readonly string[], files: "refuse" | "allow"): MutationInput {
+export function mutationWords(
+  words: readonly string[],
+  files: "refuse" | "allow",
+  advice = "",
+): MutationInput {
   const provided = words.filter((word) => word.trim() !== "");
   if (provided.length === 0) {
-    throw new UsageError("no mutation given; write for example '/count++'");
+    throw new UsageError(`no mutation given; write for example '/count++'${advice}`);
   }
   const [first = ""] = provided;
   if (keyLike.test(first)) {
     const hint = "a key is named with -k, the file of lockd edit with -f";
     throw new UsageError(`"${first}" is not a mutation such as '/count++'; ${hint}`);
+  }
+  if (/^\s*\{\s*"/.test(first) && isJsonText(first)) {
+    const whole = `lockd update -d ${shellLine([first]) ?? "TEXT"}`;
+    throw new UsageError(
+      `JSON is not a mutation such as '/count++'; replace a state with ${whole}`,
+    );
   }
   const inputs = provided.map((word) => mutationInput(word, files));
   return {
@@ -121,7 +132,8 @@ async function fileBytes(file: string): Promise<Uint8Array> {
   try {
     return await readFile(file);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return new Uint8Array(0);
-    throw unreadableFile(file, error);
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw unreadableFile(file, error);
+    if (isJsonText(file)) note("warning: -f names a new file; to change a JSON text, use -d");
+    return new Uint8Array(0);
   }
 }

@@ -6,7 +6,7 @@ import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { emptyInput, UsageError } from "../../api/usage-error.ts";
 import { readAll } from "../../platform/bytes/chunks.ts";
 import { positionAfter } from "../../platform/bytes/text-encoding.ts";
-import { commandInput } from "../input/input.ts";
+import { commandInput, fileAdvice } from "../input/input.ts";
 import { fileText, textChunks } from "../input/input-text.ts";
 import { jsonToYaml, yamlToJson } from "../input/yaml-json.ts";
 import { prettyJson, writeTo } from "../output/output.ts";
@@ -56,7 +56,9 @@ export async function compactInput(
   } catch (error) {
     if (!(error instanceof JsonSyntaxError)) throw error;
     const { line, column } = positionAfter(bytes.subarray(0, error.position));
-    throw new UsageError(`${name} is not JSON: ${error.reason} (line ${line}, column ${column})`);
+    const advice = name === "--data" ? fileAdvice(text) : undefined;
+    const problem = `${name} is not JSON: ${error.reason} (line ${line}, column ${column})`;
+    throw new UsageError(advice === undefined ? problem : `${problem}; ${advice}`);
   }
 }
 

@@ -1,9 +1,11 @@
 /** The store that a maintenance command opens itself, and where its keys are. */
 
+import { UsageError } from "../../api/usage-error.ts";
 import type { StoreTarget } from "../../client/admin/existing-store.ts";
+import { shellWord } from "../../platform/text.ts";
 import type { LogOptions } from "../../storage/persistent-store.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
-import { type ConnectInput, clientConfig, selectMode } from "../connection/mode.ts";
+import { type ConnectInput, clientConfig, locationText, selectMode } from "../connection/mode.ts";
 import { commandEncryption } from "../serve/encryption-options.ts";
 import { flagSettings, serverStore } from "../serve/settings.ts";
 
@@ -30,11 +32,25 @@ export async function serverStoreTarget(
   flags: StoreTargetFlags,
   env: NodeJS.ProcessEnv,
 ): Promise<StoreTarget> {
-  const store = await serverStore(flags, env);
   const config = await loadConfig(flags.config, env);
+  const store = await serverStore(flags, env).catch(async (error: unknown) => {
+    if (!(error instanceof UsageError) || !error.message.startsWith("--store is")) throw error;
+    throw new UsageError(
+      `--store is required (or set LOCKD_STORE); ${await storeInUse(flags, env)}`,
+    );
+  });
   const { bundle, "disable-storage-encryption": disabled } = flags;
   const encryption = commandEncryption({ bundle, disabled, env, config });
   return { store, encryption, log: await logOptionsOf(store, config, env, flags) };
+}
+
+/** Where the commands without a `--store` work, since that is what the user probably means. */
+async function storeInUse({ config }: StoreTargetFlags, env: NodeJS.ProcessEnv): Promise<string> {
+  const input = { flags: { config }, typed: new Set<string>(), env };
+  const mode = selectMode(input, await clientConfig(input));
+  return mode.kind === "inline"
+    ? `for the store that other commands use here, add --store ${shellWord(locationText(mode))}`
+    : `for the store of ${locationText(mode)}, run this on that server's machine`;
 }
 
 /** The store that a command opens itself; undefined if it connects to a server instead. */

@@ -27,6 +27,7 @@ import { IslandNames } from "../connection/island-names.ts";
 import { type ConnectInput, inputAt } from "../connection/mode.ts";
 import { Flags, type ParsedFlags, serverBundleFlag, trustFlags } from "../flags.ts";
 import { note } from "../output/output.ts";
+import { joinForms } from "../setup/setup-flags.ts";
 import { waitFlags, waitMsOf } from "../wait-flags.ts";
 
 export const clusterFlags = {
@@ -157,7 +158,9 @@ export async function announcement(
   flags: ParsedFlags<typeof announceFlags>,
 ): Promise<Announcement> {
   const text = flags.self ?? (await loadServerPaths(provided.flags, provided.env)).self();
-  if (text === undefined) throw new UsageError("--self is required: the URL of the joining server");
+  if (text === undefined) {
+    throw new UsageError(`--self is required: the URL of the joining server; ${joinForms}`);
+  }
   const self = endpointInput(text, "--self");
   const input = await serverInput(provided, flags);
   if (input.flags["disable-mtls"] === true && input.flags.server !== self) {

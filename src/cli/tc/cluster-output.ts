@@ -65,7 +65,7 @@ export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: nu
     const label = names.label(hash) + (hash === status.backendHash ? " (asked)" : "");
     return [
       label,
-      role,
+      roleText(role),
       reachableText(island),
       String(lag),
       heldBack(island),
@@ -74,12 +74,17 @@ export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: nu
     ];
   });
   const witnesses = status.witnesses.map((one) => {
-    return ["(witness)", one.role, reachableText(one), "-", "-", "-", one.store];
+    return ["(witness)", roleText(one.role), reachableText(one), "-", "-", "-", one.store];
   });
   const titles = ["ISLAND", "ROLE", "ANSWERS", "LAG", "HOLDS BACK", "BACKEND", "WHERE"];
   const advice = adviceOf(status, names);
   const last = advice === undefined ? "" : `advice: ${plainText(advice)}\n`;
   return paragraphs([head, table(titles, [...islands, ...witnesses]), last]);
+}
+
+/** "Member" already means a live server in this output. */
+function roleText(role: VoterSighting["role"]): string {
+  return role === "member" ? "no vote" : role;
 }
 
 function heldBack({ open, inDoubt }: IslandSighting): string {

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, keyArgs, leaseFlags } from "../../cli/flags.ts";
-import { leaseInput } from "../../cli/lease/lease-input.ts";
+import { writerLease } from "../../cli/lease/lease-input.ts";
 import { writeDeleted, writeWouldDelete } from "../../cli/state/attachments.ts";
 
 export default class AttachmentsDeleteAll extends BaseCommand {
@@ -15,7 +15,7 @@ export default class AttachmentsDeleteAll extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsDeleteAll);
-    const request = leaseInput(flags, args.key, { env: process.env, txn: "required" });
+    const request = writerLease(flags, args.key, this.words);
     const { lockd } = await this.connect();
     if (flags["dry-run"]) await writeWouldDelete(lockd, request, undefined, this.call);
     else await writeDeleted(await lockd.attachments.deleteAll(request, this.call));

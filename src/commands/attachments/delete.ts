@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, keyArgs, leaseFlags } from "../../cli/flags.ts";
-import { leaseInput } from "../../cli/lease/lease-input.ts";
+import { writerLease } from "../../cli/lease/lease-input.ts";
 import {
   selectorFlags,
   selectorInput,
@@ -22,7 +22,7 @@ export default class AttachmentsDelete extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsDelete);
-    const lease = leaseInput(flags, args.key, { env: process.env, txn: "required" });
+    const lease = writerLease(flags, args.key, this.words);
     const selector = selectorInput(flags);
     const { lockd } = await this.connect();
     if (flags["dry-run"]) await writeWouldDelete(lockd, lease, selector, this.call);

@@ -1,7 +1,8 @@
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { dataFlags, Flags, keyArgs, leaseFlags, progressFlag } from "../../cli/flags.ts";
-import { leaseInput } from "../../cli/lease/lease-input.ts";
+import { noteFileAsData } from "../../cli/input/input.ts";
+import { writerLease } from "../../cli/lease/lease-input.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
 import { attachmentJson, knownVersion, sendAttachment } from "../../cli/state/attachments.ts";
 import { parseSize } from "../../platform/values.ts";
@@ -35,9 +36,10 @@ export default class AttachmentsPut extends BaseCommand {
     if ((data === undefined) === (flags.file === undefined)) {
       throw new UsageError("give one of --file and --data; --file - reads stdin");
     }
+    noteFileAsData(data);
     const limit = flags["max-bytes"];
     const request = {
-      ...leaseInput(flags, args.key, { env: process.env, txn: "required" }),
+      ...writerLease(flags, args.key, this.words),
       name: flags.name,
       contentType: flags["content-type"],
       preventOverwrite: flags["prevent-overwrite"],

@@ -15,6 +15,7 @@ export default class CheckTxn extends CheckCommand {
 
   protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckTxn);
+    this.input = { ...this.input, readsAllNamespaces: true };
     const { probeTransactions, txnMetrics } = await import("../../cli/check/probes.ts");
     // A default: the last range of a metric wins, so the user's own overrides it.
     const warning = ["in-doubt=0", ...(flags.warning ?? [])];

@@ -15,7 +15,8 @@ export default class TcJoin extends BaseCommand {
     "does, and serves; a restart is plain `lockd serve`. It is safe to repeat. Without a token " +
     "it joins a running server to the cluster of another: run it on the machine that has the " +
     "joining server's bundle. Both servers must run with --self, have a TC client bundle, and " +
-    "trust each other's CA. Either way the island keeps its data and what it has decided. Exit " +
+    "trust each other's CA; --endpoint, --server or --island names the server to ask, which is " +
+    "in the cluster. Either way the island keeps its data and what it has decided. Exit " +
     "code 8: it has not joined; the message says why.";
   static override examples = [
     "lockd tc join eu.example.org:9341/i7kq2…m4xd",

@@ -16,7 +16,8 @@ export default class TcLeave extends ClusterCommand {
     "With ISLAND: it ends its transactions over islands, gives up its vote, and from then on " +
     "serves its data by itself. Its certificates are revoked, unless other servers use them. " +
     "Any island may be asked; ISLAND may be down, and needs --finish when it is back.\n" +
-    "Without ISLAND: send it to the server that leaves, with that server's own bundle. It no " +
+    "Without ISLAND: send it to the server that leaves (--endpoint, --server or --island, which " +
+    "always name the server to ask), with that server's own bundle. It no " +
     "longer leads or elects, and stays out until lockd tc join or a restart. Its island and the " +
     "voters stay as they are. Prints the members that remain.";
   static override examples = [

@@ -10,8 +10,9 @@ import { plainText } from "../../platform/text.ts";
 export default class TcList extends ClusterCommand {
   static override summary = "Show members, leader, islands and voters, and what needs attention";
   static override description =
-    "Shows one server's latest view. A voter takes part in deciding distributed transactions; a " +
-    "member only applies their outcomes. LAG counts the votes and outcomes that are yet to be " +
+    "Shows one server's latest view. Members are the live servers. A voter takes part in " +
+    "deciding distributed transactions; an island with no vote (`member` in JSON) only applies " +
+    "their outcomes. LAG counts the votes and outcomes that are yet to be " +
     "sent there. While an island has old undecided transactions, no voter can delete outcomes. " +
     "Islands are shown by their --island-name, or else as the config file or a context names them.";
   static override hiddenAliases = ["tc:ls"];

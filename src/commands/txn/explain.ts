@@ -20,7 +20,7 @@ export default class TxnExplain extends BaseCommand {
     const { flags, args } = await this.parse(TxnExplain);
     const txnId = txnIdInput(flags, args.txn, process.env);
     const input = await this.anyIsland(withTxnTarget(this.input, txnId));
-    const connection = await this.connect(input);
+    const connection = await this.connect({ ...input, readsAllNamespaces: true });
     const txn = await connection.lockd.transactions.explain({ txnId }, this.call).catch((error) => {
       const other = input.clusterIsland?.name;
       if (other === undefined || describeFailure(error).code !== "txn_not_found") throw error;

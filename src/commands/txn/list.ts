@@ -33,7 +33,7 @@ export default class TxnList extends BaseCommand {
       limit: parseWhole(flags.limit, "--limit", 1),
       cursor: firstGiven(flags.cursor),
     };
-    const connection = await this.connect();
+    const connection = await this.connect({ ...this.input, readsAllNamespaces: true });
     const page = await connection.lockd.transactions.list(request, this.call);
     const json = writeFields(txnCalls.list.response, page);
     const names = await namesForList({ input: this.input, connection }, page);

@@ -81,6 +81,23 @@ test("transaction commands prefer a TC bundle, which all others refuse", async (
   expect(await refusal(named)).toMatchObject({ exitCode: 7, json: { error: "no_client_bundle" } });
 });
 
+test("to read all namespaces, a TC bundle replaces only a client bundle that cannot", async () => {
+  const presented = async (env = {}) => {
+    const input = { flags: host, typed: new Set(["server"]), readsAllNamespaces: true };
+    const { lockd, credentials } = await connect({
+      ...input,
+      env: { LOCKD_CONFIG_DIR: directory, ...env },
+    });
+    await lockd.close();
+    return path.basename(credentials?.source ?? "");
+  };
+  put({ "client.pem": user, "tc-client.pem": tc });
+  expect(await presented()).toBe("tc-client.pem");
+  expect(await presented({ LOCKD_CLIENT_BUNDLE: at("client.pem") })).toBe("tc-client.pem");
+  put({ "client.pem": await ca.client({ ALL: "r" }) });
+  expect(await presented()).toBe("client.pem");
+});
+
 test("a server bundle is no client bundle, and a missing one is a usage error", async () => {
   put({ "server.pem": server, "client.pem": user });
   expect(await refusal({ ...host, bundle: at("server.pem") }, true)).toMatchObject({

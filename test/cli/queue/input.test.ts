@@ -108,8 +108,11 @@ describe("a JSONL line", () => {
   });
 
   test.each([
-    ["{", /not JSON/],
-    ["[]", /not a JSON object/],
+    ['{"a', /not JSON/],
+    ["{\r", /must be on one line; .* jq -c \. into/],
+    ["7", /not a JSON object/],
+    ["[", /a JSON array, .* jq -c '\.\[\]' into --jsonl -/],
+    [{ id: 7 }, /"id" is unknown; .* jq -c '\{payload: \.\}'/],
     [{ paylod: "x" }, /"paylod" is unknown; known are payload/],
     [{ payload: "x", payload_base64: "AA==" }, /exclude each other/],
     [{ payload_base64: "ä" }, /not base64/],
@@ -177,6 +180,14 @@ describe("bulk", () => {
     expect(await bulk(false, lines)).toMatchObject({
       ...{ enqueued: 2, failed: 1, payloads: ["a", "b"], failures: [3] },
       error: expect.objectContaining({ code: "invalid_queue_option" }),
+    });
+  });
+
+  test("counts the lines that have no payload, but not an empty one", async () => {
+    const lines = [line(""), '{"group":"a"}', '{"payload":null}', "{}"];
+    expect(await bulk(false, lines)).toMatchObject({
+      enqueued: 4,
+      withoutPayload: { count: 2, first: 2 },
     });
   });
 

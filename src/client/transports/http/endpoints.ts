@@ -61,7 +61,9 @@ function parseEndpoint(text: string, options: EndpointOptions): Endpoint {
   const scheme = /^([a-z][a-z0-9+.-]*):\/\//i.exec(text)?.[1]?.toLowerCase();
   if (scheme === "unix") return parseUnixEndpoint(text);
   if (scheme !== undefined && scheme !== "http" && scheme !== "https") {
-    throw invalid(`endpoint "${text}" has an unknown scheme; use https://, http:// or unix://`);
+    const isStore = /^(disk|mem|s3|aws|azure|postgres(ql)?)$/.test(scheme);
+    const advice = `use https://, http:// or unix://${isStore ? ", or name it as the store (--store)" : ""}`;
+    throw invalid(`endpoint "${text}" has an unknown scheme; ${advice}`);
   }
   if (scheme === undefined && /^(https?|unix)[:/]\/?/i.test(text)) {
     throw invalid(`endpoint "${text}" is not an address; write for example http://127.0.0.1:9341`);
