@@ -11,7 +11,7 @@ export type Namespace = string & { readonly __brand: "namespace" };
 export type Key = string & { readonly __brand: "key" };
 
 const namespaceBytesMax = 128;
-const keyBytesMax = 128;
+export const keyBytesMax = 128;
 const queueBytesMax = 128;
 /** `q/<queue>/state/<message id>` with the longest queue name, and room to spare. */
 const queueStateKeyBytesMax = 256;

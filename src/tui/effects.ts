@@ -9,6 +9,9 @@ import { withTimeout } from "./watching.ts";
 /** Terminals limit OSC 52; all that support it accept this much (75,000 base64 characters). */
 const clipboardBytesMax = 56_000;
 
+/** A query may have to read every document of a namespace. */
+const searchTimeoutMs = 60_000;
+
 export interface EffectPorts {
   readonly sources: readonly DashboardSource[];
   readonly quit: () => void;
@@ -69,6 +72,7 @@ async function resultOf(
       const detail = await withTimeout(
         (limited) => sourceAt(server).detail(subject, limited),
         signal,
+        subject.kind === "stored" ? searchTimeoutMs : undefined,
       );
       return { kind: "detailLoaded", subject, detail };
     }

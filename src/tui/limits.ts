@@ -6,6 +6,9 @@ export const refreshMsMin = 250;
 /** Leases per poll; the server returns at most 200. Further leases are fetched page by page. */
 export const leasesPerPoll = 200;
 
+/** Stored keys that are loaded at once. */
+export const storedKeysPerPage = 500;
+
 /** Characters in the filter and command lines. */
 export const inputCharactersMax = 200;
 

@@ -89,13 +89,14 @@ async function probeOwners({ dashboard, source, server }: WatchTarget, signal: A
 export async function withTimeout<Result>(
   request: (signal: AbortSignal) => Promise<Result>,
   stopping?: AbortSignal,
+  timeoutMs = pollTimeoutMs,
 ): Promise<Result> {
-  const limit = AbortSignal.timeout(pollTimeoutMs);
+  const limit = AbortSignal.timeout(timeoutMs);
   try {
     return await request(stopping === undefined ? limit : AbortSignal.any([stopping, limit]));
   } catch (cause) {
     if (!limit.aborted) throw cause;
-    throw new LockdError("timeout", `no answer within ${pollTimeoutMs / 1000}s`, { cause });
+    throw new LockdError("timeout", `no answer within ${timeoutMs / 1000}s`, { cause });
   }
 }
 

@@ -113,7 +113,7 @@ describe("in a terminal", () => {
   test("100,000 keys: scrolling past the end of a page loads the next", async () => {
     const terminal = started("large");
     await terminal.shows("100,000 keys");
-    terminal.press("2", "G");
+    terminal.press("2", "j".repeat(199));
     await terminal.shows("200 of 100,000");
     terminal.press("j");
     await terminal.shows("201 of 100,000");

@@ -1,7 +1,7 @@
 /** A query request, checked in a fixed order: the first fault is the one that is reported. */
 
 import { failure } from "../../api/errors.ts";
-import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
+import { keyBytesMax, normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { parseReturnMode, type QueryEngine, type QueryRequest } from "../../api/queries.ts";
 
@@ -44,6 +44,24 @@ export function cursorAfter(engine: QueryEngine, key: string): string {
   return `${engine}v1:${Buffer.from(key).toString("base64url")}`;
 }
 
+/** The characters of keys, in descending order. */
+const keyCharacters = "zyxwvutsrqponmlkjihgfedcba_9876543210/.-";
+
+/** The cursor from which a query reaches `prefix` first; undefined if no key sorts before it. */
+export function cursorBefore(engine: QueryEngine, prefix: string): string | undefined {
+  for (let length = prefix.length - 1; length >= 0; length -= 1) {
+    const start = prefix.slice(0, length);
+    const lower = [...keyCharacters].filter((one) => one < prefix.charAt(length));
+    const key = [...lower.map((one) => (start + one).padEnd(keyBytesMax, "z")), start].find(isKey);
+    if (key !== undefined) return cursorAfter(engine, key);
+  }
+  return undefined;
+}
+
+function isKey(text: string): boolean {
+  return orUndefined(() => normalizeKey(text)) === text;
+}
+
 /**
  * The key to continue after; undefined for no cursor.
  * @throws invalid_cursor when it is damaged or of another engine
@@ -57,7 +75,7 @@ export function keyOfCursor(engine: QueryEngine, cursor: string | undefined): st
   }
   const key = Buffer.from(text.slice(prefix.length), "base64url").toString();
   // A cursor that does not round-trip is damaged.
-  if (cursorAfter(engine, key) !== text || orUndefined(() => normalizeKey(key)) !== key) {
+  if (cursorAfter(engine, key) !== text || !isKey(key)) {
     throw failure("invalid_cursor", "the cursor is damaged; start again without one");
   }
   return key;

@@ -5,11 +5,13 @@ import type { StatusResult } from "../../api/lockd.ts";
 import type {
   ChangeEvent,
   MessagesAnswer,
+  NamesAnswer,
   Overview,
   OverviewCounts,
   OverviewOrder,
   QueuedMessage,
 } from "../../api/observation.ts";
+import type { QueryKeys } from "../../api/queries.ts";
 import type { DeadLetter, DeadLetterList, QueueStats, QueueSummary } from "../../api/queues.ts";
 import type { TxnExplanation } from "../../api/transactions.ts";
 import type { ShownLease } from "../../cli/lease/forcible-lease.ts";
@@ -50,8 +52,21 @@ export interface QueueName {
 /** A change event; a newer server may send kinds that this version does not know. */
 export type StoreEvent = Omit<ChangeEvent, "kind"> & { readonly kind: string };
 
+/** A page of the keys that have a committed state. */
+export interface KeySearch {
+  readonly kind: "stored";
+  /** One, or those to choose from; empty: all. A prefix or query applies to the first. */
+  readonly namespaces: readonly string[];
+  readonly prefix: string;
+  /** A selector as it was typed. */
+  readonly query: string;
+  /** Those of the pages after the first, up to this one. */
+  readonly cursors: readonly string[];
+}
+
 /** An object that has a detail page. */
 export type Subject =
+  | KeySearch
   | { readonly kind: "key"; readonly namespace: string; readonly key: string }
   | ({ readonly kind: "queue" } & QueueName)
   | ({ readonly kind: "message"; readonly messageId: string } & QueueName)
@@ -67,6 +82,8 @@ export interface Content {
 
 /** What a page shows. */
 export type Detail =
+  | ({ readonly kind: "namespaces" } & NamesAnswer)
+  | ({ readonly kind: "stored" } & Pick<QueryKeys, "namespace" | "keys" | "cursor">)
   | { readonly kind: "key"; readonly status: StatusResult; readonly state: Content | undefined }
   | {
       readonly kind: "queue";

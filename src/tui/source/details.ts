@@ -1,14 +1,16 @@
-/** Loads the page of a key, a queue, a message or a transaction. */
+/** Loads the page of a key, a queue, a message, a transaction or a search. */
 import { isUtf8 } from "node:buffer";
 import { beginningOfBody } from "../../api/bodies.ts";
-import { failure } from "../../api/errors.ts";
+import { ForbiddenError, failure } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import { shownBytesMax } from "../../api/observation.ts";
+import { namesMax, shownBytesMax } from "../../api/observation.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { QueueSummary } from "../../api/queues.ts";
+import { storedKeys } from "../../cli/observe/stored-keys.ts";
 import { prettyJson } from "../../cli/output/output.ts";
 import { describeFailure } from "../../platform/text.ts";
-import type { Content, Detail, QueueName, Subject } from "./dashboard-source.ts";
+import { storedKeysPerPage } from "../limits.ts";
+import type { Content, Detail, KeySearch, QueueName, Subject } from "./dashboard-source.ts";
 
 /** Limits contents that consist of very many small values. */
 const contentLinesMax = 20_000;
@@ -21,6 +23,8 @@ const messagesMax = 100;
 
 export async function detailOf(lockd: Lockd, subject: Subject, signal: AbortSignal) {
   switch (subject.kind) {
+    case "stored":
+      return await searchDetail(lockd, subject, { signal });
     case "key":
       return await keyDetail(lockd, subject, { signal });
     case "queue":
@@ -38,6 +42,27 @@ export async function detailOf(lockd: Lockd, subject: Subject, signal: AbortSign
 export function isUnknownRoute(error: unknown): boolean {
   const codes = ["not_found", "http_404", "http_405", "http_501"];
   return codes.includes(describeFailure(error).code);
+}
+
+/** A page of keys or, if nothing narrows the search yet, the namespaces to choose from. */
+async function searchDetail(lockd: Lockd, search: KeySearch, call: LockdCall): Promise<Detail> {
+  const { namespaces, prefix, query, cursors } = search;
+  const isNarrowed = prefix !== "" || query !== "";
+  const { names, more } =
+    namespaces.length > 0 || isNarrowed
+      ? { names: namespaces, more: false }
+      : await namespacesOf(lockd, call);
+  if (names.length > 1 && !isNarrowed) return { kind: "namespaces", names, more };
+  const page = { namespace: names[0], cursor: cursors.at(-1), limit: storedKeysPerPage };
+  return { kind: "stored", ...(await storedKeys(lockd.queries, { ...page, prefix, query }, call)) };
+}
+
+/** A client that cannot list the namespaces is left with the default one. */
+function namespacesOf(lockd: Lockd, call: LockdCall) {
+  return lockd.observation.names({ kind: "namespace", limit: namesMax }, call).catch((error) => {
+    if (error instanceof ForbiddenError || isUnknownRoute(error)) return { names: [], more: false };
+    throw error;
+  });
 }
 
 async function keyDetail(

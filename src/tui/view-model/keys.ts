@@ -8,7 +8,15 @@ import type { Action, Subject } from "../source/dashboard-source.ts";
 import { clusterExtraScrollMax } from "../view/cluster.ts";
 import { overviewExtraScrollMax } from "../view/overview.ts";
 import { confirmAction, controlIsland, handleConfirmationKey } from "./actions.ts";
-import { handleSheetKey, openPage, showSheet, stepOf, textsOfSheet } from "./pages.ts";
+import {
+  browse,
+  handleSheetKey,
+  openPage,
+  repeatSearch,
+  showSheet,
+  stepOf,
+  textsOfSheet,
+} from "./pages.ts";
 import { inNamespaces, resume } from "./polls.ts";
 import { subjectOf, textsOfRow } from "./row.ts";
 import { moveSelection, rowsOf, selectedRow } from "./rows.ts";
@@ -105,6 +113,7 @@ const commandKeys: Readonly<Record<string, string>> = {
   q: "quit",
   "?": "help",
   r: "refresh",
+  s: "browse",
   R: "release",
   D: "redrive",
   X: "purge",
@@ -210,7 +219,7 @@ function copySelection(state: DashboardState, isName: boolean): Update {
     : withWarning(state, "nothing to copy");
 }
 
-type Command = (state: DashboardState, words: readonly string[]) => Update;
+type Command = (state: DashboardState, words: readonly string[], rest: string) => Update;
 
 const showScreens: Readonly<Record<string, Command>> = Object.fromEntries(
   screenNames.map((screen) => [
@@ -223,7 +232,11 @@ const commands: Readonly<Record<string, Command>> = {
   ...showScreens,
   quit: (state) => ({ state, effects: [{ kind: "quit" }] }),
   help: (state) => showSheet(state, { kind: "help", top: 0 }),
-  refresh: (state) => withRefresh(withNotice(state, "refreshing", "plain")),
+  refresh: (before) => {
+    const { state, effects } = repeatSearch(withNotice(before, "refreshing", "plain"));
+    return { state, effects: [...effects, { kind: "refresh" }] };
+  },
+  browse: (state, _words, rest) => browse(state, rest),
   pause: (state) => noEffects({ ...state, paused: true }),
   resume: (state) => withRefresh(resume(state)),
   filter: (state, words) => applyFilter(state, words.join(" ")),
@@ -270,7 +283,8 @@ function runCommand(state: DashboardState, text: string): Update {
   const fitting = names.includes(word) ? [word] : names.filter((name) => name.startsWith(word));
   const [only] = fitting;
   const command = only === undefined ? undefined : commands[only];
-  if (fitting.length === 1 && command !== undefined) return command(state, words);
+  const rest = text.trim().slice(word.length);
+  if (fitting.length === 1 && command !== undefined) return command(state, words, rest);
   const hint = fitting.length === 0 ? "see ?" : `one of ${fitting.join(", ")}`;
   return withWarning(state, `unknown command "${word}": ${hint}`);
 }

@@ -1,6 +1,7 @@
 /** Opens, scrolls and reloads the pages that cover a screen. */
 import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { linksOf, sheetOf } from "../view/sheets.ts";
+import { isBrowsing, searchOf, searchText, turnedPage } from "./browsing.ts";
 import { type ClipboardTexts, nameOf, textsOfRow } from "./row.ts";
 import {
   type DashboardState,
@@ -39,6 +40,8 @@ export function closeOverlay(state: DashboardState): Update {
 export function reloadPage(state: DashboardState): Update {
   const { overlay } = state;
   if (overlay?.kind !== "detail" || overlay.isLoading === true) return noEffects(state);
+  // A search can be expensive, so it runs only when the user asks.
+  if (isBrowsing(overlay) && (overlay.detail ?? overlay.failure)) return noEffects(state);
   return {
     state: { ...state, overlay: { ...overlay, isLoading: true } },
     effects: [{ kind: "detail", server: state.focus, subject: overlay.subject }],
@@ -49,12 +52,29 @@ export function reloadPage(state: DashboardState): Update {
 export function applyDetail(
   state: DashboardState,
   { subject, detail, failure }: DetailResult & { readonly subject: Subject },
-): DashboardState {
+): Update {
   const { overlay } = state;
   // The page may have been closed or covered in the meantime.
-  if (overlay?.kind !== "detail" || overlay.subject !== subject) return state;
+  if (overlay?.kind !== "detail" || overlay.subject !== subject) return noEffects(state);
   const result = { detail: detail ?? overlay.detail, failure, isLoading: false };
-  return { ...state, overlay: { ...overlay, ...result } };
+  const page = { ...overlay, ...result };
+  const next = { ...state, overlay: page };
+  return page.seeksEnd ? move(next, page, Number.POSITIVE_INFINITY) : noEffects(next);
+}
+
+/** Opens a search, in place of the one that is shown, unless that is the list of namespaces. */
+export function browse(state: DashboardState, text: string): Update {
+  const { overlay } = state;
+  const isReplaced = isBrowsing(overlay) && overlay.detail?.kind !== "namespaces";
+  const below = isReplaced ? { ...state, overlay: overlay.back } : state;
+  return openPage(below, searchOf(text, state.namespaces));
+}
+
+/** Runs the search that is shown again, if there is one. */
+export function repeatSearch(state: DashboardState): Update {
+  const { overlay } = state;
+  if (!isBrowsing(overlay)) return noEffects(state);
+  return reloadPage({ ...state, overlay: { ...overlay, detail: undefined, failure: undefined } });
 }
 
 /** Reloads a page as soon as an event concerns its subject, without waiting for the next poll. */
@@ -83,6 +103,7 @@ function withEvents(before: readonly StoreEvent[], more: readonly StoreEvent[], 
 }
 
 function isAbout(event: StoreEvent, subject: Subject): boolean {
+  if (subject.kind === "stored") return false;
   if (subject.kind === "transaction") return event.txnId === subject.txnId;
   if (event.namespace !== (subject.namespace || "default")) return false;
   if (subject.kind === "key") return event.key === subject.key;
@@ -103,10 +124,19 @@ export function handleSheetKey(
     const subject = selectedLink(state, overlay);
     return subject === undefined ? noEffects(state) : openPage(state, subject);
   }
+  if (text === "/" && isBrowsing(overlay)) {
+    const input = { kind: "command", text: `browse ${searchText(overlay)}` } as const;
+    return noEffects({ ...state, input });
+  }
   const by = stepOf(press, sheetRows(state));
-  return by === undefined
-    ? undefined
-    : noEffects({ ...state, overlay: scroll(state, overlay, by) });
+  return by === undefined ? undefined : move(state, overlay, by);
+}
+
+function move(state: DashboardState, overlay: SheetOverlay, by: number): Update {
+  if (!isBrowsing(overlay)) return noEffects({ ...state, overlay: scroll(state, overlay, by) });
+  const seeksEnd = by === Number.POSITIVE_INFINITY && overlay.isLoading === true;
+  const turned = turnedPage(overlay, linksOf(sheetOf(state, overlay), overlay).index, by);
+  return reloadPage({ ...state, overlay: turned ?? scroll(state, { ...overlay, seeksEnd }, by) });
 }
 
 export function selectedLink(state: DashboardState, overlay: SheetOverlay): Subject | undefined {
@@ -166,7 +196,8 @@ export function textsOfSheet(state: DashboardState, overlay: Overlay): Clipboard
       return [nameOf(subject), detail.txn.story.join("\n")];
     default: {
       const link = selectedLink(state, overlay);
-      return [nameOf(subject), link && nameOf(link)];
+      const linked = link && nameOf(link);
+      return subject.kind === "stored" ? [linked] : [nameOf(subject), linked];
     }
   }
 }

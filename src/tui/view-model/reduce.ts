@@ -60,7 +60,7 @@ export function reduce(state: DashboardState, event: DashboardEvent): Update {
       return noEffects(updateServer(state, index, (server) => ({ ...server, ...change })));
     }
     case "detailLoaded":
-      return noEffects(applyDetail(state, event));
+      return applyDetail(state, event);
     case "transferred":
       return noEffects(state.paused ? state : { ...state, transfers: event.transfers });
     case "actionDone":

@@ -90,6 +90,7 @@ export function subjectOfEvent(event: StoreEvent): Subject | undefined {
 /** The name as commands take it: without the namespace. */
 export function nameOf(subject: Subject): string {
   if (subject.kind === "key") return subject.key;
+  if (subject.kind === "stored") return subject.namespaces.join(" ");
   if (subject.kind === "queue") return subject.queue;
   return subject.kind === "message" ? subject.messageId : subject.txnId;
 }

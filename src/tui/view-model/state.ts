@@ -97,11 +97,13 @@ interface ScrollState {
   readonly link?: { readonly id: string; readonly index: number } | undefined;
 }
 
-/** The live page of a subject, loaded again after every poll. */
+/** The live page of a subject, loaded again after every poll unless it is a search. */
 export interface Page extends ScrollState, DetailResult {
   readonly kind: "detail";
   readonly subject: Subject;
   readonly isLoading?: boolean;
+  /** True while End is turning the pages of stored keys, to reach the last. */
+  readonly seeksEnd?: boolean;
   /** The events about the subject, oldest first. A busy server's own list would soon drop them. */
   readonly events?: readonly StoreEvent[];
 }

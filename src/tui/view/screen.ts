@@ -9,6 +9,7 @@ import {
   targetIsland,
   targetOf,
 } from "../view-model/actions.ts";
+import { isBrowsing } from "../view-model/browsing.ts";
 import { clusterReporter, serverNoun } from "../view-model/islands.ts";
 import { selectedLink } from "../view-model/pages.ts";
 import { rowsOf } from "../view-model/rows.ts";
@@ -83,13 +84,16 @@ function bodyLines(context: RenderContext): readonly Line[] {
 function sheetBody(state: DashboardState, overlay: SheetOverlay): readonly Line[] {
   const { columns } = state.size;
   const sheet = sheetOf(state, overlay);
-  const { title, lines } = sheet;
+  const { title, lines, paging } = sheet;
   const height = sheetRows(state);
   const top = Math.min(overlay.top, Math.max(0, lines.length - height));
   const seen = `${grouped(top + 1)}-${grouped(Math.min(lines.length, top + height))}`;
-  const where = lines.length <= height ? "" : ` ${seen} of ${grouped(lines.length)}`;
-  const name = fitText(title, columns - where.length - 2, { cut: "middle" });
   const { links, index } = linksOf(sheet, overlay);
+  const scrolled = lines.length <= height ? "" : ` ${seen} of ${grouped(lines.length)}`;
+  const where = paging
+    ? ` ${placeText(paging.before + index + 1, paging.before + links.length, paging.more)}`
+    : scrolled;
+  const name = fitText(title, columns - where.length - 2, { cut: "middle" });
   const { first = 0, last = -1 } = links[index] ?? {};
   const selected = selectedLines(lines.slice(first, last + 1), columns);
   return [
@@ -301,7 +305,8 @@ function hintsOf(state: DashboardState): readonly string[] {
   if (overlay !== undefined) {
     const open = selectedLink(state, overlay) === undefined ? [] : ["enter open"];
     const locked = possible.length > actions.length ? ["--write for actions"] : [];
-    return ["esc back", ...open, ...actions, "y copy", "? help", ...locked];
+    const search = isBrowsing(overlay) ? ["/ prefix or query", "r reload"] : [];
+    return ["esc back", ...open, ...search, ...actions, "y copy", "? help", ...locked];
   }
   const tab = state.servers.length > 1 ? [`tab next ${serverNoun(state)}`] : [];
   const { label } = state.servers[targetIsland(state)] ?? {};
@@ -311,7 +316,9 @@ function hintsOf(state: DashboardState): readonly string[] {
     control.length > 0
       ? [...control, ...tab, "enter open", ...actions]
       : ["enter open", ...actions, ...tab];
-  return ["? help", "q quit", ...first, "y copy", "/ filter", ": command"];
+  const more =
+    state.screen === "keys" ? ["s stored keys", "/ filter", "y copy"] : ["y copy", "/ filter"];
+  return ["? help", "q quit", ...first, ...more, ": command"];
 }
 
 function keysLine(state: DashboardState): Line {
@@ -343,9 +350,12 @@ function positionText(state: DashboardState): string {
   const { snapshot, leasePages } = focused(state);
   const isCut =
     screen === "queues" ? snapshot?.moreQueues : screen !== "events" && snapshot?.moreTransactions;
-  if (screen !== "keys") return `${position} of ${grouped(count)}${isCut ? "+" : ""}`;
+  if (screen !== "keys") return placeText(position, count, isCut);
   const offset = leasePages.at(-1)?.offset ?? 0;
-  const known = `${grouped(offset + count)}${snapshot?.cursor === undefined ? "" : "+"}`;
-  const all = snapshot?.counts === undefined ? known : grouped(snapshot.counts.keysMatching);
-  return `${grouped(offset + position)} of ${all}`;
+  if (snapshot?.counts) return placeText(offset + position, snapshot.counts.keysMatching);
+  return placeText(offset + position, offset + count, snapshot?.cursor !== undefined);
+}
+
+function placeText(position: number, count: number, hasMore = false): string {
+  return `${grouped(position)} of ${grouped(count)}${hasMore ? "+" : ""}`;
 }

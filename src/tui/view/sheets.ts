@@ -6,7 +6,9 @@ import { causeText, reasonText } from "../../api/last-error.ts";
 import type { StatusResult } from "../../api/lockd.ts";
 import type { QueuedMessage } from "../../api/observation.ts";
 import type { DeadLetter } from "../../api/queues.ts";
+import { storedKeysPerPage } from "../limits.ts";
 import type { Detail, StoreEvent, Subject } from "../source/dashboard-source.ts";
+import { type BrowsingPage, isBrowsing, searchText } from "../view-model/browsing.ts";
 import { queueId } from "../view-model/polls.ts";
 import { keyId, subjectOfEvent } from "../view-model/row.ts";
 import {
@@ -23,6 +25,8 @@ import { type Field, type SheetLine, SheetWriter } from "./sheet-writer.ts";
 export interface Sheet {
   readonly title: string;
   readonly lines: readonly SheetLine[];
+  /** Set if the links are one page of a longer list: how many precede them, and if more follow. */
+  readonly paging?: { readonly before: number; readonly more: boolean };
 }
 
 /** Events on a page; the state or the payload below them should stay in view. */
@@ -59,6 +63,7 @@ export function sheetOf(
   if (detail?.kind === "queue") queuePage(out, detail, state);
   if (detail?.kind === "message") messagePage(out, detail, overlay);
   if (detail?.kind === "transaction") transactionPage(out, detail, state);
+  if (isBrowsing(overlay)) return searchPage(out, overlay);
   const isDead = detail?.kind === "message" && "diedAtUnix" in (detail.message ?? {});
   if (isDead) return titled(`dead letter in ${queueId(detail.summary)}`);
   return titled(detail?.kind === "key" ? `key ${keyId(detail.status)}` : titleOf(subject));
@@ -79,6 +84,8 @@ export function linksOf({ lines }: Sheet, { link: chosen }: SheetOverlay) {
 
 function titleOf(subject: Subject): string {
   switch (subject.kind) {
+    case "stored":
+      return "stored keys";
     case "key":
       return `key ${subject.namespace === "" ? subject.key : keyId(subject)}`;
     case "queue":
@@ -91,6 +98,32 @@ function titleOf(subject: Subject): string {
 }
 
 type DetailOf<Kind extends Detail["kind"]> = Extract<Detail, { readonly kind: Kind }>;
+
+function searchPage(out: SheetWriter, page: BrowsingPage): Sheet {
+  const { subject, detail, failure } = page;
+  const { lines } = out;
+  if (detail?.kind === "namespaces") {
+    for (const name of detail.names) out.link({ ...subject, namespaces: [name] }, [name]);
+    return { title: "stored keys: choose a namespace", lines, paging: { before: 0, ...detail } };
+  }
+  const title = `stored keys ${searchText(page)}`.trim();
+  const before = subject.cursors.length * storedKeysPerPage;
+  if (failure !== undefined) out.text(searchHelp, "faint");
+  else if (page.seeksEnd) out.text(`${grouped(before)} keys so far; an arrow key stops`, "faint");
+  if (detail?.kind !== "stored") return { title, lines };
+  const { namespace, keys, cursor } = detail;
+  for (const key of keys) out.link({ kind: "key", namespace, key }, [key]);
+  if (keys.length > 0) return { title, lines, paging: { before, more: cursor !== undefined } };
+  out
+    .text(`no ${before > 0 ? "further " : ""}key was found`)
+    .gap()
+    .text(searchHelp, "faint");
+  return { title, lines };
+}
+
+const searchHelp =
+  "/ changes the search: [NAMESPACE:][PREFIX] [QUERY]\n" +
+  "for example: shop:orders/ /status=open, /total>=100";
 
 function keyPage(out: SheetWriter, { status, state }: DetailOf<"key">, page: Page): void {
   const { held, owner = "somebody", fencingToken, leaseId = "-", txnId = "-", version } = status;
@@ -277,6 +310,7 @@ const always: Rows = [
   ["y", "copy the name of the key, queue, message or transaction"],
   ["Y", "copy the lease id, cause, state or payload"],
   ["/", "filter the list while typing; Enter keeps, Esc clears"],
+  ["s", "browse the stored keys, held or not; / narrows them"],
   ["o", "order keys by the end of their lease, or by name"],
   ["p, r", "pause and resume; refresh now"],
   ["Tab, Shift-Tab", "next and previous island or server"],
@@ -297,6 +331,7 @@ const readOnly: Rows = [["read-only", "start with --write to release, put back a
 
 const commands: Rows = [
   [":key [NS:]NAME", "the page of any key, held or not"],
+  [":browse TEXT", "stored keys that fit [NS:][PREFIX] [QUERY]"],
   [":filter TEXT", "as /"],
   [":ns NAME ...", "only these namespaces; without a name all"],
   [":island NAME", "that island's keys, queues, transactions and events"],
