@@ -3,6 +3,7 @@ import { type FileHandle, open, unlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { ReplayableBody } from "../api/bodies.ts";
+import { writableTmpdir } from "./replace-file.ts";
 
 /** One-shot bodies up to this size are kept in memory for a retry, longer ones in a file. */
 const bufferedBodyBytesMax = 4 * 1024 * 1024;
@@ -35,7 +36,7 @@ export async function spoolBody(
         chunks.push(chunk);
         continue;
       }
-      file ??= await openUnnamed();
+      file ??= await openUnnamed(writableTmpdir());
       for (const buffered of chunks.splice(0)) await file.writeFile(buffered);
       await file.writeFile(chunk);
     }

@@ -1,6 +1,8 @@
 /** Atomic replacement of the files that commands write. */
 
+import { accessSync, constants } from "node:fs";
 import { open, realpath, rename, rm, stat } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import path from "node:path";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
@@ -95,11 +97,23 @@ async function settingsOwner(file: string) {
 }
 
 /** The error for a failed write; it names the requested file, not the temporary one. */
-export function unwritable(file: string, cause: unknown): Error {
+export function unwritable(file: string, cause: unknown, advice = ""): Error {
   const { message, syscall } = cause as NodeJS.ErrnoException;
   // Cut off Node's syscall and path, which may be that of the temporary file.
   const reason = syscall === undefined ? message : message.split(`, ${syscall}`)[0];
-  return failure("file_unwritable", `${file} cannot be written: ${reason}`, { cause });
+  return failure("file_unwritable", `${file} cannot be written: ${reason}${advice}`, { cause });
+}
+
+export const tmpdirAdvice = "; set TMPDIR to a writable directory";
+
+/** The temporary directory, which a read-only container may lack. @throws file_unwritable */
+export function writableTmpdir(): string {
+  try {
+    accessSync(tmpdir(), constants.W_OK);
+    return tmpdir();
+  } catch (error) {
+    throw unwritable(`the temporary directory ${tmpdir()}`, error, tmpdirAdvice);
+  }
 }
 
 /** Runs a step of writing to `file`. @throws file_unwritable */

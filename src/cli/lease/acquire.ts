@@ -4,7 +4,6 @@ import { LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
-import { reasonOf } from "../../api/usage-error.ts";
 import { txnState } from "../../client/txn/by-id.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { runLeasesVariable } from "../../runner/process/process-tree.ts";
@@ -14,6 +13,7 @@ import {
   enclosingTxnId,
   recordKey,
   refuseEnclosingKeys,
+  refuseUnrecordedKey,
 } from "../../runner/txn/nested-commands.ts";
 import type { Connection } from "../connection/connect.ts";
 import { type FormatFlags, note } from "../output/output.ts";
@@ -41,8 +41,9 @@ export async function acquireLease(
     }
     await refuseEnclosingKeys(lockd, [request], env, call);
   }
-  const lease = await withWaitNotice(lockd.acquire(request, call), lockd, request, say);
   const { txnId } = request;
+  await refuseUnrecordedKey(txnId, env);
+  const lease = await withWaitNotice(lockd.acquire(request, call), lockd, request, say);
   // Under `--transaction` or `--postgres` the lease must join the enclosing transaction, or fail.
   if (txnId !== undefined && txnId === enclosingTxnId(env)) {
     const { checkJoined } = await import("../../client/acquire.ts");
@@ -51,9 +52,7 @@ export async function acquireLease(
   // An enclosing command paces its renewals by the time that was granted.
   const ttlSeconds = await noteShortLease(lockd, { ...lease, ttlSeconds: request.ttlSeconds });
   // Lets an enclosing `work --transaction` renew the lease while its command runs.
-  await recordKey({ ...lease, island }, ttlSeconds, env).catch((error: unknown) => {
-    note(`the lease of ${lease.key} is not renewed for this command: ${reasonOf(error)}`);
-  });
+  await recordKey({ ...lease, island }, ttlSeconds, env);
   return lease;
 }
 

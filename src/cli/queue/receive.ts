@@ -2,7 +2,6 @@
 
 import { isUtf8 } from "node:buffer";
 import { randomUUID } from "node:crypto";
-import { tmpdir } from "node:os";
 import path from "node:path";
 import { chunksOf } from "../../api/bodies.ts";
 import { exitCodes } from "../../api/error-registry.ts";
@@ -15,6 +14,7 @@ import { addressOf } from "../../client/queue/message-fields.ts";
 import { isEmptyQueue, reconnecting } from "../../client/queue/reconnect.ts";
 import { readAll } from "../../platform/bytes/chunks.ts";
 import { SystemClock } from "../../platform/clock.ts";
+import { writableTmpdir } from "../../platform/replace-file.ts";
 import { noteShortDelivery } from "../lease/lease-notes.ts";
 import { note, writeOut } from "../output/output.ts";
 import { deliveryJson } from "./queue-output.ts";
@@ -32,9 +32,9 @@ export function takeMessage(
   return receiveOne(queues, request, { call, receive, warn: note });
 }
 
-/** A unique temporary path, for when the user named no payload file. */
+/** A unique temporary path, for when the user named no payload file. @throws file_unwritable */
 export function newPayloadPath(): string {
-  return path.join(tmpdir(), `lockd-queue-${randomUUID()}.bin`);
+  return path.join(writableTmpdir(), `lockd-queue-${randomUUID()}.bin`);
 }
 
 /** Writes a payload to a file, or to stdout for `-`. @throws file_unwritable */

@@ -17,6 +17,7 @@ import type {
 import { sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { meansLeaseLost } from "../../client/lease-keeper.ts";
+import { tmpdirAdvice, unwritable } from "../../platform/replace-file.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { runLeasesVariable } from "../process/process-tree.ts";
 import {
@@ -100,7 +101,15 @@ async function enclosingKeys(env: Env): Promise<readonly EnclosingKey[]> {
   return (await Promise.all(found)).flat();
 }
 
-/** Records a lease of the enclosing transaction, so that it is renewed. @throws file errors */
+/**
+ * Fails before a key is acquired that could not be recorded, and so would not be renewed.
+ * @throws file_unwritable
+ */
+export async function refuseUnrecordedKey(txnId: string | undefined, env: Env): Promise<void> {
+  await append(txnId, "", env);
+}
+
+/** Records a lease of the enclosing transaction, so that it is renewed. @throws file_unwritable */
 export async function recordKey(
   lease: AcquireResult & OnIsland,
   ttlSeconds: number,
@@ -129,8 +138,13 @@ async function append(txnId: string | undefined, line: string, env: Env): Promis
   const files = [env[workerKeysVariable], env[runKeysVariable]];
   const file = files.find((one) => one !== undefined && path.basename(one) === keysFileName(txnId));
   if (file === undefined) return;
-  await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
-  await appendFile(file, line, { mode: 0o600 });
+  try {
+    await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
+    await appendFile(file, line, { mode: 0o600 });
+  } catch (error) {
+    const holder = holderOf(txnId, env);
+    throw unwritable(`${file}, the keys that ${holder} renews,`, error, `${tmpdirAdvice} for it`);
+  }
 }
 
 /**

@@ -3,7 +3,6 @@
  */
 import { AssertionError } from "node:assert";
 import { rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { exitCodes } from "../../api/error-registry.ts";
 import { LockdError } from "../../api/errors.ts";
 import type { Delivery, DequeueRequest, QueueSummary, Queues } from "../../api/queues.ts";
@@ -14,6 +13,7 @@ import { giveBack } from "../../client/queue/deliveries.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { isEmptyQueue, mayRetry, reconnectPauseMs } from "../../client/queue/reconnect.ts";
 import { abortLater, pause, untilAborted } from "../../platform/pause.ts";
+import { writableTmpdir, writing } from "../../platform/replace-file.ts";
 import { plural } from "../../platform/text.ts";
 import { RunClock } from "../fencing/deadlines.ts";
 import { Watchdog } from "../fencing/watchdog.ts";
@@ -270,9 +270,9 @@ export interface RunWorkerDependencies
 
 /** @returns the exit code @throws errors that would hit every message */
 export async function runWorker(deps: RunWorkerDependencies): Promise<number> {
-  const parent = deps.payloadDirectory ?? tmpdir();
+  const parent = deps.payloadDirectory ?? writableTmpdir();
   await removeAbandoned(parent, deps.say);
-  const directory = await makePayloadDirectory(parent);
+  const directory = await writing(parent, () => makePayloadDirectory(parent));
   const clock = new RunClock();
   const watchdog = new Watchdog(clock);
   const worker = new Worker({ ...deps, clock, queues: deps.lockd.queues, directory, watchdog });
