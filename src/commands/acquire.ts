@@ -5,7 +5,7 @@ import { withTxnTarget } from "../cli/connection/exported-target.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputFlag } from "../cli/flags.ts";
 import { acquireLease, acquireTxn, mayBeDistributed } from "../cli/lease/acquire.ts";
 import { typedKey } from "../cli/lease/lease-input.ts";
-import { acquireLines, txnKindLines } from "../cli/lease/lease-output.ts";
+import { leaseVariables, txnKindVariables, writeVariables } from "../cli/lease/lease-output.ts";
 import { note, noteWriter, writeResult } from "../cli/output/output.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { defaultOwner } from "../client/call-options.ts";
@@ -19,6 +19,7 @@ export default class Acquire extends BaseCommand {
   static override examples = [
     'lease=$(lockd acquire orders --ttl 30s --no-wait) || exit; eval "$lease"',
     "lockd acquire orders --wait 1m --json",
+    'lockd acquire deploy --ttl 30m --output github-env >>"$GITHUB_ENV"',
     "lockd acquire -k migrations/2026 --if-not-exists",
   ];
   static override args = keyArgs;
@@ -33,7 +34,7 @@ export default class Acquire extends BaseCommand {
       description: "get the same lease when this acquire is repeated, by the same --owner, in 30s",
     }),
     "if-not-exists": Flags.boolean({ description: "only when the key was never acquired" }),
-    output: outputFlag("text", "json"),
+    output: outputFlag("text", "json", "github-env"),
     quiet: Flags.boolean({ char: "q", description: "do not report who holds the key" }),
   };
 
@@ -70,7 +71,7 @@ export default class Acquire extends BaseCommand {
     if (flags.json || flags.output === "json") return await writeResult(flags, json, "");
     const isKindUnknown = txnId !== undefined && (await mayBeDistributed(lockd, txn, call));
     const name = this.input.typed.has("context") ? flags.context : undefined;
-    const kind = txnKindLines(lease, { ...txn, isKindUnknown, mode, name }, env);
-    await writeResult(flags, json, acquireLines(lease, mode, isStoreTyped) + kind);
+    const kind = txnKindVariables(lease, { ...txn, isKindUnknown, mode, name }, env);
+    await writeVariables([...leaseVariables(lease, mode, isStoreTyped), ...kind], flags.output);
   }
 }

@@ -4,38 +4,50 @@ import type { AcquireResult, StatusResult } from "../../api/keys.ts";
 import { isoTime, plainText, spanText, withoutToken } from "../../platform/text.ts";
 import { addedNames, addedVariable, targetIdVariable } from "../connection/exported-target.ts";
 import type { Mode } from "../connection/mode.ts";
-import { exportLine, unsetLine } from "../output/eval-output.ts";
-import { note } from "../output/output.ts";
+import { type Assignment, githubEnvLines, shellLines, unsetLine } from "../output/eval-output.ts";
+import { note, writeOut } from "../output/output.ts";
 import { asLines, columns } from "../output/plain-text.ts";
 import { eitherKind, txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
 import { leaseEntry, leasesVariable, listedLeases } from "./listed-leases.ts";
 
+export async function writeVariables(variables: readonly Assignment[], output: string) {
+  if (output !== "github-env") return await writeOut(shellLines(variables));
+  // As bytes, values keep their control characters, which only a terminal must not get.
+  const lines = githubEnvLines(variables);
+  await writeOut(process.stdout.isTTY ? lines : Buffer.from(lines));
+}
+
+const unset = (name: string): Assignment => [name];
+
 /** @param isStoreTyped false if the shell's next command finds the store as this one did */
-export function acquireLines(lease: AcquireResult, mode: Mode, isStoreTyped: boolean): string {
-  const lines = [
-    exportLine("LOCKD_CLIENT_LEASE", lease.leaseId),
-    exportLine("LOCKD_CLIENT_KEY", lease.key),
-    exportLine("LOCKD_CLIENT_OWNER", lease.owner),
-    exportLine("LOCKD_CLIENT_FENCING_TOKEN", lease.fencingToken),
-    exportLine("LOCKD_CLIENT_TXN_ID", lease.txnId),
-    ...targetLines(mode, isStoreTyped),
-    exportLine("LOCKD_CLIENT_VERSION", lease.version),
-    exportLine("LOCKD_CLIENT_ETAG", lease.stateEtag ?? ""),
-    exportLine("LOCKD_CLIENT_EXPIRES_UNIX", lease.expiresAtUnix),
-    exportLine("LOCKD_CLIENT_NAMESPACE", lease.namespace),
-    exportLine("LOCKD_CLIENT_CORRELATION_ID", lease.correlationId),
-    ...Object.entries(mode.variables ?? {}).map(([name, value]) => exportLine(name, value)),
+export function leaseVariables(
+  lease: AcquireResult,
+  mode: Mode,
+  isStoreTyped: boolean,
+): Assignment[] {
+  return [
+    ["LOCKD_CLIENT_LEASE", lease.leaseId],
+    ["LOCKD_CLIENT_KEY", lease.key],
+    ["LOCKD_CLIENT_OWNER", lease.owner],
+    ["LOCKD_CLIENT_FENCING_TOKEN", lease.fencingToken],
+    ["LOCKD_CLIENT_TXN_ID", lease.txnId],
+    ...targetVariables(mode, isStoreTyped),
+    ["LOCKD_CLIENT_VERSION", lease.version],
+    ["LOCKD_CLIENT_ETAG", lease.stateEtag ?? ""],
+    ["LOCKD_CLIENT_EXPIRES_UNIX", lease.expiresAtUnix],
+    ["LOCKD_CLIENT_NAMESPACE", lease.namespace],
+    ["LOCKD_CLIENT_CORRELATION_ID", lease.correlationId],
+    ...Object.entries(mode.variables ?? {}),
     // The shell now connects where its lease is, so the target that `txn begin` exported no longer
     // applies.
-    ...[targetIdVariable("BEGUN")].filter((name) => name in process.env).map(unsetLine),
+    ...[targetIdVariable("BEGUN")].filter((name) => name in process.env).map(unset),
   ];
-  return asLines(lines);
 }
 
 /** Points the shell's next command at the same server or store. */
-function targetLines(mode: Mode, isStoreTyped: boolean): string[] {
-  if (mode.kind === "server") return [exportLine("LOCKD_CLIENT_SERVER", mode.endpoints)];
-  return [...storeLines(mode.storeUrl, isStoreTyped), unsetLine("LOCKD_CLIENT_SERVER")];
+function targetVariables(mode: Mode, isStoreTyped: boolean): Assignment[] {
+  if (mode.kind === "server") return [["LOCKD_CLIENT_SERVER", mode.endpoints]];
+  return [...storeVariables(mode.storeUrl, isStoreTyped), unset("LOCKD_CLIENT_SERVER")];
 }
 
 interface TxnKind {
@@ -52,11 +64,15 @@ interface TxnKind {
  * Exports whether the transaction is distributed. If it is, the earlier leases in it are listed, so
  * that they stay usable.
  */
-export function txnKindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.ProcessEnv): string {
+export function txnKindVariables(
+  lease: AcquireResult,
+  kind: TxnKind,
+  env: NodeJS.ProcessEnv,
+): Assignment[] {
   const { clusterId, isKindUnknown, mode, name } = kind;
   if (clusterId === undefined) {
-    const either = isKindUnknown ? [exportLine(txnIslandsVariable, eitherKind)] : [];
-    return asLines([...islandNames(env).map(unsetLine), ...either]);
+    const either: Assignment[] = isKindUnknown ? [[txnIslandsVariable, eitherKind]] : [];
+    return [...islandNames(env).map(unset), ...either];
   }
   const entry = leaseEntry(lease, mode, name);
   const [own] = listedLeases({ [leasesVariable]: entry, LOCKD_CLIENT_TXN_ID: lease.txnId });
@@ -64,12 +80,11 @@ export function txnKindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.Pr
     (one) =>
       one.key !== lease.key || one.namespace !== lease.namespace || one.server !== own?.server,
   );
-  const lines = [
-    exportLine(txnIslandsVariable, 1),
-    exportLine(txnClusterVariable, clusterId),
-    exportLine(leasesVariable, [...others.map((one) => one.entry), entry].join(" ")),
+  return [
+    [txnIslandsVariable, 1],
+    [txnClusterVariable, clusterId],
+    [leasesVariable, [...others.map((one) => one.entry), entry].join(" ")],
   ];
-  return asLines(lines);
 }
 
 /** The variables of a distributed transaction that are set. */
@@ -78,14 +93,14 @@ function islandNames(env: NodeJS.ProcessEnv): string[] {
 }
 
 /** Exports the store without its secret, because these lines end up in the logs of jobs. */
-function storeLines(url: string, isTyped: boolean): string[] {
+function storeVariables(url: string, isTyped: boolean): Assignment[] {
   const printed = withoutToken(url);
   if (printed !== url && !isTyped) return [];
   const [secret, variable] = /^azure/i.test(printed)
     ? ["SAS token", "LOCKD_AZURE_SAS_TOKEN"]
     : ["password", "PGPASSWORD"];
   if (printed !== url) note(`note: the ${secret} is not printed; set ${variable} to it`);
-  return [exportLine("LOCKD_CLIENT_STORE", printed)];
+  return [["LOCKD_CLIENT_STORE", printed]];
 }
 
 /** The variables that `release` unsets, without their `LOCKD_CLIENT_` prefix. */

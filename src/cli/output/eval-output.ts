@@ -29,7 +29,7 @@ export function isEvaluated(id: string, words: readonly string[]): boolean {
   const output = lastValue(words, ["--output", ...(savingByO.has(id) ? [] : ["-o"])]);
   if (!assigning.has(id)) return output === "env";
   const isPayload = id === "dequeue" && lastValue(words, ["--payload-out", "-o"]) === "-";
-  return output !== "json" && !isPayload;
+  return output !== "json" && output !== "github-env" && !isPayload;
 }
 
 /**
@@ -94,4 +94,30 @@ function octalBytes(text: string): string {
 
 export function unsetLine(name: string): string {
   return `unset ${name}`;
+}
+
+/** A variable and its new value; without a value it is unset. */
+export type Assignment = readonly [name: string, value?: string | number];
+
+export function shellLines(assignments: readonly Assignment[]): string {
+  return asLines(
+    assignments.map(([name, value]) =>
+      value === undefined ? unsetLine(name) : exportLine(name, value),
+    ),
+  );
+}
+
+/**
+ * The format of GitHub Actions' `$GITHUB_ENV`, which has no quotes or escapes. It cannot unset a
+ * variable, but lockd treats an empty one as absent.
+ */
+export function githubEnvLines(assignments: readonly Assignment[]): string {
+  const lines = assignments.map(([name, value = ""]) => {
+    if (!/[\r\n]|<</.test(`${value}`)) return `${name}=${value}\n`;
+    // No value can end its block early and set other variables.
+    let delimiter = "END";
+    while (`${value}`.includes(delimiter)) delimiter += "_";
+    return `${name}<<${delimiter}\n${value}\n${delimiter}\n`;
+  });
+  return lines.join("");
 }

@@ -3,7 +3,7 @@ import { afterEach, expect, test, vi } from "vitest";
 import type { AcquireResult } from "../../../src/api/keys.ts";
 import type { Mode } from "../../../src/cli/connection/mode.ts";
 import { leaseInput } from "../../../src/cli/lease/lease-input.ts";
-import { txnKindLines } from "../../../src/cli/lease/lease-output.ts";
+import { txnKindVariables } from "../../../src/cli/lease/lease-output.ts";
 import { leaseEntry } from "../../../src/cli/lease/listed-leases.ts";
 import { runEnvironment } from "../../../src/cli/run/run-environment.ts";
 import { runKeys } from "../../../src/cli/run/run-options.ts";
@@ -77,9 +77,10 @@ test("only the environment's id is known to be local or not, typed or not", () =
 test("a new local id does not inherit what was said of the one before", () => {
   const env = { LOCKD_CLIENT_TXN_ISLANDS: "1", LOCKD_CLIENT_TXN_CLUSTER: "c" };
   const [lease, mode] = [leaseOn("eu", "a"), modeOf("eu")];
-  expect(txnKindLines(lease, { isKindUnknown: false, mode, name: undefined }, env)).toBe(
-    "unset LOCKD_CLIENT_TXN_ISLANDS\nunset LOCKD_CLIENT_TXN_CLUSTER\n",
-  );
+  expect(txnKindVariables(lease, { isKindUnknown: false, mode, name: undefined }, env)).toEqual([
+    ["LOCKD_CLIENT_TXN_ISLANDS"],
+    ["LOCKD_CLIENT_TXN_CLUSTER"],
+  ]);
   const inner = runEnvironment(lease, [lease], { mode, env, modes: new Map() });
   expect(txnLocalOf(undefined, inner)).toBe(true);
 });
