@@ -6,6 +6,7 @@
 #   scripts/service.sh install node-MAJOR          the current release, into the same folder
 #   scripts/service.sh install postgres|pgbouncer  Debian's package as root, else conda-forge's
 #   scripts/service.sh install drivers             Drizzle, Kysely, postgres.js and Prisma
+#   scripts/service.sh install schemas             validators of Kubernetes and CI files, from PyPI
 #   scripts/service.sh run minio|azurite|ceph|postgres|pgbouncer PORT [--tied]
 #
 # `run` prints the endpoint when the service is ready. When it is interrupted, or with --tied when
@@ -72,6 +73,15 @@ install_drivers() {
   # These keep Prisma from reporting its use, and from fetching the engine for migrations.
   (cd "$prefix" && CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=$(type -P false) \
     node_modules/.bin/prisma generate --no-hints)
+}
+
+# Both packages contain their schemas, and so work offline.
+install_schemas() {
+  local prefix=$home/schemas
+  [ ! -x "$prefix/bin/kubernetes-validate" ] || return 0
+  needs python3 "apt-get install python3-venv"
+  python3 -m venv "$prefix"
+  "$prefix/bin/pip" install --quiet kubernetes-validate==1.37.0 check-jsonschema==0.39.0
 }
 
 install_node() {
@@ -257,7 +267,7 @@ end() {
 
 case "$verb $name ${port:+port}" in
   "install minio " | "install azurite " | "install node-"[0-9][0-9]" " | "install postgres " | \
-    "install pgbouncer " | "install drivers ")
+    "install pgbouncer " | "install drivers " | "install schemas ")
     await_installation
     mkdir -p "$home"
     echo $$ >"$home/$name.installing"

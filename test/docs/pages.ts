@@ -9,7 +9,13 @@ export function pages(): Map<string, string> {
     readdirSync(path.join(root, folder), { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(".md"))
       .map((name) => path.posix.join(folder, name.split(path.sep).join("/")));
-  const files = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", ...below("docs")];
+  const files = [
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    ...below("docs"),
+    ...below("deploy"),
+  ];
   files.push(...below("examples"), "bench/README.md", "devenv/README.md", "test/sim/README.md");
   return new Map(files.map((file) => [file, readFileSync(path.join(root, file), "utf8")]));
 }

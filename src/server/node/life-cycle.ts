@@ -10,6 +10,7 @@ import type { ServerCertificates } from "./certificates.ts";
 import type { KeyWatch } from "./key-watch.ts";
 import type { ServingNode } from "./node.ts";
 import type { NodeOptions } from "./options.ts";
+import { notifySystemd } from "./systemd.ts";
 
 export interface ProcessControl {
   readonly version: string;
@@ -37,6 +38,7 @@ export async function runNode(options: NodeOptions, control: ProcessControl): Pr
   if (node === undefined) return 0;
   try {
     logUnhandledRejections(node.server, telemetry, onBug);
+    void notifySystemd({ env: process.env, telemetry });
     const task = control.task?.(node);
     const stopped = signal.aborted ? 0 : once(signal, "abort").then(() => 0);
     return await Promise.race([stopped, bug.promise, ...(task === undefined ? [] : [task])]);

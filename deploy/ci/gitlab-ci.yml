@@ -1,0 +1,27 @@
+# Two ways to deploy under a lock. Keep one of the jobs, in .gitlab-ci.yml.
+# LOCKD_CLIENT_BUNDLE is a CI/CD variable of the type File, with the content of client.pem.
+variables:
+  LOCKD_CLIENT_SERVER: locks-a.example.org,locks-b.example.org
+
+default:
+  image: node:24
+  before_script:
+    - npm install --global ./tools/lockd-0.1.0.tgz
+
+one-step:
+  script:
+    - lockd run deploy --wait 30m --owner "$CI_JOB_URL" -- ./deploy.sh
+
+several-steps:
+  script:
+    - lockd acquire deploy --ttl 30m --wait 30m --owner "$CI_JOB_URL" >.lease
+    - . ./.lease
+    # Nothing renews the lease, so the lines under it must together take less than its TTL.
+    - timeout --kill-after 1m 25m ./deploy.sh
+    # Fails the job if the lease ended too early.
+    - lockd keepalive
+    - lockd release
+    - rm .lease
+  # A new shell, which also runs after a failure. If the acquire failed, so does reading its file.
+  after_script:
+    - if [ -s .lease ] && . ./.lease; then lockd release --rollback; fi
