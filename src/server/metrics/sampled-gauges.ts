@@ -1,5 +1,7 @@
 /** Gauges of current state, sampled at each scrape. */
 
+import { setImmediate } from "node:timers/promises";
+import { pagesOf } from "../../api/call.ts";
 import { awaitedDecider } from "../../api/deciders.ts";
 import { LockdError } from "../../api/errors.ts";
 import { quorumOf } from "../../api/island-health.ts";
@@ -47,8 +49,8 @@ interface CertificateInfo {
 
 const qrfStateNumbers = { disengaged: 0, soft_arm: 1, engaged: 2, recovery: 3 } as const;
 
-/** The queues that have gauges, so that the series and the time of a scrape are bounded. */
-const queuesMax = 1_000;
+/** At most 1,000 queues have gauges, so that the series and the time of a scrape are bounded. */
+const queuePage = { size: 50, countMax: 20 };
 
 const queueGauges = [
   ["lockd.queue.pending", "ready"],
@@ -96,8 +98,16 @@ export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources)
 async function overviewOf({ observation, queues }: MeteredEngine): Promise<Overview> {
   const overview = await observation.overview({ limit: 0 });
   if (!overview.moreQueues) return overview;
-  const page = await queues.list({ limit: queuesMax });
-  return { ...overview, queues: page.queues, moreQueues: page.cursor !== undefined };
+  const all: QueueSummary[] = [];
+  let moreQueues = true;
+  const read = (cursor: string | undefined) => queues.list({ cursor, limit: queuePage.size });
+  for await (const page of pagesOf(read, queuePage.countMax)) {
+    all.push(...page.queues);
+    moreQueues = page.cursor !== undefined;
+    // A local store is read without I/O, so calls would wait for the whole listing.
+    await setImmediate();
+  }
+  return { ...overview, queues: all, moreQueues };
 }
 
 function setSecurityGauges(metrics: LockdMetrics, sources: GaugeSources): void {
