@@ -7,6 +7,7 @@ import type { StatusResult } from "../../api/keys.ts";
 import type { Overview, OverviewLease } from "../../api/observation.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { observationCalls } from "../../api/operations/observation.ts";
+import { healthOf } from "../../api/server-health.ts";
 import { appliedText } from "../../api/transactions.ts";
 import { isRefusal } from "../../client/queue/reconnect.ts";
 import { plainText, spanText } from "../../platform/text.ts";
@@ -180,9 +181,10 @@ export function overviewText(overview: Overview, width = Infinity, height = Infi
     cutTo(plainText(headline(overview)), width),
     ...[countLine(overview), ...islandLine(overview)].flatMap(wrap),
   ];
-  const notes = trouble.flatMap((one) =>
-    wrap(plainText(`! ${one.part}: ${one.code}: ${one.detail}`)),
-  );
+  const notes = [
+    ...healthOf({ ha: overview.ha }).problems.map(({ text, fix }) => `the server ${text}; ${fix}`),
+    ...trouble.map(({ part, code, detail }) => `${part}: ${code}: ${detail}`),
+  ].flatMap((text) => wrap(plainText(`! ${text}`)));
   const unseen = overview.cursor === undefined ? 0 : counts.keysMatching - leases.length;
   const doubtFirst = transactions.toSorted((a, b) => Number(b.inDoubt) - Number(a.inDoubt));
   const tables = [

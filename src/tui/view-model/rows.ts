@@ -2,6 +2,7 @@
 
 import { islandProblems } from "../../api/island-health.ts";
 import type { QueueSummary } from "../../api/queues.ts";
+import { healthOf } from "../../api/server-health.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
 import { clusterReporter } from "./islands.ts";
 import { queueId } from "./polls.ts";
@@ -196,6 +197,7 @@ export function stuckItemsOf(snapshot: Snapshot | undefined) {
     snapshot?.awaited ?? leases.filter(({ waiters }) => waiters);
   return {
     awaited,
+    storeProblem: healthOf(snapshot ?? {}).problems.find(({ kind }) => kind === "store"),
     dead: queues.reduce((sum, { dead }) => sum + dead, 0),
     inDoubtTxns: transactions.filter(
       ({ inDoubt, shared, inDoubtSinceUnix = 0 }) =>
@@ -218,7 +220,9 @@ function notesOf(state: DashboardState): readonly Note[] {
     const tone = phase === "passive" ? "caution" : "bad";
     return [{ text: `${failure.code}: ${failure.detail}`, tone }, ...blocking];
   }
+  const { storeProblem: store } = stuckItemsOf(snapshot);
   return [
+    ...(store ? [{ text: `the server ${store.text}; ${store.fix}`, tone: "bad" } as const] : []),
     ...blocking,
     ...(snapshot?.trouble ?? []).map(
       ({ part, code, detail }): Note => ({ text: `${part}: ${code}: ${detail}`, tone: "caution" }),

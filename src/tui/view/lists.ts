@@ -8,7 +8,7 @@ import type { StoreEvent } from "../source/dashboard-source.ts";
 import { serverNoun } from "../view-model/islands.ts";
 import { queueId } from "../view-model/polls.ts";
 import { keyId } from "../view-model/row.ts";
-import { rowsOf } from "../view-model/rows.ts";
+import { rowsOf, stuckItemsOf } from "../view-model/rows.ts";
 import {
   bodyRows,
   type DashboardState,
@@ -358,7 +358,7 @@ export function phaseColumn(context: RenderContext): Column<ServerState> {
 
 /** The symbol for a server's state; its shape says the same as its colour. */
 export function statusSymbolOf({ glyphs }: RenderContext, { phase, snapshot }: ServerState): Span {
-  if (phase === "lost") return span(glyphs.lost, "bad");
+  if (phase === "lost" || stuckItemsOf(snapshot).storeProblem) return span(glyphs.lost, "bad");
   if (phase !== "live" || snapshot?.draining === true) return span(glyphs.waiting, "caution");
   return span(glyphs.live, "good");
 }
@@ -367,6 +367,7 @@ export function statusSymbolOf({ glyphs }: RenderContext, { phase, snapshot }: S
 export function phaseText({ state }: RenderContext, server: ServerState, width: number): Span {
   if (server.phase === "connecting") return span("connecting", "caution");
   if (server.phase === "live") {
+    if (stuckItemsOf(server.snapshot).storeProblem) return span("store fault", "bad");
     return server.snapshot?.draining === true ? span("draining", "caution") : span("live", "good");
   }
   const isPassive = server.phase === "passive";

@@ -47,7 +47,7 @@ export function healthSummaryOf(state: DashboardState): HealthSummary | undefine
 function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
   const { snapshot, phase, label } = focused(state);
   if (snapshot === undefined) return undefined;
-  const { awaited, dead, inDoubtTxns, blocks } = stuckItemsOf(snapshot);
+  const { awaited, dead, inDoubtTxns, blocks, storeProblem } = stuckItemsOf(snapshot);
   const named = awaited.reduce((sum, { waiters = 0 }) => sum + waiters, 0);
   const waiters = snapshot.counts?.waiters ?? named;
   const orMore = (isOpen: boolean): string => (isOpen ? "at least " : "");
@@ -55,6 +55,7 @@ function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
     snapshot.moreQueues || snapshot.queues.some((queue) => isAtLeast(queue, "dead"));
   const keys = `${orMore(named < waiters)}${counted(awaited.length, "key")}`;
   const found = [
+    storeProblem !== undefined && "the store cannot be used",
     ...blocks.map(({ kind }) => kind),
     waiters > 0 && `${grouped(waiters)} waiting${awaited.length > 0 ? ` for ${keys}` : ""}`,
     dead > 0 && `${orMore(isDeadOpen)}${counted(dead, "dead letter")}`,

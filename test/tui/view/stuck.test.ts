@@ -80,6 +80,14 @@ describe("the first screen", () => {
     }
   });
 
+  test("says that the store has failed, and what to do", () => {
+    const storeFault = { code: "store_failed", detail: "EIO", needsRestart: true };
+    const ha = { active: true, ownerEndpoints: ["http://a"], storeFault } as unknown as HaStatus;
+    const { screen } = new DashboardDriver().poll({ ...healthy, ha });
+    expect(screen).toContain("Stuck: the store cannot be used");
+    expect(screen).toMatch(/store_failed: EIO;.*restart/s);
+  });
+
   test("keeps the selected row in view in the smallest window", () => {
     const driver = new DashboardDriver()
       .dispatch({ kind: "resized", columns: 40, rows: 9 })
