@@ -40,12 +40,17 @@ import type { NamespaceIndex } from "./query/candidates.ts";
 import { EngineQueries } from "./query/engine-queries.ts";
 import { EngineQueues } from "./queues/engine-queues.ts";
 import { type Discard, GarbageCollector } from "./records/garbage.ts";
-import { Orphans, type SweepBudget, Sweeper, type SweepSummary } from "./sweep/sweeper.ts";
+import { Orphans } from "./sweep/orphans.ts";
+import { sweepShared } from "./sweep/shared-sweep.ts";
+import { type SweepBudget, Sweeper, type SweepSummary } from "./sweep/sweeper.ts";
 import { EngineTransactions } from "./transactions/engine-transactions.ts";
 import type { IslandCode } from "./transactions/island-code.ts";
 import { LeasedTxns } from "./transactions/txn-scope.ts";
 
 const noCall: api.LockdCall = {};
+
+/** Unreferenced objects that a server keeps track of in memory. */
+const orphansTrackedMax = 100_000;
 
 class Lazy<Part> {
   /** Undefined until first use. */
@@ -99,7 +104,10 @@ export class Engine implements api.ServedLockd {
     return queues;
   });
   readonly #waitQueues = new Lazy(() => new WaitQueues(this.#options));
-  readonly #sweeper = new Lazy(() => this.#newSweeper());
+  readonly #sweeper = new Lazy(() => {
+    const nowMs = (): number => this.#options.clock.monotonicMs();
+    return this.#newSweeper(new Orphans({ nowMs, countMax: orphansTrackedMax }));
+  });
   readonly #transactions = new Lazy(() => {
     const deps = { ...this.#deps, options: this.#options };
     return new EngineTransactions(deps, this.meter, this.#leased.get());
@@ -207,11 +215,10 @@ export class Engine implements api.ServedLockd {
     return this.#options.meter ?? { count() {}, observe() {} };
   }
 
-  #newSweeper(): Sweeper {
+  #newSweeper(orphans: Orphans): Sweeper {
     const { meter, transactions } = this;
-    const orphans = new Orphans(this.#options.clock);
     const ofQueues = this.queues.sweeper(orphans);
-    return new Sweeper(this.#options, meter, [
+    return new Sweeper(this.#options, meter, orphans, [
       // Transactions first, so that the key phase sweeps what they leave on keys.
       ...transactions.recovery.phases,
       ...keyPhases(this.#deps, meter, orphans, (name) => ofQueues.sweepState(name)),
@@ -293,6 +300,11 @@ export class Engine implements api.ServedLockd {
     return this.#sweeper.get().sweep(budget);
   }
 
+  /** Takes a turn at the sweep of a store without a server; returns the time until the next. */
+  sweepShared(signal?: SweepBudget["signal"]): Promise<number> {
+    return sweepShared(this.#options, (orphans) => this.#newSweeper(orphans), signal);
+  }
+
   /** Every namespace with a key, sorted. */
   namespaces(signal?: AbortSignal): Promise<readonly string[]> {
     return storedNamespaces(this.#options.store, signal);
@@ -311,7 +323,7 @@ export class Engine implements api.ServedLockd {
     // First, since calls to other islands would keep the queues from closing.
     await this.#transactions.made?.stopIsland();
     this.#observation.made?.close();
-    await this.#queues.made?.close();
+    this.#queues.made?.close();
     await this.#transactions.made?.close();
     await this.#queries.made?.close();
     await this.#garbage.made?.flush();

@@ -5,7 +5,12 @@
  */
 import { failure } from "../api/errors.ts";
 import type { Random } from "../engine/ports/random.ts";
-import { refuseUnreadable, type Store, StoreFailure } from "../engine/ports/store.ts";
+import {
+  refuseUnreadable,
+  type Store,
+  StoreFailure,
+  type WriteBatch,
+} from "../engine/ports/store.ts";
 import { hash } from "../platform/bytes/checksums.ts";
 import { kindHeldIn } from "./disk/directory-layout.ts";
 import type { EncryptionMetadata } from "./encryption/encryption-metadata.ts";
@@ -201,14 +206,16 @@ export async function backendHash(
     readonly store: Store;
     readonly storeUrl: string;
     readonly random: Random;
+    /** Written together with the hash of a new store. */
+    readonly firstSteps?: WriteBatch;
   },
 ): Promise<string> {
-  const { store, random, onNotice } = options;
+  const { store, random, onNotice, firstSteps = [] } = options;
   const url = parseStoreUrl(options.storeUrl);
   const pathHash = url.kind === "disk" ? hash("sha256", `disk|${url.directory}`) : undefined;
   const proposal = pathHash ?? random.uuid();
   try {
-    return (await storedHash(store)) ?? (await saveHash(store, proposal));
+    return (await storedHash(store)) ?? (await saveHash(store, proposal, firstSteps));
   } catch (error) {
     onNotice?.("backend.hash.unkept", { hash: proposal, error: String(error) });
     return pathHash ?? "";
@@ -216,9 +223,9 @@ export async function backendHash(
 }
 
 /** If two processes open an empty store at once, the second adopts the first one's hash. */
-async function saveHash(store: Store, proposal: string): Promise<string> {
+async function saveHash(store: Store, proposal: string, others: WriteBatch): Promise<string> {
   const put = { kind: "put", name: backendIdName, bytes: Buffer.from(proposal) } as const;
-  const result = await store.apply([{ ...put, when: { kind: "absent" } }]);
+  const result = await store.apply([{ ...put, when: { kind: "absent" } }, ...others]);
   if (result.kind === "applied") return proposal;
   // Another process was first, or the outcome is unknown: use whatever is stored now.
   const found = await storedHash(store);

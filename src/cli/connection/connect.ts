@@ -4,7 +4,7 @@ import type { Credentials } from "../../api/credentials.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { homeStoreWarning } from "../../platform/home-directory.ts";
-import { plainText, withoutSecrets } from "../../platform/text.ts";
+import { describeFailure, plainText, withoutSecrets } from "../../platform/text.ts";
 import { firstGiven, listItems } from "../../platform/values.ts";
 import { note, noteOnce } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
@@ -135,6 +135,7 @@ async function openInline(
       inline = kind === "inline";
     },
     onRoute: log && ((text) => log("debug", `client.route ${text}`)),
+    onSweepFailure: (error) => log?.("warn", `sweeper.failed ${describeFailure(error).detail}`),
   });
   const hasServer = firstGiven(
     input.env.LOCKD_CLIENT_ISLAND,

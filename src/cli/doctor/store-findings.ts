@@ -16,6 +16,7 @@ import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 import { deniedFinding, permissionFindings } from "./permission-findings.ts";
 import { preparedFindings } from "./server-findings.ts";
+import { sweepFindings } from "./sweep-findings.ts";
 
 /** Free space that triggers a warning, and that below which writes are about to fail. */
 export const freeBytesWarn = 1024 ** 3;
@@ -158,7 +159,7 @@ export function checkFindings(storeUrl: string, checks: readonly StoreCheck[]): 
   return [...passed, ...problems];
 }
 
-/** Looks for lost payloads, and for transactions that wait for a database. */
+/** Looks for lost payloads, transactions that wait for a database, and a failed sweep. */
 export async function payloadFindings({ store, encryption, log }: StoreTarget): Promise<Finding[]> {
   const { storeExists } = await import("../../storage/open.ts");
   if (!(await storeExists(store, log).catch(() => false))) return [];
@@ -171,6 +172,7 @@ export async function payloadFindings({ store, encryption, log }: StoreTarget): 
     return [
       ...lost.map((line) => failFinding("payloads", line, fix)),
       ...preparedFindings(transactions),
+      ...(await sweepFindings({ store, encryption, log }).catch(() => [])),
     ];
   } catch {
     // An unreadable store is reported by `checkFindings`.

@@ -11,7 +11,8 @@ import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
-import type { Orphans, PageMemory, SweepPhase } from "../sweep/sweeper.ts";
+import type { Orphans } from "../sweep/orphans.ts";
+import type { PageMemory, SweepPhase } from "../sweep/sweeper.ts";
 import {
   type KeyRecord,
   keyOfRecordName,
@@ -62,11 +63,11 @@ export function keyPhases(
   return [
     {
       prefix: recordPrefix,
-      async record({ name, bytes }, run) {
+      async record({ name, bytes }, run, mode) {
         if (await clear(decodeRecord(name, bytes).record, name)) {
           run.expiredCleared += 1;
           const kind = isQueueStateKey(keyOfRecordName(name)) ? "queue_state" : "lock";
-          meter.count("sweep.lease.cleared", ["idle", kind]);
+          meter.count("sweep.lease.cleared", [mode, kind]);
         }
         await alsoRecord(name);
       },

@@ -13,6 +13,7 @@ import { listLimitMax, type NamedObject, type ObjectStream } from "../ports/stor
 import { also, type Decision, remove, type View, type Write } from "../records/decision.ts";
 import { type Discard, writeOrDiscard } from "../records/garbage.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
+import { bodyAgeCheck } from "../sweep/orphans.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { inspectedFields } from "./inspect.ts";
 import {
@@ -30,7 +31,7 @@ import { decodeMessage } from "./message-codec.ts";
 import type { QueueRecords } from "./queue-records.ts";
 import { checkMessageId, checkQueue, rowLimit } from "./requests.ts";
 
-interface DeadLetterDependencies extends Pick<EnginePorts, "store"> {
+interface DeadLetterDependencies extends Pick<EnginePorts, "store" | "clock"> {
   readonly defaultNamespace: string;
   readonly records: QueueRecords;
   readonly ids: MessageIds;
@@ -113,14 +114,16 @@ async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Pro
   const { message } = letter;
   const at: MessageLocator = { ...letter.at, messageId: ids.next() };
   const payload = await copyPayload(deps, letter, at);
+  const copy = payload.location.kind === "object" ? payload.location.name : undefined;
+  const checkAge = bodyAgeCheck(deps.clock, copy);
   const take = (): Promise<boolean> =>
     takeLetter(deps, letter, (view) => {
+      checkAge();
       const next = { ...resetCounters(message, view.nowMs), payload, stateEtag: undefined };
       const decision = records.enqueue(view, at, next);
       if (decision.kind !== "write") return nothingToDo;
       return { ...also(decision, stateErasure(deps, view, letter)), result: true };
     });
-  const copy = payload.location.kind === "object" ? payload.location.name : undefined;
   const isBack = await writeOrDiscard(deps, copy, take, (result) => result);
   if (isBack) discard(payloadObjects(message));
   return isBack;

@@ -15,12 +15,11 @@
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import type * as api from "../../api/queues.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
-import type { Orphans } from "../sweep/sweeper.ts";
+import type { Orphans } from "../sweep/orphans.ts";
 import { listLetters, purgeLetters, redriveLetters, showLetter } from "./dead-letters.ts";
 import { remove } from "./deliver.ts";
 import { type ConsumerDependencies, dequeue } from "./dequeue.ts";
 import { type EnqueueDependencies, enqueue } from "./enqueue.ts";
-import { ExpiredKeys } from "./expired-keys.ts";
 import { listQueues, queueStats, watchQueue } from "./inspect.ts";
 import { type QueueSettings, queueSettings } from "./live-queue.ts";
 import { MessageIds } from "./message.ts";
@@ -45,7 +44,6 @@ const noCall: LockdCall = {};
 export class EngineQueues implements api.ServedQueues {
   readonly participants: MessageParticipants;
   readonly #deps: ConsumerDependencies & EnqueueDependencies;
-  readonly #expiredKeys: ExpiredKeys;
   readonly #drained = new AbortController();
 
   constructor(deps: QueueDependencies) {
@@ -54,11 +52,10 @@ export class EngineQueues implements api.ServedQueues {
       settings: queueSettings(deps.queueSettings),
       remove: (at) => remove(this.#deps, at),
     });
-    this.#expiredKeys = new ExpiredKeys(deps);
     this.#deps = {
       ...deps,
       directory,
-      records: new QueueRecords(deps, directory, this.#expiredKeys),
+      records: new QueueRecords(deps, directory),
       ids: new MessageIds(deps),
       drained: this.#drained.signal,
     };
@@ -149,9 +146,8 @@ export class EngineQueues implements api.ServedQueues {
     return this.#deps.directory.liveLeases(nowMs);
   }
 
-  /** Stops background work and waits for it to end. */
-  async close(): Promise<void> {
+  /** Stops background work. */
+  close(): void {
     this.#deps.directory.close();
-    await this.#expiredKeys.stop();
   }
 }

@@ -14,6 +14,7 @@ import type { Store } from "../ports/store.ts";
 import type { Decide } from "../records/decision.ts";
 import { type Discard, writeOrDiscard } from "../records/garbage.ts";
 import { callStore } from "../store-failure.ts";
+import { bodyAgeCheck } from "../sweep/orphans.ts";
 import { floorToSecond, toSeconds } from "../time/seconds.ts";
 import { type DedupeRecord, dedupeRecordOf } from "./groups-and-dedupe.ts";
 import {
@@ -74,14 +75,19 @@ export async function enqueue(
   const payload = { size, contentType, location };
   const message = messageOf(request, payload, { correlationId, nowMs: deps.clock.wallMs() });
   const object = location.kind === "object" ? location.name : undefined;
+  const checkAge = bodyAgeCheck(deps.clock, object);
   const record = (): Promise<EnqueueOutcome> =>
     txnId === undefined
-      ? records.change((view) => records.enqueue(view, at, message))
+      ? records.change((view) => {
+          checkAge();
+          return records.enqueue(view, at, message);
+        })
       : stage(deps, at, message, {
           txnId,
           stagedMessageIds,
           shared: request.shared,
           caller: call.caller,
+          checkAge,
         });
   const enqueued = await writeOrDiscard(deps, object, record, ({ kind }) => kind === "new");
   const isDuplicate = enqueued.kind === "duplicate";
@@ -214,8 +220,9 @@ async function stage(
   deps: EnqueueDependencies,
   at: MessageLocator,
   message: Message,
-  { txnId, stagedMessageIds, shared, caller }: Staging & Pick<JoinOptions, "shared" | "caller">,
+  staging: Staging & Pick<JoinOptions, "shared" | "caller"> & { checkAge(): void },
 ): Promise<EnqueueOutcome> {
+  const { txnId, stagedMessageIds, shared, caller, checkAge } = staging;
   const { transactions, records } = deps;
   const { dedupe } = message;
   const first = dedupe && (await holderOf(records, at, dedupe.key, { txnId, stagedMessageIds }));
@@ -223,6 +230,7 @@ async function stage(
   if (caller !== undefined) await deps.loadLeases();
   const { joining } = transactions();
   const staged: Decide<EnqueueOutcome> = (view) => {
+    checkAge();
     // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
     const expiresAtMs = floorToSecond(view.nowMs) + deps.defaultTtlMs;
     const addresses = [{ namespace: at.namespace, key: messageKeyOf(at), staged: true } as const];

@@ -24,7 +24,6 @@ import {
 import type { Discard } from "../records/garbage.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import { toSeconds } from "../time/seconds.ts";
-import type { ExpiredKeys } from "./expired-keys.ts";
 import {
   type DedupeRecord,
   dedupeCodec,
@@ -85,7 +84,6 @@ export class QueueRecords {
   readonly nacksUnderWay = new Map<string, CheckedNack>();
   readonly #deps: QueueRecordsDependencies;
   readonly #directory: QueueDirectory;
-  readonly #expiredKeys: ExpiredKeys;
   readonly #messages = new RecordKind(messageCodec, {
     bytesMax: cachedBytesMax,
     isPermanent: false,
@@ -94,10 +92,9 @@ export class QueueRecords {
   readonly #groups = new RecordKind(groupCodec, { bytesMax: 0, isPermanent: true });
   readonly #dedupeKeys = new RecordKind(dedupeCodec, { bytesMax: 0, isPermanent: true });
 
-  constructor(deps: QueueRecordsDependencies, directory: QueueDirectory, expiredKeys: ExpiredKeys) {
+  constructor(deps: QueueRecordsDependencies, directory: QueueDirectory) {
     this.#deps = deps;
     this.#directory = directory;
-    this.#expiredKeys = expiredKeys;
   }
 
   letter(at: MessageLocator): Ref<StoredMessage> {
@@ -204,7 +201,7 @@ export class QueueRecords {
     if (isTaken(key, view.nowMs)) return { kind: "keep", result: { kind: "duplicate", of: key } };
     const next = this.#linkToTail(view, at, message);
     const writes = [this.created(view, at, next)];
-    if (ref !== undefined) writes.push(this.#dedupeWrite(view, ref, at, next));
+    if (ref !== undefined) writes.push(put(ref, dedupeRecordOf(at, next, view.nowMs)));
     if (next.group !== undefined) writes.push(this.#tailWrite(at, next.group));
     return { kind: "write", writes, result: { kind: "new", message: next } };
   }
@@ -239,7 +236,7 @@ export class QueueRecords {
       const ref = this.#key(at, dedupe.key);
       const verdict = keyVerdict(view.read(ref), times);
       if (verdict === "second") return this.toWrites(view, seen, { kind: "delete", result });
-      if (verdict === "enter") otherWrites.push(this.#dedupeWrite(view, ref, at, message));
+      if (verdict === "enter") otherWrites.push(put(ref, dedupeRecordOf(at, message, view.nowMs)));
     }
     const next = this.#linkToTail(view, at, message);
     if (group !== undefined) otherWrites.push(this.#tailWrite(at, group));
@@ -281,16 +278,6 @@ export class QueueRecords {
 
   #tailWrite(at: MessageLocator, group: string): Write {
     return put(this.#group(at, group), { writeId: "", tail: at.messageId });
-  }
-
-  #dedupeWrite(
-    { nowMs }: View,
-    ref: Ref<DedupeRecord>,
-    at: MessageLocator,
-    message: Message,
-  ): Write {
-    const record = dedupeRecordOf(at, message, nowMs);
-    return put(ref, record, () => this.#expiredKeys.entered(at, record.untilMs));
   }
 
   #message(at: MessageLocator): Ref<StoredMessage> {

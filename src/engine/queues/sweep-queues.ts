@@ -1,5 +1,5 @@
 /**
- * The idle sweep of queues. Removes expired or exhausted messages that no consumer asks for,
+ * The sweep of queues. Removes expired or exhausted messages that no consumer asks for,
  * expired dedupe keys, empty groups, and payloads and states whose message is gone.
  *
  * An enqueue writes its payload before its record, and the sweep must not delete it in between. So
@@ -7,8 +7,9 @@
  */
 import { messageKeyOf } from "../../api/names.ts";
 import type { NamedObject } from "../ports/store.ts";
-import { callStore, deleteUnchanged } from "../store-failure.ts";
-import type { Orphans, SweepPhase, SweepRun } from "../sweep/sweeper.ts";
+import { callStore } from "../store-failure.ts";
+import { type Orphans, orphanDayMs } from "../sweep/orphans.ts";
+import type { SweepPhase, SweepRun } from "../sweep/sweeper.ts";
 import { type RemovalDependencies, remove } from "./deliver.ts";
 import { dedupeCodec, groupCodec, isForgettable } from "./groups-and-dedupe.ts";
 import {
@@ -27,16 +28,24 @@ import {
 import { decodeMessage, readSchedule } from "./message-codec.ts";
 import { keep } from "./transitions.ts";
 
-/** Milliseconds for which an object must have been an orphan before it is deleted. */
-const queueOrphanAgeMs = 24 * 3_600_000;
+/** A finished group keeps its record this long, so that a group in use is not made anew. */
+const groupKeptMs = 24 * 3_600_000;
 
 export class QueueSweeper {
   readonly #deps: RemovalDependencies;
   readonly #orphans: Orphans;
   readonly phases: readonly SweepPhase[] = [
     { prefix: messagePrefix, record: (object, run) => this.#message(object, run) },
-    { prefix: dedupePrefix, record: (object, run) => this.#dedupe(object, run) },
-    { prefix: groupPrefix, record: (object, run) => this.#group(object, run) },
+    {
+      prefix: dedupePrefix,
+      isExpired: ({ name, bytes }) =>
+        isForgettable(dedupeCodec.decode(name, bytes).value, this.#deps.clock.wallMs()),
+      onFailure: (error) => {
+        const fields = { error: String(error) };
+        this.#deps.telemetry.warn("queue.dispatcher.core", "queue.dedupe_keys.failed", fields);
+      },
+    },
+    { prefix: groupPrefix, isExpired: (object) => this.#isFinished(object) },
     { prefix: payloadPrefix, body: (name, run) => this.#payload(name, run) },
   ];
 
@@ -64,7 +73,7 @@ export class QueueSweeper {
     const nowMs = this.#deps.clock.wallMs();
     const isPastTtl = schedule.expiresMs > 0 && schedule.expiresMs <= nowMs;
     if ((isPastTtl || schedule.exhausted) && schedule.dueMs <= nowMs) {
-      await remove(this.#deps, at);
+      if ((await remove(this.#deps, at)).kind === "gone") run.expiredCleared += 1;
     }
   }
 
@@ -91,7 +100,7 @@ export class QueueSweeper {
       await records.change((view) => records.makeVisible(view, at, commit));
       return;
     }
-    if (membership.kind !== "rolled back" && !this.#orphans.isOld(name, queueOrphanAgeMs)) return;
+    if (membership.kind !== "rolled back" && !this.#orphans.isOld(name, orphanDayMs)) return;
     this.#orphans.forget(name);
     const isGone = await this.#deps.records.transact<boolean>(at, (current) =>
       current?.etag === etag ? { kind: "delete", result: true } : keep(false),
@@ -99,20 +108,11 @@ export class QueueSweeper {
     if (isGone) run.orphansDeleted += 1;
   }
 
-  async #dedupe(object: NamedObject, run: SweepRun): Promise<void> {
-    const key = dedupeCodec.decode(object.name, object.bytes).value;
-    if (isForgettable(key, this.#deps.clock.wallMs())) await this.#delete(object, run);
-  }
-
-  /**
-   * Deletes a group's record once its tail is gone and a day old, so that active groups keep it.
-   */
-  async #group(object: NamedObject, run: SweepRun): Promise<void> {
-    const { tail } = groupCodec.decode(object.name, object.bytes).value;
-    const { records } = this.#deps;
-    if (timeOfMessageId(tail) + queueOrphanAgeMs >= this.#deps.clock.wallMs()) return;
-    const last = { ...ownerOf(object.name), messageId: tail };
-    if (await records.isGone(last)) await this.#delete(object, run);
+  /** True once the group's last message is gone and a day old. */
+  async #isFinished({ name, bytes }: NamedObject): Promise<boolean> {
+    const { tail } = groupCodec.decode(name, bytes).value;
+    if (timeOfMessageId(tail) + groupKeptMs >= this.#deps.clock.wallMs()) return false;
+    return await this.#deps.records.isGone({ ...ownerOf(name), messageId: tail });
   }
 
   async #payload(name: string, run: SweepRun): Promise<void> {
@@ -125,16 +125,18 @@ export class QueueSweeper {
   /** True when no message or dead letter with that id exists now, nor did a day ago. */
   async #isOrphan(name: string, at: MessageLocator): Promise<boolean> {
     const { store } = this.#deps;
-    for (const prefix of [messagePrefix, deadLetterPrefix]) {
-      const owner = nameOf(prefix, at, at.messageId);
-      if ((await callStore(() => store.get(owner))) === undefined) continue;
-      this.#orphans.forget(name);
-      return false;
+    const owners = [messagePrefix, deadLetterPrefix].map((one) => nameOf(one, at, at.messageId));
+    const found = await callStore(() => store.getMany(owners));
+    if (found.every((owner) => owner === undefined)) {
+      if (!this.#orphans.isOld(name, orphanDayMs)) return false;
+      // A redrive or a failure moves the record between the two names, so two reads can miss it.
+      // A batch that changes nothing checks both at the same instant.
+      const when = { kind: "absent" } as const;
+      const steps = owners.map((owner) => ({ kind: "delete", name: owner, when }) as const);
+      const { kind } = await callStore(() => store.apply(steps));
+      if (kind !== "conflict") return kind === "applied";
     }
-    return this.#orphans.isOld(name, queueOrphanAgeMs);
-  }
-
-  async #delete(object: NamedObject, run: SweepRun): Promise<void> {
-    if (await deleteUnchanged(this.#deps.store, [object])) run.orphansDeleted += 1;
+    this.#orphans.forget(name);
+    return false;
   }
 }

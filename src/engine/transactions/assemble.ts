@@ -8,7 +8,7 @@ import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { IslandOptions } from "../ports/peers.ts";
 import { FanOut } from "./apply/fan-out.ts";
-import { ExpiredMarkers, Finisher } from "./apply/finisher.ts";
+import { Finisher } from "./apply/finisher.ts";
 import { OutcomeApplier } from "./apply/outcome-applier.ts";
 import { ParticipantApplier } from "./apply/participant-applier.ts";
 import { DecisionRecorder } from "./decide/decision-recorder.ts";
@@ -59,7 +59,6 @@ export function assembleLayers(
 
   const participants = new ParticipantApplier(services);
   const finisher = new Finisher(services);
-  const markers = new ExpiredMarkers(services);
   const fanOut = new FanOut({ ...services, island });
   const applier = new OutcomeApplier({ ...services, participants, fanOut, finisher });
 
@@ -70,7 +69,6 @@ export function assembleLayers(
       txnId,
       outcome,
     }));
-    markers.sweepIfDue();
   };
   const onOutcomeKnown = (txnId: string): void => {
     enlister.forget(txnId);
@@ -80,7 +78,7 @@ export function assembleLayers(
   const local = new LocalDecider({ ...services, recorder, participants });
   const paxos = new PaxosDecider({ ...services, scope, recorder, island });
 
-  const below = { ...services, scope, leased, island, finisher, markers, applier, recorder, paxos };
+  const below = { ...services, scope, leased, island, finisher, applier, recorder, paxos };
   const enlister: Enlister = new Enlister(below);
   const distributed = new DistributedRouter({ ...below, enlister });
   const router = new TxnRouter({ ...below, local, distributed });

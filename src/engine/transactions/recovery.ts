@@ -1,5 +1,5 @@
 /**
- * Finishes recorded transactions: at startup, during traffic, in the idle sweep, and singly on
+ * Finishes recorded transactions: at startup, during traffic, in the sweep, and singly on
  * request. Every step is idempotent, so a crash during recovery is recovered like any other.
  */
 
@@ -13,7 +13,7 @@ import { type Monotonic, within } from "../ports/clock.ts";
 import type { NamedObject } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import type { SweepPhase } from "../sweep/sweeper.ts";
-import type { ExpiredMarkers, Finisher } from "./apply/finisher.ts";
+import { type Finisher, markerPhase } from "./apply/finisher.ts";
 import { type OutcomeApplier, stateOrThrow, type TxnStatus } from "./apply/outcome-applier.ts";
 import { dueOutcome } from "./decide/decide-txn.ts";
 import type { DecisionRecorder } from "./decide/decision-recorder.ts";
@@ -27,7 +27,6 @@ import {
   isDecided,
   isLocal,
   isPrepared,
-  markerPrefix,
   type Outcome,
   type Participant,
   type TxnRecord,
@@ -51,7 +50,6 @@ interface Dependencies extends Omit<TxnServices, "messages"> {
   readonly recorder: Pick<DecisionRecorder, "recordForced">;
   readonly applier: Pick<OutcomeApplier, "applyHere">;
   readonly finisher: Finisher;
-  readonly markers: ExpiredMarkers;
   readonly island: () => { readonly hasOthers: boolean } | undefined;
   /** True if an `InDoubtResolver` runs, or is about to. */
   readonly hasResolver: boolean;
@@ -71,16 +69,16 @@ export class Recovery {
     this.#deps = deps;
   }
 
-  /** Phases of the idle sweep, which stops between two records when a request arrives. */
+  /** Phases of the sweep, which may stop between two records. */
   get phases(): readonly SweepPhase[] {
     return [
       {
         prefix: txnPrefix,
-        record: async (object) => {
-          await this.#recoverAll(this.#dueRecords([object], "idle"), "idle");
+        record: async (object, _run, mode) => {
+          await this.#recoverAll(this.#dueRecords([object], mode), mode);
         },
       },
-      { prefix: markerPrefix, record: (marker) => this.#deps.markers.deleteIfExpired(marker) },
+      markerPhase(this.#deps),
     ];
   }
 
@@ -135,7 +133,6 @@ export class Recovery {
     this.#isStopped = true;
     await this.started;
     await this.#running;
-    await this.#deps.markers.stop();
   }
 
   /** Finishes one transaction if it is due. @throws txn_not_found, errors from applying */

@@ -10,7 +10,7 @@ import { normalizeNamespace } from "../../api/names.ts";
 import { type Health, healthOf } from "../../api/server-health.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
-import { type Clock, type MachineClock, pause, within } from "../../engine/ports/clock.ts";
+import { type MachineClock, within } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { systemRandom } from "../../platform/random.ts";
 import { usableSocketPath } from "../../platform/socket-path.ts";
@@ -24,7 +24,7 @@ import type { ServerCertificates } from "./certificates.ts";
 import { servedEnrolment } from "./enrolment.ts";
 import type { KeyWatch } from "./key-watch.ts";
 import { openObservers } from "./observers.ts";
-import type { HaOptions, NodeOptions, SweepOptions } from "./options.ts";
+import type { HaOptions, NodeOptions } from "./options.ts";
 import { Ownership } from "./ownership.ts";
 import {
   forwarding,
@@ -33,6 +33,7 @@ import {
   openServedStandby,
 } from "./served-engine.ts";
 import type { ServedIsland } from "./served-island.ts";
+import { sweepLoop } from "./sweep-loop.ts";
 
 /** How long a handover waits while the other islands are notified that this server leaves. */
 const leaveBeforeHandOverMs = 250;
@@ -139,7 +140,7 @@ class Node {
     await servedIsland?.start();
     await ownership.start([options.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
     void enrolment?.maintain(ended);
-    void idleSweep(
+    void sweepLoop(
       { sweep: options.sweep, clock, telemetry, ownership, idleMs: server.idleMs },
       ended,
     );
@@ -271,40 +272,6 @@ function recordDrain(measures: LockdMetrics | undefined, drain: DrainSummary): v
   measures.observe("lockd.shutdown.drain.active_leases", drain.activeLeases, {});
   measures.observe("lockd.shutdown.drain.remaining_leases", drain.remainingLeases, {});
   measures.observe("lockd.shutdown.drain.elapsed_seconds", drain.elapsedMs / 1000, {});
-}
-
-interface IdleSweepDependencies {
-  readonly sweep: SweepOptions;
-  readonly clock: Clock;
-  readonly telemetry: Telemetry;
-  readonly ownership: Ownership;
-  readonly idleMs: () => number;
-}
-
-/** Runs the sweeper while the owner is idle, and stops it as soon as a request arrives. */
-async function idleSweep(deps: IdleSweepDependencies, ended: AbortSignal): Promise<void> {
-  const { sweep, clock, telemetry, ownership, idleMs } = deps;
-  while (!ended.aborted) {
-    await pause(clock, sweep.intervalMs, ended);
-    if (ended.aborted || idleMs() < sweep.idleMsMin || sweep.opsMax === 0) continue;
-    const { served } = ownership;
-    if (served === undefined || served.isRestoring()) continue;
-    const startedMs = clock.monotonicMs();
-    const signal = {
-      get aborted() {
-        if (ended.aborted || ownership.served !== served || served.isRestoring()) return true;
-        // A request arrived after this sweep started.
-        return idleMs() < clock.monotonicMs() - startedMs;
-      },
-    };
-    const budget = { opsMax: sweep.opsMax, runtimeMsMax: sweep.runtimeMsMax, signal };
-    try {
-      const summary = await served.engine.sweep(budget);
-      telemetry.debug("server.lifecycle.core", "sweeper.summary", { ...summary });
-    } catch (error) {
-      telemetry.warn("server.lifecycle.core", "sweeper.failed", { error: String(error) });
-    }
-  }
 }
 
 /** The URL at which others reach a server: a wildcard address is replaced by the host name. */

@@ -125,7 +125,7 @@ test("a decision older than its retention is forgotten: its id may be used again
   await engine.close();
 });
 
-test("later decisions delete expired markers without any idle sweep", async () => {
+test("a sweep between calls deletes expired markers in batches, and no others", async () => {
   const store = new ScriptedStore();
   const { engine, clock } = testEngine({ store, transactions: { retentionSeconds: 100 } });
   const decide = (number: number) =>
@@ -138,9 +138,11 @@ test("later decisions delete expired markers without any idle sweep", async () =
   expect(markers()).toHaveLength(301);
   await clock.advance(6_000);
   await decide(302);
-  // Markers are checked once per interval, so the next one has to wait.
   await decide(303);
-  await until(() => markers().length === 3);
+  await until(() => markers().length === 303);
+  const before = store.applies;
+  await engine.sweep({ opsMax: 1_000, signal: undefined, mode: "transparent" });
+  expect(store.applies - before).toBe(2);
   await engine.close();
   expect(markers()).toEqual([301, 302, 303].map((number) => markerName(idOf(number))));
   expect(meterTotal(engine, "txn.decision.marker.deleted", "transparent")).toBe(300);

@@ -10,6 +10,7 @@ import { SystemClock } from "../../../platform/clock.ts";
 import type { EncryptionOptions } from "../../../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../../../storage/persistent-store.ts";
 import type { StoreUrl } from "../../../storage/store-url.ts";
+import { InlineSweep } from "./inline-sweep.ts";
 
 /** Settings of an in-process engine; all have defaults. */
 export interface InlineOptions {
@@ -21,14 +22,19 @@ export interface InlineOptions {
   readonly log?: Pick<LogOptions, "settings" | "ports" | "stopsAtOwner" | "isCrowded"> | undefined;
   /** Called with what the user should know, as a sentence. */
   readonly onNotice?: ((text: string, isWarning?: boolean) => void) | undefined;
+  /** Called when this process's share of the sweep has failed, which fails no call. */
+  readonly onSweepFailure?: ((error: unknown) => void) | undefined;
 }
 
 export interface InlineEngine {
   readonly lockd: Engine;
   readonly log: SharedLog | undefined;
+  readonly sweep: InlineSweep;
   /** Reads to the end of a shared log; to be awaited before each call. @throws store errors */
   catchUp(): Promise<void>;
 }
+
+const neverSwept = { record: { dueMs: 0 } };
 
 /**
  * Opens a store in shared mode and an engine over it. Engine and store code is loaded only here, so
@@ -52,9 +58,16 @@ export async function openInlineEngine(
     ...(onNotice && { onNotice: (_event, { message }) => message && onNotice(String(message)) }),
   });
   try {
-    const lockd = await createEngine({ store, opened }, options, code);
+    const clock = await code.clocks.openClock({ store: opened, machine: new SystemClock() });
+    const lockd = await createEngine({ store, opened, clock }, options, code);
+    // Read now, while the copy of a shared log is up to date and a read costs no request.
+    const { record } = await code.sweeps.readSweepRecord(opened).catch(() => neverSwept);
+    const dueInMs = code.sweeps.msUntilDue(record.dueMs, clock.wallMs());
+    const onFailure = options.onSweepFailure;
+    const sweep = new InlineSweep({ engine: lockd, clock, dueInMs, onFailure });
     const { log } = opened;
-    return { lockd, log, catchUp: () => code.failures.callStore(async () => log?.catchUp()) };
+    const catchUp = () => code.failures.callStore(async () => log?.catchUp());
+    return { lockd, log, sweep, catchUp };
   } catch (error) {
     await opened.close();
     throw error;
@@ -64,6 +77,7 @@ export async function openInlineEngine(
 /** Loaded before the store is opened, as what is read from a shared log is soon out of date. */
 async function loadEngineCode() {
   const urls = await import("../../../storage/store-url.ts");
+  const sweeps = await import("../../../engine/sweep/shared-sweep.ts");
   const [engine, clocks, limits, stores, random, indexing, marks, failures] = await Promise.all([
     import("../../../engine/engine.ts"),
     import("../../../engine/store-clock/store-clock.ts"),
@@ -74,21 +88,30 @@ async function loadEngineCode() {
     import("../../../engine/backup/restore-mark.ts"),
     import("../../../engine/store-failure.ts"),
   ]);
-  return { engine, clocks, limits, stores, random, indexing, marks, failures, urls };
+  return { engine, clocks, limits, stores, random, indexing, marks, failures, urls, sweeps };
 }
 
 async function createEngine(
-  { store, opened }: { readonly store: string; readonly opened: Store },
+  {
+    store,
+    opened,
+    clock,
+  }: { readonly store: string; readonly opened: Store; readonly clock: Clock },
   options: InlineOptions,
   code: Awaited<ReturnType<typeof loadEngineCode>>,
 ): Promise<Engine> {
   const { engine, limits, indexing } = code;
   const { onlyRestorable, readRestoreMark, unfinished } = code.marks;
   const { encryption } = options;
-  const clock = await code.clocks.openClock({ store: opened, machine: new SystemClock() });
   const random = code.random.systemRandom();
   const isNew = (await opened.get(code.stores.backendIdName).catch(() => null)) === undefined;
-  const island = await code.stores.backendHash({ store: opened, storeUrl: store, random });
+  const firstSteps = isNew ? [code.sweeps.firstSweepStep(clock.wallMs())] : [];
+  const island = await code.stores.backendHash({
+    store: opened,
+    storeUrl: store,
+    random,
+    firstSteps,
+  });
   // The index is updated only on demand, as most inline processes are short-lived.
   const index = {
     store: opened,

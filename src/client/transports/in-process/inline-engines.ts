@@ -55,6 +55,7 @@ export class InlineEngines {
         ? isRekeyed(error)
         : log.ended.aborted || storeFailureIn(error)?.kind === "owned";
     if (!isOver || engine !== this.#current) return;
+    engine.sweep.stop();
     this.#current = undefined;
     this.#opening = undefined;
     if (log === undefined) this.#outdated.push(engine);
@@ -68,6 +69,7 @@ export class InlineEngines {
 
   async close(): Promise<void> {
     const engine = await this.#opening?.catch(() => undefined);
+    await engine?.sweep.close();
     const open = [engine, ...this.#outdated].map((one) => one?.lockd.close());
     await Promise.all([...open, ...this.#closing]);
   }

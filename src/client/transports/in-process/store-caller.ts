@@ -231,6 +231,7 @@ export class StoreCaller {
     try {
       route ??= await this.#engine(call);
       const result = await this.#runOn(route, call, attempt);
+      if (call.changes && isInline(route)) route.sweep.changed();
       if (isSource(result)) this.#routes.set(result, route);
       return result;
     } catch (error) {

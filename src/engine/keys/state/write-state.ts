@@ -12,6 +12,7 @@ import type { EnginePorts } from "../../ports/engine-ports.ts";
 import type * as lql from "../../ports/lql.ts";
 import { type Discard, writeOrDiscard } from "../../records/garbage.ts";
 import { callStore } from "../../store-failure.ts";
+import { bodyAgeCheck } from "../../sweep/orphans.ts";
 import {
   type CheckedMutate,
   checkCas,
@@ -197,10 +198,15 @@ export class StateWriter {
   #stage(
     { claim, state, release }: StageStateRequest,
     { caller }: api.LockdCall,
-    decide: Transition<StagedState>,
+    transition: Transition<StagedState>,
   ): Promise<StagedState> {
-    const { transactions } = this.#deps;
+    const { transactions, clock } = this.#deps;
     const object = objectOf(state);
+    const checkAge = bodyAgeCheck(clock, object);
+    const decide: Transition<StagedState> = (record, nowMs) => {
+      checkAge();
+      return transition(record, nowMs);
+    };
     const staged = (finalWrites?: ChangeExtras["finalWrites"]): Promise<StagedState> =>
       writeOrDiscard(
         this.#deps,

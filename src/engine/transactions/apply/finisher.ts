@@ -4,11 +4,8 @@
  * crash or overload leaves behind.
  */
 
-import { txnReplayRecordsMax, txnReplayRunMsMax } from "../../limits.ts";
-import type { Monotonic } from "../../ports/clock.ts";
-import type { NamedObject } from "../../ports/store.ts";
 import type { Decision } from "../../records/decision.ts";
-import { deleteUnchanged, scanPages } from "../../store-failure.ts";
+import type { ExpiryPhase } from "../../sweep/sweeper.ts";
 import { toSeconds } from "../../time/seconds.ts";
 import { type TxnServices, timesOf } from "../dependencies.ts";
 import { decodeMarker } from "../txn-codec.ts";
@@ -114,81 +111,20 @@ export class Finisher {
   }
 }
 
-/** Markers deleted in one batch; few, so that other writes do not wait long. */
-const markersPerBatchMax = 64;
-
-/**
- * Deletes markers whose retention has ended: in the idle sweep, and in bounded background runs
- * triggered by new decisions. Otherwise a store that is never idle or has no server would keep
- * every transaction's marker forever.
- */
-export class ExpiredMarkers {
-  readonly #deps: Dependencies;
-  #sweptAt: Monotonic | undefined;
-  #sweeping: Promise<void> | undefined;
-  #isStopped = false;
-
-  constructor(deps: Dependencies) {
-    this.#deps = deps;
-  }
-
-  /** For the idle sweep: deletes the marker if it has expired. @throws store errors */
-  async deleteIfExpired(marker: NamedObject): Promise<void> {
-    if (this.#isExpired(marker, "idle")) await this.#delete([marker], "idle");
-  }
-
-  /** Called after each decision; starts a background run at most once per replay interval. */
-  sweepIfDue(): void {
-    const { clock, settings, meter } = this.#deps;
-    const now = clock.monotonicMs();
-    const isEarly = this.#sweptAt !== undefined && now - this.#sweptAt < settings.replayIntervalMs;
-    if (isEarly || this.#sweeping !== undefined || this.#isStopped) return;
-    this.#sweptAt = now;
-    this.#sweeping = this.#deleteOldest(now)
-      .catch((error: unknown) => {
-        meter.log("warn", "txn.markers.failed", { error: String(error) });
-      })
-      .finally(() => {
-        this.#sweeping = undefined;
-      });
-  }
-
-  /** Starts no further batch, and waits for the one in progress. */
-  async stop(): Promise<void> {
-    this.#isStopped = true;
-    await this.#sweeping;
-  }
-
-  /**
-   * Ids begin with the time they were made at, so the oldest markers come first, and a page without
-   * an expired one is the end. Where callers choose other ids, the idle sweep finds the rest.
-   */
-  async #deleteOldest(startedMs: Monotonic): Promise<void> {
-    const { store, clock } = this.#deps;
-    for await (const page of scanPages(store, markerPrefix, { limit: txnReplayRecordsMax })) {
-      const expired = page.filter((marker) => this.#isExpired(marker, "transparent"));
-      if (expired.length === 0) return;
-      for (let at = 0; at < expired.length; at += markersPerBatchMax) {
-        if (this.#isStopped || clock.monotonicMs() - startedMs > txnReplayRunMsMax) return;
-        await this.#delete(expired.slice(at, at + markersPerBatchMax), "transparent");
+/** The phase of the sweep that deletes markers whose retention has ended. */
+export function markerPhase({ keys, meter }: Pick<Dependencies, "keys" | "meter">): ExpiryPhase {
+  return {
+    prefix: markerPrefix,
+    isExpired({ name, bytes }, mode) {
+      try {
+        return decodeMarker(name, bytes).expiresAtMs <= keys.nowMs();
+      } catch (error) {
+        meter.reportUnreadable(name, error, mode);
+        return false;
       }
-    }
-  }
-
-  #isExpired({ name, bytes }: NamedObject, mode: SweepMode): boolean {
-    try {
-      return decodeMarker(name, bytes).expiresAtMs <= this.#deps.keys.nowMs();
-    } catch (error) {
-      this.#deps.meter.reportUnreadable(name, error, mode);
-      return false;
-    }
-  }
-
-  /** If a marker was renewed meanwhile, its whole batch fails and waits for the next run. */
-  async #delete(expired: readonly NamedObject[], mode: SweepMode): Promise<void> {
-    const { store, meter } = this.#deps;
-    const isDone = await deleteUnchanged(store, expired);
-    const outcome = isDone ? "deleted" : "failed";
-    meter.count(`txn.decision.marker.${outcome}`, [mode], expired.length);
-  }
+    },
+    onBatch: (count, isDeleted, mode) =>
+      meter.count(`txn.decision.marker.${isDeleted ? "deleted" : "failed"}`, [mode], count),
+    onFailure: (error) => meter.log("warn", "txn.markers.failed", { error: String(error) }),
+  };
 }
