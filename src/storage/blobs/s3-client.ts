@@ -169,6 +169,9 @@ function handlerOf(location: S3Location) {
         const failed = abortSignal.aborted
           ? new NoResponseError(`${request.hostname} did not answer`)
           : noResponseErrorOf(error, proxy?.hostname ?? request.hostname, "AWS_CA_BUNDLE");
+        if (location.kind === "s3" && /^the host [^.]+ is unknown/.test(failed.message)) {
+          failed.message += "; s3:// takes HOST/BUCKET, and a bucket of AWS is aws://BUCKET";
+        }
         if (proxy) failed.message += ` (through the proxy ${proxy.host})`;
         throw failed;
       });
