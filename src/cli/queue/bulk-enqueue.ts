@@ -160,14 +160,13 @@ function lineFields(text: string): Fields {
   if (text.trimStart().startsWith("[")) {
     throw new UsageError(`a JSON array, not a JSON object on each line; ${through(".[]")}`);
   }
-  if (text.trim() === "{") {
-    throw new UsageError(`not JSON: each object must be on one line; ${through(".")}`);
-  }
   let value: unknown;
   try {
     value = parseJson(text, ["payload", "attributes"]);
   } catch (error) {
-    throw new UsageError(`not JSON: ${reasonOf(error)}`, error);
+    const isOtherLayout = /^\s*\{\s*$|\}\s*\{/.test(text);
+    const layout = `each object needs one line that ends in LF; ${through(".")}`;
+    throw new UsageError(`not JSON: ${isOtherLayout ? layout : reasonOf(error)}`, error);
   }
   if (!isJsonObject(value)) throw new UsageError("not a JSON object");
   return value;

@@ -35,7 +35,10 @@ export async function readMutations(
 ): Promise<MutationInput> {
   if (file === undefined) return mutationWords([...words, data], files, ", or -f - for stdin");
   const input = commandInput(file);
-  return mutationWords([...words, data, fileText(await input.bytes(), input.name)], files);
+  const text = fileText(await input.bytes(), input.name);
+  // Lines that end in CR alone would all become the value of the first mutation.
+  const lines = text.includes("\n") ? text : text.replaceAll("\r", "\n");
+  return mutationWords([...words, data, lines], files);
 }
 
 /** Each word may hold several expressions. @throws LqlSyntaxError, UsageError */

@@ -109,7 +109,8 @@ describe("a JSONL line", () => {
 
   test.each([
     ['{"a', /not JSON/],
-    ["{\r", /must be on one line; .* jq -c \. into/],
+    ["{\r", /needs one line .* jq -c \. into/],
+    ["{}\r{}", /needs one line that ends in LF/],
     ["7", /not a JSON object/],
     ["[", /a JSON array, .* jq -c '\.\[\]' into --jsonl -/],
     [{ id: 7 }, /"id" is unknown; .* jq -c '\{payload: \.\}'/],

@@ -1,9 +1,10 @@
 /** The S3 adapter when things go wrong. What always has to hold is in the blob suite. */
+import dns from "node:dns";
 import { once } from "node:events";
 import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { Readable } from "node:stream";
-import { describe, expect, it, type TestContext } from "vitest";
+import { describe, expect, it, type TestContext, vi } from "vitest";
 import { parseServerBundle, tlsOptionsOf } from "../../../src/security/bundle.ts";
 import type { BlobSettings } from "../../../src/storage/blobs/blob-settings.ts";
 import type { S3Blobs } from "../../../src/storage/blobs/s3-blobs.ts";
@@ -29,6 +30,17 @@ function inSequence(...faults: S3Fault[]): S3Hook {
 function failure(kind: string, text: string) {
   return { name: "StoreFailure", kind, message: expect.stringContaining(text) };
 }
+
+it("explains s3://BUCKET/PREFIX, as the AWS CLI spells it", async ({ onTestFinished }) => {
+  const unknown = Object.assign(new Error("no such host"), { code: "ENOTFOUND" });
+  const lookup = (_host: string, _options: object, done: (error: Error) => void) =>
+    process.nextTick(done, unknown);
+  const spy = vi.spyOn(dns, "lookup").mockImplementation(lookup as never);
+  onTestFinished(() => spy.mockRestore());
+  const env = { LOCKD_S3_ACCESS_KEY_ID: "test", LOCKD_S3_SECRET_ACCESS_KEY: "test" };
+  const blobs = await blobsAt("s3://localhost:1/prefix", { env });
+  await expect(textAt(blobs, "a")).rejects.toThrow("s3:// takes HOST/BUCKET");
+});
 
 describe("transient faults", () => {
   const faults: readonly S3Fault[] = [

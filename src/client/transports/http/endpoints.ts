@@ -62,7 +62,7 @@ function parseEndpoint(text: string, options: EndpointOptions): Endpoint {
   if (scheme === "unix") return parseUnixEndpoint(text);
   if (scheme !== undefined && scheme !== "http" && scheme !== "https") {
     const isStore = /^(disk|mem|s3|aws|azure|postgres(ql)?)$/.test(scheme);
-    const advice = `use https://, http:// or unix://${isStore ? ", or name it as the store (--store)" : ""}`;
+    const advice = isStore ? "a store is named with --store" : "use https://, http:// or unix://";
     throw invalid(`endpoint "${text}" has an unknown scheme; ${advice}`);
   }
   if (scheme === undefined && /^(https?|unix)[:/]\/?/i.test(text)) {
