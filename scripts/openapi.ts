@@ -16,6 +16,7 @@ import { observationCalls } from "../src/api/operations/observation.ts";
 import type { AnyOperation } from "../src/api/operations/operation.ts";
 import { queryCalls } from "../src/api/operations/queries.ts";
 import { deliveredState, queueCalls } from "../src/api/operations/queues.ts";
+import { revocationCalls } from "../src/api/operations/revocations.ts";
 import { txnCalls } from "../src/api/operations/transactions.ts";
 import { Comments, type OperationTable } from "./openapi-comments.ts";
 
@@ -37,6 +38,7 @@ const tables: readonly TableWithCalls[] = [
   { table: "txnCalls", file: "transactions", methods: "Transactions", calls: txnCalls },
   { table: "clusterCalls", file: "cluster", methods: "Cluster", calls: clusterCalls },
   { table: "islandCalls", file: "islands", methods: "Islands", calls: islandCalls },
+  { table: "revocationCalls", file: "revocations", methods: "Revocations", calls: revocationCalls },
   { table: "enrolmentCalls", file: "enrolment", methods: "Enrolling", calls: enrolmentCalls },
   {
     table: "observationCalls",

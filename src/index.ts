@@ -22,7 +22,12 @@ import { parseEndpoints } from "./client/transports/http/endpoints.ts";
 import { HttpLockd } from "./client/transports/http/http-lockd.ts";
 import type { ClientOptions, LockdClient, SessionOptions } from "./client/types.ts";
 import { activeTraceContext } from "./platform/trace-context.ts";
-import { namedBundle, namedBundleText, namedCredentials } from "./security/client-credentials.ts";
+import {
+  namedBundle,
+  namedBundleText,
+  namedCredentials,
+  withServerName,
+} from "./security/client-credentials.ts";
 import type { BlobSettings } from "./storage/blobs/blob-settings.ts";
 
 /** The protocol's types for cluster members and the election, as `TcApi` uses them. */
@@ -113,8 +118,10 @@ function remoteClient(options: ClientOptions): Lockd {
   return httpClient(options, credentials);
 }
 
-function httpClient(options: ClientOptions, credentials: Credentials | undefined): Lockd {
-  const { endpoints, shuffle, disableMtls } = options;
+function httpClient(options: ClientOptions, presented: Credentials | undefined): Lockd {
+  const { endpoints, shuffle, disableMtls, serverName } = options;
+  const urls = serverName && endpoints ? parseEndpoints(endpoints).map(({ url }) => url) : [];
+  const credentials = withServerName(presented, serverName, { option: "serverName", urls });
   const traceContext = options.traceContext ?? activeTraceContext;
   const open = (onDraining: DrainListener): Transport =>
     new HttpLockd({ ...options, credentials, traceContext, onDraining });
@@ -199,7 +206,11 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
   // A copy, because `process.env` cannot be handed to a thread.
   const log = { settings: { ...blobs, env: blobs?.env && { ...blobs.env } } };
   const access = {
-    credentials: clientBundle && namedCredentials(clientBundle),
+    credentials: withServerName(
+      clientBundle && namedCredentials(clientBundle),
+      clientBundle?.serverName ?? options.serverName,
+      { option: "serverName", urls: [] },
+    ),
     bundleAdvice: "an owner with mutual TLS needs the option clientBundle",
   };
   const encryption = {

@@ -9,8 +9,11 @@ export const allNamespaces = Symbol("everywhere");
 /** Stands for at least one namespace, whichever it is. */
 export const anyNamespace = Symbol("somewhere");
 
-/** A role in distributed transactions; every server is a coordinator too. */
-export type PeerRole = "coordinator" | "server";
+/**
+ * `coordinator` and `server` are roles in distributed transactions; every server is a coordinator
+ * too. An `own server` has a certificate of this server's own CA, as its standby does.
+ */
+export type PeerRole = "coordinator" | "server" | "own server";
 
 export type Permission =
   | {

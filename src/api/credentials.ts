@@ -6,6 +6,11 @@ export interface BundleOptions {
   bundlePathExpand?: boolean | undefined;
   /** The content of a bundle, instead of `bundlePath`. */
   bundlePem?: string | Uint8Array | undefined;
+  /**
+   * A DNS name, IP address or SPIFFE id that the server's certificate must have; several are
+   * separated by commas. Default: any server certificate of the bundle's CA is accepted.
+   */
+  serverName?: string | undefined;
 }
 
 /** The contents of a client bundle. Plain data, so that it can be passed to a worker thread. */
@@ -24,6 +29,8 @@ export interface Credentials {
   readonly readable: readonly string[] | undefined;
   /** If true, the server's only `spiffe://lockd/` URI must begin with `spiffe://lockd/server/`. */
   readonly wantsServerRole?: boolean;
+  /** The server's certificate must have one of these names, such as `dns:locks.example.org`. */
+  readonly serverNames?: readonly string[] | undefined;
   /** PEM texts as `node:tls` takes them. `key` is the private key: keep it out of logs. */
   readonly tls: {
     readonly ca: string[];

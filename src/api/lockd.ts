@@ -39,6 +39,7 @@ import type {
 import type { Observation } from "./observation.ts";
 import type { Queries } from "./queries.ts";
 import type { Queues, ServedQueues } from "./queues.ts";
+import type { Revocations } from "./revocations.ts";
 import type { Transactions } from "./transactions.ts";
 
 export type { BodyIn, BodyOut, BodyOutStream } from "./bodies.ts";
@@ -63,6 +64,8 @@ export interface Lockd {
   readonly islands: Islands;
   /** Backup and restore. */
   readonly backups: Backups;
+  /** The revoked certificates that the store keeps for its servers. */
+  readonly revocations: Revocations;
   /**
    * Takes the exclusive lease of a key.
    * @throws waiting, already_exists, shutdown_draining, idempotency_conflict

@@ -65,6 +65,10 @@ export const globalFlags = inGlobalGroup({
       "client bundle, default <config-dir>/client*.pem; without a server, the server bundle that " +
       "has the store's encryption key [env: LOCKD_CLIENT_BUNDLE]",
   }),
+  "server-name": Flags.string({
+    env: "LOCKD_CLIENT_SERVER_NAME",
+    description: "DNS name or SPIFFE id that the server's certificate must have; A,B for either",
+  }),
   "disable-storage-encryption": Flags.boolean({
     description: "without a server: create a new store unencrypted, even with a server bundle",
     allowNo: true,

@@ -34,18 +34,25 @@ export default class Restore extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Restore);
     const call = this.interruptibleCall();
-    const { lockd } = await this.connect(await withOwnerAccess(this.input, "write"));
+    const { lockd, credentials } = await this.connect(await withOwnerAccess(this.input, "write"));
     const created = await newStore(this.input);
     const { body, size: total, close } = await openFileBody(args.source);
+    let hasCertificates = credentials !== undefined;
     const result = await restoreBackup(lockd.backups, body, {
       tap: (label) => (bytes) => new Progress({ label, total }, progressMode(flags)).of(bytes),
-      admit: created?.requireKey,
+      async admit(header) {
+        hasCertificates ||= header.keyId !== undefined || header.revoked !== undefined;
+        await created?.requireKey(header);
+      },
       call,
     }).finally(close);
     const moment = new Date(result.createdAtMs).toISOString();
     const text = asLines(`restored ${countsText(result)}, as of ${moment}`);
     await writeResult(flags, countsJson(result), text);
     for (const line of restoreWarnings(result)) note(line);
+    if (hasCertificates) {
+      note(`note: revoke again what was revoked after ${moment}; see \`lockd auth revoke --list\``);
+    }
     if (created === undefined) return;
     const { store, encryption, log } = created;
     for (const { text, fix } of await encryptionFindings(store, encryption, { log })) {

@@ -40,6 +40,7 @@ import type { NamespaceIndex } from "./query/candidates.ts";
 import { EngineQueries } from "./query/engine-queries.ts";
 import { EngineQueues } from "./queues/engine-queues.ts";
 import { type Discard, GarbageCollector } from "./records/garbage.ts";
+import { StoredRevocations } from "./revocations/revoked-serials.ts";
 import { Orphans } from "./sweep/orphans.ts";
 import { sweepShared } from "./sweep/shared-sweep.ts";
 import { type SweepBudget, Sweeper, type SweepSummary } from "./sweep/sweeper.ts";
@@ -97,6 +98,9 @@ export class Engine implements api.ServedLockd {
       islands: () => this.transactions.island?.status({}),
     });
   });
+  readonly #revocations = new Lazy(
+    () => new StoredRevocations(this.#deps.keys.records, this.#options.revokingServer),
+  );
   readonly #queries = new Lazy(() => new EngineQueries(this.#deps));
   readonly #queues = new Lazy(() => {
     const queues = new EngineQueues(this.#deps);
@@ -178,6 +182,10 @@ export class Engine implements api.ServedLockd {
 
   get backups(): EngineBackups {
     return this.#backups.get();
+  }
+
+  get revocations(): StoredRevocations {
+    return this.#revocations.get();
   }
 
   get observation(): EngineObservation {

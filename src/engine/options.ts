@@ -6,6 +6,7 @@ import type { IslandOptions } from "./ports/peers.ts";
 import type { WaitBoard } from "./ports/wait-board.ts";
 import type { NamespaceIndex } from "./query/candidates.ts";
 import type { QueueSettings } from "./queues/live-queue.ts";
+import type { RevokingServer } from "./revocations/revoked-serials.ts";
 import type { TxnOptions } from "./transactions/dependencies.ts";
 
 /** The engine's configuration and ports; defaults are resolved by the caller. */
@@ -39,6 +40,8 @@ export interface EngineOptions extends EnginePorts {
   readonly waitBoard?: (() => Promise<WaitBoard>) | undefined;
   /** Replaces the store's content from a backup; absent if restoring is not possible here. */
   readonly restore?: RestoreStore | undefined;
+  /** Learns of each revocation; absent if no server checks certificates. */
+  readonly revokingServer?: RevokingServer | undefined;
   /** Query engine of unconfigured namespaces; defaults to the index if there is one. */
   readonly queryEngineDefault?: "index" | "scan" | undefined;
 }

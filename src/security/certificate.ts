@@ -34,12 +34,31 @@ export function subjectOf({ subject }: X509Certificate): string {
   return (subject ?? "").split("\n").reverse().join(",").replaceAll(" + ", "+");
 }
 
-/**
- * The common name, or an empty string. Avoids `toLegacyObject`, which can leave `node:tls` half
- * loaded.
- */
-export function commonNameOf({ subject }: X509Certificate): string {
-  return /^CN=(.*)$/m.exec(subject ?? "")?.[1]?.replace(/\\(.)/g, "$1") ?? "";
+/** The first common name, or an empty string. */
+export function commonNameOf(certificate: X509Certificate): string {
+  return commonNamesOf(certificate)[0] ?? "";
+}
+
+/** From the DER bytes, because in Node's text of the subject one name could pass for another. */
+export function commonNamesOf({ raw }: { readonly raw: Buffer }): string[] {
+  const fields = toBeSigned(raw).filter(({ tag }) => tag !== tags.version);
+  // The subject follows serial, algorithm, issuer and validity.
+  const attributes = childrenOf(fields[4]).flatMap(childrenOf).map(childrenOf);
+  return attributes.flatMap(([id, value]) =>
+    id?.content.toString("hex") === commonNameId && value !== undefined ? [stringIn(value)] : [],
+  );
+}
+
+const commonNameId = "550403";
+
+function stringIn({ tag, content }: DerElement): string {
+  if (tag === tags.utf8String) return content.toString("utf8");
+  const isWide = tag === tags.bmpString && content.length % 2 === 0;
+  return isWide ? Buffer.from(content).swap16().toString("utf16le") : content.toString("latin1");
+}
+
+function toBeSigned(raw: Buffer): DerElement[] {
+  return childrenOf(childrenOf(elementsOf(raw)[0])[0]);
 }
 
 /** The name of a caller in logs and owners, such as `CN=worker-1#2f1c9a`. */
@@ -96,7 +115,15 @@ export const extensionIds = {
   netscapeType: "6086480186f8420101",
 } as const;
 
-const tags = { extensions: 0xa3, dns: 0x82, uri: 0x86, ip: 0x87 } as const;
+const tags = {
+  utf8String: 0x0c,
+  bmpString: 0x1e,
+  version: 0xa0,
+  extensions: 0xa3,
+  dns: 0x82,
+  uri: 0x86,
+  ip: 0x87,
+} as const;
 
 /**
  * The subject's alternative names, from the DER bytes. Node offers them only joined into one text,
@@ -121,9 +148,8 @@ interface Extension {
 }
 
 export function extensionsOf({ raw }: { readonly raw: Buffer }): Extension[] {
-  const toBeSigned = childrenOf(childrenOf(elementsOf(raw)[0])[0]);
   const extensions = childrenOf(
-    childrenOf(toBeSigned.find(({ tag }) => tag === tags.extensions))[0],
+    childrenOf(toBeSigned(raw).find(({ tag }) => tag === tags.extensions))[0],
   );
   return extensions.map(childrenOf).map((parts) => ({
     id: parts[0]?.content.toString("hex") ?? "",

@@ -5,8 +5,9 @@ import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { type ClientBundle, parseClientBundle, parseServerBundle, tlsOptionsOf } from "./bundle.ts";
 import { expandPath, readBundleFile } from "./bundle-file.ts";
-import { altNamesOf, identityOf } from "./certificate.ts";
+import { altNamesOf, identityOf, rolesOf } from "./certificate.ts";
 import { type Claims, grants, readClaims, wildcard } from "./claims.ts";
+import { parseServerNames } from "./identities.ts";
 import { formatPem } from "./pem.ts";
 
 /** @throws invalid_bundle */
@@ -27,7 +28,8 @@ export function credentialsOf(bundle: ClientBundle, source: string): Credentials
     notAfter: new Date(leaf.validTo),
     uris,
     claims,
-    readable: readableOf(claims),
+    // The rights of a certificate that lockd did not issue may be in the server's rights file.
+    readable: claims.size === 0 && rolesOf(uris).length === 0 ? undefined : readableOf(claims),
     tls: { ca, cert, key: String(key) },
   };
 }
@@ -36,6 +38,24 @@ export function credentialsOf(bundle: ClientBundle, source: string): Credentials
 export function alsoTrusting(credentials: Credentials, pems: readonly string[]): Credentials {
   const ca = [...new Set([...credentials.tls.ca, ...pems])];
   return { ...credentials, tls: { ...credentials.tls, ca, allowPartialTrustChain: true } };
+}
+
+/**
+ * The credentials, accepting only a server with one of the names in `text`. A demand that could not
+ * be checked is an error: ignoring it would let the user believe in it. @throws LockdConfigError
+ */
+export function withServerName(
+  credentials: Credentials | undefined,
+  text: string | undefined,
+  { option, urls }: { readonly option: string; readonly urls: readonly string[] },
+): Credentials | undefined {
+  if (text === undefined) return credentials;
+  const serverNames = parseServerNames(text, option);
+  if (credentials !== undefined && !urls.some((url) => url.startsWith("http:"))) {
+    return { ...credentials, serverNames };
+  }
+  const needs = "mutual TLS: a client certificate, and no http:// endpoint";
+  throw new LockdConfigError("invalid_option", `${option} needs ${needs}`);
 }
 
 function readableOf(claims: Claims): string[] | undefined {

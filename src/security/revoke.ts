@@ -4,11 +4,13 @@ import { createPrivateKey } from "node:crypto";
 import { statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../api/or-undefined.ts";
+import { isSerial } from "../api/revocations.ts";
 import { reasonOf, UsageError } from "../api/usage-error.ts";
 import { denylistBlocks, denylistLabel, mainCertificate, type ServerBundle } from "./bundle.ts";
 import { bundleFilesIn, bundlesIn, readBlocks, readCa, readServer } from "./bundle-file.ts";
-import { mayBeUsedFor, serialOf } from "./certificate.ts";
+import { commonNameOf, kindOf, mayBeUsedFor, serialOf } from "./certificate.ts";
 import { ownSerialDigits, pastedSerial } from "./denylist.ts";
+import { enrolledSerials } from "./enrolled-clients.ts";
 import { formatPem, type PemBlock } from "./pem.ts";
 import { type BundleTarget, fileFor, saveBundle } from "./save-bundle.ts";
 import { isStorageBlock } from "./storage-keys.ts";
@@ -25,16 +27,52 @@ export interface Revocation {
 /** Runs `change` while no other process changes the bundles of the directory. */
 type DirectoryLock = <T>(directory: string, change: () => Promise<T>) => Promise<T>;
 
-/** Parses the serials of a command line, skipping a leading `client`. @throws UsageError */
-export function serialsOf(words: readonly string[]): string[] {
+/**
+ * Parses the serials and client names of a command line, skipping a leading `client`. A name stands
+ * for the clients whose bundles are in `directory`, and for those that were enrolled from it.
+ * @throws UsageError
+ */
+export function serialsOf(words: readonly string[], directory: string) {
   const provided = words.slice(words[0] === "client" ? 1 : 0);
   const where = "lockd auth inspect client shows serials";
   if (provided.length === 0) throw new UsageError(`SERIAL is missing; ${where}`);
-  return provided.map((word) => {
-    const serial = pastedSerial(word);
-    if (serial === undefined) throw new UsageError(`"${word}" is no serial in hex; ${where}`);
-    return serial;
+  const clients = certificatesBeside(directory).filter(({ kind }) => kind.endsWith("client"));
+  const named = provided.flatMap((name) => {
+    const ofBundles = clients.filter((one) => one.name === name).map(({ serial }) => serial);
+    const serials = new Set([...ofBundles, ...enrolledSerials(directory, name)]);
+    return [...serials].map((serial) => ({ name, serial }));
   });
+  const pasted = provided
+    .filter((word) => !named.some(({ name }) => name === word))
+    .map((word) => {
+      const serial = pastedSerial(word);
+      if (isSerial(serial)) return serial;
+      throw new UsageError(
+        `"${word}" is no serial in hex, and no client of that name has a bundle in ${directory} ` +
+          "or was enrolled there. Its serial follows # in the owner of its leases and in " +
+          "client_identity in the server's log; `lockd auth inspect --in FILE` shows it too",
+      );
+    });
+  return { serials: [...pasted, ...named.map(({ serial }) => serial)], named };
+}
+
+function certificatesBeside(directory: string) {
+  // A pipe or a device with such a name would block the read.
+  const files = (orUndefined(() => bundleFilesIn(directory, "")) ?? []).filter((file) =>
+    orUndefined(() => statSync(file).isFile()),
+  );
+  return files.flatMap((file) => {
+    const main = orUndefined(() => mainCertificate(readBlocks(file, "client"), file));
+    if (main === undefined) return [];
+    return [{ file, serial: serialOf(main), name: commonNameOf(main), kind: kindOf(main) }];
+  });
+}
+
+/** @throws UsageError for a client's bundle, invalid_bundle */
+export function readRevokingBundle(source: string): ServerBundle {
+  const bundle = readServer(source);
+  if (mayBeUsedFor(bundle.leaf, "serverAuth")) return bundle;
+  throw new UsageError(`${source} is no server bundle; name the server's with --server-in`);
 }
 
 /**
@@ -44,14 +82,7 @@ export function serialsOf(words: readonly string[]): string[] {
 export function shortSerialNotes(serials: readonly string[], directory: string): string[] {
   const short = serials.filter((serial) => serial.length < ownSerialDigits);
   if (short.length === 0) return [];
-  // A pipe or a device with such a name would block the read.
-  const files = bundleFilesIn(directory, "").filter((file) =>
-    orUndefined(() => statSync(file).isFile()),
-  );
-  const known = files.flatMap((file) => {
-    const serial = orUndefined(() => serialOf(mainCertificate(readBlocks(file, "client"), file)));
-    return serial === undefined ? [] : [{ file, serial }];
-  });
+  const known = certificatesBeside(directory);
   return short.flatMap((provided) => {
     if (known.some(({ serial }) => serial === provided)) return [];
     const meant = known
@@ -69,9 +100,7 @@ export function shortSerialNotes(serials: readonly string[], directory: string):
  */
 export async function revoke(revocation: Revocation, withLock: DirectoryLock) {
   const { serials, source, target, propagates } = revocation;
-  if (!mayBeUsedFor(readServer(source).leaf, "serverAuth")) {
-    throw new UsageError(`${source} is no server bundle; --server-in names whose denylist changes`);
-  }
+  readRevokingBundle(source);
   return await withLock(path.dirname(propagates ? source : target.file), async () => {
     const bundle = readServer(source);
     const file = fileFor(target);

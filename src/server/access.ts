@@ -1,4 +1,4 @@
-/** Derives a caller's rights from its client certificate. */
+/** Derives a caller's rights from its client certificate and the rights file. */
 import type { X509Certificate } from "node:crypto";
 import type { CallerRights } from "../api/access.ts";
 import {
@@ -19,15 +19,18 @@ import {
   mayBeUsedFor,
   nodeIdIn,
   rolesOf,
+  usages,
 } from "../security/certificate.ts";
 import {
   type Claims,
+  claimsText,
   claimUris,
   grants,
   permIn,
   readClaims,
   wildcard,
 } from "../security/claims.ts";
+import { type RightsTable, rightsAdvice, rightsOf } from "../security/rights-file.ts";
 
 /** Which trusted CAs a certificate's chain leads to; both may be true. */
 export interface Trust {
@@ -49,13 +52,36 @@ export interface AccessRules {
 }
 
 /** The caller for a certificate that TLS has accepted; created once for each connection. */
-export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules): Caller {
+export function callerOf(
+  leaf: X509Certificate,
+  trust: Trust,
+  rules: AccessRules,
+  table?: RightsTable,
+): Caller {
   const { uris } = altNamesOf(leaf);
-  const isUser = uris.some((uri) => /^spiffe:/i.test(uri));
-  const roleRefusalFor = (role: PeerRole) => roleRefusal(role, { leaf, uris }, trust, rules);
+  const listed = rightsOf(table, leaf);
+  // The table decides for the certificates that it lists, and for those that lockd did not issue.
+  const isForTable = listed !== undefined || rolesOf(uris).length === 0;
+  const advice = (right: string) => (isForTable ? `; ${rightsAdvice(table, leaf, right)}` : "");
+  const roleRefusalFor = (role: PeerRole): string | undefined => {
+    if (table === undefined || !isForTable) return roleRefusal(role, { leaf, uris }, trust, rules);
+    if (role === "own server" && !trust.isOwnCa) return "is not from this server's CA";
+    if (role !== "own server" && rules.tcDisableAuth) return undefined;
+    const needed = role === "coordinator" ? role : "server";
+    if (listed?.role === "server" || listed?.role === needed) return undefined;
+    return `is not listed as a ${needed}'s${advice(needed)}`;
+  };
   const isInvited = uris.includes(enrolledUri) && rolesOf(uris)[0]?.role !== "server";
-  const invitedAs = isInvited ? commonNameOf(leaf) : undefined;
-  return callerWith({ identity: identityOf(leaf), uris, isUser, invitedAs, roleRefusalFor }, rules);
+  const holder = {
+    identity: identityOf(leaf),
+    uris,
+    listed: listed?.claims,
+    isUser: listed !== undefined || uris.some((uri) => /^spiffe:/i.test(uri)),
+    invitedAs: isInvited && !isForTable ? commonNameOf(leaf) : undefined,
+    advice,
+    roleRefusalFor,
+  };
+  return callerWith(holder, rules);
 }
 
 /** The client on whose behalf another island's server forwards a request. */
@@ -69,7 +95,11 @@ type NamespaceRules = Pick<AccessRules, "defaultNamespace">;
 interface CertificateHolder {
   readonly identity: string;
   readonly uris: readonly string[];
-  /** Only a certificate with a SPIFFE id has rights in namespaces. */
+  /** The rights from the rights file, which replace those in `uris`. */
+  readonly listed?: Claims | undefined;
+  /** Says how to get a right through the rights file, as the end of a refusal. */
+  readonly advice?: (right: string) => string;
+  /** Only a certificate with a SPIFFE id, or a listed one, has rights in namespaces. */
   readonly isUser: boolean;
   /** The name of a client whose certificate came from an invitation. */
   readonly invitedAs?: string | undefined;
@@ -77,10 +107,10 @@ interface CertificateHolder {
 }
 
 function callerWith(
-  { identity, uris, isUser, invitedAs, roleRefusalFor }: CertificateHolder,
+  { identity, uris, listed, isUser, invitedAs, advice, roleRefusalFor }: CertificateHolder,
   rules: NamespaceRules,
 ): Caller {
-  let claims: Claims | undefined;
+  let claims = listed;
   const refuse = (reason: string): never => {
     throw failure("namespace_forbidden", `the certificate ${identity} ${reason}`);
   };
@@ -92,17 +122,21 @@ function callerWith(
     }
     // A malformed claim voids the whole certificate, so it throws on every request.
     claims ??= readClaims(uris);
-    if (!isUser) refuse("has no spiffe:// URI, so it has no rights in any namespace");
     const { access, namespace: requested } = permission;
     const namespace =
       typeof requested === "symbol"
         ? requested
         : normalizeNamespace(requested, rules.defaultNamespace);
-    const reason = accessRefusal(claims, access, namespace);
+    const reason = isUser
+      ? accessRefusal(claims, access, namespace)
+      : "has no spiffe:// URI, so it has no rights in any namespace";
     if (reason === undefined) return;
-    if (invitedAs === undefined) refuse(reason);
+    if (invitedAs === undefined) {
+      const wider = widerClaims(isUser ? claims : new Map(), access, namespace);
+      refuse(reason + (advice?.(claimsText(wider)) ?? ""));
+    }
     const coordinator = rolesOf(uris)[0]?.role === "tc" ? " --coordinator" : "";
-    const flags = `${widerRights(claims, access, namespace)}${coordinator}`;
+    const flags = `${flagsFor(widerClaims(claims, access, namespace))}${coordinator}`;
     refuse(
       `${reason}; run this on an island's machine, or connect with a token from ` +
         `\`lockd tc invite --client ${invitedAs} ${flags}\``,
@@ -117,15 +151,21 @@ function callerWith(
   };
 }
 
-/** The flags for a certificate with `claims` and that access, since a new one replaces the old. */
-function widerRights(claims: Claims, access: Access, namespace: string | symbol): string {
+/** `claims` together with that access, since a new certificate replaces the old. */
+function widerClaims(claims: Claims, access: Access, namespace: string | symbol): Claims {
   const needed = access === "read" ? "r" : "rw";
   const any = namespace === anyNamespace ? ([...claims.keys()][0] ?? "default") : wildcard;
   const name = typeof namespace === "string" ? namespace : any;
   const wider = new Map(claims).set(name, permIn(claims, name) ?? needed);
-  const flags = [...wider].map(([one, had]) => {
+  for (const [one, had] of wider) {
     const isAffected = one === name || namespace === allNamespaces;
-    const perm = isAffected && !grants(had, access) ? "rw" : had;
+    if (isAffected && !grants(had, access)) wider.set(one, "rw");
+  }
+  return wider;
+}
+
+function flagsFor(claims: Claims): string {
+  const flags = [...claims].map(([one, perm]) => {
     if (one !== wildcard) return `-n ${one}=${perm}`;
     return { r: "--read-all", w: "--write-all", rw: "--rw-all" }[perm];
   });
@@ -159,6 +199,13 @@ function roleRefusal(
   { isOwnCa, isTcTrusted }: Trust,
   rules: AccessRules,
 ): string | undefined {
+  if (role === "own server") {
+    // A certificate without usages is valid for everything, and may well be a client's.
+    const isServer =
+      leaf.keyUsage?.includes(usages.serverAuth) === true &&
+      rolesOf(uris).every((one) => one.role === "server");
+    return isOwnCa && isServer ? undefined : "is not that of a server of this store";
+  }
   if (rules.tcDisableAuth) return undefined;
   if (!isTcTrusted && !(isOwnCa && rules.tcAllowDefaultCa)) {
     return "is not from a CA that is trusted to coordinate transactions";

@@ -7,7 +7,9 @@ import { buffer, json } from "node:stream/consumers";
 import { ownerPath, renewalPath } from "../api/endpoints.ts";
 import { failure, LockdApiError } from "../api/errors.ts";
 import { type Clock, pause } from "../engine/ports/clock.ts";
-import { type ClientBundle, tlsOptionsOf } from "../security/bundle.ts";
+import { tlsOptionsOf } from "../security/bundle.ts";
+import { serverNameRefusal } from "../security/identities.ts";
+import { serverNamesIn } from "../security/rights-file.ts";
 import {
   callerChainHeader,
   callerHeader,
@@ -18,7 +20,7 @@ import {
 import { ClientGone, type Exchange } from "./http/exchange.ts";
 import { type HttpRequest, isHttp2 } from "./http/messages.ts";
 import { headerBytesMax } from "./limits.ts";
-import type { Peer } from "./tls/client-trust.ts";
+import type { Peer, TlsMaterial } from "./tls/client-trust.ts";
 
 const connectMsMax = 2_000;
 
@@ -43,7 +45,7 @@ const unforwardedHeaders: ReadonlySet<string> = new Set([
 export interface ForwarderDependencies {
   readonly clock: Clock;
   /** Undefined for a server without TLS. */
-  readonly bundle: ClientBundle | undefined;
+  readonly material: TlsMaterial | undefined;
   /** Undefined for a connection without TLS. */
   readonly peerOn: (socket: Socket) => Peer | undefined;
 }
@@ -56,13 +58,13 @@ export class Forwarder {
 
   constructor(deps: ForwarderDependencies) {
     this.#deps = deps;
-    this.#agent = agentFor(deps.bundle);
+    this.#agent = agentFor(deps.material);
   }
 
   /** New requests present this bundle; those in flight keep their connections. */
-  use(bundle: ClientBundle): void {
+  use(material: TlsMaterial): void {
     const old = this.#agent;
-    this.#agent = agentFor(bundle);
+    this.#agent = agentFor(material);
     old.maxFreeSockets = 0;
     for (const socket of Object.values(old.freeSockets).flat()) socket?.destroy();
   }
@@ -78,7 +80,7 @@ export class Forwarder {
    */
   async forward(exchange: Exchange, owner: KnownOwner): Promise<ForwardResult> {
     // Without TLS the owner would not check the caller's rights.
-    const scheme = this.#deps.bundle === undefined ? /^(http|unix):/ : /^https:/;
+    const scheme = this.#deps.material === undefined ? /^(http|unix):/ : /^https:/;
     const endpoint = owner.endpoints.find((one) => scheme.test(one));
     if (endpoint === undefined || !(await this.#servesThisStore(endpoint, owner))) return "unsent";
     if (exchange.response.destroyed) clientGone();
@@ -182,12 +184,17 @@ export class Forwarder {
   }
 }
 
-function agentFor(bundle: ClientBundle | undefined): http.Agent {
+function agentFor(material: TlsMaterial | undefined): http.Agent {
   const options = { keepAlive: true, noDelay: true, timeout: idleMsMax };
-  if (bundle === undefined) return new http.Agent(options);
-  // Like clients, accept any host name in a server certificate from the trusted CA.
-  const checks = { rejectUnauthorized: true, checkServerIdentity: () => undefined };
-  return new https.Agent({ ...options, ...tlsOptionsOf(bundle), ...checks });
+  if (material === undefined) return new http.Agent(options);
+  // Without a rights file, any server certificate from the trusted CA is accepted.
+  const names = serverNamesIn(material.rights);
+  const checkServerIdentity = (_host: string, certificate: { readonly raw: Buffer }) => {
+    const refusal = names && serverNameRefusal(certificate, names);
+    return refusal === undefined ? undefined : new Error(refusal);
+  };
+  const checks = { rejectUnauthorized: true, checkServerIdentity };
+  return new https.Agent({ ...options, ...tlsOptionsOf(material.bundle), ...checks });
 }
 
 function sendBody(request: HttpRequest, outgoing: http.ClientRequest, over: AbortSignal): void {

@@ -135,7 +135,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     suspects: () => router.suspects(),
     useTls(material, graceMs) {
       for (const tls of secure) tls.use(material, graceMs);
-      forwarder?.use(material.bundle);
+      forwarder?.use(material);
     },
     listenOn,
     stop: (handOver) => {
@@ -149,7 +149,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
 
 async function openForwarder({ clock, tls }: ServerOptions, peerOn: TlsConnections["peerOn"]) {
   const { Forwarder } = await import("./forwarder.ts");
-  return new Forwarder({ clock, bundle: tls?.material.bundle, peerOn });
+  return new Forwarder({ clock, material: tls?.material, peerOn });
 }
 
 /** Undefined only without TLS, where everything is allowed. */

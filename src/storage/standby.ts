@@ -4,7 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { failure, LockdApiError } from "../api/errors.ts";
 import type { LogClaim, LogOwner, LogStatus } from "../engine/ports/shared-log.ts";
-import { LogOwned, type Store } from "../engine/ports/store.ts";
+import { type Cipher, LogOwned, type Store } from "../engine/ports/store.ts";
 import type { OwnerClaim } from "./disk/ownership.ts";
 import {
   initialMetadataOf,
@@ -45,6 +45,8 @@ export interface Standby {
    * @throws as `openStore`
    */
   take(claim: LogClaim): Promise<{ readonly store: Store } | Occupied>;
+  /** A record as of the last poll. Only a shared log can be read beside its owner. */
+  peek?(name: string): Uint8Array | undefined;
   /** Undefined unless the store is a shared log that has been read. */
   status(): LogStatus | undefined;
   /** For the owner of a local store: whether a standby waits. A shared log cannot tell. */
@@ -87,8 +89,9 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
       : undefined;
   return {
     place,
-    check: async () =>
-      refuseWithoutKeys(storeLabel(url), await readEncryptionMetadata(url), options),
+    async check() {
+      await cipherFor(storeLabel(url), await readEncryptionMetadata(url), options);
+    },
     async take({ cas, node }) {
       if ((await locationOf(url)).kind === "log") {
         const detail = `${storeLabel(url)} has become a shared log; start this server again`;
@@ -127,6 +130,7 @@ async function openLogStandby(url: LogUrl, options: StoreOptions): Promise<Omit<
   const failed = (error: unknown) => Promise.reject(openError(error));
   const interrupted = new AbortController();
   let unlockedMetadata: string | undefined;
+  let cipher: Cipher | undefined;
 
   function interrupt(): void {
     interrupted.abort();
@@ -135,7 +139,7 @@ async function openLogStandby(url: LogUrl, options: StoreOptions): Promise<Omit<
 
   async function readAndUnlock(): Promise<void> {
     const { label, position } = await standby.follow();
-    await refuseWithoutKeys(label, position.keyNote, options);
+    cipher = await cipherFor(label, position.keyNote, options);
     unlockedMetadata = position.keyNote;
   }
 
@@ -160,6 +164,12 @@ async function openLogStandby(url: LogUrl, options: StoreOptions): Promise<Omit<
         .then(readAndUnlock)
         .catch(failed),
     take: (claim) => take(claim).catch(failed),
+    peek(name) {
+      // After a change of keys, the next poll unlocks the store again.
+      if (node.replica.position.keyNote !== unlockedMetadata) return undefined;
+      const bytes = node.replica.get(name)?.bytes;
+      return bytes && (cipher?.decrypt(name, bytes) ?? bytes);
+    },
     status: () => standby.status(),
     interrupt,
     async close() {
@@ -169,15 +179,16 @@ async function openLogStandby(url: LogUrl, options: StoreOptions): Promise<Omit<
   };
 }
 
-/** @throws what `unlock` throws */
-async function refuseWithoutKeys(
+/** Undefined for a plaintext store. @throws what `unlock` throws */
+async function cipherFor(
   label: string,
   encryptionMetadata: string | undefined,
   { encryption = {} }: StoreOptions,
-): Promise<void> {
-  if (encryptionMetadata === undefined) return;
-  (await import("./encryption/encrypted-store.ts")).unlock(
-    { label, encryptionMetadata },
-    encryption,
-  );
+): Promise<Cipher | undefined> {
+  if (encryptionMetadata === undefined) return undefined;
+  const { unlock } = await import("./encryption/encrypted-store.ts");
+  const { ValueCipher } = await import("./encryption/value-cipher.ts");
+  const { keysOfStore } = await import("./encryption/find-keys.ts");
+  const { rootKeys, metadata } = unlock({ label, encryptionMetadata }, encryption);
+  return new ValueCipher(keysOfStore(rootKeys, metadata));
 }

@@ -11,6 +11,7 @@ import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { restoreBackup } from "../../src/engine/backup/restore-backup.ts";
+import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { openStore } from "../../src/storage/open.ts";
@@ -74,7 +75,7 @@ test("every backup of a busy server is a consistent snapshot, and restores to it
     const { code, stderr } = await sandbox.run(["backup", `${count}.backup`]);
     expect([code, stderr]).toEqual([0, ""]);
     const store = new MemoryStore();
-    const ports = { store, clock: { wallMs: () => Date.now() as never }, random: systemRandom() };
+    const ports = { store, clock: new SystemClock(), random: systemRandom() };
     await restoreBackup(ports, createReadStream(fileIn(`${count}.backup`)));
     const { engine } = testEngine({ store: store as never });
     await engine.transactions.recovery.started;

@@ -85,6 +85,8 @@ export const rules: readonly [route: string, needs: string, asking?: Call & { se
     ["GET /v1/x/backup", "read in all"],
     ["GET /v1/x/backup", "read in a, read in b", { search: "&namespaces=a,b" }],
     ["POST /v1/x/restore", "write in all"],
+    ["POST /v1/x/revocations/add", "own server"],
+    ["GET /v1/x/revocations", "own server"],
     ["POST /v1/tc/enroll", "nothing"],
     ["GET /healthz", "nothing"],
     ["GET /readyz", "nothing"],

@@ -1,7 +1,14 @@
 import type { BodyIn, Lockd, LockdCall } from "../../src/api/lockd.ts";
 import type { TransportCall } from "../../src/api/transport-call.ts";
 
-type Facet = "queues" | "queries" | "attachments" | "observation" | "transactions" | "backups";
+type Facet =
+  | "queues"
+  | "queries"
+  | "attachments"
+  | "observation"
+  | "transactions"
+  | "backups"
+  | "revocations";
 export type Verb = Exclude<keyof Lockd, "close" | Facet>;
 
 export interface ProbedCall {
@@ -37,6 +44,10 @@ export class ProbedLockd implements Lockd {
 
   get observation(): Lockd["observation"] {
     return this.#inner.observation;
+  }
+
+  get revocations(): Lockd["revocations"] {
+    return this.#inner.revocations;
   }
 
   get backups(): Lockd["backups"] {

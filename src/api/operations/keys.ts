@@ -291,6 +291,7 @@ type NonKeyProperty =
   | "queries"
   | "transactions"
   | "backups"
+  | "revocations"
   | "close";
 
 export const keyCalls = {

@@ -41,6 +41,7 @@ export function serverPathsIn(settings: SettingValues, env: NodeJS.ProcessEnv) {
     trustDirectory: (provided?: string) =>
       resolveConfigPath(provided ?? set("tc-trust-dir"), "tc-trust.d", env),
     self: () => settings.self.text.trim() || undefined,
+    rights: () => set("rights-file"),
     denylist: () => set("denylist-path"),
   };
 }

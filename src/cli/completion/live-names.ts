@@ -70,6 +70,7 @@ function connectInput(
       island: flags.get("island"),
       context,
       bundle: isServer ? undefined : flags.get("bundle"),
+      "server-name": flags.get("server-name"),
       inline: flags.has("inline"),
       "disable-mtls":
         flags.has("disable-mtls") || /^(1|true)$/.test(env.LOCKD_CLIENT_DISABLE_MTLS ?? ""),

@@ -23,6 +23,7 @@ export const contextSettings = [
   "store",
   "namespace",
   "bundle",
+  "server-name",
   "disable-mtls",
   "timeout",
   "close-timeout",

@@ -45,7 +45,7 @@ export function variablesToExport(provided: Variables, env: Env): Variables {
 /** True if the command line has connection flags, which the shell's next command would lack. */
 export function namesTarget({ typed }: ConnectInput): boolean {
   const flags = ["server", "store", "island", "context", "inline", "config", "bundle"];
-  return [...flags, "disable-mtls"].some((flag) => typed.has(flag));
+  return [...flags, "server-name", "disable-mtls"].some((flag) => typed.has(flag));
 }
 
 type Subject = "QUEUE" | "BEGUN";
@@ -61,6 +61,7 @@ function variablesOf(subject: Subject) {
     server: `LOCKD_${subject}_SERVER`,
     store: `LOCKD_${subject}_STORE`,
     bundle: `LOCKD_${subject}_BUNDLE`,
+    "server-name": `LOCKD_${subject}_SERVER_NAME`,
     "disable-mtls": `LOCKD_${subject}_DISABLE_MTLS`,
   };
 }
@@ -80,6 +81,7 @@ export function targetExportLines(subject: Subject, id: string, input: ConnectIn
     [variables.server]: mode.kind === "server" ? mode.endpoints : undefined,
     [variables.store]: mode.kind === "inline" ? withoutToken(mode.storeUrl) : undefined,
     [variables.bundle]: provided.LOCKD_CLIENT_BUNDLE ?? provided.LOCKD_BUNDLE,
+    [variables["server-name"]]: provided.LOCKD_CLIENT_SERVER_NAME,
     [variables["disable-mtls"]]: provided.LOCKD_CLIENT_DISABLE_MTLS,
   };
   const lines = Object.entries(target).flatMap(([name, value]) => {

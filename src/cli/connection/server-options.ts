@@ -13,15 +13,47 @@ import { note } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
 import { clientSetting, clientValue, type LoadedConfig } from "./config-file.ts";
 import { addedNames, overridesExportedServer } from "./exported-target.ts";
-import type { ConnectFlags, ConnectInput, Mode, Variables } from "./mode.ts";
+import type { ConnectFlags, ConnectInput, Mode, ServerMode, Variables } from "./mode.ts";
 
 interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {
   readonly endpoints: string;
   readonly variables: Variables;
 }
 
+const nameVariable = "LOCKD_CLIENT_SERVER_NAME";
+
+/** The credentials for these servers, and the name that they must have. @throws UsageError */
+export async function routeTo(input: ConnectInput, config: LoadedConfig, mode: ServerMode) {
+  const route = await bundleRouteTo(input, config, mode);
+  const name = serverNameOf(input, config, mode);
+  if (name === undefined) return route;
+  const { parseEndpoints } = await import("../../client/transports/http/endpoints.ts");
+  const urls = parseEndpoints(route.endpoints).map(({ url }) => url);
+  // File permissions decide who listens on a socket.
+  if (!urls.some((url) => url.startsWith("http"))) return route;
+  const { withServerName } = await import("../../security/client-credentials.ts");
+  const credentials = withServerName(route.credentials, name, { option: "--server-name", urls });
+  return { ...route, credentials, variables: { ...route.variables, [nameVariable]: name } };
+}
+
+/** A name that is configured together with the server takes precedence over the environment's. */
+function serverNameOf(input: ConnectInput, config: LoadedConfig, mode: ServerMode) {
+  const { flags, typed, env } = input;
+  if (typed.has("server-name")) return flags["server-name"];
+  const { context } = config;
+  const isOfContext = context?.typed || mode.source === `${context?.source} ${context?.name}`;
+  const isOfOtherServer =
+    overridesExportedServer(input, config, mode) && addedNames(env).includes(nameVariable);
+  return firstGiven(
+    mode.island && clientValue(config, `islands.${mode.island}.server-name`),
+    isOfContext ? context?.settings["server-name"] : undefined,
+    isOfOtherServer ? undefined : env[nameVariable],
+    clientSetting(config, "server-name"),
+  );
+}
+
 /** Whether to use mutual TLS, and with which bundle; loads its code only for `https://`. */
-export async function routeTo(
+async function bundleRouteTo(
   input: ConnectInput,
   config: LoadedConfig,
   mode: Mode & { readonly kind: "server" },

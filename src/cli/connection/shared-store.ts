@@ -39,6 +39,7 @@ export function sharedStore(
   const file = options.log?.settings?.azureSasTokenFile;
   const variables = {
     ...(client !== undefined && { LOCKD_CLIENT_BUNDLE: client }),
+    ...(input.flags["server-name"] && { LOCKD_CLIENT_SERVER_NAME: input.flags["server-name"] }),
     ...(file && /^[^/]/.test(file) && { LOCKD_AZURE_SAS_TOKEN_FILE: path.resolve(file) }),
   };
   return { options, variables };

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf } from "../../api/usage-error.ts";
-import { shellWord } from "../../platform/text.ts";
+import { plural, shellWord } from "../../platform/text.ts";
 import {
   bundleFamilies,
   bundleFilesIn,
@@ -16,6 +16,7 @@ import {
 } from "../../security/bundle-file.ts";
 import { isEnrolled } from "../../security/certificate.ts";
 import { readDenylist } from "../../security/denylist.ts";
+import { serverNameRefusal } from "../../security/identities.ts";
 import {
   type Admission,
   admissionOf,
@@ -27,6 +28,12 @@ import {
   renewalCommand,
   validityProblems,
 } from "../../security/inspect-bundle.ts";
+import {
+  foreignCaRisk,
+  readRightsFile,
+  rightsAdvice,
+  serverNamesIn,
+} from "../../security/rights-file.ts";
 import { rootKeysIn } from "../../security/storage-keys.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
 import { type ServerPaths, serverPathsIn } from "../auth/bundle-paths.ts";
@@ -64,6 +71,7 @@ export function credentialFindings(setup: CredentialSetup): Finding[] {
     ...files.flatMap((file) => bundleFindings(file, admission, setup)),
     ...findings,
     ...denylistFindings(paths),
+    ...rightsFindings(paths),
     ...(hasServer ? trustFindings(paths, nowMs) : []),
   ];
 }
@@ -113,6 +121,27 @@ export async function lostCaFindings(directory: string | undefined): Promise<Fin
   const effect = "so the cluster can neither invite nor renew certificates";
   const text = `no island has had ca.pem since ${holder.name ?? holder.endpoint} left, ${effect}`;
   return [warnFinding(name, text, `restore ca.pem from its backup into ${shellWord(directory)}`)];
+}
+
+function rightsFindings(paths: ServerPaths): Finding[] {
+  const file = orUndefined(paths.rights);
+  const leaf = orUndefined(() => readServer(paths.bundle()).leaf);
+  if (file === undefined) {
+    const risk = leaf && foreignCaRisk(leaf, undefined);
+    return risk === undefined ? [] : [warnFinding("rights", risk.effect, risk.advice)];
+  }
+  try {
+    const table = readRightsFile(file);
+    if (leaf === undefined || !serverNameRefusal(leaf, serverNamesIn(table) ?? [])) {
+      return [
+        okFinding("rights", `${file} has ${plural(table.entries.length, "entry", "entries")}`),
+      ];
+    }
+    const text = `${file} does not list this server, so a standby or island would refuse it`;
+    return [warnFinding("rights", text, rightsAdvice(table, leaf, "server"))];
+  } catch (error) {
+    return [failFinding("rights", reasonOf(error), "correct it; no server starts with this file")];
+  }
 }
 
 function denylistFindings(paths: ServerPaths): Finding[] {

@@ -28,11 +28,14 @@ export function certificateOptionsOf(
   };
   const bundlePath = serverBundlePath(settings, env);
   if (isOn("disable-mtls") || text("listen-proto") === "unix" || bundlePath === undefined) {
-    return undefined;
+    if (text("rights-file") === "") return undefined;
+    const problem = "without mutual TLS every client has all rights";
+    throw new UsageError(`--rights-file has no effect: ${problem}; unset it, or serve with TLS`);
   }
   return {
     bundlePath,
     denylistPath: named("denylist-path"),
+    rightsPath: named("rights-file"),
     trustDirectory: named("tc-trust-dir") ?? (directory && path.join(directory, "tc-trust.d")),
     streamsMax,
     rules,

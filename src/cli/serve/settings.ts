@@ -73,6 +73,7 @@ const settings = {
   ],
   "disable-mtls": [false, "plain HTTP without identities, also beyond this machine"],
   "denylist-path": ["", "file of revoked serials, one a line, in addition to the bundle's"],
+  "rights-file": ["", "file that gives rights to SPIFFE ids, DNS names and common names"],
   "http2-max-concurrent-streams": [1024, "concurrent requests on one HTTP/2 connection"],
   "tc-trust-dir": ["", "directory of further trusted CAs; default <config-dir>/tc-trust.d"],
   "tc-allow-default-ca": [false, "certificates of the bundle's own CA may coordinate transactions"],

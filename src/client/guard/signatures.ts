@@ -66,6 +66,7 @@ export const bundleOptions = {
   bundlePath: "text",
   bundlePathExpand: "flag",
   bundlePem: "any",
+  serverName: "text",
 } as const satisfies OptionKinds<BundleOptions>;
 
 export const sessionOptions = {

@@ -1,35 +1,37 @@
-import path from "node:path";
-import { loadServerPaths, resolveConfigPath } from "../../cli/auth/bundle-paths.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputFlag, serverBundleFlag } from "../../cli/flags.ts";
-import { note, writeResult } from "../../cli/output/output.ts";
-import { asLines } from "../../cli/output/plain-text.ts";
-import { plainText } from "../../platform/text.ts";
 
 export default class AuthRevoke extends BaseCommand {
-  static override summary = "Revoke certificates by their serials";
+  static override summary = "Revoke certificates by their serials or names";
   static override description =
-    "Adds the serials to the denylist in the server bundle, and in every server*.pem beside it. " +
-    "A running server applies it on SIGHUP, and closes those clients' connections. Servers " +
-    "elsewhere need the same command. Exit code 1 when one of the bundles could not be changed.";
-  static override usage = "auth revoke SERIAL... [FLAGS]";
+    "Adds the serials to the denylist in the server bundle and in every server*.pem beside it, " +
+    "and saves them in the server's store. All servers of that store then refuse those clients " +
+    "and close their connections. A bucket needs its credentials, unless --server names a " +
+    "running server. With --out, --no-propagate or another --server-in, a store changes only if " +
+    "--store or --server names it. Exit code 1 when one of the bundles could not be changed, and " +
+    "that of the cause when the store could not be reached.";
+  static override usage = "auth revoke SERIAL|NAME... [FLAGS]";
   static override examples = [
     "lockd auth revoke 1d956cf1f7e56e24",
+    "lockd auth revoke web-2",
+    "lockd auth revoke --list",
     "lockd auth revoke web-7/CN=worker-1#2f1c9a40d37be815",
     "lockd auth revoke 2F:1C:9A:40:D3:7B:E8:15 --server-in /etc/lockd/server.pem --no-propagate",
   ];
   static override strict = false;
   static override args = {
     serial: optionalArg(
-      "whole, in hex, as lockd auth inspect shows; or an owner that ends with it",
+      "whole, in hex, as lockd auth inspect shows; an owner that ends with it; or a client's name",
     ),
   };
   static override flags = {
     "server-in": serverBundleFlag,
+    list: Flags.boolean({ description: "show what is revoked and where; change nothing" }),
     out: Flags.string({ description: "file to write; default: that of --server-in" }),
     force: Flags.boolean({ description: "replace the file of --out if it exists" }),
     propagate: Flags.boolean({
-      description: "change every server*.pem beside --server-in",
+      description: "change every server*.pem beside --server-in, and the store",
       allowNo: true,
       default: true,
     }),
@@ -38,26 +40,11 @@ export default class AuthRevoke extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(AuthRevoke);
-    const { revoke, serialsOf, shortSerialNotes } = await import("../../security/revoke.ts");
-    const { changeBundlesIn } = await import("../../storage/file-lock.ts");
-    const serials = serialsOf(argv);
-    const paths = await loadServerPaths(flags, process.env);
-    const source = paths.bundle(flags["server-in"] ?? flags.bundle);
-    const file =
-      flags.out === undefined ? source : resolveConfigPath(flags.out, "a bundle", process.env);
-    const target = { file, ifExists: flags.force || file === source ? "replace" : "fail" } as const;
-    const done = await revoke(
-      { serials, source, target, propagates: flags.propagate },
-      changeBundlesIn,
+    const { listRevoked, revokeCertificates } = await import(
+      "../../cli/auth/revoke-certificates.ts"
     );
-    const spread = `denylist propagated to ${done.propagated.length} server bundle(s)`;
-    const text = asLines([`bundle updated: ${done.updated}`, ...(flags.propagate ? [spread] : [])]);
-    await writeResult(flags, done, text);
-    for (const reason of done.failures) note(`not changed: ${plainText(reason)}`);
-    for (const line of shortSerialNotes(serials, path.dirname(source))) {
-      note(`note: ${plainText(line)}`);
-    }
-    note("note: a running server applies this on SIGHUP");
-    if (done.failures.length > 0) process.exitCode = 1;
+    if (!flags.list) return await revokeCertificates(argv, flags, this.input);
+    if (argv.length > 0) throw new UsageError("--list takes no serial; leave it out to revoke");
+    await listRevoked(flags, this.input);
   }
 }

@@ -9,9 +9,10 @@ import { asLines } from "../../cli/output/plain-text.ts";
 export default class ContextAdd extends BaseCommand {
   static override summary = "Give a name to a set of connection settings";
   static override description =
-    "One of --server, --island and --store is required; --namespace, --bundle, --timeout, " +
-    "--close-timeout, --keepalive-timeout, --retries, --disable-mtls and --no-endpoint-shuffle " +
-    "are saved with it when they are passed here. Exit code 4: that name exists; see --force.";
+    "One of --server, --island and --store is required; --namespace, --bundle, --server-name, " +
+    "--timeout, --close-timeout, --keepalive-timeout, --retries, --disable-mtls and " +
+    "--no-endpoint-shuffle are saved with it when they are passed here. Exit code 4: that name " +
+    "exists; see --force.";
   static override usage = "context add NAME [FLAGS]";
   static override examples = [
     "lockd context add production -s a:9341,b:9341 --bundle client.pem -n shop",

@@ -18,6 +18,7 @@ import type { BackupCounts } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { isSerial } from "../../api/revocations.ts";
 import { crc32 } from "../../platform/bytes/checksums.ts";
 import { ExactReads } from "../../platform/bytes/exact-reads.ts";
 import { type Cipher, nameBytesMax } from "../ports/store.ts";
@@ -65,6 +66,7 @@ const headerChecks: FieldChecks<BackupHeader> = {
   island: isText,
   otherIslands: optional((value) => typeof value === "boolean"),
   tokenFloor: isCount,
+  revoked: optional((value) => Array.isArray(value) && value.every(isSerial)),
 };
 
 const endChecks: FieldChecks<BackupEnd & { proof?: string }> = {
@@ -269,6 +271,8 @@ export interface BackupHeader {
   readonly otherIslands?: boolean;
   /** Keys missing from the backup may have had fencing tokens up to this one. */
   readonly tokenFloor: number;
+  /** Revoked serials. Not a record, because older releases refuse kinds that they do not know. */
+  readonly revoked?: readonly string[];
 }
 
 /** The last section. */

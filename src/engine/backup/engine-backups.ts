@@ -12,6 +12,7 @@ import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { NamedObject, ObjectStream, Snapshot, Store } from "../ports/store.ts";
 import { configName } from "../query/namespace-configs.ts";
 import { deadLetterPrefix, messagePrefix, stateOwnerOf } from "../queues/message.ts";
+import { revokedName, serialsIn } from "../revocations/revoked-serials.ts";
 import { callStore, isDamage, scanPages, unlessDamaged } from "../store-failure.ts";
 import { decodeMarker, decodeTxn } from "../transactions/txn-codec.ts";
 import { markerPrefix, txnPrefix } from "../transactions/txn-record.ts";
@@ -53,7 +54,10 @@ export class EngineBackups implements Backups {
       const keyId = store.encryption?.keys.active.id;
       const cipher = keyId === undefined ? undefined : store.encryption?.backupCipher(keyId);
       const source = store.log === undefined ? withoutReadAhead(snapshot) : withReadAhead(snapshot);
-      const bytes = writeBackup({ snapshot, source }, new FrameWriter(cipher), {
+      const stored = await callStore(() => store.get(revokedName));
+      const revoked = unlessDamaged(() => serialsIn(stored?.bytes));
+      const damaged = "damage" in revoked ? [revokedName] : [];
+      const bytes = writeBackup({ snapshot, source, damaged }, new FrameWriter(cipher), {
         createdAtMs: clock.wallMs(),
         ...(version === undefined ? {} : { lockd: version }),
         ...(keyId === undefined ? { encoding: "plain" } : { encoding: "encrypted", keyId }),
@@ -61,6 +65,7 @@ export class EngineBackups implements Backups {
         island: backendHash,
         otherIslands: await hasOtherIslands(store),
         tokenFloor: mark?.tokenFloor ?? 0,
+        ...("value" in revoked && revoked.value.length > 0 && { revoked: revoked.value }),
       });
       return {
         async *[Symbol.asyncIterator]() {
@@ -110,11 +115,10 @@ function withoutReadAhead(snapshot: Snapshot): BackupSource {
 
 /** @throws not_found for a namespace that has nothing, store errors */
 async function* writeBackup(
-  { snapshot, source }: { readonly snapshot: Snapshot; readonly source: BackupSource },
+  { snapshot, source, damaged }: { snapshot: Snapshot; source: BackupSource; damaged: string[] },
   frames: FrameWriter,
   header: BackupHeader,
 ): AsyncGenerator<Uint8Array> {
-  const damaged: string[] = [];
   const undecided: string[] = [];
   const counts = { keys: 0, messages: 0, deadLetters: 0, bodies: 0, bodyBytes: 0 };
   frames.add("H", Buffer.from(JSON.stringify(header)));

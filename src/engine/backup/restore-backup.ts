@@ -10,6 +10,8 @@ import { BulkWriter } from "../ports/bulk-writer.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
 import { batchStepsMax, type Cipher, type Store } from "../ports/store.ts";
+import { Records } from "../records/records.ts";
+import { StoredRevocations } from "../revocations/revoked-serials.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import {
   type BackupHeader,
@@ -33,7 +35,7 @@ interface OpenBackup {
 
 interface RestorePorts {
   readonly store: Store;
-  readonly clock: Pick<Clock, "wallMs">;
+  readonly clock: Clock;
   readonly random: Random;
 }
 
@@ -108,6 +110,9 @@ async function writeParts(
   for await (const part of readParts(frames)) {
     signal?.throwIfAborted();
     if (part.kind === "end") {
+      const serials = header.revoked;
+      if (serials)
+        await new StoredRevocations(new Records({ store, clock, random })).add({ serials });
       await writeMark(writer, { ...mark, isWhole: true });
       const { sha256: _sha256, ...counts } = part.end;
       return { ...counts, undecided, createdAtMs };

@@ -25,6 +25,12 @@ import {
 import { alsoTrusting, credentialsOf, readCredentials } from "../../security/client-credentials.ts";
 import { readDenylist } from "../../security/denylist.ts";
 import { invalidBundle } from "../../security/pem.ts";
+import {
+  foreignCaRisk,
+  type RightsTable,
+  readRightsFile,
+  serverNamesIn,
+} from "../../security/rights-file.ts";
 import { readTrustDirectory, type TrustFile } from "../../security/trust-directory.ts";
 import type { RunningServer } from "../server.ts";
 import type { TlsMaterial } from "../tls/client-trust.ts";
@@ -51,7 +57,10 @@ export class ServerCertificates {
   #deniedSerials: readonly string[];
   /** From `islands.json`. */
   #departedSerials: readonly string[] = [];
+  /** From the store; they stay revoked while this process runs. */
+  readonly #storedSerials = new Set<string>();
   #trustFiles: readonly TrustFile[] = [];
+  #rights: RightsTable | undefined;
   #server: Pick<RunningServer, "useTls"> | undefined;
   #extra: ExtraBundle | undefined;
 
@@ -62,6 +71,9 @@ export class ServerCertificates {
     this.#bundle = this.#readBundle();
     this.#deniedSerials = this.#readDenylist(undefined);
     this.#trustFiles = this.#readTrust();
+    this.#rights = this.#readRights();
+    const risk = foreignCaRisk(this.#bundle.leaf, this.#rights);
+    if (risk !== undefined) telemetry.warn(sys, "rights.file_missing", risk);
   }
 
   tlsOptions(defaultNamespace: string): TlsOptions {
@@ -80,8 +92,14 @@ export class ServerCertificates {
   get material(): TlsMaterial {
     return {
       bundle: this.#bundle,
+      rights: this.#rights,
       trusted: this.#trustFiles.flatMap(({ certificates }) => certificates),
-      denied: new Set([...this.#bundle.denylist, ...this.#deniedSerials, ...this.#departedSerials]),
+      denied: new Set([
+        ...this.#bundle.denylist,
+        ...this.#deniedSerials,
+        ...this.#departedSerials,
+        ...this.#storedSerials,
+      ]),
     };
   }
 
@@ -94,6 +112,15 @@ export class ServerCertificates {
     if (serials.join() === this.#departedSerials.join()) return;
     this.#departedSerials = serials;
     this.#server?.useTls(this.material, departedGraceMs);
+  }
+
+  /** Refuses the certificates that the store lists as revoked, and closes their connections. */
+  refuseStored(serials: readonly string[]): void {
+    const added = serials.filter((serial) => !this.#storedSerials.has(serial));
+    if (added.length === 0) return;
+    for (const serial of added) this.#storedSerials.add(serial);
+    this.#server?.useTls(this.material);
+    this.#telemetry.info(sys, "revocations.applied", { added: added.length });
   }
 
   /** Includes another bundle in reloads and expiry warnings. */
@@ -135,6 +162,7 @@ export class ServerCertificates {
       this.#deniedSerials,
     );
     this.#trustFiles = readOrKeep(() => this.#readTrust(), this.#trustFiles);
+    this.#rights = readOrKeep(() => this.#readRights(), this.#rights);
     const material = this.material;
     this.#server?.useTls(material);
     this.#extra?.reload();
@@ -203,6 +231,11 @@ export class ServerCertificates {
     return [...new Set([...previous, ...serials])];
   }
 
+  #readRights(): RightsTable | undefined {
+    const path = this.#options.rightsPath;
+    return path === undefined ? undefined : readRightsFile(path);
+  }
+
   #readTrust(): readonly TrustFile[] {
     const directory = this.#options.trustDirectory;
     return (directory === undefined ? [] : readTrustDirectory(directory)).map((found) => {
@@ -242,10 +275,11 @@ export class PeerCertificates {
   }
 
   credentials(): PeerCredentials {
-    const { bundle, trusted } = this.#own.material;
+    const { bundle, trusted, rights } = this.#own.material;
     const server = credentialsOf(bundle, bundle.source);
     const trusting = (credentials: Credentials): Credentials => {
       const trusts = alsoTrusting(credentials, [...server.tls.ca, ...trusted.map(String)]);
+      if (rights !== undefined) return { ...trusts, serverNames: serverNamesIn(rights) };
       return { ...trusts, wantsServerRole: this.#own.rules.tcRequireSpiffe };
     };
     return { server: trusting(server), coordinator: trusting(this.#tcClient ?? server) };

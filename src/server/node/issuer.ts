@@ -27,6 +27,7 @@ import {
   serialOf,
 } from "../../security/certificate.ts";
 import { claimsText, readClaims } from "../../security/claims.ts";
+import { recordEnrolled } from "../../security/enrolled-clients.ts";
 import {
   type Binding,
   type Invitation,
@@ -115,6 +116,7 @@ async function redeem(request: EnrolRequest, key: string, deps: IssuerDependenci
     const issued = await issueEnrolled(ca, holder, keys, clock.wallMs());
     const serials = [...(before?.serials ?? []), ...serialsOfIssued(issued)];
     const after = { ...issued, keys, self, serials };
+    if (kind === "client") await recordEnrolled(directory, name, serials.at(-1) ?? "");
     await saveInvitation(directory, key, { ...invitation, binding: after });
     return after;
   });

@@ -79,6 +79,7 @@ export interface IslandSettings extends Pick<IslandOptions, "onlyJoins" | "witne
 export interface CertificateOptions {
   readonly bundlePath: string;
   readonly denylistPath: string | undefined;
+  readonly rightsPath?: string | undefined;
   /** Holds the CAs of other islands. */
   readonly trustDirectory: string | undefined;
   /** Concurrent calls on one connection; 0 for no limit. */

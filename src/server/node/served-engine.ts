@@ -15,9 +15,11 @@ import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
+import type { ServerCertificates } from "./certificates.ts";
 import { watchKeys } from "./key-watch.ts";
 import type { Observers } from "./observers.ts";
 import type { NodeOptions } from "./options.ts";
+import { ServerRevocations } from "./stored-revocations.ts";
 
 /** What the parts of one node share. */
 export interface NodeContext {
@@ -27,6 +29,8 @@ export interface NodeContext {
   readonly observers: Observers;
   readonly clock: MachineClock;
   readonly random: Random;
+  /** Undefined without TLS. */
+  readonly certificates?: ServerCertificates | undefined;
   /** Replaces the bucket that the store's URL names. */
   readonly blobs?: Blobs | undefined;
   /** Present if the store is an island of a cluster. */
@@ -46,7 +50,8 @@ export function loggedSettings(settings: BlobSettings, telemetry: Telemetry) {
 }
 
 /** @throws invalid_store, invalid_bundle */
-export async function openServedStandby({ options, observers, clock, blobs }: NodeContext) {
+export async function openServedStandby(context: NodeContext) {
+  const { options, observers, clock, blobs } = context;
   const { telemetry, measures } = observers;
   const { encryption } = options;
   await bundleHasKey(encryption);
@@ -55,7 +60,13 @@ export async function openServedStandby({ options, observers, clock, blobs }: No
   const ports = { telemetry, onRetry, machine: clock, ...(blobs && { blobs }) };
   const log = { settings: loggedSettings(options.blobs, telemetry), ports };
   const { openStandby } = await import("../../storage/standby.ts");
-  return await openStandby(options.storeUrl, { onNotice: noticesTo(telemetry), encryption, log });
+  const onNotice = noticesTo(telemetry);
+  const standby = await openStandby(options.storeUrl, { onNotice, encryption, log });
+  return revocationsOf(context)?.following(standby) ?? standby;
+}
+
+function revocationsOf({ options, certificates, observers }: NodeContext) {
+  return certificates && new ServerRevocations(options.ha.self, certificates, observers.telemetry);
 }
 
 /** Instruments the store, and opens its clock. */
@@ -96,11 +107,14 @@ function logEncryption({ label, encryption }: Store, hasKey: boolean, telemetry:
 }
 
 async function newEngine(
-  { options, version, defaultNamespace, observers, random, island }: NodeContext,
+  context: NodeContext,
   { store, clock, hash }: Awaited<ReturnType<typeof prepareStore>>,
   restore: (source: AsyncIterable<Uint8Array>, call: LockdCall) => Promise<RestoreResult>,
 ) {
+  const { options, version, defaultNamespace, observers, random, island } = context;
   const { telemetry, measures } = observers;
+  const revokingServer = revocationsOf(context);
+  await revokingServer?.load(async (name) => (await store.get(name))?.bytes);
   const [{ Engine }, { openIndex, queryEngineDefault }, { keptOpen }] = await Promise.all([
     import("../../engine/engine.ts"),
     import("../../storage/index/open-index.ts"),
@@ -124,6 +138,7 @@ async function newEngine(
     queryEngineDefault: engineDefault,
     defaultNamespace,
     restore,
+    revokingServer,
   });
   return { engine, indexBacklog: () => index.backlog() };
 }

@@ -9,6 +9,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import type { ClientBundle } from "../../security/bundle.ts";
 import { extensionIds, extensionsOf, mayBeUsedFor, serialOf } from "../../security/certificate.ts";
 import { invitationKeyOf, readInvitation } from "../../security/invitations.ts";
+import type { RightsTable } from "../../security/rights-file.ts";
 import type { Trust } from "../access.ts";
 
 /** All that a TLS listener needs from files. */
@@ -19,6 +20,8 @@ export interface TlsMaterial {
   readonly trusted: readonly X509Certificate[];
   /** Revoked serials. */
   readonly denied: ReadonlySet<string>;
+  /** Undefined without `--rights-file`. */
+  readonly rights?: RightsTable | undefined;
 }
 
 /** The certificates that a client presented. */

@@ -6,11 +6,12 @@
 import { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import type { Caller } from "../../api/access.ts";
+import { type Caller, isAllowed } from "../../api/access.ts";
 import { failure } from "../../api/errors.ts";
 import type { ScheduledCall } from "../../engine/ports/clock.ts";
-import { altNamesOf, identityOf, rolesOf, serialOf, usages } from "../../security/certificate.ts";
-import { type AccessRules, callerOf, type Trust } from "../access.ts";
+import { identityOf, serialOf } from "../../security/certificate.ts";
+import { isSameRights, rightsAdvice, rightsOf } from "../../security/rights-file.ts";
+import { type AccessRules, callerOf } from "../access.ts";
 import { callerChainHeader, callerHeader } from "../gate.ts";
 import { type Http2Dependencies, http2Server } from "../http/http2-server.ts";
 import type { HttpRequest } from "../http/messages.ts";
@@ -44,7 +45,6 @@ interface VerifiedCaller {
 }
 
 interface Admission extends VerifiedCaller {
-  readonly trust: Trust;
   /** Whether the peer may forward requests of other callers; decided when it first tries. */
   mayForward?: boolean;
 }
@@ -92,10 +92,13 @@ export class TlsConnections implements Connections {
     const named = headers[callerHeader];
     if (admission === undefined || named === undefined) return admission?.caller;
     if (admission.caller.isInvited) return admission.caller;
-    const { peer, trust } = admission;
-    admission.mayForward ??= mayForwardCallers(peer.leaf, trust);
-    if (!admission.mayForward)
-      return refusedCaller(peer.leaf, "is not a server's, and cannot name a caller");
+    const { peer, caller } = admission;
+    admission.mayForward ??= isAllowed(caller, [{ role: "own server" }]);
+    if (!admission.mayForward) {
+      const { rights } = this.#material;
+      const advice = rights && `; if it is a standby, ${rightsAdvice(rights, peer.leaf, "server")}`;
+      return refusedCaller(peer.leaf, `is not a server's, and cannot name a caller${advice ?? ""}`);
+    }
     const original = this.#forwardedCaller(String(named), String(headers[callerChainHeader] ?? ""));
     if (original === undefined)
       return refusedCaller(peer.leaf, "names a caller that cannot be read");
@@ -111,10 +114,24 @@ export class TlsConnections implements Connections {
   /** Switches to these certificates. After `graceMs`, closes the connections that they refuse. */
   use(material: TlsMaterial, graceMs = 0): void {
     this.#handshakes.use(material);
+    this.#closeIfRightsDiffer(material.rights);
     this.#material = material;
     this.#forwarded.clear();
     if (graceMs === 0) this.#reverify(Infinity);
     else this.#deps.clock.schedule(graceMs, () => this.#reverify(Infinity));
+  }
+
+  /** Streams and WebSockets keep the caller that they began with, so they have to end. */
+  #closeIfRightsDiffer(next: TlsMaterial["rights"]): void {
+    const before = this.#material.rights;
+    if (next === before) return;
+    for (const socket of this.#open) {
+      const differs = [this.#admissions.get(socket), this.#lastForwarded.get(socket)].some(
+        (one) =>
+          one && !isSameRights(rightsOf(before, one.peer.leaf), rightsOf(next, one.peer.leaf)),
+      );
+      if (differs) socket.destroy();
+    }
   }
 
   /** Verifies a caller as if it had connected directly. Undefined if the headers are unreadable. */
@@ -135,7 +152,7 @@ export class TlsConnections implements Connections {
       });
       return { peer, caller, untilMs: Infinity };
     }
-    const caller = callerOf(peer.leaf, verdict.trust, this.#rules);
+    const caller = callerOf(peer.leaf, verdict.trust, this.#rules, this.#material.rights);
     const verified = { peer, caller, untilMs: verdict.untilMs };
     if (this.#forwarded.size >= forwardedCallersMax) this.#forwarded.clear();
     this.#forwarded.set(key, verified);
@@ -164,21 +181,15 @@ export class TlsConnections implements Connections {
     const { telemetry } = this.#deps;
     const { leaf } = peer;
     if (verdict.kind === "accepted") {
-      const caller = callerOf(leaf, verdict.trust, this.#rules);
-      this.#admissions.set(socket, {
-        peer,
-        caller,
-        trust: verdict.trust,
-        untilMs: verdict.untilMs,
-      });
+      const caller = callerOf(leaf, verdict.trust, this.#rules, this.#material.rights);
+      this.#admissions.set(socket, { peer, caller, untilMs: verdict.untilMs });
       this.#checkExpiryBy(verdict.untilMs);
       return true;
     }
     if (verdict.kind === "invited") {
       const refused = refusedCaller(leaf, "is an invitation, with which one can only enrol");
       const caller: Caller = { ...refused, isInvited: true };
-      const trust = { isOwnCa: false, isTcTrusted: false };
-      this.#admissions.set(socket, { peer, caller, trust, untilMs: Infinity });
+      this.#admissions.set(socket, { peer, caller, untilMs: Infinity });
       return true;
     }
     const fields = { remote: socket.remoteAddress, client_identity: identityOf(leaf) };
@@ -230,16 +241,6 @@ export class TlsConnections implements Connections {
 
 /** Longer than any real chain; each certificate costs a signature check. */
 const issuersMax = 8;
-
-/**
- * Only a server with a certificate from this server's CA may forward for another caller. The
- * certificate must list `serverAuth`: one without usages is valid for everything, and may well be a
- * client's.
- */
-function mayForwardCallers(leaf: X509Certificate, { isOwnCa }: Trust): boolean {
-  if (!isOwnCa || leaf.keyUsage?.includes(usages.serverAuth) !== true) return false;
-  return rolesOf(altNamesOf(leaf).uris).every(({ role }) => role === "server");
-}
 
 /** Undefined if the headers do not hold certificates. */
 function forwardedPeer(leaf: string, chain: string): Peer | undefined {

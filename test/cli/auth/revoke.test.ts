@@ -1,6 +1,7 @@
 import { chownSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { beforeEach, expect, test } from "vitest";
 import { readServer } from "../../../src/security/bundle-file.ts";
+import { recordEnrolled } from "../../../src/security/enrolled-clients.ts";
 import { revoke } from "../../../src/security/revoke.ts";
 import { changeBundlesIn } from "../../../src/storage/file-lock.ts";
 import { at, blocksOf, issue, rewrite, run, textAt, useAuthPlace } from "./auth-sandbox.ts";
@@ -101,4 +102,38 @@ test("the beginning of a serial is noted, with the whole one; a pasted owner wor
   const pasted = await run("auth:revoke", `vm/CN=cr#${serial}`, `serial=${other.toUpperCase()}`);
   expect(pasted.stderr).not.toContain("matches no bundle");
   expect(lists()[0]).toEqual(expect.arrayContaining([serial, other]));
+});
+
+test("a name stands for its bundles and for the clients enrolled under it", async () => {
+  const { serial } = await issue("client", "--cn", "web-2");
+  await issue("client", "--cn", "web-20");
+  await recordEnrolled(at(""), "web-2", "f".repeat(16));
+  await recordEnrolled(at(""), "web-20", "e".repeat(16));
+  expect((await run("auth:revoke", "web-2")).stdout).toContain(`web-2 has the serial ${serial}\n`);
+  expect(lists()[0]).toEqual([serial, "f".repeat(16)]);
+});
+
+test("the server's store gets the denylist, unless flags name only a file", async () => {
+  const store = `disk://${at("store")}`;
+  writeFileSync(at("config.yaml"), `store: ${store}\nclient:\n  server: http://127.0.0.1:1\n`);
+  expect((await run("auth:revoke", "a")).stderr).toContain("no store was changed");
+  await run("acquire", "k", "--inline");
+  expect((await run("auth:revoke", "b")).stdout).toContain(`saved in the store: ${store}\n`);
+  await run("auth:revoke", "c", "--no-propagate");
+  await run("auth:revoke", "d", "--server-in", at("server02.pem"));
+  await run("auth:revoke", "e", "--out", at("copy.pem"));
+  const listed = JSON.parse((await run("auth:revoke", "--list", "--json")).stdout);
+  const inStore = listed.filter((one: { in: string[] }) => one.in.includes(store));
+  expect(inStore).toEqual(["a", "b"].map((serial) => ({ serial, in: [at("server.pem"), store] })));
+});
+
+test("a store that cannot be reached fails the command, after the bundles changed", async () => {
+  const { code, stderr } = await run("auth:revoke", "a", "--store", `disk://${at("none")}`);
+  expect([code, lists()[0]]).toEqual([3, ["a"]]);
+  expect(stderr).toContain("the store was not reached");
+});
+
+test("--list with a client's bundle names --server-in", async () => {
+  const { stderr } = await run("auth:revoke", "--list", "--bundle", (await issue("client")).path);
+  expect(stderr).toContain("--server-in");
 });

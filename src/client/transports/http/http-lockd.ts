@@ -25,6 +25,7 @@ import { islandCalls } from "../../../api/operations/islands.ts";
 import { keyCalls, mutateCounters } from "../../../api/operations/keys.ts";
 import { haStatus } from "../../../api/operations/observation.ts";
 import { methodsOf, type Operation } from "../../../api/operations/operation.ts";
+import { revocationCalls } from "../../../api/operations/revocations.ts";
 import { transactionMethodsOf } from "../../../api/operations/transactions.ts";
 import type { Queries } from "../../../api/queries.ts";
 import type { Transactions } from "../../../api/transactions.ts";
@@ -67,6 +68,7 @@ export class HttpLockd implements Lockd {
   readonly observation: Observation;
   readonly queries: Queries;
   readonly backups: Backups;
+  readonly revocations: Lockd["revocations"];
   readonly #caller: RemoteCaller;
 
   /** Makes no request. @throws LockdConfigError */
@@ -79,6 +81,7 @@ export class HttpLockd implements Lockd {
     this.backups = httpBackups(this.#caller);
     this.transactions = transactionMethodsOf(this.#caller.sendCall);
     this.cluster = methodsOf(clusterCalls, this.#caller.sendCall);
+    this.revocations = methodsOf(revocationCalls, this.#caller.sendCall);
     this.islands = methodsOf(islandCalls, this.#caller.sendCall);
   }
 

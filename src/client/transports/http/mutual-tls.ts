@@ -9,6 +9,7 @@ import type { ConnectionOptions, SecureContext, TLSSocket } from "node:tls";
 import type { Credentials } from "../../../api/credentials.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { altNamesOf, rolesOf } from "../../../security/certificate.ts";
+import { serverNameRefusal } from "../../../security/identities.ts";
 import { addressOf, type Endpoint } from "./endpoints.ts";
 import { closedOnUs, outOfDate, TlsRefusal, tlsRefusal } from "./tls-refusal.ts";
 
@@ -49,9 +50,8 @@ export class MutualTls {
       ALPNProtocols: ["http/1.1"],
       // Also if NODE_TLS_REJECT_UNAUTHORIZED turns the check off.
       rejectUnauthorized: true,
-      // Any server with a certificate of the bundle's CA is trusted, whatever its host name.
-      checkServerIdentity: (_host, { raw }) =>
-        dependencies.credentials.wantsServerRole === true ? lackOfRole(raw) : undefined,
+      // The endpoint's host name is not checked: lockd's own certificates need not have one.
+      checkServerIdentity: (_host, { raw }) => wrongServer(raw, dependencies.credentials),
     };
   }
 
@@ -164,7 +164,14 @@ function onAccepted(socket: TLSSocket, accept: () => void): void {
   socket.once("close", () => socket.bytesRead > 0 && accept());
 }
 
-function lackOfRole(raw: Buffer): TlsRefusal | undefined {
+function wrongServer(raw: Buffer, credentials: Credentials): TlsRefusal | undefined {
+  const { serverNames, wantsServerRole } = credentials;
+  const refusal = serverNames && serverNameRefusal({ raw }, serverNames);
+  if (refusal !== undefined) {
+    const names = "--server-name of a client, or a line `NAME server` in a server's --rights-file";
+    return new TlsRefusal(`${refusal}; check the address, and the expected name (${names})`);
+  }
+  if (wantsServerRole !== true) return undefined;
   const roles = rolesOf(altNamesOf({ raw }).uris).map(({ role }) => role);
   if (roles.join() === "server") return undefined;
   const wanted = "a spiffe://lockd/server/ URI, which --tc-require-spiffe demands";

@@ -78,7 +78,7 @@ function refusalText(error: Error, presented: Credentials | string): string | un
   if (alert === undefined) return undefined;
   return typeof presented === "string"
     ? `the server wants a client certificate (${alert}); ${presented}`
-    : `the server does not accept ${certificateText(presented)} (${alert}); ${verifyAdvice}`;
+    : `the server does not accept ${certificateText(presented)} (${alert}); ${logAdvice}`;
 }
 
 /**
@@ -93,7 +93,7 @@ export function namesakeAdvice(error: unknown): string {
     : "";
 }
 
-const verifyAdvice = "`lockd auth verify client` on the server says why";
+const logAdvice = "the server's log says why (mtls.refused)";
 
 function certificateText({ identity, source }: Credentials): string {
   return `the certificate ${identity} in ${source}`;
@@ -101,8 +101,10 @@ function certificateText({ identity, source }: Credentials): string {
 
 /** The server completes the handshake and then hangs up, without an alert. */
 export function closedOnUs(credentials: Credentials): TlsRefusal {
-  const why = "it is revoked, or not trusted there";
-  const message = `the server hangs up on ${certificateText(credentials)}: ${why}; ${verifyAdvice}`;
+  const message =
+    `the server hangs up on ${certificateText(credentials)}: it is revoked, or not trusted ` +
+    "there; if `lockd auth revoke --list` on the server shows its serial, get a new " +
+    `certificate; if not, ${logAdvice}`;
   return new TlsRefusal(message, { by: "them" });
 }
 

@@ -15,6 +15,7 @@ import { observationCalls } from "../../../api/operations/observation.ts";
 import { methodsOf } from "../../../api/operations/operation.ts";
 import { queryCalls } from "../../../api/operations/queries.ts";
 import { queueCalls } from "../../../api/operations/queues.ts";
+import { revocationCalls } from "../../../api/operations/revocations.ts";
 import { transactionMethodsOf } from "../../../api/operations/transactions.ts";
 import type { DocumentRow, Queries, QueryDocuments } from "../../../api/queries.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, Queues } from "../../../api/queues.ts";
@@ -46,6 +47,7 @@ export class LocalLockd implements Lockd {
   readonly observation: Observation;
   readonly queries: Queries;
   readonly backups: Backups;
+  readonly revocations: Lockd["revocations"];
   // The plain calls of `keyCalls`, which the constructor adds.
   declare readonly keepAlive: Lockd["keepAlive"];
   declare readonly release: Lockd["release"];
@@ -64,6 +66,7 @@ export class LocalLockd implements Lockd {
     this.attachments = localAttachments(caller);
     this.transactions = transactionMethodsOf(caller.sendCall);
     this.cluster = methodsOf(clusterCalls, caller.sendCall);
+    this.revocations = methodsOf(revocationCalls, caller.sendCall);
     this.islands = methodsOf(islandCalls, caller.sendCall);
     this.observation = localObservation(caller);
     this.queries = localQueries(caller);

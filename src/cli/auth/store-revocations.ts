@@ -1,0 +1,85 @@
+/** The store that `auth revoke` changes, and what the command says about whom it has reached. */
+import { LockdApiError } from "../../api/errors.ts";
+import type { Lockd } from "../../api/lockd.ts";
+import type { RevokedSerials } from "../../api/revocations.ts";
+import { firstGiven } from "../../platform/values.ts";
+import { loadConfig, serverValue } from "../connection/config-file.ts";
+import { connect } from "../connection/connect.ts";
+import { type ConnectInput, locationText } from "../connection/mode.ts";
+import { inlineStoreOf } from "../store/store-options.ts";
+
+export interface StoreReport extends RevokedSerials {
+  readonly location: string;
+  /** False if no server runs on the store. */
+  readonly isServed: boolean;
+}
+
+/** True if the command line says which store or server is meant. */
+export function namesStore({ typed }: ConnectInput): boolean {
+  return ["store", "server", "context", "island"].some((flag) => typed.has(flag));
+}
+
+/**
+ * Makes a call on the store that the command line names, else on that of this host's server. The
+ * server bundle supplies the storage key, and is presented to the store's owner.
+ * @returns undefined if this host's settings name no store that exists
+ */
+export async function onServersStore(
+  provided: ConnectInput,
+  serverBundle: string,
+  call: (lockd: Lockd) => Promise<RevokedSerials>,
+): Promise<StoreReport | undefined> {
+  const { flags, env } = provided;
+  const config = await loadConfig(flags.config, env);
+  const store = firstGiven(env.LOCKD_STORE, serverValue(config, "store"));
+  if (!namesStore(provided) && store === undefined) return undefined;
+  const { readCredentials } = await import("../../security/client-credentials.ts");
+  const input: ConnectInput = {
+    ...provided,
+    flags: {
+      ...flags,
+      bundle: serverBundle,
+      ...(!namesStore(provided) && { store, inline: true }),
+    },
+    credentials: readCredentials(serverBundle),
+  };
+  const inline = await inlineStoreOf(input);
+  if (inline !== undefined) {
+    const { requireStore } = await import("../../client/admin/existing-store.ts");
+    try {
+      await requireStore(inline.store, inline.log);
+    } catch (error) {
+      if (namesStore(provided) || !isNotFound(error)) throw error;
+      return undefined;
+    }
+  }
+  const { lockd, mode, worksInline } = await connect(input);
+  try {
+    return { ...(await call(lockd)), location: locationText(mode), isServed: !worksInline() };
+  } finally {
+    await lockd.close();
+  }
+}
+
+function isNotFound(error: unknown): boolean {
+  return error instanceof LockdApiError && error.code === "not_found";
+}
+
+export function reachedLines({ location, server, isServed }: StoreReport): string[] {
+  const saved = `saved in the store: ${location}`;
+  if (!isServed) return [saved, "no server runs on it; each applies this when it starts"];
+  if (server === undefined) return [saved, "its server uses no TLS, so it refuses nobody"];
+  return [saved, `applied by its owner ${server}; a standby applies it before it serves a call`];
+}
+
+export const notInStoreNote =
+  "note: no store was changed, so servers with other bundles still accept this; for them, " +
+  "repeat the command with --store URL or --server URL";
+
+export function storeFailureNote(error: unknown): string {
+  const advice =
+    isNotFound(error) && (error as Error).message.includes("/v1/x/revocations")
+      ? "its server is an older release: revoke on each server's host, and send it SIGHUP"
+      : "repeat the command, or name a running server of the store with --server URL";
+  return `the store was not reached, so servers with other bundles may accept this; ${advice}`;
+}

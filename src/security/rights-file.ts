@@ -1,0 +1,125 @@
+/**
+ * The table of `--rights-file`, which gives rights to certificates that carry none of their own.
+ * Each line has an identity and then its rights; `#` begins a comment.
+ *
+ *     spiffe://example.org/shop/worker  orders=rw results=w
+ *     dns:locks-1.example.org           server
+ */
+import { readFileSync } from "node:fs";
+import { LockdConfigError } from "../api/errors.ts";
+import { orUndefined } from "../api/or-undefined.ts";
+import { reasonOf } from "../api/usage-error.ts";
+import { readText } from "../platform/bytes/text-encoding.ts";
+import { altNamesOf, rolesOf } from "./certificate.ts";
+import {
+  type Claims,
+  claimsFrom,
+  claimUris,
+  isClaimable,
+  type Perm,
+  perms,
+  wildcard,
+} from "./claims.ts";
+import { identitiesOf, identityText, isAmong, parseIdentity } from "./identities.ts";
+
+export interface Rights {
+  readonly claims: Claims;
+  /** A server may coordinate too. */
+  readonly role: "server" | "coordinator" | undefined;
+}
+
+export interface RightsTable {
+  readonly file: string;
+  readonly entries: readonly (Rights & { readonly identity: string })[];
+}
+
+/** A missing file is an error: it must not pass for an empty table. @throws invalid_bundle */
+export function readRightsFile(file: string): RightsTable {
+  try {
+    const lines = readText(readFileSync(file), file).split(/\r\n?|\n/);
+    return { file, entries: lines.flatMap((line, at) => entryIn(line, at + 1)) };
+  } catch (cause) {
+    const isMissing = (cause as NodeJS.ErrnoException).code === "ENOENT";
+    const problem = isMissing ? "not found; create it, or unset rights-file" : reasonOf(cause);
+    throw new LockdConfigError("invalid_bundle", `rights file ${file}: ${problem}`, { cause });
+  }
+}
+
+function entryIn(line: string, number: number): RightsTable["entries"] {
+  const wrong = (problem: string) => new Error(`line ${number}: ${problem}`);
+  const [, first, rest = ""] = /^\s*("(?:[^"\\]|\\.)*"|[^\s#]\S*)(.*)$/s.exec(line) ?? [];
+  if (first === undefined) return [];
+  const name = first.startsWith('"') ? orUndefined((): string => JSON.parse(first)) : first;
+  const identity = /^cn:"/i.test(first) ? undefined : parseIdentity(name ?? "");
+  if (identity === undefined) {
+    const forms = 'spiffe://DOMAIN/PATH, dns:NAME, ip:ADDRESS, cn:NAME or "cn:NAME WITH SPACES"';
+    throw wrong(`${identityText(first)} is no identity; write ${forms}`);
+  }
+  const words = rest.replace(/\s#.*/s, "").match(/[^\s,]+/g) ?? [];
+  const forms = "write NAMESPACE=r, =w or =rw (ALL for every namespace), coordinator or server";
+  if (words.length === 0) throw wrong(`${identityText(identity)} has no rights; ${forms}`);
+  const claims = words.flatMap((word): [string, Perm][] => {
+    if (word === "coordinator") return [];
+    if (word === "server") return [[wildcard, "rw"]];
+    const [, namespace = "", given] = /^(.*)=(.*)$/.exec(word) ?? [];
+    const perm = perms.find((one) => one === given);
+    if (perm === undefined || !isClaimable(namespace)) {
+      throw wrong(`${identityText(word)} is no right; ${forms}`);
+    }
+    return [[namespace === wildcard ? namespace : namespace.toLowerCase(), perm]];
+  });
+  return [{ identity, claims: claimsFrom(claims), role: strongestRole(words) }];
+}
+
+function strongestRole(roles: readonly unknown[]): Rights["role"] {
+  return (["server", "coordinator"] as const).find((role) => roles.includes(role));
+}
+
+/** The rights of all lines that name the certificate; undefined if there is none. */
+export function rightsOf(
+  table: RightsTable | undefined,
+  certificate: { readonly raw: Buffer },
+): Rights | undefined {
+  if (table === undefined) return undefined;
+  const identities = identitiesOf(certificate);
+  const entries = table.entries.filter(({ identity }) => isAmong(identity, identities));
+  if (entries.length === 0) return undefined;
+  return {
+    claims: claimsFrom(entries.flatMap(({ claims }) => [...claims])),
+    role: strongestRole(entries.map(({ role }) => role)),
+  };
+}
+
+export function isSameRights(one: Rights | undefined, other: Rights | undefined): boolean {
+  const text = (rights?: Rights) => rights && `${rights.role} ${claimUris(rights.claims)}`;
+  return text(one) === text(other);
+}
+
+/** The names that a server demands of the servers that it calls; undefined: any. */
+export function serverNamesIn(table: RightsTable | undefined): readonly string[] | undefined {
+  const listed = table?.entries.filter(({ role }) => role === "server");
+  return listed && ["spiffe://lockd/server/*", ...listed.map(({ identity }) => identity)];
+}
+
+/** Says how a certificate gets `right`, which is spelled as in the file. */
+export function rightsAdvice(
+  table: RightsTable | undefined,
+  certificate: { readonly raw: Buffer },
+  right: string,
+): string {
+  const [identity] = identitiesOf(certificate);
+  if (identity === undefined) return "it has no name that a rights file could list";
+  const file = table === undefined ? "a file for" : `${table.file},`;
+  const line = `${identityText(identity)} ${right}`;
+  return `add the line \`${line}\` to ${file} the server's --rights-file`;
+}
+
+/** What an operator should know if the server's certificate was not issued by lockd. */
+export function foreignCaRisk(leaf: { readonly raw: Buffer }, table: RightsTable | undefined) {
+  if (table !== undefined || rolesOf(altNamesOf(leaf).uris).length > 0) return undefined;
+  return {
+    effect:
+      "any server certificate of this CA can pass for a standby, and revoke or act for clients",
+    advice: `list this store's servers; for this one, ${rightsAdvice(table, leaf, "server")}`,
+  };
+}

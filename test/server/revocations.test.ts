@@ -1,0 +1,68 @@
+/** Revocations that are kept in the store, on an owner and its standby. */
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { expect, type TestContext, test } from "vitest";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
+import { credentialsIn } from "../../src/security/client-credentials.ts";
+import { type TestBundle, TestCa } from "../support/certificates.ts";
+import { Fleet } from "../support/fleet.ts";
+import { until } from "../support/until.ts";
+
+async function site(context: TestContext) {
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-revocations-"));
+  context.onTestFinished(() => rmSync(directory, { recursive: true }));
+  const ca = await TestCa.make();
+  const server = await ca.server();
+  const bundle = path.join(directory, "server.pem");
+  writeFileSync(bundle, server.pem);
+  const as = ({ pem }: TestBundle, { url }: { url: string }) => {
+    const lockd = new HttpLockd({ endpoints: url, credentials: credentialsIn(pem, "test") });
+    context.onTestFinished(() => lockd.close());
+    return lockd;
+  };
+  return { ca, server, as, settings: { bundle, ha: "concurrent" } };
+}
+
+const hungUp = { message: expect.stringContaining("lockd auth revoke --list") };
+
+test("owner, standby and later servers all refuse a revoked client", async (context) => {
+  const { ca, server, as, settings } = await site(context);
+  const [lost, other] = [await ca.client(), await ca.client()];
+  const fleet = new Fleet(context);
+  const [owner, standby] = [await fleet.start(settings), await fleet.start(settings)];
+  const connected = as(lost, owner);
+  await connected.status({ key: "k" });
+  await as(server, standby).revocations.add({ serials: [lost.serial] });
+  await expect(connected.status({ key: "k" })).rejects.toMatchObject(hungUp);
+  await until(() => standby.certificates?.material.denied.has(lost.serial) === true);
+  const later = await fleet.start(settings);
+  expect([standby.isActive(), later.certificates?.material.denied.size]).toEqual([false, 1]);
+  await Promise.all([later.stop(), owner.stop()]);
+  await as(other, standby).status({ key: "k" });
+  await expect(as(lost, standby).status({ key: "k" })).rejects.toMatchObject(hungUp);
+});
+
+test("only a server's certificate may revoke, and only serials", async (context) => {
+  const { ca, server, as, settings } = await site(context);
+  const owner = await new Fleet(context).start({ ...settings, "tc-disable-auth": "true" });
+  for (const bundle of [await ca.client({ ALL: "rw" }), await ca.tcClient()]) {
+    const revoking = as(bundle, owner).revocations.add({ serials: ["a"] });
+    await expect(revoking).rejects.toMatchObject({ code: "tc_forbidden" });
+  }
+  const { revocations } = as(server, owner);
+  await expect(revocations.add({ serials: ["a", "0B"] })).rejects.toThrow('"0B" must be');
+  expect((await revocations.list({})).serials).toEqual([]);
+});
+
+test("a restore adds the backup's revocations to the store's own", async (context) => {
+  const { ca, as, settings } = await site(context);
+  const lost = await ca.client();
+  const start = () => new Fleet(context).start(settings);
+  const [old, spare] = [await start(), await start()];
+  await old.lockd.revocations.add({ serials: [lost.serial] });
+  await spare.lockd.revocations.add({ serials: ["0"] });
+  await spare.lockd.backups.restore({}, await old.lockd.backups.save({}));
+  expect((await spare.lockd.revocations.list({})).serials).toEqual(["0", lost.serial]);
+  await expect(as(lost, spare).status({ key: "k" })).rejects.toMatchObject(hungUp);
+});
