@@ -13,7 +13,7 @@ import type { Telemetry } from "../engine/ports/telemetry.ts";
 import { observedStore, type StoreCall } from "./decorators/observed-store.ts";
 import { writeNothing } from "./decorators/store-with.ts";
 import { freeBytesMin } from "./disk/file-systems.ts";
-import type { StoreLocation } from "./store-location.ts";
+import type { Standby } from "./standby.ts";
 
 /** A write that failed is repeated this often, so that an idle server notices the recovery. */
 const probeMs = 5_000;
@@ -23,6 +23,9 @@ const rememberMs = 60_000;
 
 /** A restart is asked for once calls of one kind have got only `store_failed` for this long. */
 const failedMsMax = 30_000;
+
+/** A standby whose requests have been retried for this long reports its store as unavailable. */
+const retryMsMax = 5_000;
 
 /** The failures that concern the whole store, and not one object or a change of its owner. */
 const faultKinds = new Set(["full", "read_only", "unavailable", "failed", "replaced"]);
@@ -36,7 +39,7 @@ interface Failures extends Omit<StoreFault, "needsRestart"> {
 }
 
 interface Dependencies {
-  readonly place: StoreLocation;
+  readonly standby: Pick<Standby, "place" | "status">;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
 }
@@ -127,12 +130,21 @@ export class StoreFaults {
         const needsRestart = code === "store_failed" && lastMs - firstMs >= failedMsMax;
         return { code, detail, needsRestart };
       });
-    return faults.find(({ needsRestart }) => needsRestart) ?? faults[0] ?? this.#fullDisk();
+    const worst = faults.find(({ needsRestart }) => needsRestart) ?? faults[0];
+    return worst ?? this.#unreachable() ?? this.#fullDisk();
+  }
+
+  /** A poll may retry its requests for minutes before it fails. */
+  #unreachable(): StoreFault | undefined {
+    const { behindMs = 0, lastFailure: detail } = this.#deps.standby.status() ?? {};
+    if (this.#store !== undefined || detail === undefined || behindMs < retryMsMax)
+      return undefined;
+    return { code: "store_unavailable", detail, needsRestart: false };
   }
 
   /** The journal's files are allocated in advance, so writes go on for a while on a full disk. */
   #fullDisk(): StoreFault | undefined {
-    const { place } = this.#deps;
+    const { place } = this.#deps.standby;
     if (place.kind !== "sqlite") return undefined;
     const {
       blocks = 0,

@@ -1,4 +1,5 @@
 import { expect, test, vi } from "vitest";
+import type { LogStatus } from "../../src/engine/ports/shared-log.ts";
 import { StoreFailure, type StoreFailureKind } from "../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { writeNothing } from "../../src/storage/decorators/store-with.ts";
@@ -10,11 +11,13 @@ import { ManualClock } from "../support/manual-clock.ts";
 /** A store whose first write has failed, as all further ones do. */
 async function failing(kind: StoreFailureKind) {
   const [clock, inner] = [new ManualClock(), new MemoryStore()];
-  const faults = new StoreFaults({ place: { kind: "memory" }, clock, telemetry: silentTelemetry });
+  const log = { frame: 1, checkpoint: 0, owner: undefined, ownedUntilMs: 0, behindMs: 0 };
+  const standby = { place: { kind: "memory" } as const, status: vi.fn((): LogStatus => log) };
+  const faults = new StoreFaults({ standby, clock, telemetry: silentTelemetry });
   const apply = vi.spyOn(inner, "apply").mockRejectedValue(new StoreFailure(kind, "why"));
   const store = faults.watch(inner);
   await writeNothing(store);
-  return { clock, faults, apply, inner, store };
+  return { clock, faults, apply, inner, store, standby, log };
 }
 
 test("an idle server notices by itself that writes work again", async () => {
@@ -66,4 +69,13 @@ test("a read that failed once is forgotten, and a damaged record is no fault", a
   expect(faults.current()?.code).toBe("store_failed");
   await clock.advance(60_000);
   expect(faults.current()).toBeUndefined();
+});
+
+test("a standby reports a bucket that it keeps retrying, before its poll fails", async () => {
+  const { faults, standby, log } = await failing("passive");
+  faults.unwatch();
+  standby.status.mockReturnValue({ ...log, behindMs: 1_000, lastFailure: "503" });
+  expect(faults.current()).toBeUndefined();
+  standby.status.mockReturnValue({ ...log, behindMs: 5_000, lastFailure: "503" });
+  expect(faults.current()).toMatchObject({ code: "store_unavailable", detail: "503" });
 });

@@ -29,6 +29,8 @@ export interface LogStatus {
   readonly ownedUntilMs: number | undefined;
   /** Time since this process last saw the end of the log. */
   readonly behindMs: number;
+  /** Why a request is being retried just now. */
+  readonly lastFailure?: string | undefined;
 }
 
 /** The files in which one process keeps its copy of the log's records. */

@@ -114,7 +114,7 @@ class Node {
     const ownership = new Ownership({
       ...deps,
       standby,
-      faults: new StoreFaults({ place: location, clock, telemetry }),
+      faults: new StoreFaults({ standby, clock, telemetry }),
       telemetry,
       ha: effectiveHaOptions(location, options, telemetry),
       // A server may take the store at once from an owner with its own name. Process ids repeat in

@@ -231,6 +231,7 @@ export class LogHandle {
       owner,
       ownedUntilMs: owner && this.#lastFrameWrittenAt + owner.leaseMs,
       behindMs: Math.round(this.msSinceTail()),
+      lastFailure: this.node.requests.lastFailure,
     };
   }
 
