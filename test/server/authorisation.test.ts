@@ -67,6 +67,7 @@ const allowed: Readonly<Record<string, readonly Holder[]>> = {
   "write in all": [...unlimited, "narrowedAdmin"],
   "read and write somewhere": [...unlimited, "member", "neighbour", "narrowedAdmin"],
   "any somewhere": [...unlimited, ...readers, "writer", "member", "neighbour", "narrowedAdmin"],
+  "own server": ["ownServer"],
   coordinator: ["trustedCoordinator", "trustedReader", "trustedServer"],
   "server, coordinator, read and write in all": ["trustedServer"],
   "coordinator, read and write somewhere": ["trustedCoordinator", "trustedServer"],
@@ -105,7 +106,7 @@ test.each(Object.keys(holders) as Holder[])("every route, called by: %s", async 
     const sent = { method, ...(method === "POST" && { body }), ...asking };
     const refusal = await refusalOf(agent, url, sent);
     if (refusal === undefined) passed.push(`${route}: ${needs}`);
-    else if (!/^(coordinator|server)/.test(needs)) {
+    else if (!/^(coordinator|server|own server)/.test(needs)) {
       const isVoid = holder === "malformed";
       expect(refusal).toBe(isVoid ? "invalid_namespace_claims" : "namespace_forbidden");
     }
