@@ -14,6 +14,7 @@ const defaults = {
   bucket: "http://lockddev:lockddevpass@127.0.0.1:9000/lockd-data",
   server: "https://127.0.0.1:9341",
   bundle: path.join(import.meta.dirname, "out/client-1.pem"),
+  islands: path.join(import.meta.dirname, "islands.yaml"),
   metrics: "http://127.0.0.1:9464",
   jaeger: "http://127.0.0.1:16686",
   prometheus: "http://127.0.0.1:9090",
@@ -30,7 +31,7 @@ const requestMsMax = 30_000;
 const pauseMs = 200;
 
 function stepsOf(settings: Settings): Step[] {
-  const { bucket, server, metrics, jaeger, prometheus, grafana } = settings;
+  const { bucket, server, islands, metrics, jaeger, prometheus, grafana } = settings;
   const traceId = randomBytes(16).toString("hex");
   const soon = (check: () => Promise<unknown>) => () => repeat(check, Number(settings.wait) * 1000);
   const shows = (base: string, route: string, wanted: RegExp) =>
@@ -50,8 +51,13 @@ function stepsOf(settings: Settings): Step[] {
     ["lockd is ready", metrics, shows(metrics, "/readyz", /^/)],
     ["acquire, update and release over mTLS", server, () => updateOnce(settings, traceId)],
     ["the update is in the bucket", bucket, hasNewFrames],
+    ["a transaction commits on both islands", islands, soon(() => commitOnBoth(islands, traceId))],
     ["lockd counts the lease", metrics, shows(metrics, "/metrics", /^lockd_lease_acq.* [1-9]/m)],
-    ["Jaeger has the trace", jaeger, shows(jaeger, `/api/traces/${traceId}`, /lockd\.http\.acq/)],
+    [
+      "Jaeger has the trace",
+      jaeger,
+      shows(jaeger, `/api/v3/traces/${traceId}`, /lockd\.http\.acq/),
+    ],
     [
       "Prometheus scrapes lockd",
       prometheus,
@@ -61,22 +67,36 @@ function stepsOf(settings: Settings): Step[] {
   ];
 }
 
-async function updateOnce({ server, bundle }: Settings, traceId: string): Promise<void> {
-  if (!existsSync(bundle)) throw new Error(`${bundle} is missing; the service lockd-init makes it`);
-  // The caller's own settings must not send the update anywhere else.
+/** Runs lockd with these settings alone: the caller's own must not send an update elsewhere. */
+function lockdWith(settings: NodeJS.ProcessEnv) {
   const others = Object.entries(process.env).filter(([name]) => !name.startsWith("LOCKD_"));
-  const env = {
-    ...Object.fromEntries(others),
-    LOCKD_CONFIG_DIR: path.dirname(bundle),
-    LOCKD_CLIENT_SERVER: server,
-    LOCKD_CLIENT_BUNDLE: bundle,
-    TRACEPARENT: `00-${traceId}-${randomBytes(8).toString("hex")}-01`,
-  };
-  const lockd = async (words: readonly string[], input = ""): Promise<string> => {
+  const env = { ...Object.fromEntries(others), ...settings };
+  return async (words: readonly string[], input = ""): Promise<string> => {
     const running = promisify(execFile)(program, words, { env, timeout: 2 * requestMsMax });
     running.child.stdin?.on("error", () => {}).end(input);
     return (await running).stdout;
   };
+}
+
+async function commitOnBoth(config: string, mark: string): Promise<void> {
+  const lockd = lockdWith({ LOCKD_CONFIG: config, LOCKD_CONFIG_DIR: path.dirname(config) });
+  const key = "devenv-islands";
+  const script = `for on in a b; do "$0" set -k ${key} --island $on /mark=m${mark} || exit; done`;
+  await lockd(["run", key, "--island=a", `--also=${key}@b`, "--", "sh", "-c", script, program]);
+  for (const island of ["a", "b"]) {
+    const state = await lockd(["get", key, "--public", "--island", island]);
+    if (!state.includes(mark)) throw new Error(`${island} has not committed: ${state}`);
+  }
+}
+
+async function updateOnce({ server, bundle }: Settings, traceId: string): Promise<void> {
+  if (!existsSync(bundle)) throw new Error(`${bundle} is missing; the service lockd-init makes it`);
+  const lockd = lockdWith({
+    LOCKD_CONFIG_DIR: path.dirname(bundle),
+    LOCKD_CLIENT_SERVER: server,
+    LOCKD_CLIENT_BUNDLE: bundle,
+    TRACEPARENT: `00-${traceId}-${randomBytes(8).toString("hex")}-01`,
+  });
   const key = ["--key", "devenv-assure"];
   // Outwaits the lease of an earlier run that failed half-way.
   const acquire = ["acquire", ...key, "--ttl", "30s", "--block", "40s", "--json"];
@@ -137,7 +157,7 @@ async function assure(): Promise<number> {
     const flags = Object.keys(defaults).map((name) => [name, { type: "string" }] as const);
     const { values } = parseArgs({ options: Object.fromEntries(flags) });
     for (const [name, address, check] of stepsOf({ ...defaults, ...values })) {
-      doing = `"${name}" at ${URL.parse(address)?.origin ?? "an address that is no URL"}`;
+      doing = `"${name}" at ${URL.parse(address)?.origin ?? (existsSync(address) ? address : "an address that is no URL")}`;
       if (address !== "") await check();
       console.log(`${address === "" ? "skipped" : "ok     "} ${name}`);
     }

@@ -1,5 +1,5 @@
-# lockd with mutual TLS on MinIO, with traces, metrics, a board and PostgreSQL. For one developer's
-# machine: the passwords are public, so every port is published on 127.0.0.1 only.
+# Two islands of lockd with mutual TLS on MinIO, with traces, metrics, a board and PostgreSQL. For
+# one developer's machine: the passwords are public, so every port is published on 127.0.0.1 only.
 name: lockd-dev
 
 x-init: &init
@@ -28,6 +28,8 @@ x-settings: &settings
   LOCKD_METRICS_LISTEN: 0.0.0.0:9464
   LOCKD_ENABLE_PROFILING_METRICS: "true"
   LOCKD_OTLP_ENDPOINT: http://otel-collector:4318
+  LOCKD_TC_ALLOW_DEFAULT_CA: "true"
+  LOCKD_TC_REQUIRE_SPIFFE: "true"
   LOCKD_S3_ACCESS_KEY_ID: &minio-user lockddev
   LOCKD_S3_SECRET_ACCESS_KEY: &minio-password lockddevpass
 
@@ -48,10 +50,12 @@ services:
       <<: *settings
       LOCKD_STORE: s3://minio:9000/lockd-data?insecure=1&path-style=1
       LOCKD_SELF: https://lockd:9341
+      LOCKD_ISLAND_NAME: a
     volumes: ["config:/config"]
     ports: ["127.0.0.1:9341:9341", "127.0.0.1:9464:9464"]
     depends_on:
-      lockd-init: { condition: service_completed_successfully }
+      # Which also makes this island trust the other.
+      lockd-b-init: { condition: service_completed_successfully }
       minio-init: { condition: service_completed_successfully }
 
   minio:
@@ -96,26 +100,25 @@ services:
       retries: 30
 
   otel-collector:
-    image: docker.io/otel/opentelemetry-collector:0.111.0
+    image: docker.io/otel/opentelemetry-collector:0.165.0
     command: ["--config", "/etc/otel-collector.yaml"]
     volumes: ["./otel-collector.yaml:/etc/otel-collector.yaml:ro"]
     ports: ["127.0.0.1:4317:4317", "127.0.0.1:4318:4318", "127.0.0.1:13133:13133"]
     depends_on: [jaeger]
 
   jaeger:
-    image: docker.io/jaegertracing/all-in-one:1.62.0
+    image: docker.io/jaegertracing/jaeger:2.23.0
     environment:
-      COLLECTOR_OTLP_GRPC_HOST_PORT: 0.0.0.0:4317
-      MEMORY_MAX_TRACES: "50000"
+      JAEGER_LISTEN_HOST: 0.0.0.0
     ports: ["127.0.0.1:16686:16686"]
 
   prometheus:
-    image: docker.io/prom/prometheus:v2.55.1
+    image: docker.io/prom/prometheus:v3.16.0
     volumes: ["./prometheus:/etc/prometheus:ro"]
     ports: ["127.0.0.1:9090:9090"]
 
   grafana:
-    image: docker.io/grafana/grafana:11.3.0
+    image: docker.io/grafana/grafana:13.3.1
     environment:
       GF_SECURITY_ADMIN_USER: admin
       GF_SECURITY_ADMIN_PASSWORD: admin
@@ -129,30 +132,31 @@ services:
 
   lockd-b-init:
     <<: *init
-    profiles: [island-b]
     environment:
       LOCKD_CONFIG_DIR: /config
       DEVENV_HOST: lockd-b
       DEVENV_SERVER: https://127.0.0.1:9342
       DEVENV_OUT: /devenv/out/island-b
       DEVENV_USER: "1000:1000"
-    volumes: ["config-b:/config", ".:/devenv"]
-    # Which makes the folder above this one's.
+      DEVENV_PEER_CONFIG: /peer
+    volumes: ["config-b:/config", "config:/peer", ".:/devenv"]
+    # Which makes the other CA, and the folder above this one's.
     depends_on:
       lockd-init: { condition: service_completed_successfully }
 
   lockd-b:
     <<: *server
-    profiles: [island-b]
     environment:
       <<: *settings
       LOCKD_STORE: s3://minio:9000/lockd-data-b?insecure=1&path-style=1
       LOCKD_SELF: https://lockd-b:9341
+      LOCKD_ISLAND_NAME: b
+      LOCKD_JOIN: https://lockd-b:9341,https://lockd:9341
+      LOCKD_TC_ONLY_JOIN: "true"
     volumes: ["config-b:/config"]
     ports: ["127.0.0.1:9342:9341", "127.0.0.1:9465:9464"]
     depends_on:
-      lockd-b-init: { condition: service_completed_successfully }
-      minio-init: { condition: service_completed_successfully }
+      lockd: { condition: service_healthy }
 
 # They go together: the buckets are encrypted with the keys in the config volumes.
 volumes:

@@ -12,7 +12,7 @@ processors:
     timeout: 1s
 
 exporters:
-  otlp:
+  otlp_grpc:
     endpoint: jaeger:4317
     tls:
       insecure: true
@@ -27,4 +27,4 @@ service:
     traces:
       receivers: [otlp]
       processors: [batch]
-      exporters: [otlp]
+      exporters: [otlp_grpc]

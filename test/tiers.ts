@@ -114,6 +114,7 @@ export const longFiles = [
   "test/deploy/ci.test.ts",
   "test/deploy/schemas.test.ts",
   "test/deploy/systemd.test.ts",
+  "test/devenv/islands.test.ts",
   "test/docs/failover.test.ts",
   "test/sim/bank/bank-sim.test.ts",
   "test/sim/databases/databases-sim.test.ts",

@@ -92,7 +92,7 @@ describe("as processes", () => {
     context.onTestFinished(() => collector.stop());
     // Responds as Jaeger does, from the spans that the server really sent.
     const jaeger = createServer(({ url = "" }, response) => {
-      const spans = collector.spans.filter(({ traceId }) => url === `/api/traces/${traceId}`);
+      const spans = collector.spans.filter(({ traceId }) => url === `/api/v3/traces/${traceId}`);
       response.writeHead(spans.length > 0 ? 200 : 404).end(JSON.stringify(spans));
     });
     const [listen, metrics, traces] = [await freePort(), await freePort(), await freePort()];
@@ -122,7 +122,7 @@ describe("as processes", () => {
         `--bundle=${path.join(out, client)}`,
         `--metrics=http://${env.LOCKD_METRICS_LISTEN}`,
         `--jaeger=http://127.0.0.1:${traces}`,
-        ...["--prometheus=", "--grafana=", "--wait=120"],
+        ...["--prometheus=", "--grafana=", "--islands=", "--wait=120"],
       ]);
     const [writer, stranger] = await Promise.all([assure("client-1.pem"), assure("client-4.pem")]);
     expect(writer, writer.stderr + server.stderr()).toMatchObject({ code: 0 });
