@@ -27,6 +27,9 @@ const componentMax = 200;
 
 const shards = 256;
 
+/** An upload that has written nothing for this long is given up, also without a server. */
+const stalledUploadMs = 24 * 3_600_000;
+
 export class ContentFiles {
   readonly #root: string;
   readonly #temporary: string;
@@ -81,9 +84,13 @@ export class ContentFiles {
 
   /**
    * Lists the names with a prefix shard by shard, reading only the directories that the page needs.
-   * The cursor is `<shard>/<last name>`.
+   * The cursor is `<shard>/<last name>`. The first page also removes abandoned uploads, which have
+   * no name under which a sweep could delete them.
    */
   async list(prefix: string, { after, limit }: PageOptions): Promise<StreamPage> {
+    if (after === undefined) {
+      await removeAbandoned(this.#temporary, Date.now(), stalledUploadMs).catch(this.#failed);
+    }
     const cut = after?.indexOf("/") ?? -1;
     const afterShard = after?.slice(0, cut);
     const afterName = after?.slice(cut + 1);

@@ -66,13 +66,21 @@ async function fill(
   }
 }
 
-/** Removes the temporary files of processes that crashed. */
-export async function removeAbandoned(temporaries: string, nowMs: number): Promise<void> {
+/**
+ * Removes the temporary files of processes that crashed. With `ageMs`, only their age counts: the
+ * id of a process in another container says nothing here.
+ */
+export async function removeAbandoned(
+  temporaries: string,
+  nowMs: number,
+  ageMs?: number,
+): Promise<void> {
   for (const name of await entriesOf(temporaries)) {
     const file = path.join(temporaries, name);
     const { mtimeMs = nowMs } = (await stat(file).catch(() => undefined)) ?? {};
     const owner = Number(name.split("-")[0]);
-    if (nowMs - mtimeMs > temporaryAgeMs || !isAlive(owner)) await rm(file, { force: true });
+    const isDead = ageMs === undefined && !isAlive(owner);
+    if (nowMs - mtimeMs > (ageMs ?? temporaryAgeMs) || isDead) await rm(file, { force: true });
   }
 }
 

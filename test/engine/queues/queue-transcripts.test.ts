@@ -61,6 +61,8 @@ class Stage {
       case "redrive":
         await this.#world.engine.queues.redrive({ queue, all: true });
         return [];
+      case "sweep":
+        return this.#sweep(args.has("racing-redrive"));
       case "counts":
         return this.#counts();
       case "watch":
@@ -88,7 +90,7 @@ class Stage {
         dedupeKey: args.get("key"),
         dedupeWindowSeconds: numberOf(args, "window"),
       },
-      Buffer.from(text),
+      Buffer.from(text.padEnd(numberOf(args, "bytes") ?? 0)),
     );
     await settled();
     if (answer.duplicate) return [`  duplicate of ${this.#ids.get(answer.messageId)}`];
@@ -125,7 +127,9 @@ class Stage {
     const name = `d${this.#count}`;
     const { messageId, leaseId, fencingToken, metaEtag, txnId } = delivery;
     this.#deliveries.set(name, { queue, messageId, leaseId, fencingToken, metaEtag, txnId });
-    const text = Buffer.from(delivery.payload as Uint8Array).toString();
+    const { payload } = delivery;
+    const text =
+      payload instanceof Uint8Array ? Buffer.from(payload).toString() : this.#ids.get(messageId);
     const { attempts, failureAttempts, visibilityTimeoutSeconds } = delivery;
     const failures = failureAttempts === 0 ? "" : ` failures=${failureAttempts}`;
     return (
@@ -176,6 +180,26 @@ class Stage {
       const text = this.#ids.get(messageId) ?? "?";
       return `  ${text} attempts=${attempts} failures=${failureAttempts} ${why}`;
     });
+  }
+
+  /** A command's turn at the sweep; prints what the queue then has in the store. */
+  async #sweep(racesRedrive: boolean): Promise<readonly string[]> {
+    const { engine, store } = this.#world;
+    const { getMany } = store;
+    store.getMany = async (names) => {
+      store.getMany = getMany;
+      const first = await store.getMany(names.slice(0, 1));
+      if (racesRedrive) await engine.queues.redrive({ queue, all: true });
+      return [...first, ...(await store.getMany(names.slice(1)))];
+    };
+    await engine.sweepShared();
+    store.getMany = getMany;
+    const names = [...store.objects.keys(), ...store.streams.keys()];
+    const kinds = { messages: "m/", dead: "x/", groups: "g/", keys: "d/", payloads: "p/" };
+    const counts = Object.entries(kinds).map(
+      ([kind, prefix]) => `${kind}=${names.filter((name) => name.startsWith(prefix)).length}`,
+    );
+    return [`  ${counts.join(" ")}`];
   }
 
   async #counts(): Promise<readonly string[]> {

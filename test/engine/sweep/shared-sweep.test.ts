@@ -94,24 +94,6 @@ test("an orphan goes when another process sees it a day later", async () => {
   expect([store.streams.size, (await readSweepRecord(store)).record.orphans]).toEqual([0, []]);
 });
 
-test("a dead letter redriven between the reads of each look keeps its payload", async () => {
-  const { engine, store, sweepAfter } = world();
-  const { messageId } = await engine.queues.enqueue({ queue, maxAttempts: 1 }, large);
-  const getMany = store.getMany.bind(store);
-  for (const pauseMs of [0, orphanDayMs]) {
-    await engine.queues.nack(await take(engine));
-    store.getMany = async ([message = "", letter = ""]) => {
-      store.getMany = getMany;
-      const first = await store.get(message);
-      await engine.queues.redrive({ queue, messageId });
-      return [first, await store.get(letter)];
-    };
-    await sweepAfter(pauseMs);
-    expect((await engine.queues.stats({ queue })).available).toBe(true);
-  }
-  expect(store.streams.size).toBe(1);
-});
-
 test.each<[string, (engine: Engine) => Promise<() => Promise<unknown>>]>([
   ["an enqueue", async (engine) => () => engine.queues.enqueue({ queue }, large)],
   [

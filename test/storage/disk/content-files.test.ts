@@ -1,5 +1,5 @@
 /** Large bodies: syncs that begin while a body is still being written. */
-import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -134,4 +134,19 @@ test("a body whose size cannot be read is closed again", async () => {
   });
   await expect(content.read("one")).rejects.toMatchObject({ kind: "failed" });
   expect(handles.map(({ fd }) => fd)).toEqual([-1]);
+});
+
+test("a listing removes uploads that stopped a day ago, and no others", async () => {
+  const directory = directoryOf();
+  const temporaries = path.join(directory, "content", "tmp");
+  mkdirSync(temporaries, { recursive: true });
+  for (const hours of [23, 25]) {
+    // No process has this id.
+    const file = path.join(temporaries, `99999999-${hours}`);
+    const written = new Date(Date.now() - hours * 3_600_000);
+    writeFileSync(file, "half");
+    utimesSync(file, written, written);
+  }
+  await new ContentFiles(directory).list("", { limit: 1 });
+  expect(readdirSync(temporaries)).toEqual(["99999999-23"]);
 });

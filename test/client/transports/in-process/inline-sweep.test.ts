@@ -1,0 +1,35 @@
+/** Commands on a real directory take turns at the sweep. */
+import { expect, test } from "vitest";
+import { sweepFindings } from "../../../../src/cli/doctor/sweep-findings.ts";
+import { encodeJsonRecord } from "../../../../src/engine/records/envelope.ts";
+import {
+  readSweepRecord,
+  type SweepRecord,
+  sweepRecordName,
+} from "../../../../src/engine/sweep/shared-sweep.ts";
+import { openStore } from "../../../../src/storage/open.ts";
+import { localLockd, request, storeDirectory } from "./local-fixture.ts";
+
+test("a run that is due is made by a command that writes, and clears a failure", async () => {
+  const directory = await storeDirectory();
+  const target = { store: `disk://${directory}`, encryption: {} };
+  const command = async (verb: "status" | "acquire", key: string) => {
+    const { lockd } = localLockd(directory);
+    await lockd[verb]({ ...request, key });
+    await lockd.close();
+  };
+  await command("status", "a");
+  const store = await openStore(target.store, { accessMode: "shared" });
+  // A new store has nothing to sweep.
+  expect((await readSweepRecord(store)).record.dueMs).toBeGreaterThan(Date.now());
+  const failed: SweepRecord = { dueMs: 0, failure: { atMs: Date.now(), error: "no space" } };
+  const bytes = encodeJsonRecord({ letter: "W", noun: "" }, failed);
+  await store.apply([{ kind: "put", name: sweepRecordName, bytes, when: { kind: "any" } }]);
+  await store.close();
+  await command("status", "a");
+  expect(await sweepFindings(target)).toMatchObject([
+    { level: "warn", text: expect.stringContaining("no space") },
+  ]);
+  await command("acquire", "b");
+  expect(await sweepFindings(target)).toEqual([]);
+});
