@@ -4,7 +4,7 @@
  * nothing; engine, store and HTTP code are loaded when they are first needed.
  */
 
-import type { BundleOptions, Credentials } from "./api/credentials.ts";
+import type { BundleOptions, CertificateOptions, Credentials } from "./api/credentials.ts";
 import { LockdConfigError } from "./api/errors.ts";
 import type { Lockd as Transport } from "./api/lockd.ts";
 import { clientOver } from "./client/client.ts";
@@ -13,6 +13,7 @@ import { checkOptions, invalidOption, isObject } from "./client/guard/argument-c
 import { atCaller } from "./client/guard/guard.ts";
 import {
   bundleOptions,
+  certificateOptions,
   clientOptions,
   type OptionKinds,
   sessionOptions,
@@ -22,6 +23,7 @@ import { parseEndpoints } from "./client/transports/http/endpoints.ts";
 import { HttpLockd } from "./client/transports/http/http-lockd.ts";
 import type { ClientOptions, LockdClient, SessionOptions } from "./client/types.ts";
 import { activeTraceContext } from "./platform/trace-context.ts";
+import { expandPath } from "./security/bundle-file.ts";
 import {
   namedBundle,
   namedBundleText,
@@ -32,7 +34,7 @@ import type { BlobSettings } from "./storage/blobs/blob-settings.ts";
 
 /** The protocol's types for cluster members and the election, as `TcApi` uses them. */
 export type * as clusterWire from "./api/cluster.ts";
-export type { BundleOptions, Credentials } from "./api/credentials.ts";
+export type { BundleOptions, CertificateOptions, Credentials } from "./api/credentials.ts";
 export * from "./api/errors.ts";
 export { isValidCorrelationId } from "./api/header-value.ts";
 /** The protocol's types for islands and voters, as `TcApi` uses them. */
@@ -152,7 +154,9 @@ export interface OpenOptions extends SessionOptions, BundleOptions {
   /** How to reach a bucket. Credentials come from the environment, or from `env` in here. */
   blobs?: BlobSettings | undefined;
   /** Presented to a server that owns a shared store and uses mutual TLS. */
-  clientBundle?: BundleOptions | undefined;
+  clientBundle?: CertificateOptions | undefined;
+  /** Path of a file of `lockd auth new storage-key`, in place of a server bundle. */
+  storageKeyPath?: string | undefined;
   /** Largest state in bytes. Default: 100 MiB. */
   jsonBytesMax?: number | undefined;
   /** Lease time in ms when a renewal names none. Default: 30 000. */
@@ -166,7 +170,8 @@ const openOptions = {
   ...bundleOptions,
   store: "text",
   blobs: "object",
-  clientBundle: bundleOptions,
+  clientBundle: certificateOptions,
+  storageKeyPath: "text",
   jsonBytesMax: "number",
   defaultTtlMs: "ms",
   maxTtlMs: "ms",
@@ -214,6 +219,7 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
     bundleAdvice: "an owner with mutual TLS needs the option clientBundle",
   };
   const encryption = {
+    keyFile: options.storageKeyPath && expandPath(options.storageKeyPath, process.env),
     bundle: namedBundleText(options),
     defaultBundle: `${process.env.LOCKD_CONFIG_DIR || "~/.lockd"}/server.pem`,
   };

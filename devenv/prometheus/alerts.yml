@@ -65,9 +65,9 @@ groups:
         annotations:
           summary: "the index of {{ $labels.lockd_namespace }} on {{ $labels.instance }} is a minute behind"
       - alert: LockdCertificateExpires
-        expr: lockd_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        expr: lockd_certificate_warning_timestamp_seconds < time()
         annotations:
-          summary: "the {{ $labels.lockd_certificate_kind }} certificate of {{ $labels.instance }} expires within 30 days"
+          summary: "the {{ $labels.lockd_certificate_kind }} certificate of {{ $labels.instance }} expires soon"
       - alert: LockdRefusesRights
         expr: increase(lockd_http_errors_total{lockd_error_code=~"namespace_forbidden|invalid_namespace_claims|tc_forbidden"}[5m]) > 0
         for: 15m

@@ -16,7 +16,7 @@ const valueNames: readonly (readonly [RegExp, string])[] = [
   [/^(limit|max|count|seconds|clients|parallel|priority|concurrency|prefetch|retries|slots)$/, "N"],
   [/(attempts|deliveries|token|version|bytes|consumers|streams|size|samples|ops|apply)$/, "N"],
   [/(threshold|multiplier|code)$/, "N"],
-  [/^(config|jsonl|output|replace|ca)$|(^|-)(in|out|bundle|path)$/, "FILE"],
+  [/^(config|jsonl|output|replace|ca|tls-(cert|key|ca))$|(^|-)(in|out|bundle|path)$/, "FILE"],
   [/(^|-)dir(ectory)?$/, "DIR"],
   [/(^|-)(endpoint|server|store|self|join)$/, "URL"],
   [/listen$/, "ADDRESS"],

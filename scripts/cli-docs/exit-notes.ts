@@ -107,7 +107,10 @@ const notesByCommand: Readonly<Record<string, Notes>> = {
   tui: { 2: "no terminal (without `--once`), or a wrong flag or value", ...interrupted },
   serve: { 0: "ended by SIGTERM or SIGINT after draining", 8: "the store cannot be served" },
   ...Object.fromEntries(
-    ["ca", "server", "client", "tcclient"].map((kind) => [`auth:new:${kind}`, { 4: fileExists }]),
+    ["ca", "server", "client", "tcclient", "storage-key"].map((kind) => [
+      `auth:new:${kind}`,
+      { 4: fileExists },
+    ]),
   ),
   "auth:revoke": {
     1: "not every server bundle could be changed; or another failure",

@@ -1,6 +1,9 @@
 /** Selects a bundle: one PEM file with a certificate, its private key and its CA's certificate. */
 export interface BundleOptions {
-  /** Path of the bundle, read once; a leading `~/`, `$VAR` and `${VAR}` are expanded. */
+  /**
+   * Path of the bundle, which a client reads again when it changes. A leading `~/`, `$VAR` and
+   * `${VAR}` are expanded.
+   */
   bundlePath?: string | undefined;
   /** False uses `bundlePath` without expanding it. Default true. */
   bundlePathExpand?: boolean | undefined;
@@ -11,6 +14,16 @@ export interface BundleOptions {
    * separated by commas. Default: any server certificate of the bundle's CA is accepted.
    */
   serverName?: string | undefined;
+}
+
+/** A bundle, or separate files for certificate, key and CA; these too are read when they change. */
+export interface CertificateOptions extends BundleOptions {
+  /** Path of the client's certificate, which intermediate CAs may follow. */
+  tlsCertPath?: string | undefined;
+  /** Path of its private key. */
+  tlsKeyPath?: string | undefined;
+  /** Path of the CAs whose servers are trusted. */
+  tlsCaPath?: string | undefined;
 }
 
 /** The contents of a client bundle. Plain data, so that it can be passed to a worker thread. */
@@ -31,6 +44,10 @@ export interface Credentials {
   readonly wantsServerRole?: boolean;
   /** The server's certificate must have one of these names, such as `dns:locks.example.org`. */
   readonly serverNames?: readonly string[] | undefined;
+  /** The version of the files of `source` that was read; undefined if there are none to watch. */
+  readonly fileStamp?: string | undefined;
+  /** The CAs in `tls.ca` that do not come from those files. */
+  readonly otherCas?: readonly string[] | undefined;
   /** PEM texts as `node:tls` takes them. `key` is the private key: keep it out of logs. */
   readonly tls: {
     readonly ca: string[];

@@ -731,7 +731,7 @@ export const errorRegistry = {
   ),
   invalid_bundle: misuse(
     "a certificate bundle is missing, unreadable or incomplete",
-    "look at it with `lockd auth inspect`, or issue one with `lockd auth new`",
+    "look at it with `lockd auth inspect`, or get a new one from whoever issued it",
   ),
   no_client_bundle: local(
     exitCodes.denied,
@@ -740,7 +740,7 @@ export const errorRegistry = {
   ),
   store_encrypted: rejected(
     "the store or backup is encrypted, and its key was not found",
-    "name the server bundle that holds its key with --bundle",
+    "name its key with --storage-key-file (a key file or ca.pem), or a server bundle with --bundle",
     { exit: exitCodes.usage },
   ),
   encrypt_unfinished: localUnavailable(

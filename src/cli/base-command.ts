@@ -10,6 +10,7 @@ import { type Connection, connect } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
 import { noteEnvFile } from "./connection/env-file.ts";
 import type { ConnectInput } from "./connection/mode.ts";
+import { bundleOfTlsFlags } from "./connection/tls-files.ts";
 import { globalFlags } from "./flags.ts";
 import { normalizeArgv, parseFailure } from "./grammar.ts";
 import {
@@ -219,6 +220,12 @@ export abstract class BaseCommand {
       ...unguardedValues(parsed.flags, defined),
       ...switchesIn(process.env, defined, typed),
     };
+    // For a server the three flags are settings, which may also come from its config file.
+    const bundle = "listen-proto" in defined ? undefined : bundleOfTlsFlags(flags, process.env);
+    if (bundle !== undefined) {
+      Object.assign(flags, { bundle });
+      typed.add("bundle");
+    }
     if (!own.includes("--json")) warnOfEmpty(own, defined);
     const { id } = this.context;
     const retryMode = retryModeOf(id, typed);

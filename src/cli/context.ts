@@ -7,6 +7,7 @@ import { parseEndpoints } from "../client/transports/http/endpoints.ts";
 import { expandHome } from "../platform/home-directory.ts";
 import { withoutSecrets } from "../platform/text.ts";
 import { firstGiven, parseWhole } from "../platform/values.ts";
+import { filesOfBundle } from "../security/separate-files.ts";
 import {
   activeContext,
   type Context,
@@ -68,8 +69,13 @@ function typedSettings(flags: FlagValues, typed: ReadonlySet<string>): Context {
   // The context is used from other directories.
   if (settings.bundle !== undefined) {
     settings.bundle = path.resolve(expandHome(settings.bundle, process.env));
-    if (!existsSync(settings.bundle)) throw new UsageError(`there is no bundle ${settings.bundle}`);
+    const files = filesOfBundle(settings.bundle);
+    const missing = files.find((file) => !existsSync(file));
+    const what = files.length > 1 ? "file" : "bundle";
+    if (missing !== undefined) throw new UsageError(`there is no ${what} ${missing}`);
   }
+  const keyFile = settings["storage-key-file"];
+  if (keyFile) settings["storage-key-file"] = path.resolve(expandHome(keyFile, process.env));
   if (settings.retries !== undefined) parseWhole(settings.retries, "--retries", -1);
   return settings;
 }

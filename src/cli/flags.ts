@@ -69,6 +69,14 @@ export const globalFlags = inGlobalGroup({
     env: "LOCKD_CLIENT_SERVER_NAME",
     description: "DNS name or SPIFFE id that the server's certificate must have; A,B for either",
   }),
+  "tls-cert": Flags.string({
+    description: "client certificate, in place of a bundle [env: LOCKD_CLIENT_TLS_CERT]",
+  }),
+  "tls-key": Flags.string({ description: "its private key [env: LOCKD_CLIENT_TLS_KEY]" }),
+  "tls-ca": Flags.string({ description: "the CAs of the servers [env: LOCKD_CLIENT_TLS_CA]" }),
+  "storage-key-file": Flags.string({
+    description: "without a server: the store's encryption key [env: LOCKD_STORAGE_KEY_FILE]",
+  }),
   "disable-storage-encryption": Flags.boolean({
     description: "without a server: create a new store unencrypted, even with a server bundle",
     allowNo: true,

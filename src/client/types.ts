@@ -1,5 +1,5 @@
 /** The library's public types for a client, its options, and what is handed a client. */
-import type { BundleOptions } from "../api/credentials.ts";
+import type { CertificateOptions } from "../api/credentials.ts";
 import type { Lockd } from "../api/lockd.ts";
 import type { CommonOptions, ServerOptions } from "../platform/client-ports.ts";
 import type { Call, InNamespace } from "./call-types.ts";
@@ -210,7 +210,7 @@ export interface SessionOptions extends CommonOptions {
 }
 
 /** The options of `createClient`. */
-export interface ClientOptions extends SessionOptions, ServerOptions, BundleOptions {
+export interface ClientOptions extends SessionOptions, ServerOptions, CertificateOptions {
   /**
    * Replaces HTTP as the transport, for example by an engine in this process. The client closes it.
    */

@@ -9,7 +9,7 @@ const timeoutDefault = "5s";
 export default class Doctor extends BaseCommand {
   static override summary = "Check this setup for problems, and suggest fixes";
   static override description =
-    "Checks versions, config file, permissions, bundles (expiry within 30 days, rights, " +
+    "Checks versions, config file, permissions, bundles (expiry, rights, " +
     "revocation), the store (with verify store, encryption and its keys, file system, space, " +
     "speed of a synced write, socket; of a shared log also who owns it and whether that server " +
     "responds) or the servers that commands would use (latency, version, clock, owner or standby " +

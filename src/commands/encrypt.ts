@@ -16,7 +16,8 @@ import { logOptionsOf } from "../cli/store/store-options.ts";
 export default class Encrypt extends BaseCommand {
   static override summary = "Encrypt a plaintext store, or finish a rotation of its key";
   static override description =
-    "Encrypts everything in the store with the storage key of the server bundle (--bundle, " +
+    "Encrypts everything in the store with the key of --storage-key-file, or else that of the " +
+    "server bundle (--bundle, " +
     "LOCKD_BUNDLE, the config file, or <config-dir>/server.pem) and erases what is left of old " +
     "data. Stop the store's server first; nobody can use the store during a conversion. It may " +
     "be interrupted and run again. In a bucket or a shared directory, old data can be erased " +
@@ -37,8 +38,8 @@ export default class Encrypt extends BaseCommand {
       throw new UsageError("encrypt works on the store itself; run it where that is, with --store");
     }
     const store = mode.storeUrl;
-    const { bundle, "disable-storage-encryption": disabled } = flags;
-    const encryption = commandEncryption({ bundle, disabled, env, config });
+    const { bundle, "storage-key-file": keyFile, "disable-storage-encryption": disabled } = flags;
+    const encryption = commandEncryption({ bundle, keyFile, disabled, env, config });
     const progress = progressMode(flags);
     const signal = this.interruptible();
     const log = await logOptionsOf(store, config, env);

@@ -7,8 +7,8 @@ export default class Serve extends BaseCommand {
   static override summary = "Serve a store over HTTP, with mTLS if there is a server bundle";
   static override description =
     "Owns the store until SIGTERM or SIGINT, then drains and exits 0. Commands on this machine " +
-    "that use the same disk store find the server by themselves. SIGHUP applies revocations " +
-    "and the trust directory.";
+    "that use the same disk store find the server by themselves. It reads its certificates, " +
+    "denylist, rights and trust directory again when they change, and on SIGHUP.";
   static override examples = [
     "lockd serve --store disk:///var/lib/lockd",
     "lockd serve --bootstrap /etc/lockd --store disk:///var/lib/lockd",

@@ -1,12 +1,20 @@
 /** Finds and reads bundle files. The readers throw `invalid_bundle`. */
-import { readdirSync, readFileSync, statSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { homeDirectory } from "../platform/home-directory.ts";
-import { mainCertificate, parseCaBundle, parseClientBundle, parseServerBundle } from "./bundle.ts";
+import {
+  certificatesIn,
+  chainHeaders,
+  mainCertificate,
+  parseCaBundle,
+  parseClientBundle,
+  parseServerBundle,
+} from "./bundle.ts";
 import { kindOf } from "./certificate.ts";
-import { invalidBundle, parsePem } from "./pem.ts";
+import { formatPem, invalidBundle, parsePem } from "./pem.ts";
+import { filesOfBundle, isSeparate } from "./separate-files.ts";
 
 /** Room for half a million revoked serials; a larger file was named by mistake. */
 const bundleBytesMax = 16 * 1024 ** 2;
@@ -36,15 +44,44 @@ export function expandPath(text: string, env: NodeJS.ProcessEnv): string {
 
 /** The bytes of a bundle of this kind. @throws invalid_bundle */
 export function readBundleFile(file: string, kind: "ca" | "server" | "client"): Buffer {
+  if (isSeparate(file)) return joinedFiles(file);
+  const advice = `run 'lockd auth new ${kind}'${kind === "ca" ? caElsewhere : ""}`;
+  return readPemFile(file, "bundle", ` (${advice})`);
+}
+
+/** `what` names the file in errors, and `ifMissing` ends one. @throws invalid_bundle */
+export function readPemFile(file: string, what: string, ifMissing = ""): Buffer {
   try {
     if (statSync(file).size > bundleBytesMax) throw new Error("it is too large to be one");
     return readFileSync(file);
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
-    const advice = `run 'lockd auth new ${kind}'${kind === "ca" ? caElsewhere : ""}`;
-    const problem = code === "ENOENT" ? `not found (${advice})` : `cannot be read: ${message}`;
-    throw new LockdConfigError("invalid_bundle", `bundle ${file} ${problem}`, { cause });
+    const problem = code === "ENOENT" ? `not found${ifMissing}` : `cannot be read: ${message}`;
+    throw new LockdConfigError("invalid_bundle", `${what} ${file} ${problem}`, { cause });
   }
+}
+
+/** Separate files as one bundle. Each gives only its own part, so one file may serve as several. */
+function joinedFiles(name: string): Buffer {
+  const [certFile = "", keyFile = "", caFile = ""] = filesOfBundle(name);
+  const blocksOf = (file: string, what: string, label: string) => {
+    const all = parsePem(readPemFile(file, `the ${what} file`), file);
+    const found = all.filter((block) => block.label.endsWith(label));
+    if (found.length > 0) return found;
+    throw invalidBundle(file, `it is named as the ${what} file, but has no ${label} block`);
+  };
+  const own = blocksOf(certFile, "certificate", "CERTIFICATE");
+  const keys = blocksOf(keyFile, "key", "PRIVATE KEY");
+  const cas = blocksOf(caFile, "CA", "CERTIFICATE").filter(
+    (block) => certificatesIn([block], caFile)[0]?.ca,
+  );
+  const presented = own.map((block) => ({ ...block, headers: chainHeaders }));
+  return Buffer.from(formatPem([...presented, ...keys, ...cas]));
+}
+
+/** True if the file, or any file of a separate bundle, exists. */
+export function bundleExists(name: string): boolean {
+  return filesOfBundle(name).some(existsSync);
 }
 
 /** The files `<prefix>*.pem` of a directory, in order; none if it cannot be listed. */
@@ -60,7 +97,7 @@ const piped = new Map<string, Buffer>();
 
 function bytesOf(file: string, family: BundleFamily): Buffer {
   const bytes = piped.get(file) ?? readBundleFile(file, family);
-  if (!statSync(file).isFile()) piped.set(file, bytes);
+  if (!isSeparate(file) && !statSync(file).isFile()) piped.set(file, bytes);
   return bytes;
 }
 

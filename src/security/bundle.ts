@@ -6,6 +6,9 @@ import { isDescriptorOf, type StorageKeys, storageKeysIn, storageLabels } from "
 
 export const denylistLabel = "LOCKD DENYLIST";
 
+/** Marks the block of an intermediate CA that is presented, but not trusted for that reason. */
+export const chainHeaders = { Use: "chain" } as const;
+
 interface BundleSource {
   /** The file's path, or another name for the bundle in messages. */
   readonly source: string;
@@ -28,6 +31,16 @@ export interface ServerBundle extends ClientBundle {
   readonly storageKeys: StorageKeys | undefined;
   /** Older bundles carry the CA's private key, which a server has no need of. */
   readonly hasCaKey: boolean;
+}
+
+/** The kinds of key that lockd makes and signs with. */
+export const keyTypes = ["ed25519", "p256"] as const;
+
+export type KeyType = (typeof keyTypes)[number];
+
+export function keyTypeOf(key: KeyObject): KeyType | undefined {
+  if (key.asymmetricKeyType === "ed25519") return "ed25519";
+  return key.asymmetricKeyDetails?.namedCurve === "prime256v1" ? "p256" : undefined;
 }
 
 export interface CaBundle extends BundleSource {
@@ -59,7 +72,7 @@ export function parseCaBundle(content: string | Uint8Array, source: string): CaB
   const cas = contents.certificates.filter(({ ca }) => ca);
   for (const certificate of cas) {
     const key = keyOf(certificate, contents);
-    if (key?.asymmetricKeyType !== "ed25519") continue;
+    if (key === undefined || keyTypeOf(key) === undefined) continue;
     return {
       source,
       blocks: contents.blocks,
@@ -68,7 +81,8 @@ export function parseCaBundle(content: string | Uint8Array, source: string): CaB
       storageKeys: storageKeysOf(contents, cas),
     };
   }
-  throw invalidBundle(source, "it is not a CA; that needs a CA certificate and its Ed25519 key");
+  const needed = "a CA certificate and its Ed25519 or P-256 key";
+  throw invalidBundle(source, `it is not a CA; that needs ${needed}`);
 }
 
 /** The certificates among the blocks. @throws invalid_bundle */
@@ -96,6 +110,8 @@ export function tlsOptionsOf({ leaf, chain, key, cas }: ClientBundle) {
     cert: [leaf, ...chain].join(""),
     key: key.export({ type: "pkcs8", format: "pem" }),
     ca: cas.map(String),
+    // An intermediate CA is trusted even without its root.
+    allowPartialTrustChain: true,
     minVersion: "TLSv1.2",
   } as const;
 }
@@ -132,14 +148,34 @@ function keyOf(certificate: X509Certificate, { keys }: PemContents): KeyObject |
 
 function leafBundle(contents: PemContents, kind: "client" | "server"): ClientBundle {
   const { source, blocks, certificates, keys } = contents;
-  const [leaf, ...chain] = certificates.filter(({ ca }) => !ca);
-  const [ca, ...otherCas] = certificates.filter(({ ca }) => ca);
+  const [leaf, ...others] = certificates.filter(({ ca }) => !ca);
+  const trusted = blocks.filter(({ headers }) => headers.Use !== chainHeaders.Use);
+  const [ca, ...otherCas] = certificatesIn(trusted, source).filter(({ ca }) => ca);
   if (leaf === undefined) throw invalidBundle(source, `it has no ${kind} certificate`);
   if (ca === undefined) throw invalidBundle(source, "it has no CA certificate");
   if (keys.length === 0) throw invalidBundle(source, "it has no private key");
   const key = keyOf(leaf, contents);
   if (key === undefined) throw invalidBundle(source, `unable to match ${kind} key and certificate`);
+  const chain = [...others, ...intermediatesOf(leaf, certificates)];
   return { source, blocks, leaf, chain, key, cas: [ca, ...otherCas] };
+}
+
+/** The leaf's issuer, that one's issuer and so on, without the root. */
+function intermediatesOf(leaf: X509Certificate, all: readonly X509Certificate[]) {
+  const candidates = all.filter((one) => one.ca && !one.checkIssued(one));
+  const path = [leaf];
+  for (const last of path) {
+    const next = issuerAmong(candidates, last);
+    if (next !== undefined && !path.includes(next)) path.push(next);
+  }
+  return path.slice(1);
+}
+
+/** The CA that signed the certificate. If that CA was renewed, the version that expires last. */
+export function issuerAmong(cas: readonly X509Certificate[], leaf: X509Certificate) {
+  return cas
+    .filter((ca) => ca.ca && leaf.checkIssued(ca) && leaf.verify(ca.publicKey))
+    .sort((one, other) => other.validToDate.getTime() - one.validToDate.getTime())[0];
 }
 
 function storageKeysOf({ blocks, source }: PemContents, cas: readonly X509Certificate[]) {

@@ -5,8 +5,15 @@ import { isoTime } from "../platform/text.ts";
 /** Extended key usages, by their object ids. */
 export const usages = { serverAuth: "1.3.6.1.5.5.7.3.1", clientAuth: "1.3.6.1.5.5.7.3.2" } as const;
 
-/** A certificate that expires within this time gets a warning. */
-export const expiryWarningMs = 30 * 24 * 3_600_000;
+const expiryWarningMsMax = 30 * 24 * 3_600_000;
+
+/**
+ * How long before its end a certificate gets a warning: 30 days, or the last quarter of a short
+ * life. Automatic issuers renew after half or two thirds, so a warning means that one has failed.
+ */
+export function expiryWarningMs({ validFromDate, validToDate }: X509Certificate): number {
+  return Math.min(expiryWarningMsMax, (validToDate.getTime() - validFromDate.getTime()) / 4);
+}
 
 /** The role in a URI `spiffe://lockd/<role>/<name>`: a user, a coordinator's client, a server. */
 export type Role = "sdk" | "tc" | "server";

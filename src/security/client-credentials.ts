@@ -1,14 +1,17 @@
 /** Reads the credentials of a client from its bundle: TLS options, identity and rights. */
 
-import type { BundleOptions, Credentials } from "../api/credentials.ts";
+import path from "node:path";
+import type { BundleOptions, CertificateOptions, Credentials } from "../api/credentials.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { type ClientBundle, parseClientBundle, parseServerBundle, tlsOptionsOf } from "./bundle.ts";
 import { expandPath, readBundleFile } from "./bundle-file.ts";
 import { altNamesOf, identityOf, rolesOf } from "./certificate.ts";
 import { type Claims, grants, readClaims, wildcard } from "./claims.ts";
+import { stampOf } from "./file-stamp.ts";
 import { parseServerNames } from "./identities.ts";
 import { formatPem } from "./pem.ts";
+import { separateBundle, type TlsSetting } from "./separate-files.ts";
 
 /** @throws invalid_bundle */
 export function credentialsIn(content: string | Uint8Array, source: string): Credentials {
@@ -20,7 +23,7 @@ export function credentialsOf(bundle: ClientBundle, source: string): Credentials
   const { uris } = altNamesOf(leaf);
   // Malformed claims grant nothing; the server says what is wrong with them.
   const claims: Claims = orUndefined(() => readClaims(uris)) ?? new Map();
-  const { ca, cert, key } = tlsOptionsOf(bundle);
+  const { ca, cert, key, allowPartialTrustChain } = tlsOptionsOf(bundle);
   return {
     source,
     identity: identityOf(leaf),
@@ -30,14 +33,21 @@ export function credentialsOf(bundle: ClientBundle, source: string): Credentials
     claims,
     // The rights of a certificate that lockd did not issue may be in the server's rights file.
     readable: claims.size === 0 && rolesOf(uris).length === 0 ? undefined : readableOf(claims),
-    tls: { ca, cert, key: String(key) },
+    tls: { ca, cert, key: String(key), allowPartialTrustChain },
   };
 }
 
 /** Also accepts servers of these CAs; an entry may be a single server's certificate too. */
 export function alsoTrusting(credentials: Credentials, pems: readonly string[]): Credentials {
   const ca = [...new Set([...credentials.tls.ca, ...pems])];
-  return { ...credentials, tls: { ...credentials.tls, ca, allowPartialTrustChain: true } };
+  const otherCas = [...(credentials.otherCas ?? []), ...pems];
+  return { ...credentials, otherCas, tls: { ...credentials.tls, ca } };
+}
+
+/** The present content of the files, with the same demands on servers. @throws invalid_bundle */
+export function readAgain(old: Credentials): Credentials {
+  const fresh = { ...old, ...readCredentials(old.source), otherCas: [] };
+  return alsoTrusting(fresh, old.otherCas ?? []);
 }
 
 /**
@@ -66,7 +76,8 @@ function readableOf(claims: Claims): string[] | undefined {
 
 /** Reads a client bundle; the path is not expanded. @throws invalid_bundle */
 export function readCredentials(file: string): Credentials {
-  return credentialsIn(readBundleFile(file, "client"), file);
+  const fileStamp = stampOf([file]);
+  return { ...credentialsIn(readBundleFile(file, "client"), file), fileStamp };
 }
 
 /**
@@ -86,9 +97,14 @@ function isPath(provided: unknown): provided is string {
 }
 
 /** The bundle that the options of the library name, not yet read. @throws LockdConfigError */
-export function namedBundle(options: BundleOptions) {
+export function namedBundle(options: CertificateOptions) {
   const { bundlePath, bundlePem, bundlePathExpand = true } = options;
   const invalid = (message: string) => new LockdConfigError("invalid_option", message);
+  const file = separateFilesIn(options);
+  if (file !== undefined) {
+    if ((bundlePath ?? bundlePem) === undefined) return { file };
+    throw invalid("give a bundle or tlsCertPath, not both");
+  }
   if (bundlePath === undefined) {
     if (bundlePem === undefined) return undefined;
     if (typeof bundlePem === "string" || ArrayBuffer.isView(bundlePem)) return { pem: bundlePem };
@@ -101,8 +117,27 @@ export function namedBundle(options: BundleOptions) {
   return { file: bundlePathExpand ? expandPath(bundlePath, process.env) : bundlePath };
 }
 
+const tlsOptions = {
+  "tls-cert": "tlsCertPath",
+  "tls-key": "tlsKeyPath",
+  "tls-ca": "tlsCaPath",
+} as const;
+
+function separateFilesIn(options: CertificateOptions): string | undefined {
+  const pathOf = (setting: TlsSetting) => {
+    const text = options[tlsOptions[setting]];
+    if (text === undefined) return undefined;
+    if (!isPath(text) || text.trim() === "") {
+      const message = `${tlsOptions[setting]} must be the path of a file`;
+      throw new LockdConfigError("invalid_option", message);
+    }
+    return options.bundlePathExpand === false ? path.resolve(text) : expandPath(text, process.env);
+  };
+  return separateBundle(pathOf, (setting) => tlsOptions[setting]);
+}
+
 /** Undefined when the options name no bundle. @throws LockdConfigError */
-export function namedCredentials(options: BundleOptions): Credentials | undefined {
+export function namedCredentials(options: CertificateOptions): Credentials | undefined {
   const named = namedBundle(options);
   if (named === undefined) return undefined;
   return named.file === undefined

@@ -9,6 +9,8 @@ import {
   type ClientBundle,
   certificatesIn,
   denylistIn,
+  issuerAmong,
+  keyTypeOf,
   mainCertificate,
   type ServerBundle,
 } from "./bundle.ts";
@@ -28,6 +30,7 @@ import {
 import { claimsText, readClaims } from "./claims.ts";
 import { readDenylist } from "./denylist.ts";
 import type { PemBlock } from "./pem.ts";
+import { filesOfBundle, isSeparate } from "./separate-files.ts";
 import { storageKeysIn } from "./storage-keys.ts";
 import { readTrustDirectory } from "./trust-directory.ts";
 
@@ -92,6 +95,11 @@ export function bundleProblems(
     if (family === "client") return clientProblems(readClient(file), options).map(inFile);
     return validityProblems(readCa(file).certificate, options.nowMs, newCa).map(inFile);
   } catch (error) {
+    if (isSeparate(file)) {
+      return [
+        { level: "fail", text: reasonOf(error), fix: "get the three files from your CA again" },
+      ];
+    }
     // A new CA or server bundle would not open an encrypted store.
     const fix =
       family === "client"
@@ -101,7 +109,7 @@ export function bundleProblems(
   }
 }
 
-/** Whether the certificate is valid now and for the next 30 days. */
+/** Whether the certificate is valid now and not about to expire. */
 export function validityProblems(
   certificate: X509Certificate,
   nowMs: number,
@@ -115,7 +123,7 @@ export function validityProblems(
     const text = `${name} is not valid before ${notBeforeText(certificate)}`;
     return [{ level: "fail", text, fix: "check the clock here, and where it was issued" }];
   }
-  if (leftMs > expiryWarningMs) return [];
+  if (leftMs > expiryWarningMs(certificate)) return [];
   const days = plural(Math.ceil(leftMs / dayMs), "day");
   return [
     { level: "warn", text: `${name} expires within ${days}, at ${notAfterText(certificate)}`, fix },
@@ -123,17 +131,25 @@ export function validityProblems(
 }
 
 function leafProblems(bundle: ClientBundle, usage: "serverAuth" | "clientAuth", nowMs: number) {
-  const { leaf, cas } = bundle;
+  const { leaf, cas, chain, source } = bundle;
   const fix = renewalCommand(bundle);
-  const issuer = issuerAmong(cas, leaf);
+  const issuer = issuerAmong([...cas, ...chain], leaf);
+  const hasOwnCa = isSeparate(source);
   const problems = validityProblems(leaf, nowMs, fix);
-  if (issuer === undefined) {
+  if (issuer !== undefined)
+    problems.push(...validityProblems(issuer, nowMs, hasOwnCa ? fix : newCa));
+  // A CA file may hold only the CAs of the other side.
+  else if (!hasOwnCa) {
     problems.push({ level: "fail", text: "no CA in it has signed its certificate", fix });
-  } else problems.push(...validityProblems(issuer, nowMs, newCa));
+  }
   if (!mayBeUsedFor(leaf, usage)) {
     const role = usage === "serverAuth" ? "server" : "client";
     const text = `it is no ${role} bundle: its certificate lacks the usage ${usage}`;
-    problems.push({ level: "fail", text, fix: `use one made by lockd auth new ${role}` });
+    problems.push({
+      level: "fail",
+      text,
+      fix: hasOwnCa ? fix : `use one made by lockd auth new ${role}`,
+    });
   }
   return problems;
 }
@@ -146,7 +162,7 @@ function serverProblems(bundle: ServerBundle, { nowMs }: CheckOptions): BundlePr
     const text = "it holds the private key of the CA, with which any certificate can be issued";
     problems.push({ level: "warn", text, fix });
   }
-  if (bundle.storageKeys === undefined) {
+  if (bundle.storageKeys === undefined && !isSeparate(bundle.source)) {
     const text = "it has no storage key, so a server starts only without storage encryption";
     problems.push({ level: "warn", text, fix });
   }
@@ -173,7 +189,7 @@ export function refusalProblems(bundle: ClientBundle, admission: Admission): Bun
   const { leaf } = bundle;
   const { source, trusted, revoked } = admission;
   const isListed = trusted.some(({ raw }) => raw.equals(leaf.raw));
-  if (!isListed && issuerAmong(trusted, leaf) === undefined) {
+  if (!isListed && ![leaf, ...bundle.chain].some((one) => issuerAmong(trusted, one))) {
     const text = `it is of another CA than ${source}, so that server refuses it`;
     return [
       { level: "fail", text, fix: `if it is meant for that server: ${renewalCommand(bundle)}` },
@@ -184,15 +200,9 @@ export function refusalProblems(bundle: ClientBundle, admission: Admission): Bun
   return [{ level: "fail", text, fix: `delete it, or replace it: ${renewalCommand(bundle)}` }];
 }
 
-/** The CA that signed the certificate. If that CA was renewed, the version that expires last. */
-export function issuerAmong(cas: readonly X509Certificate[], leaf: X509Certificate) {
-  return cas
-    .filter((ca) => ca.ca && leaf.checkIssued(ca) && leaf.verify(ca.publicKey))
-    .sort((one, other) => other.validToDate.getTime() - one.validToDate.getTime())[0];
-}
-
 /** The command that issues the bundle again, with the same name, hosts and rights. */
-export function renewalCommand({ leaf, source }: ClientBundle): string {
+export function renewalCommand({ leaf, key, source }: ClientBundle): string {
+  if (isSeparate(source)) return `have your CA issue ${filesOfBundle(source)[0]} again`;
   const kind = kindOf(leaf);
   if (isEnrolled(leaf)) return enrolAgainAdvice(leaf, source);
   const { dns, ips, uris } = altNamesOf(leaf);
@@ -201,6 +211,7 @@ export function renewalCommand({ leaf, source }: ClientBundle): string {
     "--cn": commonNameOf(leaf),
     "--hosts": kind === "server" ? [...dns, ...ips].filter((host) => host !== "*").join() : "",
     "-n": kind === "client" ? claimsText(orUndefined(() => readClaims(uris)) ?? new Map()) : "",
+    "--key-type": keyTypeOf(key) === "p256" ? "p256" : "",
     "--ca-in": existsSync(caFile) ? caFile : "",
     "--out": source,
   };

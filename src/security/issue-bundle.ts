@@ -189,9 +189,9 @@ async function addKeysToCa(ca: CaBundle, { active, retired }: StorageKeys): Prom
 }
 
 function reloadNote(former: RootKey | undefined, { id }: RootKey): string {
-  if (former === undefined || former.id === id) return "a running server loads it at SIGHUP";
+  if (former === undefined || former.id === id) return "a running server loads it by itself";
   const change = `the storage key changes from ${former.id} to ${id}`;
-  return `${change}: restart the server, since SIGHUP loads only the certificate`;
+  return `${change}: restart the server, which by itself loads only the certificate`;
 }
 
 /**

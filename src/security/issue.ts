@@ -9,6 +9,7 @@ import {
 } from "node:crypto";
 import { isIP } from "node:net";
 import * as x509 from "@peculiar/x509";
+import { type KeyType, keyTypeOf } from "./bundle.ts";
 import { type Role, usages } from "./certificate.ts";
 import { type Claims, claimUris } from "./claims.ts";
 import type { PemBlock } from "./pem.ts";
@@ -22,6 +23,8 @@ export interface CertificateOptions {
   readonly commonName: string;
   readonly nowMs: number;
   readonly validForMs: number;
+  /** Of a new key. Default: that of the CA that signs, and `ed25519` for a CA. */
+  readonly keyType?: KeyType | undefined;
 }
 
 export interface LeafOptions extends CertificateOptions {
@@ -34,7 +37,11 @@ export interface LeafOptions extends CertificateOptions {
 /** Certificates are valid from an hour ago, for machines whose clocks are behind. */
 const backdatingMs = 3_600_000;
 
-const ed25519 = { name: "Ed25519" };
+const algorithms = {
+  ed25519: { name: "Ed25519" },
+  p256: { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" },
+} as const;
+
 const { keyCertSign, cRLSign, digitalSignature } = x509.KeyUsageFlags;
 
 /** The URIs of a certificate for this role; `name` is a server's node id, else the common name. */
@@ -43,7 +50,7 @@ export function urisFor(role: Role, name: string, claims: Claims): string[] {
 }
 
 export async function issueCa(options: CertificateOptions): Promise<CertifiedKey> {
-  const key = generateKeyPairSync("ed25519").privateKey;
+  const key = generateKey(options.keyType);
   const extensions = [
     new x509.KeyUsagesExtension(keyCertSign | cRLSign | digitalSignature, true),
     new x509.BasicConstraintsExtension(true, 0, true),
@@ -61,8 +68,13 @@ export function issueSelfSigned(
 }
 
 export async function issueLeaf(ca: CertifiedKey, options: LeafOptions): Promise<CertifiedKey> {
-  const key = generateKeyPairSync("ed25519").privateKey;
+  const key = generateKey(options.keyType ?? keyTypeOf(ca.key));
   return { certificate: await certify(ca, options, key), key };
+}
+
+function generateKey(type: KeyType | undefined): KeyObject {
+  if (type === "p256") return generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey;
+  return generateKeyPairSync("ed25519").privateKey;
 }
 
 /** Issues a leaf for `key`, which may be a public key. */
@@ -99,6 +111,7 @@ async function sign(
   issuer: { readonly name: x509.Name; readonly key: KeyObject },
 ): Promise<X509Certificate> {
   const der = new Uint8Array(keyBlock(issuer.key).bytes);
+  const algorithm = algorithms[keyTypeOf(issuer.key) ?? "ed25519"];
   const certificate = await x509.X509CertificateGenerator.create({
     serialNumber: newSerial(),
     subject: nameOf(options),
@@ -106,8 +119,8 @@ async function sign(
     notBefore: new Date(options.nowMs - backdatingMs),
     notAfter: new Date(options.nowMs + options.validForMs),
     publicKey: publicKeyOf(key),
-    signingKey: await crypto.subtle.importKey("pkcs8", der, ed25519, false, ["sign"]),
-    signingAlgorithm: ed25519,
+    signingKey: await crypto.subtle.importKey("pkcs8", der, algorithm, false, ["sign"]),
+    signingAlgorithm: algorithm,
     extensions,
   });
   return new X509Certificate(new Uint8Array(certificate.rawData));

@@ -10,7 +10,7 @@ import { replaceFile } from "../platform/replace-file.ts";
 import { certificatesIn } from "./bundle.ts";
 import { readBundleFile } from "./bundle-file.ts";
 import { formatPem, type PemBlock, parsePem } from "./pem.ts";
-import { rootKeysIn } from "./storage-keys.ts";
+import { activate, isStorageBlock, newRootKey, rootKeysIn, storageBlocks } from "./storage-keys.ts";
 
 /** The start of the labels of storage keys and denylists, which cannot be issued again. */
 const irreplaceable = /-----(BEGIN|END) (KRYPT-|LOCKD )/;
@@ -43,6 +43,18 @@ export async function saveBundle(file: string, blocks: readonly PemBlock[]): Pro
   if (lost !== undefined) throw refusal(`the storage key ${lost.id}`);
   if (isCa(old, file) && !isCa(blocks, file)) throw refusal("the key of a CA");
   await replaceFile(file, formatPem(blocks), { mode: 0o600, durable: true });
+}
+
+/** Makes or rotates a file that holds only storage keys. Returns their ids, the new one first. */
+export async function writeStorageKey(file: string, { rotates }: { readonly rotates: boolean }) {
+  if (!rotates) fileFor({ file, ifExists: "fail" }, "; --rotate adds a new key to it");
+  const old = blocksAt(file);
+  if (rotates && (old.length === 0 || !old.every(isStorageBlock))) {
+    throw new UsageError(`${file} is not a storage key file, so there is nothing to rotate`);
+  }
+  const keys = activate(newRootKey(), rootKeysIn(old, file));
+  await saveBundle(file, storageBlocks(keys));
+  return [keys.active, ...keys.retired].map(({ id }) => id);
 }
 
 function isCa(blocks: readonly PemBlock[], file: string): boolean {

@@ -71,11 +71,11 @@ export function isStorageBlock({ label }: PemBlock): boolean {
  * The blocks for a bundle. lockd itself has no use for the descriptor; other servers of this
  * protocol need it, and need the same one in every bundle of a CA.
  */
-export function storageBlocks({ active, retired }: StorageKeys, descriptor: PemBlock): PemBlock[] {
+export function storageBlocks({ active, retired }: StorageKeys, descriptor?: PemBlock): PemBlock[] {
   const headers = { "Key-Length": String(rootKeyBytes) };
   return [
     { label: storageLabels.active, headers, bytes: Buffer.from(active.bytes) },
-    descriptor,
+    ...(descriptor === undefined ? [] : [descriptor]),
     ...retired.map(({ id, bytes }) => ({
       label: storageLabels.retired,
       headers: { "Key-Id": id, State: "retired" },

@@ -5,6 +5,7 @@
 import type { X509Certificate } from "node:crypto";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
+import { orUndefined } from "../api/or-undefined.ts";
 import { certificatesIn } from "./bundle.ts";
 import { invalidBundle, parsePem } from "./pem.ts";
 
@@ -31,6 +32,11 @@ export function readTrustDirectory(directory: string): TrustFile[] {
       return [{ file, certificates: [], problem: (error as Error).message }];
     }
   });
+}
+
+/** The paths in the directory; none if it cannot be listed. */
+export function trustPathsIn(directory: string): string[] {
+  return (orUndefined(() => namesIn(directory)) ?? []).map((name) => path.join(directory, name));
 }
 
 function namesIn(directory: string): string[] {

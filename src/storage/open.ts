@@ -71,7 +71,8 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
 export async function initialMetadataOf(
   encryption: EncryptionOptions,
 ): Promise<string | undefined> {
-  if (encryption.disabled === true || !encryption.bundle?.length) return undefined;
+  if (encryption.disabled === true || !(encryption.keyFile ?? encryption.bundle)?.length)
+    return undefined;
   return (await import("./encryption/encrypted-store.ts")).metadataForNewStore(encryption);
 }
 

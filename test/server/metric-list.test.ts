@@ -128,6 +128,7 @@ lockd_tc_elections_total counter
 lockd_tc_vote_duration_ms_milliseconds histogram tc_voter
 lockd_lsf_lag_ms_milliseconds gauge
 lockd_certificate_expiry_timestamp_seconds gauge certificate_kind
+lockd_certificate_warning_timestamp_seconds gauge certificate_kind
 lockd_denylist_serials gauge
 lockd_storage_failed gauge
 lockd_storage_fault gauge error_code

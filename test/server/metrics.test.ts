@@ -38,7 +38,13 @@ beforeAll(async () => {
     indexBacklog: () => [{ namespace: "billing", depth: 3, lagMs: 250 }],
     sampleMachine: () => machine.sample(),
     inFlight,
-    certificates: () => ({ serverEndsAtMs: 1.8e12, caEndsAtMs: 2.1e12, deniedSerials: 3 }),
+    certificates: () => ({
+      serverEndsAtMs: 1.8e12,
+      serverWarningMs: 0,
+      caWarningMs: 0,
+      caEndsAtMs: 2.1e12,
+      deniedSerials: 3,
+    }),
     encryption: () => ({ retiredKeysInUse: () => 2 }),
   });
   lockd = watchedLockd(engine, { inFlight, meters: callMeters(counted) });

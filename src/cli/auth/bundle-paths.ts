@@ -4,6 +4,7 @@ import path from "node:path";
 import { UsageError } from "../../api/usage-error.ts";
 import { configDirectory, expandHome } from "../../platform/home-directory.ts";
 import { expandPath } from "../../security/bundle-file.ts";
+import { separateBundle, tlsSettings } from "../../security/separate-files.ts";
 import { loadConfig } from "../connection/config-file.ts";
 import { readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
 
@@ -37,13 +38,31 @@ export function serverPathsIn(settings: SettingValues, env: NodeJS.ProcessEnv) {
     return text === "" ? undefined : expandPath(text, env);
   };
   return {
-    bundle: (provided?: string) => resolveConfigPath(provided ?? set("bundle"), "server.pem", env),
+    bundle: (provided?: string) =>
+      resolveConfigPath(provided ?? namedServerBundle(settings, env), "server.pem", env),
     trustDirectory: (provided?: string) =>
       resolveConfigPath(provided ?? set("tc-trust-dir"), "tc-trust.d", env),
     self: () => settings.self.text.trim() || undefined,
     rights: () => set("rights-file"),
     denylist: () => set("denylist-path"),
   };
+}
+
+/**
+ * The bundle or the separate files that the settings name. If they name both, a flag wins over the
+ * environment, and that over the config file. @throws UsageError, invalid_option
+ */
+export function namedServerBundle(settings: SettingValues, env: NodeJS.ProcessEnv) {
+  const pathOf = (name: SettingName): string | undefined => {
+    const text = settings[name].text.trim();
+    return text === "" ? undefined : expandPath(text, env);
+  };
+  const rankOf = (name: SettingName): number =>
+    settings[name].text.trim() === "" ? -1 : ["file", "env", "flag"].indexOf(settings[name].source);
+  const [ofBundle, ofFiles] = [rankOf("bundle"), Math.max(...tlsSettings.map(rankOf))];
+  if (ofFiles > ofBundle) return separateBundle(pathOf, (name) => `--${name}`);
+  if (ofFiles < ofBundle || ofFiles === -1) return pathOf("bundle");
+  throw new UsageError("set either bundle, or tls-cert, tls-key and tls-ca");
 }
 
 export type ServerPaths = ReturnType<typeof serverPathsIn>;

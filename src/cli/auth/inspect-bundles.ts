@@ -1,12 +1,13 @@
 /** `auth inspect` and `auth verify`. */
-import { existsSync } from "node:fs";
+
 import { exitCodes } from "../../api/error-registry.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { configDirectory } from "../../platform/home-directory.ts";
 import { plainText } from "../../platform/text.ts";
-import { certificatesIn, mainCertificate } from "../../security/bundle.ts";
+import { certificatesIn, issuerAmong, mainCertificate } from "../../security/bundle.ts";
 import {
   type BundleFamily,
+  bundleExists,
   bundleFamilies,
   bundlesIn,
   familyOf,
@@ -18,7 +19,6 @@ import {
   type BundleInfo,
   bundleInfo,
   bundleProblems,
-  issuerAmong,
 } from "../../security/inspect-bundle.ts";
 import { Flags, optionalArg } from "../flags.ts";
 import { type FormatFlags, note, writeResult } from "../output/output.ts";
@@ -57,7 +57,7 @@ function filesToCheck(wanted: BundleFamily | undefined, flags: InspectFlags, pat
     return files.map((file) => ({ file, family: wanted ?? familyOf(file) }));
   }
   return (wanted === undefined ? bundleFamilies : [wanted]).flatMap((family) => {
-    const configured = family === "server" ? [paths.bundle()].filter(existsSync) : [];
+    const configured = family === "server" ? [paths.bundle()].filter(bundleExists) : [];
     const files = new Set([...bundlesIn(configDirectory(process.env), family), ...configured]);
     return [...files].map((file) => ({ file, family }));
   });
@@ -121,7 +121,7 @@ export async function verifyBundles(wanted: BundleFamily | undefined, flags: Ins
  */
 function admissionFor(provided: string | undefined, paths: ServerPaths) {
   const file = paths.bundle(provided);
-  if (provided !== undefined || existsSync(file)) return admissionOf(file, paths);
+  if (provided !== undefined || bundleExists(file)) return admissionOf(file, paths);
   note(plainText(`note: without ${file} or --server-in, revocation is not checked`));
   return undefined;
 }

@@ -5,7 +5,7 @@ import { domainToASCII } from "node:url";
 import { UsageError } from "../../api/usage-error.ts";
 import { plainText } from "../../platform/text.ts";
 import { listItems } from "../../platform/values.ts";
-import type { CaBundle } from "../../security/bundle.ts";
+import { type CaBundle, type KeyType, keyTypes } from "../../security/bundle.ts";
 import { readCa } from "../../security/bundle-file.ts";
 import type { BundleKind } from "../../security/certificate.ts";
 import {
@@ -43,6 +43,13 @@ export function newFlags(kind: BundleKind) {
       description: "validity: a duration such as 365d, or the date on which it ends",
       default: kind === "ca" ? "87600h" : "8760h",
     }),
+    "key-type": Flags.option({
+      options: keyTypes,
+      description:
+        kind === "ca"
+          ? "p256 for TLS libraries without Ed25519; default ed25519"
+          : "default: that of the CA",
+    })(),
     force: Flags.boolean({ description: "replace the file if it exists" }),
     output: outputFlag("text", "json"),
   };
@@ -54,7 +61,7 @@ export const caInFlag = {
 
 /** @throws UsageError */
 export function certificateOptionsOf(
-  flags: { cn: string; "valid-for": string },
+  flags: { cn: string; "valid-for": string; "key-type"?: KeyType | undefined },
   nowMs: number,
 ): CertificateOptions {
   const commonName = flags.cn.trim();
@@ -63,7 +70,7 @@ export function certificateOptionsOf(
   }
   const validForMs = msUntil(flags["valid-for"], "--valid-for", nowMs);
   if (validForMs < validForMsMin) throw new UsageError("--valid-for must be 1s or more");
-  return { commonName, nowMs, validForMs };
+  return { commonName, nowMs, validForMs, keyType: flags["key-type"] };
 }
 
 /** The items of a flag that may be repeated and may hold commas. */

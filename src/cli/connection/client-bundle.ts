@@ -10,9 +10,11 @@ import { firstGiven } from "../../platform/values.ts";
 import { bundleFilesIn, expandPath } from "../../security/bundle-file.ts";
 import { enrolledUri, type Role, rolesOf } from "../../security/certificate.ts";
 import { readCredentials } from "../../security/client-credentials.ts";
+import { isSeparate, separateBundle, type TlsSetting } from "../../security/separate-files.ts";
 import { clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
 import { addedNames, overridesExportedServer } from "./exported-target.ts";
 import { type ConnectInput, islandNames, type Mode } from "./mode.ts";
+import { tlsFilesIn } from "./tls-files.ts";
 
 type ClientRole = Exclude<Role, "server">;
 
@@ -54,7 +56,8 @@ export function findClientBundle(
   const { file, source } = named;
   const credentials = readCredentials(file);
   const held = rolesHeld(credentials);
-  if (held.length === 0 || roles.some((role) => held.includes(role))) {
+  // Separate files hold no storage key, and a platform may give one certificate for every use.
+  if (held.length === 0 || isSeparate(file) || roles.some((role) => held.includes(role))) {
     const found = { credentials, source, problems: [] };
     return { ...found, ...preferredTcBundle(input, config, found) };
   }
@@ -88,6 +91,14 @@ function configuredBundle(config: LoadedConfig, key: string, env: NodeJS.Process
   const directory = /^[~$]/.test(text) ? "" : path.dirname(config.path ?? "");
   const file = expandPath(path.isAbsolute(text) ? text : path.join(directory, text), env);
   return { file, source: `client.${key}` };
+}
+
+function configuredTlsFiles(config: LoadedConfig, env: NodeJS.ProcessEnv): string | undefined {
+  const keyOf = (setting: TlsSetting) => setting.replace("-", "_");
+  return separateBundle(
+    (setting) => configuredBundle(config, keyOf(setting), env)?.file,
+    (setting) => `client.${keyOf(setting)}`,
+  );
 }
 
 /**
@@ -132,8 +143,10 @@ export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mod
     ofIsland("bundle") ??
     (context?.typed === true ? ofContext : undefined) ??
     (isOfOtherServer ? undefined : provided(env[variable], variable)) ??
+    provided(tlsFilesIn({}, env), "LOCKD_CLIENT_TLS_CERT") ??
     ofContext ??
-    configured("bundle")
+    configured("bundle") ??
+    provided(configuredTlsFiles(config, env), "client.tls_cert")
   );
 }
 

@@ -24,6 +24,7 @@ export const contextSettings = [
   "namespace",
   "bundle",
   "server-name",
+  "storage-key-file",
   "disable-mtls",
   "timeout",
   "close-timeout",

@@ -44,7 +44,16 @@ export function variablesToExport(provided: Variables, env: Env): Variables {
 
 /** True if the command line has connection flags, which the shell's next command would lack. */
 export function namesTarget({ typed }: ConnectInput): boolean {
-  const flags = ["server", "store", "island", "context", "inline", "config", "bundle"];
+  const flags = [
+    "server",
+    "store",
+    "island",
+    "context",
+    "inline",
+    "config",
+    "bundle",
+    "storage-key-file",
+  ];
   return [...flags, "server-name", "disable-mtls"].some((flag) => typed.has(flag));
 }
 
@@ -62,6 +71,7 @@ function variablesOf(subject: Subject) {
     store: `LOCKD_${subject}_STORE`,
     bundle: `LOCKD_${subject}_BUNDLE`,
     "server-name": `LOCKD_${subject}_SERVER_NAME`,
+    "storage-key-file": `LOCKD_${subject}_STORAGE_KEY_FILE`,
     "disable-mtls": `LOCKD_${subject}_DISABLE_MTLS`,
   };
 }
@@ -82,6 +92,7 @@ export function targetExportLines(subject: Subject, id: string, input: ConnectIn
     [variables.store]: mode.kind === "inline" ? withoutToken(mode.storeUrl) : undefined,
     [variables.bundle]: provided.LOCKD_CLIENT_BUNDLE ?? provided.LOCKD_BUNDLE,
     [variables["server-name"]]: provided.LOCKD_CLIENT_SERVER_NAME,
+    [variables["storage-key-file"]]: provided.LOCKD_STORAGE_KEY_FILE,
     [variables["disable-mtls"]]: provided.LOCKD_CLIENT_DISABLE_MTLS,
   };
   const lines = Object.entries(target).flatMap(([name, value]) => {

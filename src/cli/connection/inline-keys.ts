@@ -4,6 +4,7 @@ import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { expandHome } from "../../platform/home-directory.ts";
 import { firstGiven } from "../../platform/values.ts";
+import { isSeparate } from "../../security/separate-files.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import { commandEncryption } from "../serve/encryption-options.ts";
 import type { LoadedConfig } from "./config-file.ts";
@@ -24,14 +25,18 @@ export async function inlineKeys(
   { flags, env }: ConnectInput,
   config: LoadedConfig,
 ): Promise<InlineKeys> {
-  const { store, bundle: ofContext } = config.context?.settings ?? {};
+  const { store, bundle: ofContext, "storage-key-file": ownKey } = config.context?.settings ?? {};
   const provided = firstGiven(flags.bundle, store === undefined ? undefined : ofContext);
   const file = provided === undefined ? undefined : path.resolve(expandHome(provided, env));
   const bundle = file !== undefined && (await isServerBundle(file)) ? file : undefined;
+  const keyFile = firstGiven(flags["storage-key-file"], ownKey);
   const disabled = flags["disable-storage-encryption"];
-  const encryption = commandEncryption({ bundle, disabled, env, config });
+  const encryption = commandEncryption({ bundle, keyFile, disabled, env, config });
   const [named] = [encryption.bundle ?? []].flat();
   const keys = { encryption, ignored: bundle === undefined ? file : undefined };
+  if (encryption.keyFile !== undefined) {
+    return { ...keys, variables: { LOCKD_STORAGE_KEY_FILE: encryption.keyFile } };
+  }
   if (named === undefined || encryption.disabled === true) return { ...keys, variables: {} };
   // Leave `~` and `$VAR` alone; the command that reads the variable expands them.
   const anywhere = /^[~$]/.test(named) ? named : path.resolve(named);
@@ -43,6 +48,7 @@ export async function inlineKeys(
  * override the server bundle of the settings.
  */
 async function isServerBundle(file: string): Promise<boolean> {
+  if (isSeparate(file)) return false;
   const { parseCaBundle, parseServerBundle } = await import("../../security/bundle.ts");
   const { readBundleFile } = await import("../../security/bundle-file.ts");
   const { mayBeUsedFor } = await import("../../security/certificate.ts");

@@ -73,7 +73,8 @@ async function bundleRouteTo(
   const { credentials: found, source, problems } = findClientBundle(input, config, mode);
   const credentials = found && (input.present?.(found) ?? found);
   if (credentials === undefined) {
-    const bundleAdvice = ["no client bundle found; provide --bundle", ...problems].join("; ");
+    const advice = "provide --bundle, or --tls-cert, --tls-key and --tls-ca";
+    const bundleAdvice = ["no client bundle found", advice, ...problems].join("; ");
     return { endpoints, bundleAdvice, variables: {} };
   }
   clientLog(input, config)?.("debug", `client.bundle source=${source} ${credentials.source}`);
@@ -146,6 +147,7 @@ export async function openServer(
     ...options,
     ...transportOptions(input, config, isLongRunning),
     ...retryOptions(input, config),
+    logger: { warn: (_, { error }) => note(`warning: the old certificate stays in use: ${error}`) },
     traceContext: inheritedTraceContext(process.env),
     shuffle:
       options.shuffle ??

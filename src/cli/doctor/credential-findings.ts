@@ -4,6 +4,7 @@ import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { plural, shellWord } from "../../platform/text.ts";
+import { issuerAmong } from "../../security/bundle.ts";
 import {
   bundleFamilies,
   bundleFilesIn,
@@ -23,7 +24,6 @@ import {
   type BundleProblem,
   bundleInfo,
   bundleProblems,
-  issuerAmong,
   refusalProblems,
   renewalCommand,
   validityProblems,
@@ -34,6 +34,7 @@ import {
   rightsAdvice,
   serverNamesIn,
 } from "../../security/rights-file.ts";
+import { isSeparate } from "../../security/separate-files.ts";
 import { rootKeysIn } from "../../security/storage-keys.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
 import { type ServerPaths, serverPathsIn } from "../auth/bundle-paths.ts";
@@ -57,11 +58,14 @@ export function credentialFindings(setup: CredentialSetup): Finding[] {
   const { directory, settings, env, nowMs } = setup;
   const paths = serverPathsIn(settings, env);
   const server = orUndefined(paths.bundle);
-  const hasServer = server !== undefined && (settings.bundle.text !== "" || existsSync(server));
+  const hasServer =
+    server !== undefined &&
+    (settings.bundle.text !== "" || isSeparate(server) || existsSync(server));
   const ofServer = hasServer ? [caBeside(server)].filter(existsSync).concat(server) : [];
   const files = [...new Set([...foundIn(directory), ...ofServer, ...setup.named])];
   // The modes in the config directory are checked with the configuration.
-  const elsewhere = files.filter((file) => path.dirname(file) !== directory);
+  // Separate files have the modes that their platform gives them.
+  const elsewhere = files.filter((file) => path.dirname(file) !== directory && !isSeparate(file));
   const { admission, findings } = hasServer ? admissionFindings(server, paths) : { findings: [] };
   return [
     ...readableFindings(elsewhere),
@@ -193,7 +197,7 @@ function keyFindings(file: string, directory: string | undefined): Finding[] {
   );
   const ca = caFile === undefined ? undefined : orUndefined(() => readCa(caFile));
   // An enrolled server has a storage key of its own, which no CA's file holds.
-  if (ca === undefined || isEnrolled(server.leaf)) return [];
+  if (ca === undefined || isSeparate(file) || isEnrolled(server.leaf)) return [];
   const ofCa = rootKeysIn(ca.blocks, ca.source).map(({ id }) => id);
   const own = rootKeysIn(server.blocks, file).map(({ id }) => id);
   const lacking = own.filter((id) => !ofCa.includes(id));

@@ -39,7 +39,7 @@ export async function encryptionFindings(
   const search = orUndefined(() => searchKeys(options));
   if (note === undefined) {
     if (search?.keys === undefined || options.disabled === true) return [];
-    const text = `${label} is plaintext, although there is a server bundle with a storage key`;
+    const text = `${label} is plaintext, although there is a storage key for it`;
     return [warnFinding(name, text, `stop its server, then ${encrypt}`)];
   }
   const lacksKeys = search !== undefined && !search.keys;
@@ -51,13 +51,20 @@ export async function encryptionFindings(
   }
   if (lacksKeys && (await storeSocket(url))?.listens) {
     const text = `${label} is served, but not checked without its key: ${search.report}`;
-    return [warnFinding(missingKeyName, text, "name its server's bundle with --bundle")];
+    return [
+      warnFinding(
+        missingKeyName,
+        text,
+        "name its server's bundle with --bundle, or its --storage-key-file",
+      ),
+    ];
   }
   try {
     keysFor(label, note.keyIds, options);
   } catch (error) {
     const fix =
-      "name a server bundle with that key (--bundle), or issue one from the ca.pem that has it; " +
+      "name that key with --storage-key-file (a ca.pem will do), or its server bundle with " +
+      "--bundle; " +
       "nothing else opens the store";
     const isUnread = error instanceof LockdError && error.code === "invalid_bundle";
     const needs = `${label} needs storage key ${note.keyIds.join(" and ")}: `;
@@ -81,7 +88,8 @@ export async function encryptionFindings(
   return [warnFinding(name, text, fix)];
 }
 
-function bundleWords({ bundle = [], defaultBundle }: EncryptionOptions): string[] {
+function bundleWords({ keyFile, bundle = [], defaultBundle }: EncryptionOptions): string[] {
+  if (keyFile !== undefined) return ["--storage-key-file", shellWord(keyFile)];
   const file = [bundle].flat().at(-1) ?? defaultBundle;
   return file === undefined ? [] : ["--bundle", shellWord(file)];
 }

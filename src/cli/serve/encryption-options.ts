@@ -1,7 +1,8 @@
 /** Tells servers and commands, from the same settings, where to find storage keys. */
 
-import { defaultServerBundle } from "../../platform/home-directory.ts";
-import { parseSwitch } from "../../platform/values.ts";
+import path from "node:path";
+import { defaultServerBundle, expandHome } from "../../platform/home-directory.ts";
+import { firstGiven, parseSwitch } from "../../platform/values.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import { type LoadedConfig, serverValue, variableOf } from "../connection/config-file.ts";
 import type { SettingValues } from "./settings.ts";
@@ -14,11 +15,17 @@ export function encryptionOptionsOf(
 ): EncryptionOptions {
   const isOn = (name: keyof SettingValues): boolean => parseSwitch(settings[name].text, name);
   return {
+    keyFile: keyFileOf(env, settings["storage-key-file"].text),
     bundle,
     defaultBundle: defaultServerBundle(env),
     disabled: isOn("disable-storage-encryption"),
     compress: isOn("storage-encryption-snappy"),
   };
+}
+
+function keyFileOf(env: NodeJS.ProcessEnv, ...texts: (string | undefined)[]): string | undefined {
+  const text = firstGiven(...texts);
+  return text && path.resolve(expandHome(text, env));
 }
 
 /**
@@ -28,6 +35,7 @@ export function encryptionOptionsOf(
 export function commandEncryption(input: {
   /** The bundle that the client's settings name; it may be a client bundle. */
   readonly bundle: string | undefined;
+  readonly keyFile: string | undefined;
   readonly disabled: boolean | undefined;
   readonly env: NodeJS.ProcessEnv;
   readonly config: LoadedConfig;
@@ -44,7 +52,9 @@ export function commandEncryption(input: {
     return isOn === undefined ? switchIn(from, "disable-storage-encryption") : !isOn;
   };
   const snappy = "storage-encryption-snappy";
+  const keyFile = "storage-key-file";
   return {
+    keyFile: keyFileOf(env, input.keyFile, fromEnv(keyFile), fromFile(keyFile)),
     bundle: [input.bundle, fromEnv("bundle") || fromFile("bundle")].flatMap((one) => one || []),
     defaultBundle: defaultServerBundle(env),
     disabled: input.disabled === true || (disabledIn(fromEnv) ?? disabledIn(fromFile)),

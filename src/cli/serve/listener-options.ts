@@ -9,6 +9,7 @@ import { defaultServerBundle, knownConfigDirectory } from "../../platform/home-d
 import { expandPath, readBundleFile } from "../../security/bundle-file.ts";
 import type { ListenerAddress } from "../../server/listener.ts";
 import type { CertificateOptions } from "../../server/node/options.ts";
+import { namedServerBundle } from "../auth/bundle-paths.ts";
 import { type SettingName, type SettingValues, settingReaders } from "./settings.ts";
 
 /** Undefined for plain HTTP. @throws UsageError, invalid_bundle */
@@ -44,9 +45,8 @@ export function certificateOptionsOf(
 
 /** The bundle from the settings, or else the default one. @throws invalid_bundle if missing */
 export function serverBundlePath(settings: SettingValues, env: NodeJS.ProcessEnv) {
-  const named = settingReaders(settings).text("bundle");
-  if (named !== "") {
-    const file = expandPath(named, env);
+  const file = namedServerBundle(settings, env);
+  if (file !== undefined) {
     readBundleFile(file, "server");
     return file;
   }
@@ -82,7 +82,7 @@ export function listenAddressOf(settings: SettingValues, hasTls: boolean): Liste
   if (!hasTls && !isOn("disable-mtls") && !isLoopback(host)) {
     throw new UsageError(
       `listen ${listen} is reachable from other machines, and there is no server bundle: make ` +
-        "one with 'lockd serve --bootstrap DIR', name one with --bundle, or say " +
+        "one with 'lockd serve --bootstrap DIR', name one with --bundle or --tls-cert, or say " +
         "--disable-mtls to use plain HTTP there",
     );
   }

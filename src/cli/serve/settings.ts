@@ -71,6 +71,13 @@ const settings = {
     "",
     "server bundle, for mTLS and encryption; default <config-dir>/server.pem if it exists",
   ],
+  "tls-cert": ["", "server certificate and its intermediate CAs, in place of a bundle"],
+  "tls-key": ["", "private key of tls-cert"],
+  "tls-ca": ["", "the CAs of clients and of other servers, with tls-cert"],
+  "storage-key-file": [
+    "",
+    "file with the key that encrypts the store; default: that of the bundle",
+  ],
   "disable-mtls": [false, "plain HTTP without identities, also beyond this machine"],
   "denylist-path": ["", "file of revoked serials, one a line, in addition to the bundle's"],
   "rights-file": ["", "file that gives rights to SPIFFE ids, DNS names and common names"],

@@ -117,7 +117,11 @@ export async function withOwnerAccess(
     .flatMap((file) => orUndefined(() => readCredentials(expandPath(file, input.env))) ?? [])
     .filter((one) => hasRight(one) && one.notAfter.getTime() > Date.now())
     .find(({ tls }) => found === undefined || tls.ca.some((ca) => found.tls.ca.includes(ca)));
-  return { ...input, credentials };
+  if ((credentials ?? found) !== undefined) return { ...input, credentials };
+  // The rights of a certificate from another CA are known only to the server.
+  const { loadServerPaths } = await import("../auth/bundle-paths.ts");
+  const paths = await loadServerPaths(input.flags, input.env);
+  return { ...input, credentials: orUndefined(() => readCredentials(paths.bundle())) };
 }
 
 /**

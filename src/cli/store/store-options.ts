@@ -24,6 +24,7 @@ export async function logOptionsOf(
 
 type StoreTargetFlags = Parameters<typeof serverStore>[0] & {
   readonly bundle?: string | undefined;
+  readonly "storage-key-file"?: string | undefined;
   readonly "disable-storage-encryption"?: boolean | undefined;
 };
 
@@ -39,8 +40,8 @@ export async function serverStoreTarget(
       `--store is required (or set LOCKD_STORE); ${await storeInUse(flags, env)}`,
     );
   });
-  const { bundle, "disable-storage-encryption": disabled } = flags;
-  const encryption = commandEncryption({ bundle, disabled, env, config });
+  const { bundle, "storage-key-file": keyFile, "disable-storage-encryption": disabled } = flags;
+  const encryption = commandEncryption({ bundle, keyFile, disabled, env, config });
   return { store, encryption, log: await logOptionsOf(store, config, env, flags) };
 }
 

@@ -162,7 +162,7 @@ function isSameCluster(one: IslandsStatus, other: IslandsStatus): boolean {
 function explainDistrust(error: unknown, { left, islands }: IslandsStatus): never {
   const { code, detail } = describeFailure(error);
   if (code !== "tls_fatal") throw error;
-  const way = "on each side: lockd tc trust add with the other's lockd tc ca-export, then SIGHUP";
+  const way = "on each side: lockd tc trust add with the other's lockd tc ca-export";
   const trust = `islands with different CAs must trust each other; ${way}`;
   const revoked = `an island that was made to leave has revoked certificates; ${rejoinAdvice}`;
   if (left === "island") throw failure("tc_not_joined", `${revoked} (${detail})`, { cause: error });
@@ -200,7 +200,7 @@ async function whyNotJoined(
   if (!expected.every((one) => ours.members.includes(one))) {
     return (
       `${other} does not reach it, or is not trusted by it: run lockd tc trust add on the ` +
-      "joining side and send SIGHUP; a server that was refused tries again after a pause"
+      "joining side; a server that was refused tries again after a pause"
     );
   }
   if (island?.reachable !== true) {

@@ -1,5 +1,5 @@
 /** The parameters of the library's methods as data, to validate calls from untyped programs. */
-import type { BundleOptions } from "../../api/credentials.ts";
+import type { BundleOptions, CertificateOptions } from "../../api/credentials.ts";
 import type { ChangesRequest, OverviewRequest } from "../../api/observation.ts";
 import type { ObservationApi } from "../observation/observation-types.ts";
 import type { QueryRequest } from "../query/query-types.ts";
@@ -69,6 +69,13 @@ export const bundleOptions = {
   serverName: "text",
 } as const satisfies OptionKinds<BundleOptions>;
 
+export const certificateOptions = {
+  ...bundleOptions,
+  tlsCertPath: "text",
+  tlsKeyPath: "text",
+  tlsCaPath: "text",
+} as const satisfies OptionKinds<CertificateOptions>;
+
 export const sessionOptions = {
   namespace: "text",
   forUpdateTimeoutMs: "ms",
@@ -83,7 +90,7 @@ export const sessionOptions = {
 
 export const clientOptions = {
   ...sessionOptions,
-  ...bundleOptions,
+  ...certificateOptions,
   endpoints: "any",
   shuffle: "flag",
   disableMtls: "flag",

@@ -8,7 +8,7 @@ export default class AuthVerify extends BaseCommand {
   static override description =
     "Checks key, signature, usage and validity of the bundles of the config directory, or of " +
     "--in. A client bundle must also come from a CA that the server trusts, and not revoked. " +
-    "Exit code 11 when a bundle fails; an expiry within 30 days is only a warning.";
+    "Exit code 11 when a bundle fails; an expiry in the near future is only a warning.";
   static override examples = [
     "lockd auth verify",
     "lockd auth verify server",

@@ -65,8 +65,9 @@ function cipherOf({ encryption, label }: Store, keyId: string): Cipher {
   if (cipher !== undefined) return cipher;
   const problem =
     encryption === undefined
-      ? `${label} is not encrypted; start the server on a new store, with the bundle of that key`
-      : "the server's bundle does not have it";
+      ? `${label} is not encrypted; start the server on a new store, with that key ` +
+        "(--storage-key-file or --bundle)"
+      : "the server's bundle does not have it, nor does its storage key file";
   const detail = `the backup was written with encryption and needs storage key ${keyId}`;
   throw failure("store_encrypted", `${detail}; ${problem}`);
 }

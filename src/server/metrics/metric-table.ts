@@ -162,6 +162,10 @@ export const metricTable = {
     ["lockd_certificate_kind"],
     "when the server's certificate and its CA expire, in seconds since the epoch",
   ),
+  "lockd.certificate.warning.timestamp_seconds": gauge(
+    ["lockd_certificate_kind"],
+    "when to warn of that: 30 days before, or in the last quarter of a short life",
+  ),
   "lockd.denylist.serials": gauge([], "revoked certificates that this server knows"),
   "lockd.storage.encrypted": gauge([], "1 if the store is encrypted"),
   "lockd.storage.retired_keys": gauge([], "retired keys that the store still depends on"),

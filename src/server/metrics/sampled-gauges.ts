@@ -42,6 +42,9 @@ export interface GaugeSources {
 }
 
 interface CertificateInfo {
+  /** How long before its end each deserves a warning. */
+  readonly serverWarningMs: number;
+  readonly caWarningMs: number;
   readonly serverEndsAtMs: number;
   readonly caEndsAtMs: number;
   readonly deniedSerials: number;
@@ -120,8 +123,12 @@ function setSecurityGauges(metrics: LockdMetrics, sources: GaugeSources): void {
   const certificates = sources.certificates?.();
   if (certificates === undefined) return;
   const expiry = metrics.gauge("lockd.certificate.expiry.timestamp_seconds");
-  expiry.set({ lockd_certificate_kind: "server" }, certificates.serverEndsAtMs / 1000);
-  expiry.set({ lockd_certificate_kind: "ca" }, certificates.caEndsAtMs / 1000);
+  const warning = metrics.gauge("lockd.certificate.warning.timestamp_seconds");
+  for (const kind of ["server", "ca"] as const) {
+    const [labels, endsAtMs] = [{ lockd_certificate_kind: kind }, certificates[`${kind}EndsAtMs`]];
+    expiry.set(labels, endsAtMs / 1000);
+    warning.set(labels, Math.floor((endsAtMs - certificates[`${kind}WarningMs`]) / 1000));
+  }
   metrics.gauge("lockd.denylist.serials").set(certificates.deniedSerials);
 }
 

@@ -24,6 +24,7 @@ import {
 } from "../../security/certificate.ts";
 import { alsoTrusting, credentialsOf, readCredentials } from "../../security/client-credentials.ts";
 import { readDenylist } from "../../security/denylist.ts";
+import { stampIntervalMs, stampOf } from "../../security/file-stamp.ts";
 import { invalidBundle } from "../../security/pem.ts";
 import {
   foreignCaRisk,
@@ -31,7 +32,12 @@ import {
   readRightsFile,
   serverNamesIn,
 } from "../../security/rights-file.ts";
-import { readTrustDirectory, type TrustFile } from "../../security/trust-directory.ts";
+import { isSeparate } from "../../security/separate-files.ts";
+import {
+  readTrustDirectory,
+  type TrustFile,
+  trustPathsIn,
+} from "../../security/trust-directory.ts";
 import type { RunningServer } from "../server.ts";
 import type { TlsMaterial } from "../tls/client-trust.ts";
 import type { TlsOptions } from "../tls/tls-connections.ts";
@@ -47,6 +53,8 @@ const sys = "server.lifecycle.core";
 
 interface ExtraBundle {
   reload(): void;
+  /** Changes when its file does. */
+  stamp(): string;
   files(): readonly TrustFile[];
 }
 
@@ -63,11 +71,14 @@ export class ServerCertificates {
   #rights: RightsTable | undefined;
   #server: Pick<RunningServer, "useTls"> | undefined;
   #extra: ExtraBundle | undefined;
+  /** Of the files when they were read last. */
+  #stamp: string;
 
   /** @throws invalid_bundle */
   constructor(options: CertificateOptions, telemetry: Telemetry) {
     this.#options = options;
     this.#telemetry = telemetry;
+    this.#stamp = this.#stampNow();
     this.#bundle = this.#readBundle();
     this.#deniedSerials = this.#readDenylist(undefined);
     this.#trustFiles = this.#readTrust();
@@ -126,6 +137,7 @@ export class ServerCertificates {
   /** Includes another bundle in reloads and expiry warnings. */
   addBundle(extra: ExtraBundle): void {
     this.#extra = extra;
+    this.#stamp += extra.stamp();
   }
 
   caFingerprints(): readonly string[] {
@@ -134,11 +146,13 @@ export class ServerCertificates {
 
   /** The values of the certificate gauges. */
   summary() {
-    const { leaf, cas } = this.#bundle;
-    const ca = cas.find((one) => leaf.verify(one.publicKey)) ?? cas[0];
+    const { leaf, cas, chain } = this.#bundle;
+    const ca = [...cas, ...chain].find((one) => leaf.verify(one.publicKey)) ?? cas[0];
     return {
       serverEndsAtMs: leaf.validToDate.getTime(),
       caEndsAtMs: ca.validToDate.getTime(),
+      serverWarningMs: expiryWarningMs(leaf),
+      caWarningMs: expiryWarningMs(ca),
       deniedSerials: this.material.denied.size,
     };
   }
@@ -148,6 +162,7 @@ export class ServerCertificates {
    * still applies.
    */
   reload(): void {
+    this.#stamp = this.#stampNow();
     const readOrKeep = <Content>(read: () => Content, previous: Content): Content => {
       try {
         return read();
@@ -174,15 +189,35 @@ export class ServerCertificates {
     });
   }
 
-  /** Warns now, and then daily, of each certificate that expires soon or has expired. */
+  /**
+   * Calls `reload` when the files have changed and then stayed the same for one interval. A file
+   * that is being written may well parse, and lack a CA or a revocation.
+   */
+  async watch(reload: () => void, clock: Clock, ended: AbortSignal): Promise<void> {
+    for (let before = this.#stamp; !ended.aborted; await pause(clock, stampIntervalMs, ended)) {
+      const now = this.#stampNow();
+      if (now !== this.#stamp && now === before) reload();
+      before = now;
+    }
+  }
+
+  #stampNow(): string {
+    const { bundlePath, denylistPath, rightsPath, trustDirectory } = this.#options;
+    const trusted = trustDirectory === undefined ? [] : trustPathsIn(trustDirectory);
+    const files = [bundlePath, denylistPath ?? [], rightsPath ?? [], trusted].flat();
+    return stampOf(files) + (this.#extra?.stamp() ?? "");
+  }
+
+  /** Warns now, and then daily, of what expires soon; more often for a short-lived certificate. */
   async #warnOfExpiry(clock: Clock, ended: AbortSignal): Promise<void> {
-    for (; !ended.aborted; await pause(clock, dayMs, ended)) {
+    const everyMs = () => Math.min(dayMs, Math.max(60_000, expiryWarningMs(this.#bundle.leaf) / 2));
+    for (; !ended.aborted; await pause(clock, everyMs(), ended)) {
       const { source: file, leaf, cas } = this.#bundle;
       const others = [...this.#trustFiles, ...(this.#extra?.files() ?? [])];
       for (const one of [{ file, certificates: [leaf, ...cas] }, ...others]) {
         for (const certificate of one.certificates) {
           const leftMs = certificate.validToDate.getTime() - clock.wallMs();
-          if (leftMs > expiryWarningMs) continue;
+          if (leftMs > expiryWarningMs(certificate)) continue;
           this.#telemetry[leftMs > 0 ? "warn" : "error"](sys, "certificate.expiring", {
             certificate: identityOf(certificate),
             path: one.file,
@@ -198,7 +233,10 @@ export class ServerCertificates {
     const path = this.#options.bundlePath;
     const bundle = parseServerBundle(readBundleFile(path, "server"), path);
     if (!mayBeUsedFor(bundle.leaf, "serverAuth")) {
-      throw invalidBundle(path, "it is not a server's bundle (run 'lockd auth new server')");
+      const problem = isSeparate(path)
+        ? "the certificate lacks the usage serverAuth; have your CA issue it with that"
+        : "it is not a server's bundle (run 'lockd auth new server')";
+      throw invalidBundle(path, problem);
     }
     try {
       createSecureContext(tlsOptionsOf(bundle));
@@ -303,6 +341,12 @@ export class PeerCertificates {
       reload: () => {
         this.#tcClient = this.#readOrKeep();
         use(this.credentials());
+      },
+      stamp: () => {
+        const { configDirectory: directory, tcBundlePath } = this.#options;
+        const named = orUndefined(tcBundlePath);
+        if (named !== undefined) return stampOf([named]);
+        return stampOf(directory === undefined ? [] : bundleFilesIn(directory, "tc-client"));
       },
       files: () => {
         const { source: file, tls } = this.#tcClient ?? {};

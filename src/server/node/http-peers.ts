@@ -154,7 +154,7 @@ class Link {
 function refusalText(refusal: TlsRefusal, { identity, source }: Credentials): string {
   const { by, message, cause } = refusal;
   const trust = (from: string, to: string): string =>
-    `run 'lockd tc ca-export' ${from} and 'lockd tc trust add' ${to}, then send SIGHUP ${to}`;
+    `run 'lockd tc ca-export' ${from} and 'lockd tc trust add' ${to}`;
   if (by === undefined) return message;
   const more = namesakeAdvice(cause);
   return by === "us"

@@ -29,13 +29,16 @@ export async function runNode(options: NodeOptions, control: ProcessControl): Pr
   warnOfReadableBundles(options, telemetry);
   const certificates = await openCertificates(options, telemetry);
   let node: ServingNode | undefined;
-  control.onReload?.(() => reload(certificates, node?.keys(), telemetry));
+  const reloadFiles = (): void => reload(certificates, node?.keys(), telemetry);
+  control.onReload?.(reloadFiles);
   const { startNode } = await import("./node.ts");
   const bug = Promise.withResolvers<number>();
   const onBug = (): void => bug.resolve(1);
   const clock = new SystemClock();
   node = await startNode(options, { version, certificates, telemetry, onBug, signal, clock });
   if (node === undefined) return 0;
+  const ended = new AbortController();
+  void certificates?.watch(reloadFiles, clock, ended.signal);
   try {
     logUnhandledRejections(node.server, telemetry, onBug);
     void notifySystemd({ env: process.env, telemetry });
@@ -43,6 +46,7 @@ export async function runNode(options: NodeOptions, control: ProcessControl): Pr
     const stopped = signal.aborted ? 0 : once(signal, "abort").then(() => 0);
     return await Promise.race([stopped, bug.promise, ...(task === undefined ? [] : [task])]);
   } finally {
+    ended.abort();
     await node.stop();
   }
 }

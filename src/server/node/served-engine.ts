@@ -90,7 +90,7 @@ async function prepareStore(
 
 /** @throws invalid_bundle for a bundle without a storage key, unless encryption is off */
 async function bundleHasKey(options: EncryptionOptions): Promise<boolean> {
-  if (options.bundle === undefined || options.disabled === true) return false;
+  if ((options.keyFile ?? options.bundle) === undefined || options.disabled === true) return false;
   const { keysForNewStore } = await import("../../storage/encryption/find-keys.ts");
   return (await keysForNewStore(options)) !== undefined;
 }

@@ -123,7 +123,9 @@ function rootKeysOf(
   if (metadata !== undefined) return keysFor(url, metadata.keyIds, from);
   const { keys, report } = searchKeys(from);
   if (keys !== undefined) return keys;
-  const advice = "run 'lockd auth new ca' and 'lockd auth new server', or name one with --bundle";
+  const advice =
+    "run 'lockd auth new ca' and 'lockd auth new server', name one with --bundle, " +
+    "or name a key with --storage-key-file";
   throw failure("invalid_bundle", `encrypting needs a server bundle: ${report}; ${advice}`);
 }
 

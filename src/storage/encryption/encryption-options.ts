@@ -1,5 +1,7 @@
 /** Where the keys of a store are looked for. Plain data, so that it can be handed to a thread. */
 export interface EncryptionOptions {
+  /** The path of a file with storage keys. If it is set, no bundle is read. */
+  readonly keyFile?: string | undefined;
   /**
    * Bundles that the user named, as paths or PEM text. The first that holds a storage key is used,
    * and a new store is encrypted with it. They are not read for an existing plaintext store.

@@ -1,12 +1,14 @@
-/** Finds storage keys in the bundles that the options name. */
+/** Finds storage keys in the key file or the bundles that the options name. */
 import assert from "node:assert";
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { expandPath, readBundleFile } from "../../security/bundle-file.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { expandPath, readBundleFile, readPemFile } from "../../security/bundle-file.ts";
 import { usages } from "../../security/certificate.ts";
 import { invalidBundle, parsePem } from "../../security/pem.ts";
+import { isSeparate } from "../../security/separate-files.ts";
 import { type RootKey, type StorageKeys, storageKeysIn } from "../../security/storage-keys.ts";
 import { derivedKey } from "./data-keys.ts";
 import type { EncryptionMetadata } from "./encryption-metadata.ts";
@@ -28,22 +30,39 @@ function fromFile(source: string): BundleContent {
   return { source, content: readBundleFile(source, "server") };
 }
 
+const makeKeyFile = "'lockd auth new storage-key --out FILE'";
+
+/** @throws invalid_bundle */
+function keysInFile(file: string): StorageKeys {
+  const keys = storageKeysIn(parsePem(readPemFile(file, "the storage key file"), file), file);
+  if (keys !== undefined) return keys;
+  throw invalidBundle(file, `it has no storage key; for a new store, make one with ${makeKeyFile}`);
+}
+
 /**
- * The keys for a new store: those of the first server or CA bundle that is named. Undefined if only
- * client bundles are.
+ * The keys for a new store: those of the key file, or of the first server or CA bundle that is
+ * named. Undefined if only client bundles are.
  * @throws invalid_bundle, also for a server bundle without a storage key
  */
 export async function keysForNewStore(
   options: EncryptionOptions,
 ): Promise<StorageKeys | undefined> {
+  if (options.keyFile !== undefined) return keysInFile(options.keyFile);
   const { parseCaBundle, parseServerBundle } = await import("../../security/bundle.ts");
   for (const { source, content } of namedBundles(options)) {
     const ofCa = orUndefined(() => parseCaBundle(content, source))?.storageKeys;
     if (ofCa !== undefined) return ofCa;
     const { storageKeys, leaf } = parseServerBundle(content, source);
     if (storageKeys !== undefined) return storageKeys;
+    if (isSeparate(source)) {
+      const advice = `name it with --storage-key-file (${makeKeyFile} makes one for a new store)`;
+      const detail = `there is no storage key; ${advice}, or say --disable-storage-encryption`;
+      throw new UsageError(detail);
+    }
     if (leaf.keyUsage?.includes(usages.serverAuth) !== true) continue;
-    const advice = "reissue with 'lockd auth new server', or say --disable-storage-encryption";
+    const advice =
+      "reissue with 'lockd auth new server', name one with --storage-key-file, or say " +
+      "--disable-storage-encryption";
     throw invalidBundle(source, `it has no storage key; ${advice}`);
   }
   return undefined;
@@ -65,6 +84,11 @@ interface KeySearch {
 
 /** Looks in the named bundles, then in the default one. @throws invalid_bundle */
 export function searchKeys(options: EncryptionOptions): KeySearch {
+  const { keyFile } = options;
+  if (keyFile !== undefined) {
+    const keys = keysInFile(keyFile);
+    return { keys, report: `${keyFile} has only ${keysText(rootKeys(keys).map(({ id }) => id))}` };
+  }
   const defaultBundle = defaultBundleOf(options);
   const findings: string[] = [];
   function* bundles(): Generator<BundleContent> {
@@ -109,7 +133,7 @@ function adviceOnMissingKeys(
 ): string {
   const defaultBundle = defaultBundleOf(options);
   const bundle = source ?? defaultBundle;
-  if (bundle === undefined || !path.isAbsolute(bundle)) return "";
+  if (options.keyFile !== undefined || bundle === undefined || !path.isAbsolute(bundle)) return "";
   const beside = (file: string) => path.join(path.dirname(file), "ca.pem");
   const ca = [bundle, defaultBundle ?? bundle].map(beside).find((file) => {
     const keys = orUndefined(() => storageKeysIn(parsePem(fromFile(file).content, file), file));

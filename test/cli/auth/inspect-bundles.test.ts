@@ -109,11 +109,12 @@ describe("with bundles", () => {
     expect((await run("auth:verify")).code).toBe(0);
   });
 
-  test("an expiry within 30 days is only a warning", async () => {
-    await issue("client", "--force", "--valid-for", "719h");
+  test("an expiry in the last quarter of a short life is only a warning", async () => {
+    // Its life began an hour ago.
+    await issue("client", "--force", "--valid-for", "15m");
     const { code, stderr } = await run("auth:verify", "client");
-    expect([code, stderr]).toEqual([0, expect.stringContaining("expires within 30 days")]);
-    await issue("client", "--force", "--valid-for", "721h");
+    expect([code, stderr]).toEqual([0, expect.stringContaining("expires within 1 day")]);
+    await issue("client", "--force", "--valid-for", "1h");
     expect((await run("auth:verify", "client")).stderr).toBe("");
   });
 

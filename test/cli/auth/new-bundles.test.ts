@@ -10,11 +10,12 @@ import {
   writeFileSync,
 } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { keyTypeOf } from "../../../src/security/bundle.ts";
 import { readCa, readClient, readServer } from "../../../src/security/bundle-file.ts";
 import { usages } from "../../../src/security/certificate.ts";
 import { writeCa, writeClient } from "../../../src/security/issue-bundle.ts";
 import { formatPem } from "../../../src/security/pem.ts";
-import { isStorageBlock } from "../../../src/security/storage-keys.ts";
+import { isStorageBlock, rootKeysIn } from "../../../src/security/storage-keys.ts";
 import {
   at,
   blocksOf,
@@ -32,6 +33,34 @@ const labelsOf = (name: string) => blocksOf(name).map(({ label }) => label);
 const storage = ["KRYPT-SYSTEM-ROOT-KEY", "KRYPT-DESCRIPTOR"];
 
 describe("what is issued", () => {
+  test("a P-256 CA issues P-256 keys, unless another type is asked for", async () => {
+    await run("auth:new:ca", "--key-type", "p256");
+    await run("auth:new:server");
+    await run("auth:new:client", "--key-type", "ed25519");
+    const [ca, server, client] = [
+      readCa(at("ca.pem")),
+      readServer(at("server.pem")),
+      readClient(at("client.pem")),
+    ];
+    expect([ca, server, client].map(({ key }) => keyTypeOf(key))).toEqual([
+      "p256",
+      "p256",
+      "ed25519",
+    ]);
+    expect([server, client].every(({ leaf }) => leaf.verify(ca.certificate.publicKey))).toBe(true);
+  });
+
+  test("a storage key file is never replaced, and a rotation keeps its keys", async () => {
+    const make = (...more: string[]) => run("auth:new:storage-key", "--out", at("key"), ...more);
+    const ids = () => rootKeysIn(blocksOf("key"), "key").map(({ id }) => id);
+    expect((await make("--rotate")).code).toBe(2);
+    await make();
+    const before = ids();
+    expect([(await make()).code, ids()]).toEqual([4, before]);
+    await make("--rotate");
+    expect(ids()).toEqual([expect.any(String), ...before]);
+  });
+
   test("bundles have their blocks in order, are private, and only the CA has its key", async () => {
     const ca = await run("auth:new:ca");
     expect(ca).toEqual({ code: 0, stdout: `ca bundle written to ${at("ca.pem")}\n`, stderr: "" });
@@ -247,7 +276,7 @@ describe("storage keys", () => {
     expect(moved.stderr).toContain(`added the storage key ${own.storage_key}`);
     expect(moved.stderr).toContain(`to ${other.storage_key}: restart the server`);
     expect((await issue("server", "--force", "--ca-in", at("other.pem"))).stderr).toBe(
-      "note: a running server loads it at SIGHUP\n",
+      "note: a running server loads it by itself\n",
     );
   });
 

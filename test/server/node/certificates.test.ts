@@ -133,10 +133,10 @@ test("a broken file keeps what it said, and does not hold up the others", async 
 });
 
 test("a certificate is warned of daily in its last 30 days, and after its end", async () => {
-  const ending = await ca.server({ validForMs: 31.5 * dayMs });
+  const ending = await ca.server({ validForMs: 131.5 * dayMs });
   const { open, clock, logged } = place({ "server.pem": ending.pem });
   open();
-  await clock.advance(3 * dayMs);
+  await clock.advance(103 * dayMs);
   expect(logged("certificate.expiring")).toMatchObject([
     { level: "warn", certificate: `CN=server#${ending.serial}`, days_left: 29 },
     { level: "warn", days_left: 28 },

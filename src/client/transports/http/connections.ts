@@ -1,10 +1,8 @@
 import { setMaxListeners } from "node:events";
 import type { Socket } from "node:net";
-import type { SecureContext, TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import type { buildConnector, Pool } from "undici";
-import type { Credentials } from "../../../api/credentials.ts";
 import { ownerPath } from "../../../api/endpoints.ts";
-import { LockdConfigError } from "../../../api/errors.ts";
 import { closedError } from "../../../api/transport-call.ts";
 import { webSocketPath } from "../../../api/websocket/protocol.ts";
 import { pause, untilAborted } from "../../../platform/pause.ts";
@@ -14,6 +12,7 @@ import { addressOf, type Endpoint } from "./endpoints.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import type { RequestDispatcher } from "./http-transport.ts";
 import type { MutualTls } from "./mutual-tls.ts";
+import { RenewedCredentials } from "./renewed-credentials.ts";
 import { type TlsRefusal, tlsRefusal } from "./tls-refusal.ts";
 
 /** Connect timeout; after it the next endpoint is tried. */
@@ -32,7 +31,9 @@ const hangUpCodes = new Set(["ECONNRESET", "EPIPE"]);
 export class Connections {
   readonly #options: ResolvedHttpOptions;
   readonly #connectTimeoutMs: number;
-  readonly #secureContext: SecureContext | undefined;
+  readonly #credentials: RenewedCredentials | undefined;
+  /** Ends the connections with an earlier certificate, each of which still finishes its calls. */
+  readonly #retired = new Map<() => unknown, Promise<unknown>>();
   readonly #dispatchers = new Map<string, Promise<RequestDispatcher>>();
   readonly #tls = new Map<string, MutualTls>();
   readonly #webSockets = new Map<Endpoint, WebSocketTransport>();
@@ -46,8 +47,24 @@ export class Connections {
   constructor(options: ResolvedHttpOptions) {
     this.#options = options;
     this.#connectTimeoutMs = Math.min(options.httpTimeoutMs, connectTimeoutMsMax);
-    this.#secureContext = options.credentials && secureContextOf(options.credentials);
+    this.#credentials = options.credentials && new RenewedCredentials(options.credentials, options);
     setMaxListeners(0, this.#destroyed.signal);
+  }
+
+  /**
+   * If the certificate files have changed, later calls get new connections. The server would close
+   * the old ones when their certificate expires, whatever they are doing then.
+   */
+  renew(isUrgent = false): void {
+    if (this.#isDestroyed || this.#credentials?.renew(isUrgent) !== true) return;
+    for (const one of [...this.#webSockets.values(), ...this.#dispatchers.values()]) {
+      const destroy = async () => (await one).destroy();
+      // Calls that have just chosen this connection must start first.
+      const closed = Promise.resolve(one).then((it) => nextTurn().then(() => it.close()));
+      const forget = () => this.#retired.delete(destroy);
+      this.#retired.set(destroy, closed.then(forget, forget));
+    }
+    for (const map of [this.#webSockets, this.#dispatchers, this.#tls]) map.clear();
   }
 
   /** The connections to an endpoint; loads the HTTP library on its first use. */
@@ -100,6 +117,8 @@ export class Connections {
     fault: TransportFault,
     { clock, signal, limitMs = Infinity }: Pick<AttemptLimits, "clock" | "signal" | "limitMs">,
   ): Promise<TransportFault> {
+    // A certificate that has been replaced explains nothing about the next attempt.
+    this.renew(true);
     const tls = this.#tls.get(endpoint.url);
     const stated = this.#statedRefusal(fault.cause);
     // A handshake that failed has carried no request.
@@ -116,7 +135,8 @@ export class Connections {
   async drain(): Promise<void> {
     await Promise.all([...this.#webSockets.values()].map((webSocket) => webSocket.close()));
     // Calls that the WebSocket has not taken continue over HTTP; let them start first.
-    await new Promise((resolve) => setImmediate(resolve));
+    await nextTurn();
+    await Promise.all(this.#retired.values());
     if (this.#isDestroyed) return;
     await Promise.all(
       [...this.#dispatchers.values()].map(async (dispatcher) => (await dispatcher).close()),
@@ -129,26 +149,26 @@ export class Connections {
     await Promise.all(
       [...this.#dispatchers.values()].map(async (dispatcher) => (await dispatcher).destroy()),
     );
+    await Promise.allSettled([...this.#retired.keys()].map((destroy) => destroy()));
     for (const socket of this.#connecting) socket.destroy(closedError());
     this.#destroyed.abort();
   }
 
   #statedRefusal(failure: unknown): TlsRefusal | undefined {
-    const { credentials, bundleAdvice } = this.#options;
-    return tlsRefusal(failure, credentials ?? bundleAdvice);
+    const presented = this.#credentials?.current.credentials ?? this.#options.bundleAdvice;
+    return tlsRefusal(failure, presented);
   }
 
   /** Undefined unless the endpoint is reached with mutual TLS. */
   async #tlsTo(endpoint: Endpoint): Promise<MutualTls | undefined> {
-    const { credentials, clock } = this.#options;
-    const secureContext = this.#secureContext;
-    if (!credentials || !secureContext || !endpoint.origin.startsWith("https:")) return undefined;
+    const { clock } = this.#options;
+    if (!this.#credentials || !endpoint.origin.startsWith("https:")) return undefined;
     const { MutualTls } = await import("./mutual-tls.ts");
     const closed = this.#destroyed.signal;
     const limits = { clock, closed, connectTimeoutMs: this.#connectTimeoutMs };
     const tls =
       this.#tls.get(endpoint.url) ??
-      new MutualTls({ endpoint, credentials, secureContext, ...limits });
+      new MutualTls({ endpoint, ...this.#credentials.current, ...limits });
     this.#tls.set(endpoint.url, tls);
     return tls;
   }
@@ -211,15 +231,8 @@ function plainSocket(endpoint: Endpoint): Socket {
   return process.getBuiltinModule("node:tls").connect(addressOf(endpoint));
 }
 
-/** The bundle's CA replaces the system's. @throws LockdConfigError, as for a weak key */
-function secureContextOf({ tls, source }: Credentials): SecureContext {
-  const { createSecureContext } = process.getBuiltinModule("node:tls");
-  try {
-    return createSecureContext({ ...tls, minVersion: "TLSv1.2" });
-  } catch (cause) {
-    const message = `bundle ${source} cannot be used: ${(cause as Error).message}`;
-    throw new LockdConfigError("invalid_bundle", message, { cause });
-  }
+function nextTurn(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
 }
 
 /**

@@ -79,6 +79,7 @@ export class EndpointSender {
         : undefined;
     const limitCoversStream = deadlineMs !== undefined;
     let limits = { clock, signal, limitMs, collectBytesMax, mayStream, limitCoversStream, watch };
+    this.connections.renew();
     const webSocket = this.connections.webSocketTo(endpoint);
     let result: WebSocketOutcome;
     if (webSocket !== undefined && outgoing.form !== undefined) {

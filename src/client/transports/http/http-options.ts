@@ -48,6 +48,8 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly credentials?: Credentials | undefined;
   /** What to tell a user without credentials when the server turns out to need them. */
   readonly bundleAdvice?: string | undefined;
+  /** Is told when changed certificate files cannot be used. */
+  readonly logger?: { warn(event: string, fields: { error: string }): void } | undefined;
   /** The HTTP library; default `undici`. Both behave alike and differ only in cost. */
   readonly httpLibrary?: HttpLibrary | undefined;
   /** Pauses of a waiting acquire. */
@@ -66,7 +68,10 @@ export interface ResolvedHttpOptions
     Complete<
       Pick<HttpLockdOptions, "shuffle" | "wire" | "httpLibrary" | "httpTimeoutMs" | "bundleAdvice">
     >,
-    Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials" | "owner" | "insistence"> {
+    Pick<
+      HttpLockdOptions,
+      "onDraining" | "traceContext" | "credentials" | "owner" | "insistence" | "logger"
+    > {
   readonly endpoints: readonly Endpoint[];
   /** The server was found through its store. After a failure `StoreCaller` chooses a new route. */
   readonly isStoreOwner: boolean;
@@ -99,6 +104,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
     httpTimeoutMs: timeLimit(options, "httpTimeoutMs") ?? several,
     backoff: { ...common.backoff, ...options.backoff },
     onDraining: options.onDraining,
+    logger: options.logger,
     owner: options.owner,
     insistence: options.insistence,
     traceContext: options.traceContext,

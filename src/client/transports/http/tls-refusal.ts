@@ -1,6 +1,7 @@
 /** Recognises the ways in which TLS is refused, and says for each what to do about it. */
 import type { Credentials } from "../../../api/credentials.ts";
-import { enrolledUri } from "../../../security/certificate.ts";
+import { enrolledUri, rolesOf } from "../../../security/certificate.ts";
+import { filesOfBundle, isSeparate } from "../../../security/separate-files.ts";
 
 /** A refusal that neither a retry nor another endpoint can fix. */
 export class TlsRefusal extends Error {
@@ -39,6 +40,16 @@ const serverFaults = new Map([
   ["PATH_LENGTH_EXCEEDED", ""],
 ]);
 
+const ownCaFaults = new Map([
+  ["CERT_HAS_EXPIRED", "; have your CA renew it, or its own certificate"],
+  ["INVALID_PURPOSE", "; have your CA issue it with the usage serverAuth"],
+]);
+
+/** True if the certificate comes from the user's own CA, where `lockd auth new` is of no help. */
+function isOfOwnCa({ source, uris }: Credentials): boolean {
+  return isSeparate(source) || rolesOf(uris).length === 0;
+}
+
 /** The other side's alerts about our certificate. */
 const alertCode = /^ERR_SSL_.*ALERT_(.*(?:CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED|HANDSHAKE_F).*)$/;
 
@@ -66,8 +77,16 @@ function distrustIn(error: Error): TlsRefusal["by"] {
 
 function refusalText(error: Error, presented: Credentials | string): string | undefined {
   const code = "code" in error ? String(error.code) : "";
-  const advice = serverFaults.get(code);
+  const hasOwnCa = typeof presented !== "string" && isOfOwnCa(presented);
+  const advice = (hasOwnCa ? ownCaFaults.get(code) : undefined) ?? serverFaults.get(code);
   if (advice !== undefined) return `the server's certificate is unfit (${error.message})${advice}`;
+  if (untrustedCodes.has(code) && hasOwnCa) {
+    return (
+      `the server's certificate is not from a CA in ${filesOfBundle(presented.source).at(-1)}; ` +
+      "add its CA there, add missing intermediate CAs to the server's certificate file, or check " +
+      `the address${namesakeAdvice(error)}`
+    );
+  }
   if (untrustedCodes.has(code)) {
     return typeof presented === "string"
       ? `this system does not trust the server's certificate (${error.message}); ${presented}`
@@ -96,7 +115,7 @@ export function namesakeAdvice(error: unknown): string {
 const logAdvice = "the server's log says why (mtls.refused)";
 
 function certificateText({ identity, source }: Credentials): string {
-  return `the certificate ${identity} in ${source}`;
+  return `the certificate ${identity} in ${filesOfBundle(source)[0]}`;
 }
 
 /** The server completes the handshake and then hangs up, without an alert. */
@@ -113,9 +132,7 @@ export function outOfDate(credentials: Credentials, nowMs: number): TlsRefusal |
   const { notBefore, notAfter } = credentials;
   const text = (date: Date) => date.toISOString().replace(".000", "");
   if (nowMs > notAfter.getTime()) {
-    const next = credentials.uris.includes(enrolledUri)
-      ? "get a token with `lockd tc invite --client`, and run `lockd connect TOKEN`"
-      : "have a new one made with `lockd auth new client`";
+    const next = renewalAdvice(credentials);
     return new TlsRefusal(`${certificateText(credentials)} expired at ${text(notAfter)}; ${next}`);
   }
   if (!(nowMs < notBefore.getTime())) return undefined;
@@ -123,6 +140,19 @@ export function outOfDate(credentials: Credentials, nowMs: number): TlsRefusal |
   return new TlsRefusal(
     `${certificateText(credentials)} is not valid before ${text(notBefore)}; ${next}`,
   );
+}
+
+function renewalAdvice(credentials: Credentials): string {
+  if (isOfOwnCa(credentials)) return "have your CA renew it";
+  const { uris, source } = credentials;
+  const role = rolesOf(uris)[0]?.role ?? "sdk";
+  if (!uris.includes(enrolledUri)) {
+    const kind = { sdk: "client", tc: "tcclient", server: "server" }[role];
+    return `have a new one made with \`lockd auth new ${kind}\``;
+  }
+  return role === "server" || source.endsWith("/tc-client.pem")
+    ? "get a token with `lockd tc invite NAME --standby`, and run `lockd tc join TOKEN`"
+    : "get a token with `lockd tc invite --client`, and run `lockd connect TOKEN`";
 }
 
 /** Recognises what lockd servers answer to plain HTTP on a TLS port. */

@@ -25,7 +25,9 @@ export default class AuthNewCa extends BaseCommand {
     const { flags } = await this.parse(AuthNewCa);
     const options = certificateOptionsOf(flags, Date.now());
     const rotates = flags["rotate-storage-key"];
-    const unused = ["cn", "valid-for"].find((name) => rotates && this.input.typed.has(name));
+    const unused = ["cn", "valid-for", "key-type"].find(
+      (name) => rotates && this.input.typed.has(name),
+    );
     if (unused !== undefined) {
       throw new UsageError(`--rotate-storage-key keeps the certificate; leave out --${unused}`);
     }

@@ -38,6 +38,6 @@ export default class TcTrustAdd extends BaseCommand {
     );
     await writeResult(flags, entries, asLines(lines));
     if (entries.some(({ added }) => added))
-      note("note: a running server reads the trust directory again on SIGHUP");
+      note("note: a running server reads the trust directory again within seconds");
   }
 }

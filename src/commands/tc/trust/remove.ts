@@ -32,6 +32,6 @@ export default class TcTrustRemove extends BaseCommand {
     const removed = await remove(directory, provided);
     const lines = removed.map((file) => `removed ${plainText(file)}\n`);
     await writeResult(flags, { removed }, lines.join(""));
-    note("note: a running server reads the trust directory again on SIGHUP");
+    note("note: a running server reads the trust directory again within seconds");
   }
 }
