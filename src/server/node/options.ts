@@ -99,12 +99,12 @@ export type EngineSettings = Pick<
   | "queues"
 >;
 
-/** The sweep runs only while the server is idle. */
+/** How a server paces its sweep; see `sweep-loop.ts`. */
 export interface SweepOptions {
   readonly intervalMs: number;
-  /** How long the server must have had no request. */
+  /** How long the server must have had no request, to sweep at full speed. */
   readonly idleMsMin: number;
-  /** Limits of one pass; 0 operations turn the sweep off. */
+  /** Limits of one such run. With 0 operations, only expired records are ever deleted. */
   readonly opsMax: number;
   readonly runtimeMsMax: number;
 }
