@@ -335,7 +335,7 @@ export class PeerCertificates {
   }
 
   /** Calls `use` now, and after each reload. */
-  watch(use: (credentials: PeerCredentials) => void): void {
+  subscribe(use: (credentials: PeerCredentials) => void): void {
     use(this.credentials());
     this.#own.addBundle({
       reload: () => {

@@ -86,7 +86,7 @@ export class ServedIsland {
       const advice = "make one with 'lockd auth new server'";
       throw new UsageError(`--join needs a server certificate with a node id; ${advice}`);
     }
-    own?.watch((credentials) => this.#http.use(credentials));
+    own?.subscribe((credentials) => this.#http.use(credentials));
     if (file !== undefined) {
       file.onChange = ({ revoked }) => certificates?.refuseDeparted(revoked);
       file.onChange(file.current);
