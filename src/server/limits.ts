@@ -9,8 +9,8 @@ export const headerBytesMax = 1024 * 1024;
 /** Limit of header lines: enough for 64 KiB of the shortest useful headers. */
 export const headerLinesMax = 16 * 1024;
 
-/** How long an idle connection is kept; clients rely on at least 5 minutes. */
-export const idleConnectionMs = 6 * 60_000;
+/** How long an idle connection is kept: longer than the 10 minutes of Google's load balancer. */
+export const idleConnectionMs = 11 * 60_000;
 
 /** Time that a client gets to read our last bytes before the connection is cut. */
 export const lingerMs = 1_000;

@@ -223,13 +223,13 @@ describe("a connection", () => {
     expect((await once(session, "remoteSettings"))[0].maxConcurrentStreams).toBe(7);
   });
 
-  test("is closed after six idle minutes, but not during a wait", async () => {
+  test("is closed after eleven idle minutes, but not during a wait", async () => {
     const fixture = await tlsFixture();
     const [idle, busy] = [fixture.http2(), fixture.http2()];
     await hold(idle);
     busy.send("/v1/acquire", waiting);
     await untilWaiters(idle, 1);
-    await fixture.clock.advance(5 * 60_000);
+    await fixture.clock.advance(10 * 60_000);
     expect((await idle.ask("/healthz")).status).toBe(200);
     await until(async () => {
       await fixture.clock.advance(60_000);
