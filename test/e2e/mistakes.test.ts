@@ -89,6 +89,16 @@ test("enqueue warns of input that it does not read", async () => {
   expect(stderr).toContain("warning: no payload in 1 line (first: line 1)");
 });
 
+test("settings that fail to name the store or server cause a warning", async () => {
+  const { stderr } = await sandbox.runScript(`
+    unset LOCKD_CLIENT_STORE LOCKD_STORE
+    mkdir project && cd project && echo LOCKD_CLIENT_SERVER=locks >.env
+    lockd status a --server-name locks
+    lockd status a --inline`);
+  expect(stderr.match(/sets LOCKD_CLIENT_SERVER, but lockd reads no .env file/g)).toHaveLength(1);
+  expect(stderr).toContain("--server-name is ignored, because no server is named");
+});
+
 test("flock's -n in front of the key is explained", async () => {
   const failure = await failureOf(["run", "-n", "nightly", "--", "true"], {});
   expect(failure).toMatch(/^2 lockd: usage: there is no key: -n names a namespace; .* --no-wait$/);

@@ -9,6 +9,7 @@ import { firstGiven, listItems } from "../../platform/values.ts";
 import { note, noteOnce } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
 import { clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
+import { noteEnvFile } from "./env-file.ts";
 import { variablesToExport } from "./exported-target.ts";
 import {
   type ConnectInput,
@@ -115,6 +116,15 @@ async function openInline(
   const named = firstGiven(ownStoreUrl(input, config), serverValue(config, "store"));
   const warning = named === undefined ? homeStoreWarning(input.env) : undefined;
   if (warning !== undefined) noteOnce(warning);
+  if (named === undefined && mode.source === "default") {
+    noteEnvFile(
+      input.env,
+      /^LOCKD_(STORE|CONFIG|CONFIG_DIR|CONTEXT|CLIENT_(STORE|SERVER|ISLAND))$/,
+    );
+  }
+  if (input.typed.has("server-name") && shared === undefined) {
+    note("warning: --server-name is ignored, because no server is named; add --server");
+  }
   const { LocalLockd } = await import("../../client/transports/in-process/local-lockd.ts");
   const { inheritedTraceContext } = await import("../../platform/trace-context.ts");
   const traceContext = inheritedTraceContext(process.env);
