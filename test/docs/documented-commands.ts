@@ -18,7 +18,7 @@ const builtIn = new Set(["--help", "-h", "--version"]);
 
 /** Contents of the shell blocks of a page. */
 export function shellBlocks(page: string): string[] {
-  return [...page.matchAll(/```sh\n((?:(?!```).*\n)*)```/g)].map(([, block = ""]) => block);
+  return [...page.matchAll(/```sh\n((?:(?! *```).*\n)*) *```/g)].map(([, block = ""]) => block);
 }
 
 /** Commands mentioned in prose, such as `lockd run`, except those with an ellipsis. */
