@@ -257,8 +257,7 @@ const commands: Readonly<Record<string, Command>> = {
     if (labels.length > 0) return withWarning(state, `say which island: ${labels.join(", ")}`);
     return withWarning(state, "no island is known by name; see --all-islands");
   },
-  key: (state, _words, rest) => {
-    const name = rest.trim();
+  key: (state, [name = ""]) => {
     if (name === "") return withWarning(state, "say which: :key orders");
     return openPage(state, keyNamed(state, name));
   },
