@@ -189,10 +189,7 @@ export interface ChangeEvent {
   /** Committed version of the key. */
   readonly version?: number | undefined;
   readonly stateEtag?: string | undefined;
-  /**
-   * `queue_settled`: `ack`, `nack`, `defer`, `expired` or `cancelled`; `txn_decided`: `commit` or
-   * `rollback`.
-   */
+  /** `queue_settled`: `ack`, `nack` or `defer`; `txn_decided`: `commit` or `rollback`. */
   readonly outcome?: string | undefined;
   /** For `missed`: the number of skipped events of all kinds; undefined if unknown. */
   readonly missed?: number | undefined;
@@ -267,8 +264,6 @@ export interface MessagesRequest extends QueueAddress {
   readonly messageId?: string | undefined;
   /** 1 to 1000; default 100. */
   readonly limit?: number | undefined;
-  /** The cursor of the previous response, or any message id: list the messages after it. */
-  readonly cursor?: string | undefined;
 }
 
 export const messageStates = ["ready", "delayed", "in_flight"] as const;
@@ -276,9 +271,6 @@ export const messageStates = ["ready", "delayed", "in_flight"] as const;
 /** A message in its queue. `lastError` is that of its last nack, until the next delivery. */
 export interface QueuedMessage extends Omit<DeadLetter, "diedAtUnix"> {
   readonly state: (typeof messageStates)[number];
-  readonly group?: string | undefined;
-  /** Absent: 0. */
-  readonly priority?: number | undefined;
   /** The consumer that holds the message. */
   readonly owner: string | undefined;
   /** The end of its delay, or of its delivery. */
@@ -291,8 +283,6 @@ export interface MessagesAnswer {
   /** Oldest first. */
   readonly messages: readonly QueuedMessage[];
   readonly more: boolean;
-  /** With `more`, except from older servers. */
-  readonly cursor?: string | undefined;
 }
 
 export interface Observation {

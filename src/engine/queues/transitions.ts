@@ -28,13 +28,11 @@ import {
 import {
   describeMessage,
   instantMsMax,
-  isCancelled,
   isExhausted,
   isLeased,
   isLeaseOver,
   isPastTtl,
   isPinned,
-  isQueued,
   leaseEndMsMax,
   type Message,
   type MessageLease,
@@ -47,7 +45,7 @@ export type MessageDecision<Result> =
   | { readonly kind: "keep"; readonly result: Result }
   | { readonly kind: "put"; readonly next: Message; readonly result: Result }
   /** Delete it with everything that belongs to it. */
-  | { readonly kind: "delete"; readonly result: Result; readonly isCancel?: true }
+  | { readonly kind: "delete"; readonly result: Result }
   /** Write the dead letter and delete the message. Payload and state are kept. */
   | { readonly kind: "dead letter"; readonly letter: Message; readonly result: Result };
 
@@ -165,10 +163,7 @@ export function retire(
   const { message } = current;
   const { lease, previous } = message;
   // A leased message is left alone, and so is its transaction, which is still live.
-  // A cancelled one blocks its group for as long as its last consumer may be working.
-  if ((lease !== undefined || isCancelled(message)) && message.notVisibleUntilMs > nowMs) {
-    return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
-  }
+  if (isLeased(message, nowMs)) return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
   // A message whose ack has committed must be neither delivered nor dead-lettered.
   if (lease?.explicit === true && lookups.checkedLeaseId !== lease.id) {
     return keep({ kind: "missing", what: "transaction outcome", message });
@@ -258,11 +253,9 @@ export function nackAfterRollback(
   return { kind: "put", next, result: { message: next, etag: view.writeId } };
 }
 
-export type NackEffect = Pick<CheckedNack, "isFailure" | "lastError" | "delayMs">;
-
 export function applyNack(
   message: Message,
-  { isFailure, lastError }: NackEffect,
+  { isFailure, lastError }: CheckedNack,
   dueMs: number,
 ): Message {
   const failureAttempts = message.failureAttempts + (isFailure ? 1 : 0);
@@ -314,7 +307,8 @@ function heldMessage(
   metaEtag?: string,
 ): HeldMessage {
   const name = describeMessage(claim);
-  if (current === undefined || !isQueued(current.message)) {
+  // A staged message does not exist for consumers yet.
+  if (current === undefined || current.message.staged !== undefined) {
     throw failure("not_found", `there is no ${name}`);
   }
   const { message, etag } = current;
