@@ -21,7 +21,7 @@ const probeMs = 5_000;
 /** The failure of a call that is not repeated is forgotten after this long. */
 const rememberMs = 60_000;
 
-/** A restart is asked for once calls of one kind have got only `store_failed` for this long. */
+/** A restart is asked for once writes or polls have got only `store_failed` for this long. */
 const failedMsMax = 30_000;
 
 /** A standby whose requests have been retried for this long reports its store as unavailable. */
@@ -32,6 +32,9 @@ const faultKinds = new Set(["full", "read_only", "unavailable", "failed", "repla
 
 /** `poll` is a standby's attempt to read or take the store. */
 type Verb = StoreCall["verb"] | "poll";
+
+/** The server repeats these by itself, so their failure cannot be due to one caller's request. */
+const isRepeated = (verb: Verb): boolean => verb === "poll" || verb === "apply";
 
 interface Failures extends Omit<StoreFault, "needsRestart"> {
   readonly firstMs: number;
@@ -81,6 +84,7 @@ export class StoreFaults {
   unwatch(): void {
     this.#store = undefined;
     this.#probe?.cancel();
+    this.#probe = undefined;
   }
 
   succeeded(verb: Verb): void {
@@ -124,11 +128,11 @@ export class StoreFaults {
     if (fatal) return { code: "store_failed", detail: fatal.message, needsRestart: true };
     const nowMs = this.#deps.clock.monotonicMs();
     const faults = [...this.#failures]
-      // Polls and writes are repeated, but one attempt may take minutes.
-      .filter(([verb, { lastMs }]) => /^(poll|apply)$/.test(verb) || nowMs - lastMs < rememberMs)
-      .map(([, { code, detail, firstMs, lastMs }]) => {
-        const needsRestart = code === "store_failed" && lastMs - firstMs >= failedMsMax;
-        return { code, detail, needsRestart };
+      // One attempt at a poll or a write may take minutes.
+      .filter(([verb, { lastMs }]) => isRepeated(verb) || nowMs - lastMs < rememberMs)
+      .map(([verb, { code, detail, firstMs, lastMs }]) => {
+        const isLasting = isRepeated(verb) && lastMs - firstMs >= failedMsMax;
+        return { code, detail, needsRestart: isLasting && code === "store_failed" };
       });
     const worst = faults.find(({ needsRestart }) => needsRestart) ?? faults[0];
     return worst ?? this.#unreachable() ?? this.#fullDisk();
@@ -164,8 +168,9 @@ export class StoreFaults {
     if (!faultKinds.has(error.kind) || verb === "getStream" || verb === "deleteStream") return;
     this.failed(verb, error);
     if (verb !== "apply") return;
-    this.#probe?.cancel();
-    this.#probe = this.#deps.clock.schedule(probeMs, () => {
+    // Further failures do not postpone it: they may all be retries of one bad write.
+    this.#probe ??= this.#deps.clock.schedule(probeMs, () => {
+      this.#probe = undefined;
       if (this.#failures.has("apply")) void writeNothing(store);
     });
   }

@@ -79,3 +79,26 @@ test("a standby reports a bucket that it keeps retrying, before its poll fails",
   standby.status.mockReturnValue({ ...log, behindMs: 5_000, lastFailure: "503" });
   expect(faults.current()).toMatchObject({ code: "store_unavailable", detail: "503" });
 });
+
+test("a write that keeps failing while others would work asks for no restart", async () => {
+  const { clock, faults, apply, store } = await failing("failed");
+  apply.mockImplementation(async ([step]) => {
+    if (step?.name === "bad") throw new StoreFailure("failed", "why");
+    return { kind: "applied", tags: [] };
+  });
+  for (let second = 0; second < 40; second += 1) {
+    await store.apply([{ kind: "delete", name: "bad", when: { kind: "any" } }]).catch(() => {});
+    await clock.advance(1_000);
+    expect(faults.current()?.needsRestart).not.toBe(true);
+  }
+});
+
+test("uploads that keep failing are reported, but ask for no restart", async () => {
+  const { clock, faults, inner, store } = await failing("corrupt");
+  vi.spyOn(inner, "putStream").mockRejectedValue(new StoreFailure("failed", "file too large"));
+  for (const ms of [0, 30_000]) {
+    await clock.advance(ms);
+    await store.putStream("b", (async function* () {})()).catch(() => {});
+  }
+  expect(faults.current()).toMatchObject({ code: "store_failed", needsRestart: false });
+});
