@@ -25,6 +25,7 @@ export const slowFiles = [
   "test/cli/doctor/credentials.test.ts",
   "test/cli/serve/bootstrap.test.ts",
   "test/cli/tc/init.test.ts",
+  "test/client/transports/in-process/inline-sweep.test.ts",
   "test/conformance/other-set-ups.test.ts",
   "test/conformance/stores.test.ts",
   "test/conformance/http/raw-http.test.ts",

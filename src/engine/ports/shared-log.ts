@@ -57,5 +57,7 @@ export interface SharedLog {
   renew(): Promise<void>;
   /** Aborted, with a StoreFailure, when this instance can no longer be used. */
   readonly ended: AbortSignal;
+  /** Ends this instance without waiting for its requests, whose outcomes then stay unknown. */
+  abandon(): void;
   status(): LogStatus;
 }

@@ -89,7 +89,8 @@ export class ContentFiles {
    */
   async list(prefix: string, { after, limit }: PageOptions): Promise<StreamPage> {
     if (after === undefined) {
-      await removeAbandoned(this.#temporary, Date.now(), stalledUploadMs).catch(this.#failed);
+      // The listing must work on a read-only copy too.
+      await removeAbandoned(this.#temporary, Date.now(), stalledUploadMs).catch(() => {});
     }
     const cut = after?.indexOf("/") ?? -1;
     const afterShard = after?.slice(0, cut);

@@ -49,6 +49,7 @@ export class LogStore extends RecordStore implements PersistentStore {
       catchUp: () => writer.catchUp(),
       renew: () => writer.flush(),
       ended: handle.ended,
+      abandon: () => void handle.end(new StoreFailure("closed", `${handle.label} was closed`)),
       status: () => handle.status(),
     };
     this.#writer = writer;
@@ -147,7 +148,7 @@ export class LogStore extends RecordStore implements PersistentStore {
       ports.telemetry.warn("storage.backend.core", event, { error: String(error) });
     }
     await awaitMaintenance();
-    handle.end(new StoreFailure("closed", `${this.label} was closed`));
+    this.log.abandon();
     await Promise.all([this.#maintenance.idle(), this.#writer.idle()]);
     await this.#onClosed();
   }

@@ -150,3 +150,11 @@ test("a listing removes uploads that stopped a day ago, and no others", async ()
   await new ContentFiles(directory).list("", { limit: 1 });
   expect(readdirSync(temporaries)).toEqual(["99999999-23"]);
 });
+
+test("a listing works although a leftover cannot be removed", async () => {
+  const directory = directoryOf();
+  const leftover = path.join(directory, "content", "tmp", "folder");
+  mkdirSync(leftover, { recursive: true });
+  utimesSync(leftover, 0, 0);
+  expect((await new ContentFiles(directory).list("", { limit: 1 })).names).toEqual([]);
+});

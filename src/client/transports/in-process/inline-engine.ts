@@ -64,8 +64,8 @@ export async function openInlineEngine(
     const { record } = await code.sweeps.readSweepRecord(opened).catch(() => neverSwept);
     const dueInMs = code.sweeps.msUntilDue(record.dueMs, clock.wallMs());
     const onFailure = options.onSweepFailure;
-    const sweep = new InlineSweep({ engine: lockd, clock, dueInMs, onFailure });
     const { log } = opened;
+    const sweep = new InlineSweep({ engine: lockd, clock, log, dueInMs, onFailure });
     const catchUp = () => code.failures.callStore(async () => log?.catchUp());
     return { lockd, log, sweep, catchUp };
   } catch (error) {

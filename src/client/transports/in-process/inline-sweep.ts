@@ -4,6 +4,7 @@
  */
 import type { Engine } from "../../../engine/engine.ts";
 import { type Clock, type ScheduledCall, within } from "../../../engine/ports/clock.ts";
+import type { SharedLog } from "../../../engine/ports/shared-log.ts";
 
 /** No run starts this soon after the first change, so a command does its own work first. */
 const firstDelayMs = 1_000;
@@ -11,7 +12,7 @@ const firstDelayMs = 1_000;
 /** The least pause between two runs of one process, in which its calls go on. */
 const pauseMsMin = 20;
 
-/** How long closing waits for a run on a store that is slow to respond. */
+/** How long closing waits for a run on a slow store, and then for the run to stop. */
 const closeWaitMsMax = 2_000;
 
 /** After a failure, this process does not try again for so long. */
@@ -20,6 +21,8 @@ const retryMs = 60_000;
 interface InlineSweepOptions {
   readonly engine: Pick<Engine, "sweepShared">;
   readonly clock: Clock;
+  /** It would retry the run's requests for minutes before it closes. */
+  readonly log?: Pick<SharedLog, "abandon"> | undefined;
   /** As the store's record said when the store was opened. */
   readonly dueInMs: number;
   readonly onFailure?: ((error: unknown) => void) | undefined;
@@ -48,11 +51,13 @@ export class InlineSweep {
 
   /** Makes the run that is due, if any. Never rejects. */
   async close(): Promise<void> {
-    const { clock } = this.#options;
+    const { clock, log } = this.#options;
     this.#timer?.cancel();
     if (this.#timer !== undefined && this.#dueMs <= clock.monotonicMs()) this.#start();
     if (this.#running !== undefined) await within(clock, closeWaitMsMax, this.#running);
     this.stop();
+    if (this.#running !== undefined) await within(clock, closeWaitMsMax, this.#running);
+    if (this.#running !== undefined) log?.abandon();
   }
 
   /** Starts no further run, and ends the current one at its next object. */

@@ -1,6 +1,8 @@
-/** Commands on a real directory take turns at the sweep. */
-import { expect, test } from "vitest";
+/** Commands on a real directory or a bucket take turns at the sweep. */
+import { once } from "node:events";
+import { expect, test, vi } from "vitest";
 import { sweepFindings } from "../../../../src/cli/doctor/sweep-findings.ts";
+import { LocalLockd } from "../../../../src/client/transports/in-process/local-lockd.ts";
 import { encodeJsonRecord } from "../../../../src/engine/records/envelope.ts";
 import {
   readSweepRecord,
@@ -8,6 +10,7 @@ import {
   sweepRecordName,
 } from "../../../../src/engine/sweep/shared-sweep.ts";
 import { openStore } from "../../../../src/storage/open.ts";
+import { MemoryBlobs } from "../../../support/memory-blobs.ts";
 import { localLockd, request, storeDirectory } from "./local-fixture.ts";
 
 test("a run that is due is made by a command that writes, and clears a failure", async () => {
@@ -33,3 +36,21 @@ test("a run that is due is made by a command that writes, and clears a failure",
   await command("acquire", "b");
   expect(await sweepFindings(target)).toEqual([]);
 });
+
+test("closing does not wait for the sweep's write to a bucket that has stopped responding", async () => {
+  const blobs = new MemoryBlobs(Date.now);
+  const options = { store: "aws://never-asked", log: { ports: { blobs } } };
+  const first = new LocalLockd(options);
+  await first.acquire(request).finally(() => first.close());
+  const store = await openStore(options.store, { ...options, accessMode: "shared" });
+  await store.apply([{ kind: "delete", name: sweepRecordName, when: { kind: "any" } }]);
+  await store.close();
+  const lockd = new LocalLockd(options);
+  await lockd.acquire({ ...request, key: "other" });
+  const create = vi.spyOn(blobs, "create").mockImplementation(async (_name, _body, signal) => {
+    if (signal?.aborted === false) await once(signal, "abort");
+    return { made: false, why: "no response" };
+  });
+  await lockd.close();
+  expect(create).toHaveBeenCalled();
+}, 20_000);
