@@ -23,7 +23,7 @@ export function encryptionOptionsOf(
   };
 }
 
-function keyFileOf(env: NodeJS.ProcessEnv, ...texts: (string | undefined)[]): string | undefined {
+export function keyFileOf(env: NodeJS.ProcessEnv, ...texts: (string | undefined)[]) {
   const text = firstGiven(...texts);
   return text && path.resolve(expandHome(text, env));
 }

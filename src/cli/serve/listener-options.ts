@@ -10,6 +10,7 @@ import { expandPath, readBundleFile } from "../../security/bundle-file.ts";
 import type { ListenerAddress } from "../../server/listener.ts";
 import type { CertificateOptions } from "../../server/node/options.ts";
 import { namedServerBundle } from "../auth/bundle-paths.ts";
+import { keyFileOf } from "./encryption-options.ts";
 import { type SettingName, type SettingValues, settingReaders } from "./settings.ts";
 
 /** Undefined for plain HTTP. @throws UsageError, invalid_bundle */
@@ -37,6 +38,7 @@ export function certificateOptionsOf(
     bundlePath,
     denylistPath: named("denylist-path"),
     rightsPath: named("rights-file"),
+    storageKeyPath: keyFileOf(env, text("storage-key-file")),
     trustDirectory: named("tc-trust-dir") ?? (directory && path.join(directory, "tc-trust.d")),
     streamsMax,
     rules,

@@ -160,8 +160,9 @@ export class ServerCertificates {
   /**
    * If a file is broken, its previous content stays in force, and a revocation in another file
    * still applies.
+   * @param kept serials that stay revoked even if no file lists them any more
    */
-  reload(): void {
+  reload(kept: readonly string[] = []): void {
     this.#stamp = this.#stampNow();
     const readOrKeep = <Content>(read: () => Content, previous: Content): Content => {
       try {
@@ -172,10 +173,8 @@ export class ServerCertificates {
       }
     };
     this.#bundle = readOrKeep(() => this.#readBundle(), this.#bundle);
-    this.#deniedSerials = readOrKeep(
-      () => this.#readDenylist(this.#deniedSerials),
-      this.#deniedSerials,
-    );
+    const listed = readOrKeep(() => this.#readDenylist(this.#deniedSerials), this.#deniedSerials);
+    this.#deniedSerials = [...new Set([...kept, ...listed])];
     this.#trustFiles = readOrKeep(() => this.#readTrust(), this.#trustFiles);
     this.#rights = readOrKeep(() => this.#readRights(), this.#rights);
     const material = this.material;
@@ -190,22 +189,25 @@ export class ServerCertificates {
   }
 
   /**
-   * Calls `reload` when the files have changed and then stayed the same for one interval. A file
-   * that is being written may well parse, and lack a CA or a revocation.
+   * Reloads when the files have changed and then stayed the same for one interval. A file that is
+   * being written may well parse, and its writer may stall or die, so this lifts no revocation.
    */
-  async watch(reload: () => void, clock: Clock, ended: AbortSignal): Promise<void> {
+  async watch(onReloaded: () => void, clock: Clock, ended: AbortSignal): Promise<void> {
     for (let before = this.#stamp; !ended.aborted; await pause(clock, stampIntervalMs, ended)) {
       const now = this.#stampNow();
-      if (now !== this.#stamp && now === before) reload();
+      if (now !== this.#stamp && now === before) {
+        this.reload([...this.#bundle.denylist, ...this.#deniedSerials]);
+        onReloaded();
+      }
       before = now;
     }
   }
 
   #stampNow(): string {
-    const { bundlePath, denylistPath, rightsPath, trustDirectory } = this.#options;
+    const { bundlePath, denylistPath, rightsPath, storageKeyPath, trustDirectory } = this.#options;
     const trusted = trustDirectory === undefined ? [] : trustPathsIn(trustDirectory);
-    const files = [bundlePath, denylistPath ?? [], rightsPath ?? [], trusted].flat();
-    return stampOf(files) + (this.#extra?.stamp() ?? "");
+    const files = [bundlePath, denylistPath, rightsPath, storageKeyPath, ...trusted];
+    return stampOf(files.filter((file) => file !== undefined)) + (this.#extra?.stamp() ?? "");
   }
 
   /** Warns now, and then daily, of what expires soon; more often for a short-lived certificate. */

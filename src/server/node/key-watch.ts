@@ -2,7 +2,7 @@
  * A server uses the storage keys that it started with, even if its bundle changes later. This
  * compares the two, to warn of a store that would not open after a restart.
  */
-import { orUndefined } from "../../api/or-undefined.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import type { StoreEncryption } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
@@ -18,8 +18,14 @@ export async function watchKeys(
   const { keyById, searchKeys } = await import("../../storage/encryption/find-keys.ts");
   const { active, retired } = store.keys;
   const needed = () => [active, ...(store.retiredKeysInUse() > 0 ? retired : [])];
-  /** The keys that the next start would find; undefined while the bundle cannot be read. */
-  const search = () => orUndefined(() => searchKeys(options));
+  /** The keys that the next start would find. A broken bundle is reported by its own reload. */
+  const search = () => {
+    try {
+      return searchKeys(options);
+    } catch (error) {
+      return options.keyFile ? { keys: undefined, report: reasonOf(error) } : undefined;
+    }
+  };
   return {
     /** Includes the key in use, if the bundle now has a different active key. */
     retiredKeysInUse(): number {
@@ -35,7 +41,7 @@ export async function watchKeys(
         telemetry.error(sys, "storage.key.missing", {
           key_id: missing.map(({ id }) => id).join(),
           error: report,
-          advice: "put the key back into the bundle; without it the store will not open again",
+          advice: "put the key back into its file; without it the store will not open again",
         });
       } else if (keys?.active.id !== active.id) {
         telemetry.warn(sys, "storage.key.restart_needed", {

@@ -6,8 +6,6 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import type { RunningServer } from "../server.ts";
-import type { ServerCertificates } from "./certificates.ts";
-import type { KeyWatch } from "./key-watch.ts";
 import type { ServingNode } from "./node.ts";
 import type { NodeOptions } from "./options.ts";
 import { notifySystemd } from "./systemd.ts";
@@ -29,8 +27,12 @@ export async function runNode(options: NodeOptions, control: ProcessControl): Pr
   warnOfReadableBundles(options, telemetry);
   const certificates = await openCertificates(options, telemetry);
   let node: ServingNode | undefined;
-  const reloadFiles = (): void => reload(certificates, node?.keys(), telemetry);
-  control.onReload?.(reloadFiles);
+  const checkKeys = (): void => node?.keys()?.logChanges(telemetry);
+  control.onReload?.(() => {
+    if (certificates !== undefined) certificates.reload();
+    else telemetry.info("server.lifecycle.core", "mtls.reload.skipped", { mtls: false });
+    checkKeys();
+  });
   const { startNode } = await import("./node.ts");
   const bug = Promise.withResolvers<number>();
   const onBug = (): void => bug.resolve(1);
@@ -38,7 +40,7 @@ export async function runNode(options: NodeOptions, control: ProcessControl): Pr
   node = await startNode(options, { version, certificates, telemetry, onBug, signal, clock });
   if (node === undefined) return 0;
   const ended = new AbortController();
-  void certificates?.watch(reloadFiles, clock, ended.signal);
+  void certificates?.watch(checkKeys, clock, ended.signal);
   try {
     logUnhandledRejections(node.server, telemetry, onBug);
     void notifySystemd({ env: process.env, telemetry });
@@ -64,16 +66,6 @@ async function openCertificates({ tls }: NodeOptions, telemetry: Telemetry) {
   if (tls === undefined) return undefined;
   const { ServerCertificates } = await import("./certificates.ts");
   return new ServerCertificates(tls, telemetry);
-}
-
-function reload(
-  certificates: ServerCertificates | undefined,
-  keys: KeyWatch | undefined,
-  telemetry: Telemetry,
-): void {
-  if (certificates !== undefined) certificates.reload();
-  else telemetry.info("server.lifecycle.core", "mtls.reload.skipped", { mtls: false });
-  keys?.logChanges(telemetry);
 }
 
 /**

@@ -80,6 +80,8 @@ export interface CertificateOptions {
   readonly bundlePath: string;
   readonly denylistPath: string | undefined;
   readonly rightsPath?: string | undefined;
+  /** Only watched, so that the loss of the key is logged before the next start fails. */
+  readonly storageKeyPath?: string | undefined;
   /** Holds the CAs of other islands. */
   readonly trustDirectory: string | undefined;
   /** Concurrent calls on one connection; 0 for no limit. */

@@ -25,7 +25,11 @@ function place(files: Readonly<Record<string, string | Uint8Array>> = {}) {
   const { lines, telemetry } = logLines();
   const clock = new TodaysClock();
   const rules = { tcAllowDefaultCa: false, tcRequireSpiffe: false, tcDisableAuth: false };
-  const paths = { bundlePath: at("server.pem"), denylistPath: at("denylist") };
+  const paths = {
+    bundlePath: at("server.pem"),
+    denylistPath: at("denylist"),
+    storageKeyPath: at("storage.key"),
+  };
   const open = () => {
     const nodeOptions = { ...paths, trustDirectory: at("trust"), streamsMax: 0, rules };
     const certificates = new ServerCertificates(nodeOptions, telemetry);
@@ -143,4 +147,25 @@ test("a certificate is warned of daily in its last 30 days, and after its end", 
   ]);
   await clock.advance(29 * dayMs);
   expect(logged("certificate.expiring").at(-1)).toMatchObject({ level: "error", days_left: -1 });
+});
+
+test("a file that loses serials lifts no revocation until a reload is asked for", async () => {
+  const first = await ca.server({ denylist: ["a"] });
+  const { write, open, clock } = place({ "server.pem": first.pem, denylist: "b" });
+  const { certificates, inUse } = open();
+  void certificates.watch(() => {}, clock, new AbortController().signal);
+  write({ "server.pem": serverBundle.pem, denylist: "" });
+  for (let second = 0; second < 3; second += 1) await clock.advance(1_000);
+  expect(inUse()).toMatchObject({ server: serverBundle.serial, denied: ["a", "b"] });
+  certificates.reload();
+  expect(inUse().denied).toEqual([]);
+});
+
+test("a change of the storage key file is noticed", async () => {
+  const { write, open, clock } = place({ "storage.key": "old" });
+  const changes: unknown[] = [];
+  void open().certificates.watch(() => changes.push(1), clock, new AbortController().signal);
+  write({ "storage.key": "another" });
+  for (let second = 0; second < 3; second += 1) await clock.advance(1_000);
+  expect(changes).toHaveLength(1);
 });

@@ -38,3 +38,12 @@ test("a retired key is missed only until the store is rid of it", async () => {
   inUse = 0;
   expect(after("new")).toEqual([0]);
 });
+
+test("a key file that is gone is reported", async () => {
+  const store = { keys: { active: oldKey, retired: [] }, retiredKeysInUse: () => 0 };
+  const { lines, telemetry } = logLines();
+  (await watchKeys(store, { keyFile: "/nonexistent/storage.key" })).logChanges(telemetry);
+  expect(lines).toMatchObject([
+    { event: "storage.key.missing", error: expect.stringContaining("storage.key not found") },
+  ]);
+});
