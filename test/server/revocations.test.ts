@@ -16,8 +16,8 @@ async function site(context: TestContext) {
   const server = await ca.server();
   const bundle = path.join(directory, "server.pem");
   writeFileSync(bundle, server.pem);
-  const as = ({ pem }: TestBundle, { url }: { url: string }) => {
-    const lockd = new HttpLockd({ endpoints: url, credentials: credentialsIn(pem, "test") });
+  const as = ({ pem }: TestBundle, { url }: { url: string }, wire?: "first" | "never") => {
+    const lockd = new HttpLockd({ endpoints: url, credentials: credentialsIn(pem, "test"), wire });
     context.onTestFinished(() => lockd.close());
     return lockd;
   };
@@ -66,3 +66,26 @@ test("a restore adds the backup's revocations to the store's own", async (contex
   expect((await spare.lockd.revocations.list({})).serials).toEqual(["0", lost.serial]);
   await expect(as(lost, spare).status({ key: "k" })).rejects.toMatchObject(hungUp);
 });
+
+test.for(["first"] as const)(
+  "a standby runs no revoked call that made it take over (WebSocket: %s)",
+  async (wire, context) => {
+    const { ca, as, settings } = await site(context);
+    const lost = await ca.client();
+    const store = `disk://${path.dirname(settings.bundle)}/store`;
+    const fleet = new Fleet(context);
+    const start = () => fleet.start({ ...settings, store, ha: "failover" });
+    const [owner, standby] = [await start(), await start()];
+    await owner.lockd.revocations.add({ serials: [lost.serial] });
+    // A standby cannot read a directory, so it still accepts the certificate.
+    await expect(as(lost, standby, wire).status({ key: "k" })).rejects.toMatchObject({
+      code: "node_passive",
+    });
+    await owner.stop();
+    await expect(as(lost, standby, wire).acquire({ key: "k", owner: "w" })).rejects.toThrow();
+    await until(standby.isActive);
+    expect(await standby.lockd.acquire({ key: "k", owner: "w", blockSeconds: -1 })).toMatchObject({
+      fencingToken: 1,
+    });
+  },
+);

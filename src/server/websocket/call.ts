@@ -136,7 +136,8 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
         session.retire();
         throw failure("use_http", "this server does not own its store");
       }
-      if (this.#isCancelled) throw new ClientGone();
+      // A takeover closes the connections of revoked clients, and "close" comes only later.
+      if (this.#isCancelled || this.#deps.request.socket.destroyed) throw new ClientGone();
       await router.runAsOwner(observed, () => this.#execute(route, args));
       router.log.recordSuccess(operation, this, this.#status, startedAt);
     } catch (error) {
