@@ -35,8 +35,13 @@ export default class Tui extends BaseCommand {
     const queue = flags.queue ?? [clientValue(config, "tui.queues") ?? ""];
     const settings = dashboardSettings({ ...flags, queue }, refreshMsMin);
     if (!flags.once) requireTerminal("--once");
-    // No client retries: the dashboard retries by itself and shows that it does.
-    const input = { ...this.input, flags: { ...flags, retries: flags.retries ?? "-1" } };
+    const input = {
+      ...this.input,
+      // No client retries: the dashboard retries by itself and shows that it does.
+      flags: { ...flags, retries: flags.retries ?? "-1" },
+      // Only on request, because it shows, and with --write changes, every namespace.
+      takesTcBundle: this.input.typed.has("bundle"),
+    };
     const { each = false, "all-islands": allIslands = false } = flags;
     const { openSources } = await import("../tui/source/connected-sources.ts");
     const wanted = { each, allIslands, ...settings, version: this.context.version };

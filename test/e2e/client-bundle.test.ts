@@ -59,6 +59,12 @@ test.each(["check txn", "txn list"])("%s takes the bundle that its refusal names
   expect((await sandbox.run([...words, "tc-client.pem"])).code).toBe(0);
 });
 
+test("the dashboard takes a TC client bundle", async () => {
+  put("tc-client.pem", await ca.tcClient());
+  const shown = await sandbox.run(["tui", "--once", "-s", host, "-b", "tc-client.pem"]);
+  expect(shown).toMatchObject({ code: 0, stdout: expect.stringContaining("Nothing is stuck") });
+});
+
 test("a worker that may not commit stops after its first message", async () => {
   await sandbox.run(["enqueue", "jobs", "x", "-s", host, "-b", "user.pem"]);
   const words = ["work", "jobs", "--transaction", "-s", host, "-b", "reader.pem", "--", "true"];

@@ -59,6 +59,9 @@ export function sheetOf(
   const { subject, detail, failure } = overlay;
   if (failure !== undefined) out.text(`${failure.code}: ${failure.detail}`, "bad").gap();
   else if (detail === undefined) out.text("loading ...", "faint");
+  if (subject.kind === "transaction" && failure?.code === "namespace_forbidden") {
+    out.text("next: start the dashboard with --bundle tc-client.pem, or a bundle with --read-all");
+  }
   if (detail?.kind === "key") keyPage(out, detail, overlay);
   if (detail?.kind === "queue") queuePage(out, detail, state);
   if (detail?.kind === "message") messagePage(out, detail, overlay);

@@ -205,6 +205,13 @@ test("the selected row is marked, also where no styles are shown", () => {
   }
 });
 
+test("the page of a transaction that may not be read names a bundle that may", () => {
+  const failure = { code: "namespace_forbidden", detail: "lacks read access to all namespaces" };
+  const txn = { kind: "transaction", txnId: "t" } as const;
+  const overlay = { kind: "detail", subject: txn, detail: undefined, failure, top: 0 } as const;
+  expect(text({ ...made(), overlay })).toContain("--bundle tc-client.pem");
+});
+
 describe("truncated text is available in full somewhere", () => {
   const cause = `connection refused (connect ENOENT ${"/a/long/way".repeat(12)}/lockd.sock)`;
 
