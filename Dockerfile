@@ -13,6 +13,8 @@ COPY --from=build /src/node_modules node_modules
 COPY --from=build /src/bin bin
 COPY --from=build /src/dist dist
 COPY --from=build /src/package.json /src/oclif.manifest.json /src/LICENSE ./
+# The server sends this file for GET /openapi.json.
+COPY docs/reference/openapi.json docs/reference/
 RUN ln -s /opt/lockd/app/bin/lockd.js /usr/local/bin/lockd
 RUN install -d -m 700 -o 1000 -g 1000 /opt/lockd/config /opt/lockd/storage
 WORKDIR /opt/lockd

@@ -241,7 +241,11 @@ function errorsOf(codes: readonly string[]): Json {
 
 function paths(): Json {
   const comments = new Comments(tables);
-  const all: Record<string, Json> = { "/healthz": health("alive"), "/readyz": health("ready") };
+  const all: Record<string, Json> = {
+    "/healthz": health("alive"),
+    "/readyz": health("ready"),
+    "/openapi.json": thisFile,
+  };
   for (const group of tables) {
     for (const [name, { path: at, method, methods }] of Object.entries(group.calls)) {
       const verb = (method ?? methods?.[0] ?? "POST").toLowerCase();
@@ -262,6 +266,15 @@ function health(name: string): Json {
     },
   };
 }
+
+const thisFile = {
+  get: {
+    operationId: "server.openApi",
+    tags: ["server"],
+    summary: "Returns this file",
+    responses: { 200: { description: "Done.", content: content({ type: "object" }) } },
+  },
+};
 
 const correlationId = {
   schema: { type: "string", minLength: 1, maxLength: 128 },

@@ -46,6 +46,16 @@ test.each([
   expect(user.run(line).stdout).toBe("held\n");
 });
 
+test("the installed server sends its OpenAPI file", () => {
+  const ask = `http.get({ socketPath: "s", path: "/openapi.json" }, async (reply) =>
+    console.log(JSON.parse(Buffer.concat(await reply.toArray())).openapi));`;
+  user.write("ask.cjs", `const http = require("node:http"); ${ask}`);
+  const { stdout } = user.run(`lockd serve --store mem:// --listen-proto unix --listen s >&2 &
+    while [ ! -S s ] && kill -0 $!; do sleep 0.1; done
+    node ask.cjs; kill $!; wait`);
+  expect(stdout).toBe("3.1.0\n");
+});
+
 test("on Node.js 20 the library says what it needs", () => {
   const stderr = expect.stringContaining("lockd needs Node.js >= 22.19, this is v20.");
   expect(user.tryLibrary()).toMatchObject({ status: 1, stderr });

@@ -90,4 +90,5 @@ export const rules: readonly [route: string, needs: string, asking?: Call & { se
     ["POST /v1/tc/enroll", "nothing"],
     ["GET /healthz", "nothing"],
     ["GET /readyz", "nothing"],
+    ["GET /openapi.json", "nothing"],
   ];
