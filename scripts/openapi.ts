@@ -15,10 +15,18 @@ import { keyCalls } from "../src/api/operations/keys.ts";
 import { observationCalls } from "../src/api/operations/observation.ts";
 import type { AnyOperation } from "../src/api/operations/operation.ts";
 import { queryCalls } from "../src/api/operations/queries.ts";
-import { deliveredState, queueCalls } from "../src/api/operations/queues.ts";
+import { deliveredState, queueCalls, receipt } from "../src/api/operations/queues.ts";
 import { revocationCalls } from "../src/api/operations/revocations.ts";
 import { txnCalls } from "../src/api/operations/transactions.ts";
 import { Comments, type OperationTable } from "./openapi-comments.ts";
+import { addExamples } from "./openapi-examples.ts";
+import {
+  format,
+  receiptDescription,
+  receivedMessage,
+  sentMessage,
+  withProperties,
+} from "./openapi-messages.ts";
 
 const root = path.join(import.meta.dirname, "..");
 export const openApiFile = path.join(root, "docs/reference/openapi.json");
@@ -159,7 +167,12 @@ function operationObject(group: TableWithCalls, name: string, comments: Comments
       { $ref: "#/components/parameters/CorrelationId" },
     ],
     ...(hasBody
-      ? { requestBody: { required: !operation.mayBeEmpty, content: content(json, requestType) } }
+      ? {
+          requestBody: {
+            required: !operation.mayBeEmpty,
+            content: requestContent(operation, json),
+          },
+        }
       : {}),
     responses: {
       200: {
@@ -172,6 +185,29 @@ function operationObject(group: TableWithCalls, name: string, comments: Comments
       ...errorsOf(codes),
     },
   };
+}
+
+/** Whether the request may ask for JSON in place of multipart. */
+function hasFormat(operation: AnyOperation): boolean {
+  const { dequeue, dequeueWithState, deadLetter } = queueCalls;
+  return [dequeue, dequeueWithState, deadLetter].some(({ path }) => path === operation.path);
+}
+
+function requestContent(operation: AnyOperation, json: Json): Json {
+  if (hasFormat(operation)) return content(withProperties(json, { format }));
+  const usual = content(json, operation.requestType);
+  if (operation.path !== queueCalls.enqueue.path) return usual;
+  const form = { "multipart/form-data": usual["multipart/related"] };
+  return { ...content(sentMessage(json)), ...usual, ...form };
+}
+
+/** The JSON response of a call that `hasFormat`. */
+function messagesSchema(part: "letter" | "message", fields: Json): Json {
+  const message = receivedMessage(fields);
+  if (part === "letter") return { type: "object", properties: { letter: message } };
+  const ofReceipt = { ...objectSchema(rowsOf(receipt)), description: receiptDescription };
+  const items = withProperties(message, { receipt: ofReceipt });
+  return { type: "object", properties: { messages: { type: "array", items } } };
 }
 
 function parametersOf({ wire, field, description }: DescribedField, isAddressed: boolean): Json[] {
@@ -202,15 +238,17 @@ function headersOf(response: readonly DescribedField[]): Json {
 
 function responseContent(
   name: string,
-  { responseType }: AnyOperation,
+  operation: AnyOperation,
   response: readonly DescribedField[],
 ) {
+  const { responseType } = operation;
   const state = name.endsWith("WithState") ? rowsOf(deliveredState) : [];
   const rows = [...response, ...state].filter(({ field }) => field.header === undefined);
   const schema = rows.length === 0 ? {} : objectSchema(rows);
   if (responseType === "multipart/related") {
     const part = name === "deadLetter" ? "letter" : "message";
-    return content({ type: "object", properties: { [part]: schema } }, responseType);
+    const parts = content({ type: "object", properties: { [part]: schema } }, responseType);
+    return hasFormat(operation) ? { ...content(messagesSchema(part, schema)), ...parts } : parts;
   }
   // Keys or documents, as the request says.
   if (responseType === "application/x-ndjson")
@@ -299,7 +337,7 @@ const errorSchema = {
 };
 
 /** The content of docs/reference/openapi.json. */
-export function openApiText(): string {
+export async function openApiText(): Promise<string> {
   const { version, license } = JSON.parse(readFileSync(path.join(root, "package.json"), "utf8"));
   const document = {
     openapi: "3.1.0",
@@ -311,7 +349,7 @@ export function openApiText(): string {
     },
     servers: [{ url: "http://127.0.0.1:9341" }, { url: "https://127.0.0.1:9341" }],
     security: [{}, { bundle: [] }],
-    paths: paths(),
+    paths: await addExamples(paths()),
     components: {
       securitySchemes: {
         bundle: {
@@ -343,4 +381,4 @@ export function openApiText(): string {
   return `${JSON.stringify(document, undefined, 2)}\n`;
 }
 
-if (process.argv[1] === import.meta.filename) writeFileSync(openApiFile, openApiText());
+if (process.argv[1] === import.meta.filename) writeFileSync(openApiFile, await openApiText());

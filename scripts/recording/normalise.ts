@@ -67,7 +67,12 @@ export function normalised(text: string, home: string): string {
       shortenedStore,
       (found) => `disk:///home/${"…".padStart(found.length - 27, "a")}/.lockd/store`,
     );
-  const named = numbered(timed, uuid, (n) => `019ab0c0-0000-7000-8000-${padded(n, 12)}`);
+  return withNumberedIds(timed);
+}
+
+/** Replaces random ids with ones of the same form, numbered in order of appearance. */
+export function withNumberedIds(text: string): string {
+  const named = numbered(text, uuid, (n) => `019ab0c0-0000-7000-8000-${padded(n, 12)}`);
   const stored = numbered(named, storeHash, (n) => padded(n, 64));
   return numbered(stored, xid, (n) => `d4c0000000000000${padded(n, 3)}0`);
 }

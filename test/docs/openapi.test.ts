@@ -16,8 +16,8 @@ const file = readFileSync(openApiFile, "utf8");
 const { paths } = JSON.parse(file) as { readonly paths: Readonly<Record<string, Fields>> };
 const calls = Object.values(paths).flatMap((path) => Object.values(path) as Call[]);
 
-test("docs/reference/openapi.json is up to date (npm run docs)", () => {
-  expect(openApiText()).toBe(file);
+test("docs/reference/openapi.json is up to date (npm run docs)", async () => {
+  expect(await openApiText()).toBe(file);
 });
 
 test("it has every route of the server, and a line about each", () => {
@@ -35,4 +35,47 @@ test("the owner of a store and its standby both serve it", async (context) => {
     expect([status, headers["content-type"]]).toEqual([200, "application/json"]);
     expect(text).toBe(file);
   }
+});
+
+interface Schema {
+  readonly type?: string;
+  readonly required?: readonly string[];
+  readonly properties?: Readonly<Record<string, Schema>>;
+  readonly items?: Schema;
+}
+
+/** Where a value differs from its schema. A field that the schema lacks counts too. */
+function faultsOf(value: unknown, schema: Schema, at: string): string[] {
+  const { type, required = [], properties, items = {} } = schema;
+  const actual = Array.isArray(value)
+    ? "array"
+    : Number.isInteger(value)
+      ? "integer"
+      : typeof value;
+  if (type !== undefined && type !== actual) return [`${at} is not of type ${type}`];
+  if (Array.isArray(value)) return value.flatMap((item) => faultsOf(item, items, at));
+  if (properties === undefined) return [];
+  const fields = value as Fields;
+  return [
+    ...required.filter((name) => !(name in fields)).map((name) => `${at}.${name} is missing`),
+    ...Object.entries(fields).flatMap(([name, field]) => {
+      const own = properties[name];
+      return own ? faultsOf(field, own, `${at}.${name}`) : [`${at}.${name} is not described`];
+    }),
+  ];
+}
+
+test("the schemas describe every field of the recorded examples", () => {
+  const checked: string[][] = [];
+  const error = JSON.parse(file).components.schemas.Error;
+  for (const one of calls) {
+    JSON.stringify(one, (_name, node) => {
+      if (node?.example === undefined) return node;
+      const schema = "$ref" in node.schema ? error : node.schema;
+      checked.push(faultsOf(node.example, schema, one.operationId ?? ""));
+      return undefined;
+    });
+  }
+  expect(checked.length).toBeGreaterThan(50);
+  expect(checked.flat()).toEqual([]);
 });

@@ -1,0 +1,105 @@
+/** The HTTP guide runs as printed. `REWRITE=1` puts the real responses into the page. */
+import { readFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { withNumberedIds } from "../../scripts/recording/normalise.ts";
+import { Sandbox } from "../e2e/sandbox.ts";
+import { ManualClock } from "../support/manual-clock.ts";
+import { needsProgram } from "../support/needs.ts";
+import { startRealServer } from "../support/real-server.ts";
+import { until } from "../support/until.ts";
+import { shellBlocks } from "./documented-commands.ts";
+
+const file = path.join(import.meta.dirname, "../../docs/guides/http.md");
+const page = readFileSync(file, "utf8");
+const [plain = "", secure = ""] = page.split("## With certificates");
+const [worker = "", extending = "", withTls = ""] = [...page.matchAll(/```python\n(.*?)```/gs)].map(
+  ([, block]) => block,
+);
+
+let sandbox: Sandbox;
+beforeEach((context) => {
+  for (const name of ["curl", "jq", "python3"]) needsProgram(name, context);
+  sandbox = new Sandbox();
+  // The servers are on this machine, whatever proxy the environment names.
+  sandbox.env.no_proxy = "*";
+  return () => sandbox.remove();
+});
+
+async function serverOnManualClock() {
+  const clock = new ManualClock();
+  const server = await startRealServer({ clock });
+  onTestFinished(() => server.stop());
+  return { ...server, clock };
+}
+
+function startWorker(url: string, program: string) {
+  sandbox.env.URL = url;
+  const running = sandbox.startProgram(["python3", "-c", program]);
+  onTestFinished(async () => {
+    running.child.kill();
+    await running.ended;
+  });
+  return running;
+}
+
+test("each step with curl gets the response that the page shows", async () => {
+  const { url, lockd, clock } = await serverOnManualClock();
+  const steps = shellBlocks(plain).map((block) => `${block}printf '\\036'\n`);
+  const ran = sandbox.runScript(steps.join("").replace("http://127.0.0.1:9341", url));
+  await until(async () => (await lockd.queues.list({})).queues[0]?.delayed === 1);
+  await clock.advance(2_000);
+  const { code, stdout, stderr } = await ran;
+  expect(code, stderr).toBe(0);
+  // A rewrite must not record a step that has stopped working; only the second acquire may fail.
+  expect(stdout.match(/"error":"\w+"/g)).toEqual(['"error":"waiting"']);
+  const outputs = withNumberedIds(stdout).split("\x1e");
+  const shown = page.replace(/(?<=```json\n).*?(?=```)/gs, () => `${outputs.shift()?.trim()}\n`);
+  expect(outputs).toEqual([""]);
+  if (process.env.REWRITE) writeFileSync(file, shown);
+  else expect(page).toBe(shown);
+});
+
+test("the worker extends, acks, and nacks a failed job with a delay", async () => {
+  expect(worker.trimEnd().split("\n").length).toBeLessThanOrEqual(20);
+  const { url, lockd, clock } = await serverOnManualClock();
+  for (const payload of ["{}", '{"to":"ada"}']) {
+    const request = { queue: "mail", payloadContentType: "application/json", maxAttempts: 2 };
+    await lockd.queues.enqueue(request, Buffer.from(payload));
+  }
+  const extendsTwice = `$&${`    ${extending}`.repeat(2)}`;
+  const running = startWorker(url, worker.replace(/^def handle.*\n/m, extendsTwice));
+  const hasCounts = (counts: object) =>
+    until(async () => expect((await lockd.queues.list({})).queues).toMatchObject([counts]));
+  await hasCounts({ ready: 0, inFlight: 0, delayed: 1, dead: 0 });
+  await clock.advance(3_000);
+  await hasCounts({ ready: 0, inFlight: 0, delayed: 0, dead: 1 });
+  const { letters } = await lockd.queues.deadLetters({ queue: "mail" });
+  expect(JSON.stringify(letters[0]?.lastError)).toContain("KeyError('to')");
+  await until(() => expect(running.stdout()).toBe("mail to ada\n"));
+  // The worker goes on after an empty wait.
+  await until(async () => (await lockd.queues.stats({ queue: "mail" })).waitingConsumers === 1);
+  await clock.advance(21_000);
+  await lockd.queues.enqueue({ queue: "mail" }, Buffer.from("not JSON"));
+  await hasCounts({ delayed: 1 });
+  expect(running.stdout()).toContain('"error":"waiting"');
+});
+
+test("curl and the worker reach the built server with certificates", async () => {
+  const [issuing = "", calling = ""] = shellBlocks(secure);
+  const issued = await sandbox.runScript(issuing);
+  expect(issued.code, issued.stderr).toBe(0);
+  const server = sandbox.start(["serve", "--store", "mem://", "--listen", "127.0.0.1:0"]);
+  onTestFinished(async () => {
+    server.child.kill("SIGKILL");
+    await server.ended;
+  });
+  const port = () => /https:\/\/127\.0\.0\.1:(\d+)/.exec(server.stdout() + server.stderr())?.[1];
+  await until(() => port() !== undefined);
+  const url = `https://localhost:${port()}`;
+  const asking = "curl -s --cacert client.pem --cert own.pem $URL/openapi.json | jq .openapi";
+  const called = await sandbox.runScript(calling.replace("https://localhost:9341", url) + asking);
+  expect(called.stdout, called.stderr).toMatch(/"message_id".*\n"3\.1\.0"\n$/);
+  const running = startWorker(url, worker.replace("\n", `\n${withTls}`));
+  await until(() => expect(running.stdout() + running.stderr()).toBe("mail to ada@example.org\n"));
+});
