@@ -277,7 +277,7 @@ function errorsOf(codes: readonly string[]): Json {
   return { ...Object.fromEntries(responses), default: { $ref: "#/components/responses/Error" } };
 }
 
-function paths(): Json {
+function paths(): Record<string, Json> {
   const comments = new Comments(tables);
   const all: Record<string, Json> = {
     "/healthz": health("alive"),

@@ -1,4 +1,4 @@
-/** Serves the OpenAPI file of this installation. It is read at the first request for it. */
+/** Serves the OpenAPI file of this installation. It is read only when it is asked for. */
 import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import path from "node:path";
@@ -7,14 +7,11 @@ import type { Route } from "./route.ts";
 
 const name = "docs/reference/openapi.json";
 
-let file: Promise<Buffer> | undefined;
-
 /** @throws not_found */
 async function read(): Promise<Buffer> {
   // The package finds itself by its name, from the sources and from the bundle alike.
   const manifest = createRequire(import.meta.url).resolve("lockd/package.json");
   return await readFile(path.join(manifest, "..", name)).catch(({ code }) => {
-    file = undefined;
     throw failure("not_found", `the server cannot read ${name} of its installation (${code})`);
   });
 }
@@ -33,7 +30,6 @@ export const openApiRoute: Route = {
   async run(exchange) {
     exchange.permit([]);
     exchange.request.resume();
-    file ??= read();
-    exchange.send(200, await file, ["Content-Type", "application/json"]);
+    exchange.send(200, await read(), ["Content-Type", "application/json"]);
   },
 };
