@@ -67,7 +67,7 @@ test("a restore adds the backup's revocations to the store's own", async (contex
   await expect(as(lost, spare).status({ key: "k" })).rejects.toMatchObject(hungUp);
 });
 
-test.for(["first"] as const)(
+test.for(["first", "never"] as const)(
   "a standby runs no revoked call that made it take over (WebSocket: %s)",
   async (wire, context) => {
     const { ca, as, settings } = await site(context);
