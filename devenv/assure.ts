@@ -157,7 +157,8 @@ async function assure(): Promise<number> {
     const flags = Object.keys(defaults).map((name) => [name, { type: "string" }] as const);
     const { values } = parseArgs({ options: Object.fromEntries(flags) });
     for (const [name, address, check] of stepsOf({ ...defaults, ...values })) {
-      doing = `"${name}" at ${URL.parse(address)?.origin ?? (existsSync(address) ? address : "an address that is no URL")}`;
+      const local = existsSync(address) ? address : "an address that is no URL";
+      doing = `"${name}" at ${URL.parse(address)?.origin ?? local}`;
       if (address !== "") await check();
       console.log(`${address === "" ? "skipped" : "ok     "} ${name}`);
     }

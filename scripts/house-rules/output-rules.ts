@@ -17,6 +17,7 @@ const writingFiles = new Set([
 const otherLineFiles = new Set([
   "src/cli/completion/complete-command.ts",
   "src/cli/lease/lease-input.ts",
+  "src/cli/output/eval-output.ts",
   "src/cli/output/output.ts",
   "src/cli/output/plain-text.ts",
   "src/cli/run/run-options.ts",

@@ -18,9 +18,7 @@ export default class Acquire extends BaseCommand {
     "Without a key one is generated (a UUIDv7). Exit code 5: somebody else holds the key.";
   static override examples = [
     'lease=$(lockd acquire orders --ttl 30s --no-wait) || exit; eval "$lease"',
-    "lockd acquire orders --wait 1m --json",
-    'lockd acquire deploy --ttl 30m --output github-env >>"$GITHUB_ENV"',
-    "lockd acquire -k migrations/2026 --if-not-exists",
+    "lockd acquire -k migrations/2026 --if-not-exists --wait 1m --json",
   ];
   static override args = keyArgs;
   static override flags = {

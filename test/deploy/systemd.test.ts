@@ -79,7 +79,8 @@ async function machine(name: string, more: Readonly<Record<string, string>> = {}
       const socket = path.join(root, `notify-${started.length}`);
       const systemd = start(["python3", "-c", notifySocket, socket]);
       await systemd.waitForStderr("bound");
-      const command = `NOTIFY_SOCKET=${socket} ${env}\nexec ${settings("lockd.service", "ExecStart")}`;
+      const execStart = settings("lockd.service", "ExecStart");
+      const command = `NOTIFY_SOCKET=${socket} ${env}\nexec ${execStart}`;
       const server = start(shell("lockd.service", command));
       await server.waitForStderr("listening");
       await until(() => systemd.stdout().includes("READY=1"));

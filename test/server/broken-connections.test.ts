@@ -139,7 +139,7 @@ const answeringAtOnce = [
   ...["/v1/txn/decide", "/v1/txn/commit", "/v1/txn/rollback", "/v1/txn/replay"],
   ...["/v1/x/txn/list", "/v1/x/txn/explain", "/v1/x/status", "/v1/x/overview", "/v1/x/names"],
   ...["/v1/x/messages", "/v1/x/restore", "/healthz", "/readyz", "/v1/txn/resolve"],
-  ...["/v1/tc/enroll", "/openapi.json"],
+  ...["/v1/tc/enroll", "/openapi.json", "/v1/x/revocations", "/v1/x/revocations/add"],
   ...Object.values({ ...clusterCalls, ...islandCalls }).map(({ path }) => path),
 ];
 

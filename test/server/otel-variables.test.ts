@@ -63,7 +63,7 @@ test("a password in lockd's setting is not taken for the port", () => {
   expect(resolved({}, { "otlp-endpoint": url })).toBe(`http ${url}`);
 });
 
-/** Serves one call for each `traceparent`, stops, and returns the log. The SDK reads process.env. */
+/** Serves one call for each `traceparent`, and returns the log. The SDK reads process.env. */
 async function served(context: TestContext, variables: Variables, parents = [""]) {
   const env = envOf(variables);
   for (const [name, text] of Object.entries(env)) vi.stubEnv(name, text);

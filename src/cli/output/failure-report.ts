@@ -76,7 +76,8 @@ function nextStep(error: LockdError, detail: string): string | undefined {
   // The server has named the invitation that this client needs.
   if (code === "namespace_forbidden" && detail.includes("lockd tc invite")) return undefined;
   if (code === "namespace_forbidden" && detail.includes("lacks read access to all namespaces")) {
-    return "use --bundle with tc-client.pem, or with a bundle of `lockd auth new client --read-all`";
+    const reader = "a bundle of `lockd auth new client --read-all`";
+    return `use --bundle with tc-client.pem, or with ${reader}`;
   }
   const [, key, island] = /^key "([\w./-]+)@([a-z][a-z0-9-]*)"/.exec(detail) ?? [];
   if (code === "invalid_key" && island !== undefined) {

@@ -31,7 +31,7 @@ test("the export is the CA's certificate and nothing else", async () => {
 test("a CA is trusted once, and its keys are not copied", async () => {
   const first = await run("tc:trust:add", "--ca", at("ca.pem"));
   expect(first.stdout).toBe(`trusted CA CN=eu -> ${at(entry)}\n`);
-  expect(first.stderr).toContain("SIGHUP");
+  expect(first.stderr).toContain("reads the trust directory again");
   expect([textAt(entry), modeOf(entry)]).toEqual([certificate, 0o644]);
   const stdout = `already trusted: ${at(entry)} (CN=eu)\n`;
   expect(await run("tc:trust:add", "--ca", at("server.pem"))).toEqual({

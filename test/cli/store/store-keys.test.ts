@@ -24,7 +24,10 @@ test("with only ca.pem, a restore names the missing step and makes no store", as
   rmSync(at("server.pem"));
   expect((await restore()).stderr).toContain("ca.pem has it: run 'lockd auth new server'");
   expect(existsSync(at("new"))).toBe(false);
-  expect(await restore("--bundle", at("ca.pem"))).toMatchObject({ code: 0, stderr: "" });
+  expect(await restore("--bundle", at("ca.pem"))).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/^note: revoke again .*\n$/),
+  });
   const { storage_key: id } = await inspect("ca.pem");
   expect((await storeEncryption(url("new")))?.keyIds).toEqual([id]);
 });

@@ -135,7 +135,8 @@ export class RetryInterpreter {
     this.#directory = directory;
     const restoreNetwork = this.#network.install(() => this.#hasWebSocket);
     const { current } = InlineEngines.prototype;
-    const engine = { lockd: this.#scriptedEngine(), log: undefined, catchUp: async () => {} };
+    const sweep = { changed: () => {}, stop: () => {}, close: async () => {} };
+    const engine = { lockd: this.#scriptedEngine(), sweep, catchUp: async () => {} };
     InlineEngines.prototype.current = async () => engine as InlineEngine;
     this.#restore = () => {
       restoreNetwork();
