@@ -37,7 +37,7 @@ test("a run that is due is made by a command that writes, and clears a failure",
   expect(await sweepFindings(target)).toEqual([]);
 });
 
-test("closing does not wait for the sweep's write to a bucket that has stopped responding", async () => {
+test("closing does not wait for the sweep's write to a silent bucket", async () => {
   const blobs = new MemoryBlobs(Date.now);
   const options = { store: "aws://never-asked", log: { ports: { blobs } } };
   const first = new LocalLockd(options);
