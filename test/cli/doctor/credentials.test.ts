@@ -107,7 +107,8 @@ test("clients that are damaged, revoked or of another CA are named", async () =>
 test("a trusted CA that is about to expire is named", async () => {
   await issue("ca", "--out", at("../eu.pem"), "--valid-for", "24h");
   await run("tc:trust:add", "--ca", at("../eu.pem"));
-  expect(problems()).toEqual(like(/^warn tc-trust.d\/ca-.* expires within 1 day,/));
+  const late = problems({}, { nowMs: Date.now() + 0.8 * dayMs });
+  expect(late).toEqual(like(/^warn tc-trust.d\/ca-.* expires within 1 day,/));
 });
 
 test("a rotation that has not reached the server bundle is named", async () => {
