@@ -164,6 +164,7 @@ export class Connections {
     const { clock } = this.#options;
     if (!this.#credentials || !endpoint.origin.startsWith("https:")) return undefined;
     const { MutualTls } = await import("./mutual-tls.ts");
+    await this.#credentials.prepare();
     const closed = this.#destroyed.signal;
     const limits = { clock, closed, connectTimeoutMs: this.#connectTimeoutMs };
     const tls =

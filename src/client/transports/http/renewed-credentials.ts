@@ -3,7 +3,6 @@ import type { SecureContext } from "node:tls";
 import type { Credentials } from "../../../api/credentials.ts";
 import { LockdConfigError } from "../../../api/errors.ts";
 import { reasonOf } from "../../../api/usage-error.ts";
-import { readAgain } from "../../../security/client-credentials.ts";
 import { stampIntervalMs, stampOf } from "../../../security/file-stamp.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 
@@ -15,12 +14,21 @@ export class RenewedCredentials {
   /** Of the files that were read last, even if they were of no use. */
   #stamp: string | undefined;
   #checkedMs = -Infinity;
+  #readAgain: ((old: Credentials) => Credentials) | undefined;
 
   /** @throws LockdConfigError, as for a weak key */
   constructor(credentials: Credentials, dependencies: Dependencies) {
     this.current = { credentials, secureContext: secureContextOf(credentials) };
     this.#dependencies = dependencies;
     this.#stamp = credentials.fileStamp;
+  }
+
+  /** Await before connecting. The parser loads here, so a client without TLS never loads it. */
+  async prepare(): Promise<void> {
+    const { readAgain } = await import("../../../security/client-credentials.ts");
+    if (this.#readAgain !== undefined) return;
+    this.#readAgain = readAgain;
+    this.renew(true);
   }
 
   /**
@@ -30,7 +38,7 @@ export class RenewedCredentials {
   renew(isUrgent: boolean): boolean {
     const { clock, logger } = this.#dependencies;
     const nowMs = clock.monotonicMs();
-    if (this.#stamp === undefined) return false;
+    if (this.#stamp === undefined || this.#readAgain === undefined) return false;
     if (!isUrgent && nowMs - this.#checkedMs < stampIntervalMs) return false;
     this.#checkedMs = nowMs;
     const old = this.current.credentials;
@@ -38,7 +46,7 @@ export class RenewedCredentials {
     if (stamp === this.#stamp) return false;
     this.#stamp = stamp;
     try {
-      const credentials = readAgain(old);
+      const credentials = this.#readAgain(old);
       if (JSON.stringify(credentials.tls) === JSON.stringify(old.tls)) return false;
       this.current = { credentials, secureContext: secureContextOf(credentials) };
       return true;
