@@ -11,6 +11,7 @@ import { queryTxnCases } from "./query-txn-cases.ts";
 import { dequeueCases, enqueueCases, observerCases } from "./queue-delivery-cases.ts";
 import { deadLetterCases, settleCases } from "./queue-settle-cases.ts";
 import { extensionCases, stateCases, subscribeCases } from "./queue-state-cases.ts";
+import { scheduleCases } from "./schedule-cases.ts";
 import { indexedSelectorCases, selectorCases } from "./selector-cases.ts";
 import { stagedMessageCases } from "./staged-message-cases.ts";
 import { fusedCases, removalCases, updateCases } from "./state-cases.ts";
@@ -49,6 +50,7 @@ export const suites = {
     subscribeCases,
     stateCases,
     extensionCases,
+    scheduleCases,
   ],
   transactions: [
     txnCommitCases,

@@ -288,6 +288,7 @@ type NonKeyProperty =
   | "observation"
   | "attachments"
   | "queues"
+  | "schedules"
   | "queries"
   | "transactions"
   | "backups"
