@@ -49,7 +49,7 @@ export class StoredRevocations implements Revocations {
     this.#server = server;
   }
 
-  async add({ serials: added }: RevokeRequest): Promise<RevokedSerials> {
+  async add({ serials: added = [] }: RevokeRequest): Promise<RevokedSerials> {
     const wrong = added.find((serial) => !isSerial(serial));
     if (wrong !== undefined) {
       const form = "lower-case hex without leading zeros";
