@@ -13,7 +13,7 @@ const payments = Array.from({ length: 30 }, (_, n) => ({
 await inSandbox(async (directory, use) => {
   const store = `disk://${path.join(directory, "store")}`;
   const lockd = use(await openLockd({ store }));
-  for (const payment of payments) await lockd.enqueue("payments", JSON.stringify(payment));
+  for (const payment of payments) await lockd.enqueue("payments", payment);
 
   const start = (name: string, env: NodeJS.ProcessEnv = {}) =>
     use(new Program(worker, [name, store], env));

@@ -32,7 +32,7 @@ await inSandbox(async (directory, use) => {
   const endpoints = `http://${address}`;
   const lockd = use(createClient({ endpoints }));
   await untilReachable("the server", () => lockd.describe("sold/tea"));
-  for (const order of orders) await lockd.enqueue("orders", JSON.stringify(order));
+  for (const order of orders) await lockd.enqueue("orders", order);
 
   const start = () => use(new Program(worker, [endpoints, connectionString]));
   for (const stored of [10, 30]) {

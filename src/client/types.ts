@@ -98,8 +98,8 @@ export interface TransactionMethods {
    *
    * @example await client.transaction(async (tx) => {
    *   const [from, to] = await tx.acquireAll(["accounts/a", "accounts/b"]);
-   *   await from?.mutate("/balance=-5");
-   *   await to?.mutate("/balance=+5");
+   *   await from.mutate("/balance=-5");
+   *   await to.mutate("/balance=+5");
    * });
    * @throws what `work` throws; LeaseLostError, LockdTimeoutError; an error with `outcomeUnknown`
    * when it is unknown whether the commit was recorded (ask `txn.replay` later)
@@ -187,7 +187,7 @@ export interface Transaction extends TransactionCalls {
    * `not_one_cluster`, before anything is sent, unless all are servers of one cluster, and with
    * `invalid_option` for a name that no island has, or several.
    *
-   * @example await tx.on("us").enqueue("invoices", JSON.stringify(invoice));
+   * @example await tx.on("us").enqueue("invoices", invoice);
    */
   on(island: string | LockdClient): TransactionCalls;
 }

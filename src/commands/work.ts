@@ -22,7 +22,7 @@ export default class Work extends BaseCommand {
   static override hiddenAliases = ["queue:work", "q:work"];
   static override examples = [
     "lockd work jobs -- ./handle.sh",
-    "lockd work mail --concurrency 8 --nack-delay 30s -- ./send-mail",
+    "lockd work mail --concurrency 8 --nack-delay 30s --limit 10m -- ./send-mail",
     "lockd work orders --transaction -- sh -c 'wrap | lockd enqueue parcels -f -'",
     "lockd work orders --transaction --islands -- lockd enqueue parcels - --island us",
     "lockd work orders --postgres postgres://app@db/shop -- sh order.sh",

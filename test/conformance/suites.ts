@@ -9,6 +9,7 @@ import { changeCases, overviewCases, queueChangeCases } from "./observation-case
 import { namespaceCases, queryCases } from "./query-cases.ts";
 import { queryTxnCases } from "./query-txn-cases.ts";
 import { dequeueCases, enqueueCases, observerCases } from "./queue-delivery-cases.ts";
+import { handlerCases } from "./queue-handler-cases.ts";
 import { deadLetterCases, settleCases } from "./queue-settle-cases.ts";
 import { extensionCases, stateCases, subscribeCases } from "./queue-state-cases.ts";
 import { indexedSelectorCases, selectorCases } from "./selector-cases.ts";
@@ -47,6 +48,7 @@ export const suites = {
     settleCases,
     deadLetterCases,
     subscribeCases,
+    handlerCases,
     stateCases,
     extensionCases,
   ],

@@ -32,3 +32,8 @@ test("work: the key is changed and the parcel sent", async () => {
   expect(stdout).toMatch(/"wrapped": 1[\s\S]*tea, wrapped$/);
   expect((await sandbox.run(["queue", "ls", "--json"])).stdout).toBe("[]\n");
 });
+
+test("work: a command that hangs becomes a dead letter", async () => {
+  const { code, stdout } = await sandbox.runScript(recipe("guides/work.md", "Commands that hang"));
+  expect([code, stdout]).toEqual([0, expect.stringContaining("longer than its limit of 1s")]);
+});

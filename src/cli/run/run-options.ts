@@ -73,7 +73,7 @@ export function runOptionsOf(flags: RunFlags) {
   };
 }
 
-function positiveTime(text: string | undefined, flag: string, parse: typeof parseDuration) {
+export function positiveTime(text: string | undefined, flag: string, parse: typeof parseDuration) {
   if (text === undefined) return undefined;
   const ms = parse(text, flag);
   if (ms <= 0) throw new UsageError(`${flag} must be more than 0`);

@@ -8,7 +8,7 @@ import { parseDuration, parseTimeLimit } from "../../platform/values.ts";
 import type { NamedDatabase } from "../connection/postgres.ts";
 import { Flags, type ParsedFlags, postgresFlag } from "../flags.ts";
 import { wholeInput } from "../queue/queue-input.ts";
-import { closeTimeoutOf } from "../run/run-options.ts";
+import { closeTimeoutOf, positiveTime } from "../run/run-options.ts";
 
 /** Commands at once, at most: each is a process, and a few open files of ours. */
 const concurrencyMax = 256;
@@ -20,6 +20,7 @@ const termGraceMsDefault = 5_000;
 export const workFlags = {
   concurrency: Flags.string({ description: "commands at once", default: "1" }),
   max: Flags.string({ description: "exit after this many messages" }),
+  limit: Flags.string({ description: "stop a command after this time, and count a failure" }),
   "max-deliveries": Flags.string({
     description: "after N deliveries, fail a message without running the command",
   }),
@@ -56,6 +57,10 @@ export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: Na
   if (inTransaction && command === undefined) {
     throw new UsageError(`${asked} needs a command; add --exec`);
   }
+  const limit = positiveTime(flags.limit, "--limit", parseTimeLimit);
+  if (limit !== undefined && command === undefined) {
+    throw new UsageError("--limit needs a command; add --exec");
+  }
   if (!inTransaction && flags.islands === true) {
     throw new UsageError("--islands is about the transaction of a message; add --transaction");
   }
@@ -83,6 +88,7 @@ export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: Na
       closeTimeoutMs: closeTimeoutOf(flags["close-timeout"]),
       termGraceMs: termGraceMs ?? termGraceMsDefault,
     },
+    limit: limit && { ...limit, graceMs: termGraceMs ?? termGraceMsDefault },
     inTransaction,
     database,
     overIslands: flags.islands === true,

@@ -35,6 +35,10 @@ const kindChecks = {
     is: (value) => isNumber(value) || value === "forever" || value === "none",
   },
   body: { expected: "a string, bytes or a stream (JSON.stringify makes a string)", is: isBody },
+  payload: {
+    expected: "a string, bytes, a stream, an array or a plain object (not an instance of a class)",
+    is: (value) => isBody(value) || isJsonPayload(value),
+  },
   key: nameCheck(normalizeKey),
   queue: nameCheck(normalizeQueue),
   namespace: nameCheck((text) => normalizeNamespace(text, "")),
@@ -183,4 +187,11 @@ function isBody(value: unknown): boolean {
   if (typeof value === "string" || typeof value === "function" || value === null) return true;
   if (ArrayBuffer.isView(value) || value instanceof Blob) return true;
   return isObject(value) && Symbol.asyncIterator in value;
+}
+
+/** True for an array or a plain object, also one from another realm, as under Jest. */
+export function isJsonPayload(value: unknown): boolean {
+  if (!isObject(value)) return Array.isArray(value);
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return (prototype === null || Object.getPrototypeOf(prototype) === null) && !isBody(value);
 }

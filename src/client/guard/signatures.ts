@@ -29,7 +29,9 @@ type KindOfObject<Type> = [Type] extends [AbortSignal]
         ? "body"
         : [Type] extends [object]
           ? "object" | OptionKinds<Exclude<Type, AbortSignal>>
-          : never;
+          : [Type] extends [queues.Payload]
+            ? "payload"
+            : never;
 
 type Method = (...args: never[]) => unknown;
 
@@ -154,8 +156,9 @@ const subscribe = {
   prefetch: "number",
   withState: "flag",
   startAfter: "text",
+  limitMs: "ms",
   ...inNamespace,
-} as const satisfies OptionKinds<queues.SubscribeOptions>;
+} as const satisfies OptionKinds<queues.SubscribeOptions & queues.HandlerOptions>;
 
 export const consumerOptions = {
   queue: "text",
@@ -166,6 +169,7 @@ export const consumerOptions = {
   settle: "text",
   database: "any",
   workers: "number",
+  limitMs: "ms",
   subscribe: { ...consumeOptions, prefetch: "number" },
   restart: { ...backoffOptions, immediateRetries: "number", maxFailures: "number" },
   onStart: "function",
@@ -198,7 +202,7 @@ const queue = ["queue", "queue"] as const;
 const namespace = ["namespace?", "namespace"] as const;
 const namespaceParameter = ["options?", inNamespace] as const;
 const read = ["options?", { leaseId: "text", public: "flag", ...inNamespace }] as const;
-const enqueueParameters = [queue, ["payload", "body"], ["options?", enqueue]] as const;
+const enqueueParameters = [queue, ["payload", "payload"], ["options?", enqueue]] as const;
 const dequeueParameters = [queue, ["options", dequeue]] as const;
 
 /** These methods are overloaded; `leaseCall` tells the overloads apart and validates them. */

@@ -1,6 +1,5 @@
 /** `startConsumers` and `runConsumers`: subscriptions with handlers, restarted after failures. */
 import { hostname } from "node:os";
-import { withinGrace } from "../../platform/pause.ts";
 import { anySignal, callOptions } from "../call-options.ts";
 import type { Call } from "../call-types.ts";
 import { type InternalClient, internalsOf } from "../client-base.ts";
@@ -166,10 +165,13 @@ class ConfiguredConsumer {
     // A signal of its own, because adding a listener gets slower with each one that a signal has.
     this.#signal = AbortSignal.any([signal]);
     this.#policy = restartPolicy(config.restart);
-    const { namespace, withState } = config;
+    const { namespace, withState, limitMs } = config;
     const owner = config.subscribe?.owner ?? this.#owner();
     this.#subscribeOptions = { ...config.subscribe, namespace, withState, owner };
-    this.#options = subscriptionConfig(client, config.queue, this.#subscribeOptions);
+    this.#options = subscriptionConfig(client, config.queue, {
+      ...this.#subscribeOptions,
+      limitMs,
+    });
     this.#transactions = transactionsOf(client, config);
   }
 
@@ -209,7 +211,8 @@ class ConfiguredConsumer {
     const transactions = this.#transactions;
     const tx = transactions?.tx;
     let inTransaction: AbortSignal | undefined;
-    const handled = await handleMessage(client, message, this.#signal, (signal) => {
+    const limits = { stopped: this.#signal, limitMs: this.#options.limitMs, abandonsAtStop: true };
+    const handled = await handleMessage(client, message, limits, async (signal) => {
       const context = {
         get signal() {
           if (tx === undefined) return signal();
@@ -224,7 +227,7 @@ class ConfiguredConsumer {
         ...(state && { state }),
         ...(tx && { tx }),
       };
-      return this.#withinLimit((async () => handler(context))());
+      await handler(context);
     });
     let failure = handled.kind === "done" ? undefined : { error: handled.error };
     const failed = handled.kind !== "stopped" && !this.#signal.aborted;
@@ -248,14 +251,6 @@ class ConfiguredConsumer {
     if (transactions?.mustPause === true) throw failure.error;
     // A handler's failure concerns its own message only: the stream goes on.
     await this.#report(0, failure.error, 0);
-  }
-
-  /** Once the consumer is to stop, a handler has closeTimeoutMs to end. */
-  async #withinLimit(work: Promise<void>): Promise<void> {
-    const { clock, closeTimeoutMs } = this.#client.options;
-    const ended = work.then(() => true);
-    if (await withinGrace(clock, ended, this.#signal, closeTimeoutMs)) return;
-    throw new Error(`the handler did not end within ${closeTimeoutMs} ms`);
   }
 
   /** Returns the pause before the next subscription. @throws to give up */

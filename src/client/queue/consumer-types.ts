@@ -2,7 +2,12 @@
  * The library's public types for `startConsumers` and `runConsumers`. Durations are milliseconds.
  */
 import type { ClientLogger, Database, DatabaseTransaction, LockdClient } from "../types.ts";
-import type { QueueMessage, QueueStateHandle, SubscribeOptions } from "./queue-types.ts";
+import type {
+  HandlerOptions,
+  QueueMessage,
+  QueueStateHandle,
+  SubscribeOptions,
+} from "./queue-types.ts";
 
 /** What a consumer's handler receives for each message. */
 export interface ConsumerContext {
@@ -12,7 +17,7 @@ export interface ConsumerContext {
   readonly client: LockdClient;
   readonly logger: ClientLogger;
   readonly name: string;
-  /** Aborts when the group stops, and when the message's lease is lost. */
+  /** Aborts when the group stops, at `limitMs`, and when the message's lease is lost. */
   readonly signal: AbortSignal;
   /** Deliveries of this message so far. */
   readonly attempt: number;
@@ -56,7 +61,7 @@ export interface RestartPolicy {
 }
 
 /** One queue, its handler, and how many workers run it. */
-export interface ConsumerConfig<Handle = never> {
+export interface ConsumerConfig<Handle = never> extends HandlerOptions {
   queue: string;
   /** Label in logs, events and owner names. Default: the queue's name. */
   name?: string | undefined;

@@ -3,10 +3,11 @@ import { isReplayable } from "../../api/bodies.ts";
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import { streamedBody } from "../body-input.ts";
+import { jsonBody, streamedBody } from "../body-input.ts";
 import { callOptions, isStreamLost, secondsOf } from "../call-options.ts";
-import type { CallOptions, InNamespace } from "../call-types.ts";
+import type { BodyInput, CallOptions, InNamespace } from "../call-types.ts";
 import { ClientBase } from "../client-base.ts";
+import { isJsonPayload } from "../guard/argument-checks.ts";
 import * as results from "../results.ts";
 import {
   giveUp,
@@ -41,9 +42,11 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const call = this.carrierCall(o);
     const options = callOptions(o);
     const { namespace = this.namespace, dedupeKey } = options;
-    const request = enqueueRequest(queue, { ...options, namespace });
+    const isJson = isJsonPayload(payload);
+    const contentType = options.contentType ?? (isJson ? "application/json" : undefined);
+    const request = enqueueRequest(queue, { ...options, namespace, contentType });
     // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
-    const body = payload === null ? new Uint8Array(0) : streamedBody(payload);
+    const body = isJson ? jsonBody(payload) : streamedBody((payload ?? "") as BodyInput);
     const isRepeatable = dedupeKey === undefined && isReplayable(body);
     const repeatKey = isRepeatable ? randomUUID() : undefined;
     const keyed: TransportCall = { ...call, repeatKey };

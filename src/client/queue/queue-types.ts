@@ -4,6 +4,12 @@ import type * as protocol from "../../api/queues.ts";
 import type { BodyInput, Call, CallOptions, InNamespace, OnceBody } from "../call-types.ts";
 import type { StateAccess } from "../lease-types.ts";
 
+/**
+ * What a message carries. Text, bytes and streams are sent as they are, and `null` is empty. A
+ * plain object or an array is sent as JSON, by default with the type `application/json`.
+ */
+export type Payload = BodyInput | object | null;
+
 /** When and how often a message is delivered, and what it carries besides its payload. */
 export interface EnqueueOptions {
   namespace?: string | undefined;
@@ -96,6 +102,15 @@ export interface SubscribeOptions
    */
   prefetch?: number | undefined;
   withState?: boolean | undefined;
+}
+
+/** Options of a handler of messages. */
+export interface HandlerOptions {
+  /**
+   * The longest time for one message. Then the handler's signal aborts with a `LockdTimeoutError`,
+   * and the message is nacked when the handler ends, or after `closeTimeoutMs`. Default: no limit.
+   */
+  limitMs?: number | undefined;
 }
 
 /** The identity of one delivery. */
@@ -256,12 +271,8 @@ export interface QueueAdmin {
 /** The client's methods for queues. */
 export interface QueueClient {
   readonly queues: QueueAdmin;
-  /** Durable when it resolves. `null`: an empty payload. */
-  enqueue(
-    queue: string,
-    payload: BodyInput | null,
-    o?: Call<EnqueueOptions>,
-  ): Promise<EnqueueResult>;
+  /** Durable when it resolves. */
+  enqueue(queue: string, payload: Payload, o?: Call<EnqueueOptions>): Promise<EnqueueResult>;
   /** null when no message arrived in time. */
   dequeue(queue: string, o: DequeueOptions & CallOptions): Promise<QueueMessage | null>;
   dequeueWithState(queue: string, o: DequeueOptions & CallOptions): Promise<StatefulMessage | null>;
@@ -271,7 +282,7 @@ export interface QueueClient {
   /** Handles one message at a time, extending its lease; a message left unsettled is nacked. */
   subscribe(
     queue: string,
-    o: SubscribeOptions & CallOptions,
+    o: SubscribeOptions & HandlerOptions & CallOptions,
     handler: (m: QueueMessage, signal: AbortSignal) => Promise<void>,
   ): Promise<void>;
   /** The current state, then every change; reconnects until you leave the loop or abort. */

@@ -2,16 +2,18 @@ import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import { normalizeQueue } from "../../api/names.ts";
 import type { DequeueRequest } from "../../api/queues.ts";
 import { closedError } from "../../api/transport-call.ts";
-import { anySignal, isStreamLost, secondsOf } from "../call-options.ts";
+import { withinGrace } from "../../platform/pause.ts";
+import { anySignal, isStreamLost, limitedSignal, secondsOf } from "../call-options.ts";
 import type { ClientBase } from "../client-base.ts";
 import { checkedNamespace } from "../client-options.ts";
+import { timeLimit } from "../common-options.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
 import type { CallOptions } from "../types.ts";
 import { Consumer, idlePauseMs } from "./consumer.ts";
 import { loopExtender } from "./extending-thread.ts";
 import { type Message, receivedMessage } from "./message.ts";
 import { consumerFields } from "./message-fields.ts";
-import type { QueueMessage, SubscribeOptions } from "./queue-types.ts";
+import type { HandlerOptions, QueueMessage, SubscribeOptions } from "./queue-types.ts";
 
 /** Milliseconds before a subscription is reopened: just enough to avoid a busy loop. */
 const subscribePauseMs = 1;
@@ -23,13 +25,14 @@ export interface SubscriptionConfig {
   readonly request: DequeueRequest;
   readonly call: CallOptions;
   readonly onCloseDelayMs: number | undefined;
+  readonly limitMs: number | undefined;
 }
 
 /** @throws LockdConfigError */
 export function subscriptionConfig(
   client: ClientBase,
   queue: string,
-  o: SubscribeOptions & CallOptions,
+  o: SubscribeOptions & HandlerOptions & CallOptions,
 ): SubscriptionConfig {
   const { signal, timeoutMs, correlationId, onCloseDelayMs, prefetch, withState = false } = o;
   try {
@@ -46,7 +49,8 @@ export function subscriptionConfig(
     throw new LockdConfigError("invalid_option", "prefetch must be a whole number");
   }
   const request = { ...consumerFields(queue, o), namespace, pageSize: prefetch, withState };
-  return { request, call: { signal, timeoutMs, correlationId }, onCloseDelayMs };
+  const limitMs = timeLimit(o, "limitMs");
+  return { request, call: { signal, timeoutMs, correlationId }, onCloseDelayMs, limitMs };
 }
 
 /**
@@ -109,7 +113,8 @@ export async function handleAll(
       ended.abort();
     },
     work: async (message) => {
-      const handled = await handleMessage(client, message, stopped, (signal) =>
+      const limits = { stopped, limitMs: terms.limitMs, abandonsAtStop: false };
+      const handled = await handleMessage(client, message, limits, async (signal) =>
         handler(message, signal()),
       );
       const failure = handled.kind === "done" ? undefined : { error: handled.error };
@@ -140,17 +145,28 @@ type HandlerResult =
   /** The lease was lost, or the consumer stopped: the message is not at fault. */
   | { readonly kind: "stopped"; readonly error: unknown };
 
+interface HandlerLimits {
+  /** Aborts when the consumer is to stop. */
+  readonly stopped: AbortSignal;
+  readonly limitMs: number | undefined;
+  /** Whether a stop, like the limit, leaves the handler only `closeTimeoutMs` to end. */
+  readonly abandonsAtStop: boolean;
+}
+
 /**
- * Runs a handler for a message while the message's lease is extended. `stopped` aborts when the
- * consumer is to stop. A lost lease aborts the handler's signal, too; the handler is still awaited.
- * Never rejects.
+ * Runs a handler for a message while the message's lease is extended. A lost lease aborts the
+ * handler's signal, too; the handler is still awaited. A handler that reaches its limit has failed
+ * however it ends then, because it may have returned early. Never rejects.
  */
 export async function handleMessage(
   client: ClientBase,
   message: Message,
-  stopped: AbortSignal,
+  { stopped, limitMs, abandonsAtStop }: HandlerLimits,
   run: (signal: () => AbortSignal) => Promise<void>,
 ): Promise<HandlerResult> {
+  const { clock, closeTimeoutMs } = client.options;
+  const limit = { signal: abandonsAtStop ? stopped : undefined, timeoutMs: limitMs };
+  const { signal: ending, done } = limitedSignal(clock, limit, "the handler");
   let lost: { readonly error: unknown } | undefined;
   let abort: AbortController | undefined;
   let either: AbortSignal | undefined;
@@ -158,14 +174,13 @@ export async function handleMessage(
   const signal = (): AbortSignal => {
     abort ??= new AbortController();
     if (lost !== undefined) abort.abort(lost.error);
-    either ??= AbortSignal.any([stopped, abort.signal]);
+    either ??= AbortSignal.any([stopped, ending ?? stopped, abort.signal]);
     return either;
   };
   const onLost = (error: unknown): void => {
     lost = { error };
     abort?.abort(error);
   };
-  const { clock } = client.options;
   const { extending } = client.shared;
   const extender =
     extending?.extender(message, clock, onLost) ?? loopExtender(message, clock, onLost);
@@ -177,10 +192,16 @@ export async function handleMessage(
   }
   let outcome: HandlerResult = { kind: "done" };
   try {
-    await run(signal);
+    const ended = run(signal).then(() => true);
+    if (!(await (ending ? withinGrace(clock, ended, ending, closeTimeoutMs) : ended))) {
+      throw new Error(`the handler did not end within ${closeTimeoutMs} ms`);
+    }
   } catch (error) {
     outcome = { kind: stopped.aborted ? "stopped" : "failed", error };
   }
+  done();
+  const isOverLimit = ending?.aborted === true && ending.reason !== stopped.reason;
+  if (isOverLimit) outcome = { kind: "failed", error: ending.reason };
   await extender.stop();
   message.extender = undefined;
   return lost === undefined ? outcome : { kind: "stopped", error: lost.error };

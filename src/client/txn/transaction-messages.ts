@@ -11,13 +11,18 @@ import { messageKeyOf, stateKeyOf } from "../../api/names.ts";
 import type { MessageAddress } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { anySignal, callOptions, ttlMsDefault } from "../call-options.ts";
-import type { BodyInput, Call, CallOptions } from "../call-types.ts";
+import type { Call, CallOptions } from "../call-types.ts";
 import { type Hold, heldSince, LeaseKeeper } from "../lease-keeper.ts";
 import { loopExtender } from "../queue/extending-thread.ts";
 import { Message } from "../queue/message.ts";
 import { withCurrentEtag } from "../queue/message-fields.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
-import type { DequeueOptions, QueueMessage, StatefulMessage } from "../queue/queue-types.ts";
+import type {
+  DequeueOptions,
+  Payload,
+  QueueMessage,
+  StatefulMessage,
+} from "../queue/queue-types.ts";
 import type { ReleaseOrAck } from "./decision.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
 
@@ -102,7 +107,7 @@ export class TransactionMessages {
 
   async enqueue(
     queue: string,
-    payload: BodyInput | null,
+    payload: Payload,
     o: Call<TransactionEnqueue> = {},
   ): Promise<EnqueuedInTransaction> {
     const { txnId, admit } = this.#context;

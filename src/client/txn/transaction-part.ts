@@ -81,7 +81,8 @@ export class TransactionPart implements TransactionCalls {
       await Promise.all(fresh.map((name) => this.#release(name)));
       throw error;
     }
-    return requested.flatMap((request) => found.get(nameOf(request)) ?? []);
+    // The compiler cannot see that `map` keeps the length of a tuple.
+    return requested.map((request) => found.get(nameOf(request))) as never;
   };
 
   readonly dequeue: TransactionCalls["dequeue"] = async (queue, o) =>

@@ -9,12 +9,13 @@ import type {
   TxnState,
   TxnSummary,
 } from "../../api/transactions.ts";
-import type { BodyInput, Call } from "../call-types.ts";
+import type { Call } from "../call-types.ts";
 import type { LeaseOptions, LeaseSession } from "../lease-types.ts";
 import type {
   DequeueOptions,
   EnqueueOptions,
   EnqueueResult,
+  Payload,
   QueueMessage,
   StatefulMessage,
 } from "../queue/queue-types.ts";
@@ -200,10 +201,10 @@ export interface TransactionCalls {
    * Acquires all of the keys or none, in sorted order so that transactions cannot deadlock. The
    * result is in the order of `keys`.
    */
-  acquireAll(
-    keys: readonly (string | TransactionAcquire)[],
+  acquireAll<const Keys extends readonly (string | TransactionAcquire)[]>(
+    keys: Keys,
     o?: Call,
-  ): Promise<readonly TransactionKey[]>;
+  ): Promise<{ readonly [At in keyof Keys]: TransactionKey }>;
   /** Takes a message, extended until the end; null when none came in time. */
   dequeue(queue: string, o?: Call<TransactionDequeue>): Promise<TransactionMessage | null>;
   /** As `dequeue`, with the message's state, whose changes are part of the transaction. */
@@ -217,7 +218,7 @@ export interface TransactionCalls {
    */
   enqueue(
     queue: string,
-    payload: BodyInput | null,
+    payload: Payload,
     o?: Call<TransactionEnqueue>,
   ): Promise<EnqueuedInTransaction>;
 }

@@ -1,4 +1,4 @@
-/** `lockd run --limit`: ends a command that runs too long. Its leases are renewed meanwhile. */
+/** `--limit` of `run` and `work`: ends a command that runs too long, while its leases are renewed. */
 
 import type { SupervisedChild } from "../fencing/supervisor.ts";
 import type { CleanupOptions } from "../process/child-process.ts";

@@ -11,6 +11,7 @@ import { describeFailure } from "../../platform/text.ts";
 import { killAt } from "../fencing/deadlines.ts";
 import { type HaltReason, type StopReason, supervise } from "../fencing/supervisor.ts";
 import type { Watchdog } from "../fencing/watchdog.ts";
+import { LimitedChild, type TimeLimit } from "../run/time-limit.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
 import type { FencedMessage } from "./fenced-message.ts";
 import { MessageCommand, type MessageCommandDependencies } from "./message-command.ts";
@@ -31,6 +32,7 @@ export interface MessageWorkDependencies extends MessageCommandDependencies {
   readonly nackDelayMs: number | undefined;
   /** Deliveries after which the command is not tried any more. */
   readonly maxDeliveries: number;
+  readonly limit?: TimeLimit | undefined;
   readonly say: (text: string) => void;
 }
 
@@ -99,7 +101,7 @@ export class MessageWork {
     const held = this.#held;
     const { transaction, timing } = held;
     const { leaseId } = held.delivery;
-    const { clock, watchdog } = this.#deps;
+    const { clock, watchdog, limit } = this.#deps;
     const halt = new AbortController();
     const say = (text: string): void => this.#say(text);
     const guard = watchdog.guard(
@@ -115,13 +117,15 @@ export class MessageWork {
       say(`${message}; stopping the command`);
       halt.abort("key_lost" satisfies HaltReason);
     });
-    const deps = { held, clock, child: command, guard, halted: halt.signal, say };
+    const limited = limit && new LimitedChild(command, limit, say);
+    const deps = { held, clock, child: limited ?? command, guard, halted: halt.signal, say };
     const { stopped } = await supervise(deps).finally(async () => {
       guard.done();
       await transaction?.nested.stop();
     });
     const exitCode = await command.exitCode;
-    const asked = settlementOf({ exitCode, stopped, cancelled: await cancelled });
+    const overLimit = limited?.isOver ? limit?.text : undefined;
+    const asked = settlementOf({ exitCode, stopped, cancelled: await cancelled, overLimit });
     const end = await this.#afterSql(asked);
     if (command.failure === undefined) {
       await this.#settle(end);
@@ -248,6 +252,8 @@ export interface CommandEnd {
   readonly stopped: StopReason | undefined;
   /** The worker is shutting down and has cancelled the command. */
   readonly cancelled: boolean;
+  /** The time limit as the user typed it, if the command has reached it. */
+  readonly overLimit?: string | undefined;
 }
 
 type Settlement =
@@ -262,8 +268,11 @@ type Settlement =
   | { readonly kind: "leave" };
 
 /** Exit code 0 acks, 75 defers, and any other is a failure. */
-export function settlementOf({ exitCode, stopped, cancelled }: CommandEnd): Settlement {
+export function settlementOf({ exitCode, stopped, cancelled, overLimit }: CommandEnd): Settlement {
   if (stopped === "lease_lost") return { kind: "leave" };
+  if (overLimit !== undefined && !cancelled) {
+    return { kind: "fail", reason: `it took longer than its limit of ${overLimit}` };
+  }
   if (stopped === "key_lost") return { kind: "give_back", delayMs: redeliveryDelayMs };
   // The message may still be ours: give it back rather than wait for its lease to expire.
   if (stopped !== undefined || cancelled || exitCode === undefined) return { kind: "give_back" };

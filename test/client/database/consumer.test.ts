@@ -137,3 +137,27 @@ test("a consumer refuses the database of another client, and manual settling", a
   const manual = { ...config, settle: "manual" as const };
   expect(() => startConsumers(client, [manual])).toThrow("settles by its database's commit");
 });
+
+test("a handler that hangs in its SQL past its limit commits nothing, and has failed", async () => {
+  const { shop, client, server, clock, waiting } = await databaseFixture();
+  await client.enqueue("orders", "1", { maxAttempts: 1 });
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      limitMs: 1_000,
+      handler: async ({ tx }) => {
+        await tx.acquire("lock");
+        await tx.enqueue("mails", "hello");
+        await tx.sql(async (db) => {
+          await db.insert("orders", "1");
+          await new Promise(() => {});
+        });
+      },
+    },
+  ]);
+  await clock.advance(7_000);
+  expect((await client.describe("lock")).leaseId).toBeUndefined();
+  expect([server.table("orders"), await waiting("mails")]).toEqual([[], 0]);
+  expect(await client.queues.purge("orders", { all: true })).toBe(1);
+});

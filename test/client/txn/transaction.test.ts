@@ -1,6 +1,7 @@
 /** client.transaction over an engine in memory. */
-import { expect, test } from "vitest";
+import { expect, expectTypeOf, test } from "vitest";
 import { LeaseLostError, LockdTransportError } from "../../../src/api/errors.ts";
+import type { TransactionKey } from "../../../src/client/txn/txn-types.ts";
 import type { LockdClient, Transaction } from "../../../src/client/types.ts";
 import type { ClientClock } from "../../../src/platform/client-ports.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
@@ -53,8 +54,10 @@ test("keys are taken in one order, and returned in the order requested", async (
 test("unchanged keys are released without a decision", async () => {
   const { client, lockd, probe } = fixture();
   const value = await client.transaction(async (tx) => {
-    const [a] = await tx.acquireAll(["a", "b"]);
-    return await a?.loadOr("none");
+    const keys = await tx.acquireAll(["a", { key: "b" }]);
+    expectTypeOf(keys).toEqualTypeOf<readonly [TransactionKey, TransactionKey]>();
+    expectTypeOf(await tx.acquireAll("a b".split(" "))).toEqualTypeOf<readonly TransactionKey[]>();
+    return await keys[0].loadOr("none");
   });
   expect(value).toBe("none");
   expect(probe.decisions).toEqual([]);

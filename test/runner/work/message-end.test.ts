@@ -22,6 +22,10 @@ describe("what becomes of a message", () => {
     [{ exitCode: 137, stopped: "renewal_overdue" }, "give_back"],
     [{ exitCode: 143, stopped: "unguarded" }, "give_back"],
     [{ exitCode: 0, stopped: "lease_lost" }, "leave"],
+    [{ exitCode: 75, overLimit: "1s" }, "fail"],
+    [{ exitCode: undefined, overLimit: "1s" }, "fail"],
+    [{ overLimit: "1s", cancelled: true }, "give_back"],
+    [{ overLimit: "1s", stopped: "lease_lost" }, "leave"],
   ])("%j: %s", (overrides, kind) => {
     expect(settlementOf(ended(overrides)).kind).toBe(kind);
   });
@@ -86,6 +90,8 @@ describe("the flags of work", () => {
     });
     expect(() => workOptionsOf({ concurrency: "0" })).toThrow(/--concurrency "0"/);
     expect(() => workOptionsOf({ concurrency: "999" })).toThrow(/256 at most/);
+    expect(() => workOptionsOf({ limit: "0" }, ["true"])).toThrow(/--limit must be more than 0/);
+    expect(() => workOptionsOf({ limit: "1m" })).toThrow(/--limit needs a command/);
     expect(() => workOptionsOf({ max: "0" })).toThrow(/--max/);
     expect(() => workOptionsOf({ "idle-exit": "soon" })).toThrow(/--idle-exit "soon"/);
   });

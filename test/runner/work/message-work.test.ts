@@ -35,6 +35,7 @@ interface Scenario {
   readonly command: readonly string[];
   readonly payload?: BodyOut;
   readonly attempts?: number;
+  readonly limitMs?: number;
   readonly visibilitySeconds?: number;
   /** The response to an extension; by default it grants what was requested. */
   readonly extend?: () => never;
@@ -77,6 +78,7 @@ async function workOn(scenario: Scenario): Promise<MessageWork> {
     commandEnvironment: () => process.env,
     nackDelayMs: 4_000,
     maxDeliveries: 3,
+    limit: { ms: scenario.limitMs ?? 600_000, text: "1x", graceMs: 100 },
     say(text: string) {
       output.push(text);
       scenario.onSay?.();
@@ -114,6 +116,13 @@ describe("a command that ends by itself", () => {
 });
 
 describe("a command that is stopped", () => {
+  test.for(["'exit 0'", "''"])("at its limit, it has failed despite trap %s", async (trap) => {
+    const command = ["sh", "-c", `trap ${trap} TERM; sleep 600 & wait`];
+    await (await workOn({ command, limitMs: 200 })).done;
+    const lastError = { detail: "it took longer than its limit of 1x" };
+    expect(calls).toEqual([["nack", { delaySeconds: 4, lastError }]]);
+  });
+
   test("after losing its lease, its message is not settled", async () => {
     const extend = (): never => {
       throw failure("queue_message_lease_mismatch", "somebody else's");
