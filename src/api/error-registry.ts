@@ -80,7 +80,7 @@ export const errorRegistry = {
   ),
   invalid_key: rejected(
     "the key is malformed",
-    "use segments of a-z 0-9 . _ - joined by single slashes, 128 bytes in all",
+    "use up to 512 bytes of printable text with single slashes, such as users/ann@example.com",
   ),
   missing_key: rejected("no key was given", "name the key"),
   missing_params: rejected(

@@ -1,25 +1,42 @@
 /**
  * Names and identifiers. A normalised name has its own type, so unchecked ones cannot be stored.
  */
+import { controlCharacters } from "./control-characters.ts";
 import { failure } from "./errors.ts";
 import type { KeyAddress } from "./keys.ts";
 
 /** A namespace after trimming, defaulting, lower-casing and checking. */
 export type Namespace = string & { readonly __brand: "namespace" };
 
-/** A key after trimming, lower-casing and checking. */
+/** A key after trimming, checking and, unless its namespace is exact, folding. */
 export type Key = string & { readonly __brand: "key" };
 
 const namespaceBytesMax = 128;
-export const keyBytesMax = 128;
+export const keyBytesMax = 512;
 const queueBytesMax = 128;
-/** `q/<queue>/state/<message id>` with the longest queue name, and room to spare. */
-const queueStateKeyBytesMax = 256;
 
 const allowed = /^[a-z0-9._-]*$/;
 
-/** Segments of allowed characters, none of them one or two dots, joined by single slashes. */
-const normalKey = /^(?!\.{1,2}(?:\/|$))[a-z0-9._-]+(?:\/(?!\.{1,2}(?:\/|$))[a-z0-9._-]+)*$/;
+/** The usual key, which is in its final form in every namespace. */
+const plainKey = /^(?!\.{1,2}(?:\/|$))[a-z0-9._-]+(?:\/(?!\.{1,2}(?:\/|$))[a-z0-9._-]+)*$/;
+
+/**
+ * What a key must not contain besides control characters. The code points are listed, because a
+ * Unicode property would differ between releases of Node.js. Joiners and variation selectors are
+ * allowed: scripts and emoji need them.
+ */
+const unprintable = new RegExp(
+  [
+    // Invisible characters.
+    "[\\u00ad\\u115f\\u1160\\u180e\\u200b\\u2060-\\u206f\\u3164\\ufeff\\uffa0\\u{e0000}-\\u{e007f}]",
+    // Lone surrogates and U+FFFD, into which decoding turns any invalid bytes; noncharacters.
+    "[\\ud800-\\udfff\\ufdd0-\\ufdef\\ufff0-\\uffff\\u{10fffe}\\u{10ffff}]",
+  ].join("|"),
+  "u",
+);
+
+/** A to Z, and the Kelvin sign, which has always been accepted as a `k`. */
+const capitals = /[A-Z\u212a]/g;
 
 /**
  * The normalised namespace; `fallback` when none is given.
@@ -56,26 +73,37 @@ export function normalizeQueue(raw: string): string {
   throw failure("invalid_queue", `queue "${shown(raw)}" must be 1 to 128 of a-z 0-9 . _ -`);
 }
 
+/** Folds the case of A to Z only, which is the same in every version of Unicode and every locale. */
+export function foldKey(text: string): string {
+  return text.replace(capitals, (capital) => capital.toLowerCase());
+}
+
 /** The normalised key. @throws invalid_key */
 export function normalizeKey(raw: string): Key {
-  // Most keys are in their final form already.
-  if (raw.length <= keyBytesMax && normalKey.test(raw)) return raw as Key;
-  const trimmed = raw.trim();
-  const path = trimmed.startsWith("/") ? trimmed.slice(1) : trimmed;
-  const segments = path.split("/").map((segment) => segment.trim().toLowerCase());
-  const key = segments.join("/") as Key;
-  if (!normalKey.test(key)) {
-    throw failure(
-      "invalid_key",
-      `key "${shown(raw)}" must be segments of a-z 0-9 . _ - joined by single slashes`,
-    );
+  if (raw.length <= keyBytesMax && plainKey.test(raw)) return raw as Key;
+  const invalid = (why: string) => failure("invalid_key", `key "${shown(raw)}" ${why}`);
+  const path = raw.trim().replace(/^\//, "");
+  const tooLong = `is longer than ${keyBytesMax} bytes`;
+  if (path.length > keyBytesMax) throw invalid(tooLong);
+  const segments = path.split("/").map((segment) => segment.trim());
+  const empty = segments.findIndex((segment) => /^\.{0,2}$/.test(segment));
+  if (empty !== -1) {
+    const what = segments[empty] === "" ? "empty" : `"${segments[empty]}"`;
+    throw invalid(`must be segments joined by single slashes, but segment ${empty + 1} is ${what}`);
   }
-  // The state key of a message contains a queue name and an id, which have their own limits.
-  const bytesMax = isQueueStateKey(key) ? queueStateKeyBytesMax : keyBytesMax;
-  if (path.length > bytesMax || key.length > bytesMax) {
-    throw failure("invalid_key", `key "${shown(raw)}" is longer than ${bytesMax} bytes`);
-  }
-  return key;
+  const key = foldKey(segments.join("/"));
+  const fault = unprintableIn(key);
+  if (fault !== undefined) throw invalid(fault);
+  if (Buffer.byteLength(key) > keyBytesMax) throw invalid(tooLong);
+  return key as Key;
+}
+
+/** Names a character that no key may contain, and its place; undefined if there is none. */
+export function unprintableIn(text: string): string | undefined {
+  const at = [text.search(controlCharacters), text.search(unprintable)].find((one) => one !== -1);
+  if (at === undefined) return undefined;
+  const code = text.codePointAt(at)?.toString(16).toUpperCase().padStart(4, "0");
+  return `has the unprintable U+${code} as character ${[...text.slice(0, at)].length + 1}`;
 }
 
 /**

@@ -11,6 +11,19 @@ export function indexCases(fixture: LockdFixture): void {
     await endsWithLastMatch(await Dataset.indexed(fixture));
   });
 
+  test("pages follow the byte order of keys, which is not that of UTF-16", async () => {
+    const dataset = await Dataset.indexed(fixture);
+    const keys = ["z", "é", "\uff21", "😀"];
+    for (const key of keys) await dataset.commit(key, { s: "x" });
+    let page = await dataset.query("/s=x", { refresh: "wait_for", limit: 1 });
+    const found = [...page.keys];
+    while (page.cursor !== undefined) {
+      page = await dataset.query("/s=x", { limit: 1, cursor: page.cursor });
+      found.push(...page.keys);
+    }
+    expect(found).toEqual(keys);
+  });
+
   test("a commit is found after refresh=wait_for, and after a flush", async () => {
     const dataset = await Dataset.indexed(fixture);
     await dataset.commit("a", { s: "x" });

@@ -134,10 +134,19 @@ export function acquireCases(fixture: LockdFixture): void {
     await expect(refused).rejects.toMatchObject({ code: "invalid_namespace" });
     const accepted = await fixture.acquire({ namespace: "A_b.C" });
     expect(accepted.namespace).toBe("a_b.c");
-    for (const key of ["a//b", "a/", "sp ace", "a/../b", "a/./b", "//a", "é", "x".repeat(129)]) {
+    for (const key of [
+      "a//b",
+      "a/",
+      "ta\tb",
+      "a/../b",
+      "a/./b",
+      "//a",
+      "\u202ea",
+      "x".repeat(513),
+    ]) {
       await expect(fixture.acquire({ key })).rejects.toMatchObject({ code: "invalid_key" });
     }
-    for (const key of ["a..b/c", "x".repeat(128), "a/.../b"]) {
+    for (const key of ["a..b/c", "x".repeat(512), "a/.../b"]) {
       const lease = await fixture.acquire({ key });
       await fixture.lockd.release(addressOf(lease));
     }

@@ -87,7 +87,7 @@ export function namesCases(fixture: LockdFixture): void {
     [{}, "invalid_observation"],
     [{ kind: "key", limit: 0 }, "invalid_observation"],
     [{ kind: "key", limit: 1_001 }, "invalid_observation"],
-    [{ kind: "key", prefix: "x".repeat(257) }, "invalid_observation"],
+    [{ kind: "key", prefix: "x".repeat(513) }, "invalid_observation"],
     [{ kind: "key", namespace: ".hidden" }, "invalid_namespace"],
   ])("names: %j is refused with %s", async (request, code) => {
     expect(await refusal(names(request))).toBe(code);

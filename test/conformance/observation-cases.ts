@@ -255,7 +255,7 @@ export function changeCases(fixture: LockdFixture): void {
     [{ txnId: "nope" }, "invalid_observation"],
     [{ key: "a", fromVersion: "x" }, "invalid_version"],
     [{ key: "//" }, "invalid_key"],
-    [{ prefix: "a b" }, "invalid_key"],
+    [{ prefix: "a\tb" }, "invalid_key"],
   ])("changes: %j is refused with %s", async (request, code) => {
     expect(await refusal(fixture.lockd.observation.changes(request))).toBe(code);
   });

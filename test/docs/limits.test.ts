@@ -15,7 +15,6 @@ const read = (file: string): string =>
 const sources = `
 a namespace | api/names namespaceBytesMax
 a key | api/names keyBytesMax
-the key of a message's state | api/names queueStateKeyBytesMax
 an owner | engine/limits ownerLengthMax
 an idempotency key | engine/keys/leases/grant idempotencyKeyLengthMax
 the TTL of a lease or delivery | engine/limits leaseTtlSecondsMaxDefault

@@ -1,9 +1,12 @@
 /**
  * The leases that a shell or a command holds besides that of `LOCKD_CLIENT_LEASE`.
  * `LOCKD_CLIENT_LEASES` lists them as `NAMESPACE:KEY:LEASE:TOKEN`, separated by spaces. In a
- * distributed transaction `:TXN:ENDPOINTS:ISLAND` follows.
+ * distributed transaction `:TXN:ENDPOINTS:ISLAND` follows. Key, endpoints and island are
+ * percent-encoded.
  */
+
 import type { AcquireResult, KeyAddress } from "../../api/keys.ts";
+import { foldKey } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import type { Mode } from "../connection/mode.ts";
@@ -28,7 +31,8 @@ export type IslandFlags = Partial<Record<"server" | "island" | "context", string
 
 /** One entry of the list. `mode` is passed in a distributed transaction. */
 export function leaseEntry(lease: AcquireResult, mode?: Mode, name?: string): string {
-  const fields = [lease.namespace, lease.key, lease.leaseId, lease.fencingToken];
+  const key = encodeURIComponent(lease.key).replaceAll("%2F", "/");
+  const fields = [lease.namespace, key, lease.leaseId, lease.fencingToken];
   if (mode === undefined) return fields.join(":");
   const target = mode.kind === "server" ? [mode.endpoints, name ?? mode.island ?? ""] : ["", name];
   return [...fields, lease.txnId, ...target.map((text = "") => encodeURIComponent(text))].join(":");
@@ -43,7 +47,7 @@ export function listedLeases(env: Env): readonly ListedLease[] {
     const [namespace = "", key, leaseId, token, txnId, server, name] = entry.split(":");
     if (key === undefined || (txnId !== undefined && txnId !== env.LOCKD_CLIENT_TXN_ID)) return [];
     const target = { server: decoded(server), name: decoded(name) };
-    return [{ namespace, key, leaseId, token, ...target, entry }];
+    return [{ namespace, key: decoded(key), leaseId, token, ...target, entry }];
   });
 }
 
@@ -74,8 +78,11 @@ export function leaseOf(
   env: Env,
   flags: IslandFlags = {},
 ): ListedLease | undefined {
-  const wanted = `${namespace}:${key.trim().replace(/^\//, "")}:`.toLowerCase();
-  const all = listedLeases(env).filter(({ entry }) => entry.startsWith(wanted));
+  const listed = listedLeases(env).filter((one) => one.namespace === namespace.toLowerCase());
+  const wanted = key.trim().replace(/^\//, "");
+  // Only the store knows whether the namespace folds keys. It refuses the lease of another key.
+  const spelled = listed.filter((one) => one.key === wanted);
+  const all = spelled.length > 0 ? spelled : listed.filter((one) => one.key === foldKey(wanted));
   const isHere = (one: ListedLease): boolean =>
     isNamed(one, flags, env) ?? one.server === (env.LOCKD_CLIENT_SERVER ?? "");
   // A lease whose island was reached by endpoint has no name, and may be on the island that is

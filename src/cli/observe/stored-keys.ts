@@ -1,7 +1,9 @@
 /** One page of the keys that begin with a prefix and whose documents match a query. */
+
 import type { LockdCall } from "../../api/lockd.ts";
 import type { Queries, QueryKeys, QueryRequest } from "../../api/queries.ts";
 import { parseSelector } from "../../lql/selector/parse-selector.ts";
+import { byBytes } from "../../platform/bytes/buffers.ts";
 
 interface StoredKeysRequest extends Pick<QueryRequest, "namespace" | "cursor" | "limit"> {
   readonly prefix: string;
@@ -19,7 +21,11 @@ export async function storedKeys(
   // Without a server nothing else updates the index, and a server takes some seconds.
   const refresh = query !== "" && request.cursor === undefined ? "wait_for" : undefined;
   const cursor = request.cursor ?? (await cursorAt(queries, request.namespace, prefix, call));
-  const page = await queries.keys({ ...request, selector, cursor, refresh }, call);
+  let page = await queries.keys({ ...request, selector, cursor, refresh }, call);
+  // Keys may lie between that cursor and the prefix.
+  while (page.cursor && byBytes(page.keys.at(-1) ?? prefix, prefix) < 0) {
+    page = await queries.keys({ ...request, selector, cursor: page.cursor }, call);
+  }
   const keys = page.keys.filter((key) => key.startsWith(prefix));
   return { ...page, keys, cursor: page.keys.at(-1)?.startsWith(prefix) ? page.cursor : undefined };
 }

@@ -1,6 +1,8 @@
 /** Turns an error into its text or JSON for stderr, and its exit code. */
+
 import { errorEntry } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
+import { foldKey } from "../../api/names.ts";
 import { exitCodeOf } from "../../api/usage-error.ts";
 import { describeFailure, plainText, shellWord } from "../../platform/text.ts";
 import { asLines } from "./plain-text.ts";
@@ -79,10 +81,6 @@ function nextStep(error: LockdError, detail: string): string | undefined {
     const reader = "a bundle of `lockd auth new client --read-all`";
     return `use --bundle with tc-client.pem, or with ${reader}`;
   }
-  const [, key, island] = /^key "([\w./-]+)@([a-z][a-z0-9-]*)"/.exec(detail) ?? [];
-  if (code === "invalid_key" && island !== undefined) {
-    return `for a key on an island, write ${key} --island ${island}; only --also takes KEY@ISLAND`;
-  }
   if (code === "lease_required" && isLeaseOfOtherKey(detail, process.env)) {
     return "that lease is for another key; acquire this one, or use `run --also KEY[@ISLAND]`";
   }
@@ -94,9 +92,13 @@ function nextStep(error: LockdError, detail: string): string | undefined {
  * True if the lease that `run` or `acquire` exported was presented for a key other than its own.
  */
 function isLeaseOfOtherKey(detail: string, env: NodeJS.ProcessEnv): boolean {
-  const [, key, leaseId] = /^[^/\s]+\/(\S+) is not held under lease (\S+)$/.exec(detail) ?? [];
-  const own = env.LOCKD_CLIENT_KEY?.replace(/^\//, "").toLowerCase();
-  return key !== undefined && leaseId === env.LOCKD_CLIENT_LEASE && !!own && own !== key;
+  const [, key, leaseId] = /^[^/\s]+\/(.+) is not held under lease (\S+)$/.exec(detail) ?? [];
+  const own = env.LOCKD_CLIENT_KEY?.replace(/^\//, "") ?? "";
+  return (
+    key !== undefined &&
+    leaseId === env.LOCKD_CLIENT_LEASE &&
+    !["", key].some((one) => one === own || one === foldKey(own))
+  );
 }
 
 export interface PartialProgress {

@@ -2,7 +2,7 @@
 import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { firstGiven, listItems } from "../../platform/values.ts";
+import { firstGiven } from "../../platform/values.ts";
 import { withTxnTarget } from "../connection/exported-target.ts";
 import type { ConnectInput } from "../connection/mode.ts";
 import { Flags, optionalArg, outputFlag, type ParsedFlags } from "../flags.ts";
@@ -65,27 +65,45 @@ export function txnInput(flags: TxnIdFlag, argument: string | undefined, provide
 export function participantsInput(
   flags: ParsedFlags<typeof participantFlags>,
 ): readonly TxnParticipant[] {
-  const namespace = firstGiven(flags.namespace) ?? "default";
-  return listItems(flags.participant).map((text) => participant(text, namespace));
+  const fallback = firstGiven(flags.namespace) ?? "default";
+  const items = (flags.participant ?? []).flatMap((list) => splitUnescaped(list, ","));
+  return items
+    .filter((text) => text.trim() !== "")
+    .map((text) => {
+      const { namespace = fallback, key, island } = parseKey(text.trim(), "participant");
+      return { namespace, key, backendHash: island };
+    });
 }
 
-/** The last `@` splits off the island, the first `:` the namespace. */
-function participant(text: string, fallback: string): TxnParticipant {
-  const at = text.lastIndexOf("@");
-  const name = at === -1 ? text : text.slice(0, at);
-  const backendHash = at === -1 ? undefined : text.slice(at + 1).trim();
-  const { namespace, key } = splitKey(name);
-  if (backendHash === "" || key === "" || namespace === "") {
-    throw new UsageError(`participant "${text}" must be [NAMESPACE:]KEY[@ISLAND]`);
+/**
+ * Parses `[NAMESPACE:]KEY[@ISLAND]` at the first `:` and the last `@`. A backslash escapes these, a
+ * comma and itself. @throws UsageError
+ */
+export function parseKey(text: string, what: string) {
+  const parts = splitUnescaped(text, "@");
+  const island = parts.length > 1 ? parts.pop()?.trim() : undefined;
+  const names = splitUnescaped(parts.join("@"), ":");
+  const namespace = names.length > 1 ? names.shift()?.trim() : undefined;
+  const key = names
+    .join(":")
+    .replace(/\\([\\:@,])/g, "$1")
+    .trim();
+  if (key !== "" && namespace !== "" && island !== "") return { namespace, key, island };
+  throw new UsageError(`${what} "${text}" must be [NAMESPACE:]KEY[@ISLAND]`);
+}
+
+/** Splits at each `separator` that no backslash escapes; the parts keep their escapes. */
+function splitUnescaped(text: string, separator: string): string[] {
+  const parts = [""];
+  for (const [piece] of text.matchAll(/\\?./gs)) {
+    if (piece === separator) parts.push("");
+    else parts[parts.length - 1] += piece;
   }
-  return { namespace: namespace ?? fallback, key, backendHash };
+  return parts;
 }
 
 /** `NAMESPACE:KEY` or `KEY`. */
-export function splitKey(text: string): {
-  readonly namespace: string | undefined;
-  readonly key: string;
-} {
+export function splitKey(text: string): { namespace: string | undefined; key: string } {
   const colon = text.indexOf(":");
   if (colon === -1) return { namespace: undefined, key: text.trim() };
   return { namespace: text.slice(0, colon).trim(), key: text.slice(colon + 1).trim() };

@@ -1,7 +1,15 @@
 /** What a change stream watches: the checked request, and the records and events that match it. */
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
-import { isXidText, normalizeKey, normalizeNamespace } from "../../api/names.ts";
+import {
+  foldKey,
+  isXidText,
+  keyBytesMax,
+  normalizeKey,
+  normalizeNamespace,
+  shown,
+  unprintableIn,
+} from "../../api/names.ts";
 import type { ChangesRequest } from "../../api/observation.ts";
 import { type KeyRecord, recordName, recordPrefix } from "../keys/key-record.ts";
 import { decodeRecord } from "../keys/record-codec.ts";
@@ -17,8 +25,6 @@ interface KeyRange {
 
 /** A checked {@link ChangesRequest}. */
 export type ChangeFilter = ReturnType<typeof checkChanges>;
-
-const prefixForm = /^[a-z0-9._/-]{0,128}$/;
 
 /** @throws invalid_observation, invalid_namespace, invalid_key, invalid_version */
 export function checkChanges(request: ChangesRequest, defaultNamespace: string) {
@@ -57,9 +63,11 @@ export function checkChanges(request: ChangesRequest, defaultNamespace: string) 
 }
 
 function normalizePrefix(raw: string): string {
-  const text = raw.trim().replace(/^\//, "").toLowerCase();
-  if (prefixForm.test(text)) return text;
-  throw failure("invalid_key", "a prefix of keys has at most 128 of a-z 0-9 . _ - /");
+  const text = foldKey(raw.trim().replace(/^\//, ""));
+  const isLong = Buffer.byteLength(text) > keyBytesMax;
+  const fault = isLong ? `is longer than ${keyBytesMax} bytes` : unprintableIn(text);
+  if (fault === undefined) return text;
+  throw failure("invalid_key", `the prefix "${shown(text)}" ${fault}`);
 }
 
 export function matches(filter: ChangeFilter, change: ChangeDraft): boolean {

@@ -254,7 +254,11 @@ class LeaseWindow {
     if (!isWithin(prefixes, name)) return;
     this.keysHeld += 1;
     if (key.staged) this.staged += 1;
-    if (filter !== "" && !name.includes(filter, 2) && !lease.owner.toLowerCase().includes(filter))
+    if (
+      filter !== "" &&
+      !name.toLowerCase().includes(filter, 2) &&
+      !lease.owner.toLowerCase().includes(filter)
+    )
       return;
     this.keysMatching += 1;
     const sortKey = { expiresAtMs: order === "expiry" ? expiresAtMs : 0, name };

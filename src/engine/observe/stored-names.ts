@@ -3,7 +3,7 @@
  * the response, otherwise one lookup for each common prefix.
  */
 import { failure } from "../../api/errors.ts";
-import { normalizeNamespace } from "../../api/names.ts";
+import { foldKey, keyBytesMax, normalizeNamespace } from "../../api/names.ts";
 import {
   type NameKind,
   type NamesAnswer,
@@ -21,8 +21,8 @@ import { txnPrefix } from "../transactions/txn-record.ts";
 /** Sorts after every character that a name may contain. */
 const behindAllNames = "\u{10ffff}";
 
-/** Characters of a prefix; longer than any name. */
-const prefixLengthMax = 256;
+/** Characters of a prefix: no name is longer than a key. */
+const prefixLengthMax = keyBytesMax;
 
 interface Listing {
   readonly store: Store;
@@ -41,7 +41,7 @@ export async function storedNames(
 ): Promise<NamesAnswer> {
   const kind = checkKind(request.kind);
   const { limit = namesDefault } = request;
-  const prefix = (request.prefix ?? "").toLowerCase();
+  const prefix = foldKey(request.prefix ?? "");
   if (!Number.isInteger(limit) || limit < 1 || limit > namesMax) {
     throw failure("invalid_observation", `1 to ${namesMax} names can be asked for, not ${limit}`);
   }

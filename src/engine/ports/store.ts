@@ -7,7 +7,7 @@
 import type { LogOwner, SharedLog } from "./shared-log.ts";
 
 /** Longest object name in bytes: namespace and key, plus room for a prefix and an id. */
-export const nameBytesMax = 512;
+export const nameBytesMax = 768;
 
 /** Opaque version of an object: equal tags, equal content; never used twice for a name. */
 export type VersionTag = string & { readonly __brand: "version-tag" };

@@ -1,5 +1,6 @@
 /** Where a query gets its keys from, a page at a time: the records themselves, or an index. */
 
+import { byBytes } from "../../platform/bytes/buffers.ts";
 import { recordName } from "../keys/key-record.ts";
 import type { Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
@@ -104,8 +105,7 @@ export class IndexSource implements PageSource {
     signal: AbortSignal | undefined,
   ): Promise<readonly string[]> {
     if (after !== undefined) {
-      // Keys are ASCII, so string order equals byte order.
-      const at = this.#keys.findIndex((key) => key > after);
+      const at = this.#keys.findIndex((key) => byBytes(key, after) > 0);
       this.#keys = at === -1 ? [] : this.#keys.slice(at);
     }
     while (this.#keys.length === 0 && this.#moreKeys) {

@@ -1,7 +1,7 @@
 /** A query request, checked in a fixed order: the first fault is the one that is reported. */
 
 import { failure } from "../../api/errors.ts";
-import { keyBytesMax, normalizeKey, normalizeNamespace } from "../../api/names.ts";
+import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { parseReturnMode, type QueryEngine, type QueryRequest } from "../../api/queries.ts";
 
@@ -44,15 +44,20 @@ export function cursorAfter(engine: QueryEngine, key: string): string {
   return `${engine}v1:${Buffer.from(key).toString("base64url")}`;
 }
 
-/** The characters of keys, in descending order. */
-const keyCharacters = "zyxwvutsrqponmlkjihgfedcba_9876543210/.-";
+/** The characters and the length of the keys that every release accepts in a cursor. */
+const plainCharacters = "zyxwvutsrqponmlkjihgfedcba_9876543210/.-";
+const plainLengthMax = 128;
 
-/** The cursor from which a query reaches `prefix` first; undefined if no key sorts before it. */
+/** A cursor shortly before the keys with `prefix`; undefined to start at the first key. */
 export function cursorBefore(engine: QueryEngine, prefix: string): string | undefined {
   for (let length = prefix.length - 1; length >= 0; length -= 1) {
     const start = prefix.slice(0, length);
-    const lower = [...keyCharacters].filter((one) => one < prefix.charAt(length));
-    const key = [...lower.map((one) => (start + one).padEnd(keyBytesMax, "z")), start].find(isKey);
+    const next = prefix.charAt(length);
+    const lower = [...plainCharacters].filter((one) => one < next);
+    if (!plainCharacters.includes(next)) lower.unshift(String.fromCharCode(next.charCodeAt(0) - 1));
+    const key = [...lower.map((one) => (start + one).padEnd(plainLengthMax, "z")), start].find(
+      isKey,
+    );
     if (key !== undefined) return cursorAfter(engine, key);
   }
   return undefined;

@@ -13,7 +13,7 @@ import { declaresDistributed } from "../keys/checked-requests.ts";
 import { batchStepsMax } from "../ports/store.ts";
 import { tooManyParticipants, txnParticipantsMax } from "./decide/decide-txn.ts";
 import type { ApiRequest } from "./route/router.ts";
-import { messagePart, type Outcome, type Participant, type TxnState } from "./txn-record.ts";
+import type { Outcome, Participant, TxnState } from "./txn-record.ts";
 
 /** Transactions per page of a listing: default and maximum. */
 const txnListDefault = 100;
@@ -115,9 +115,10 @@ function checkParticipant(raw: TxnParticipant): Participant {
   const namespace = normalizeNamespace(trimmed, trimmed);
   const key = raw.key?.trim() ?? "";
   if (key === "") throw failure("invalid_key", "a participant without a key");
-  if (/\s/.test(key)) throw failure("invalid_key", `key "${shown(key)}" contains white space`);
-  // A message's key contains a queue name and an id, so it may be as long as that of its state.
-  normalizeKey(key.replace(messagePart, "$1state$2"));
+  normalizeKey(key);
+  if (/\s\/|\/\s/.test(key)) {
+    throw failure("invalid_key", `key "${shown(key)}" has white space beside a slash`);
+  }
   const backendHash = raw.backendHash?.trim() ?? "";
   if ((raw.backendHash ?? "") !== "" && !backendHashPattern.test(backendHash)) {
     const form = `1 to ${backendHashLengthMax} visible ASCII characters`;

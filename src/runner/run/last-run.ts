@@ -6,6 +6,7 @@
  * as it has started instead of waiting for its end. The start is committed before the command
  * begins, so a run that is killed still counts.
  */
+
 import { failure, LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, Lockd, LockdCall } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
@@ -14,7 +15,7 @@ import { requestLease } from "../../client/acquire.ts";
 import type { HeldLease } from "../../client/held-lease.ts";
 import { LeaseKeeper } from "../../client/lease-keeper.ts";
 import { Snapshot } from "../../client/once-body.ts";
-import { plainText } from "../../platform/text.ts";
+import { plainText, shellWord } from "../../platform/text.ts";
 import { leaseHost, type RunClock } from "../fencing/deadlines.ts";
 import type { WaitReporter } from "./acquire-keys.ts";
 
@@ -129,7 +130,9 @@ export class LastRun {
     } catch (error) {
       if (!(error instanceof LockdError)) throw error;
       if (this.#written === "") return;
-      this.#deps.say(`this run may count as started; see lockd get ${this.#address.key}`);
+      this.#deps.say(
+        `this run may count as started; see lockd get ${shellWord(this.#address.key ?? "")}`,
+      );
     }
   }
 

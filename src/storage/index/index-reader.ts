@@ -2,6 +2,7 @@
 
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type Database from "better-sqlite3";
+import { byBytes } from "../../platform/bytes/buffers.ts";
 import {
   openForReading,
   prepareOnce,
@@ -84,7 +85,7 @@ export class IndexReader {
 
   #collect(row: NamespaceRow, { plan, limit }: KeyLookup, after: string): CollectedCandidates {
     const few = row.loose === 1 ? undefined : this.#lookup.fewKeys(plan, row);
-    if (few !== undefined) return { keys: few.filter((key) => key > after) };
+    if (few !== undefined) return { keys: few.filter((key) => byBytes(key, after) > 0) };
     const breakEven = Math.round(Math.sqrt(checkCost * limit * row.docs));
     const documentsMax = Math.min(Math.max(breakEven, collectedMin), collectedMax);
     const found = this.#lookup.documents(plan, {
@@ -142,8 +143,7 @@ export class IndexReader {
       signal?.throwIfAborted();
       const slice = JSON.stringify(ids.slice(at, at + keySliceMax));
       const some = this.#statements.keys.all(slice, after, limit + 1);
-      // Keys are ASCII, so string order is byte order.
-      keys = at === 0 ? some : [...keys, ...some].sort().slice(0, limit + 1);
+      keys = at === 0 ? some : [...keys, ...some].sort(byBytes).slice(0, limit + 1);
     }
     return keys;
   }

@@ -12,6 +12,7 @@ import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type Database from "better-sqlite3";
 import { keyOfRecordName, namespaceOfRecord } from "../../engine/keys/key-record.ts";
 import type { NamedObject } from "../../engine/ports/store.ts";
+import { byBytes } from "../../platform/bytes/buffers.ts";
 import type { OpenState } from "./document-terms.ts";
 import { openInMemory } from "./index-database.ts";
 import type { IndexLimits } from "./index-messages.ts";
@@ -179,8 +180,7 @@ export class MemoryIndex {
       for (const key of found.keys) all.add(key);
       more ||= found.more;
     }
-    // Keys are ASCII, so string order is byte order.
-    const keys = [...all].sort().slice(0, lookup.limit);
+    const keys = [...all].sort(byBytes).slice(0, lookup.limit);
     return { kind: "keys", keys, more: more || all.size > keys.length, publication };
   }
 

@@ -1,5 +1,7 @@
 /** Executes an index plan against the terms; gives up when it finds too many documents. */
+
 import type Database from "better-sqlite3";
+import { byBytes } from "../../platform/bytes/buffers.ts";
 import { prepareOnce } from "./index-database.ts";
 import type { Probe, QueryPlan } from "./query-plan.ts";
 import { pathsOf, type StoredPaths } from "./stored-paths.ts";
@@ -78,8 +80,7 @@ export class PlanLookup {
         found.push(...keys);
       }
     }
-    // Keys are ASCII, so string order is byte order.
-    return found.sort().filter((key, at) => at === 0 || key !== found[at - 1]);
+    return found.sort(byBytes).filter((key, at) => at === 0 || key !== found[at - 1]);
   }
 
   #keysOf(path: number, probe: Probe): readonly string[] {

@@ -234,7 +234,10 @@ async function heldLeases(
   }
   const wanted = filter.toLowerCase();
   return leases
-    .filter((one) => nameOf(one).includes(wanted) || one.owner.toLowerCase().includes(wanted))
+    .filter(
+      (one) =>
+        nameOf(one).toLowerCase().includes(wanted) || one.owner.toLowerCase().includes(wanted),
+    )
     .sort((one, other) => compareLeases(one, other, order));
 }
 

@@ -257,7 +257,8 @@ const commands: Readonly<Record<string, Command>> = {
     if (labels.length > 0) return withWarning(state, `say which island: ${labels.join(", ")}`);
     return withWarning(state, "no island is known by name; see --all-islands");
   },
-  key: (state, [name = ""]) => {
+  key: (state, _words, rest) => {
+    const name = rest.trim();
     if (name === "") return withWarning(state, "say which: :key orders");
     return openPage(state, keyNamed(state, name));
   },

@@ -1,4 +1,5 @@
 /** Opens, scrolls and reloads the pages that cover a screen. */
+import { foldKey } from "../../api/names.ts";
 import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { linksOf, sheetOf } from "../view/sheets.ts";
 import { isBrowsing, searchOf, searchText, turnedPage } from "./browsing.ts";
@@ -85,7 +86,7 @@ export function withPageEvents(state: DashboardState, newEvents: readonly StoreE
   const { detail, events: before = [] } = overlay;
   const subject: Subject =
     detail?.kind === "key"
-      ? { kind: "key", namespace: detail.status.namespace, key: detail.status.key.toLowerCase() }
+      ? { kind: "key", namespace: detail.status.namespace, key: foldKey(detail.status.key) }
       : overlay.subject;
   const events = withEvents(before, newEvents, subject);
   if (events === before) return noEffects(state);

@@ -84,9 +84,9 @@ export function httpAcquireCases(http: HttpFixture): void {
     ["17", { namespace: ".txns" }, "400 invalid_namespace"],
     ["18", { key: "a//b" }, "400 invalid_key"],
     ["18", { key: "a/" }, "400 invalid_key"],
-    ["18", { key: "sp ace" }, "400 invalid_key"],
+    ["18", { key: "ta\tb" }, "400 invalid_key"],
     ["18", { key: "a/../b" }, "400 invalid_key"],
-    ["18", { key: "x".repeat(129) }, "400 invalid_key"],
+    ["18", { key: "x".repeat(513) }, "400 invalid_key"],
   ])("%s: %j is %s", async (_case, more, code) => {
     const response = await http.acquire({ key: freshKey(), ...more });
     expect(`${response.status} ${response.json.error}`).toBe(code);

@@ -13,7 +13,7 @@ test.each(["constructor", "__proto__", "toString"])("%s is no state", (state) =>
 });
 
 test.each([
-  ["a long key", [{ ...one, key: "k".repeat(129) }], "invalid_key"],
+  ["a long key", [{ ...one, key: "k".repeat(513) }], "invalid_key"],
   ["a key padded with blanks", [{ ...one, key: `a/${" ".repeat(999)}b` }], "invalid_key"],
   ["a line break in a key", [{ ...one, key: "a\n/b" }], "invalid_key"],
   ["a long message", [{ ...one, key: `q/jobs/msg/${"1".repeat(999)}` }], "invalid_key"],
