@@ -59,7 +59,7 @@ export const guides: Readonly<Record<string, readonly string[]>> = {
   attachments: ["guides/attachments.md"],
   query: ["guides/queries.md", "reference/lql.md"],
   index: ["guides/queries.md"],
-  namespace: ["guides/queries.md"],
+  namespace: ["guides/queries.md", "guides/keys.md"],
   mutate: ["reference/lql.md"],
   set: ["reference/lql.md"],
   edit: ["reference/lql.md"],

@@ -449,12 +449,16 @@ export const errorRegistry = {
   ),
   index_unavailable: unsupported("the store has no index", "use the scan engine"),
   invalid_namespace_request: rejected(
-    "the namespace configuration has no query part or an unknown engine",
-    'send {"query":{"preferred_engine":"index"|"scan","fallback_engine":"none"|"scan"}}',
+    "the namespace configuration has nothing to change or an unknown value",
+    'send {"query":{"preferred_engine":"index"|"scan","fallback_engine":"none"|"scan"}} or {"keys":"exact"}',
   ),
   namespace_config_conflict: conflict(
     "the namespace configuration's etag is not the expected one",
     "read it again and repeat the change",
+  ),
+  namespace_keys_in_use: conflict(
+    "making the namespace exact would change what an existing key means",
+    "make a new namespace exact before its first key, and move the states there",
   ),
   namespace_config_unavailable: unsupported(
     "this server does not store namespace configurations",

@@ -43,8 +43,10 @@ export interface AcquireRequest extends KeyAddress, Exact {
 
 export interface AcquireResult {
   readonly namespace: string;
-  /** The key after trimming and prefix removal, before lower-casing. */
+  /** The key after trimming and prefix removal, before folding. */
   readonly key: string;
+  /** True if the namespace has folded capitals of the key. */
+  readonly folded?: boolean | undefined;
   readonly owner: string;
   readonly leaseId: string;
   readonly txnId: string;

@@ -78,8 +78,13 @@ export function foldKey(text: string): string {
   return text.replace(capitals, (capital) => capital.toLowerCase());
 }
 
-/** The normalised key. @throws invalid_key */
-export function normalizeKey(raw: string): Key {
+/** True if the meaning of this key or prefix depends on whether its namespace is exact. */
+export function hasCapitals(text: string | undefined): boolean {
+  return text !== undefined && text.search(capitals) !== -1;
+}
+
+/** The normalised key; folded unless `isExact`. @throws invalid_key */
+export function normalizeKey(raw: string, isExact = false): Key {
   if (raw.length <= keyBytesMax && plainKey.test(raw)) return raw as Key;
   const invalid = (why: string) => failure("invalid_key", `key "${shown(raw)}" ${why}`);
   const path = raw.trim().replace(/^\//, "");
@@ -91,7 +96,10 @@ export function normalizeKey(raw: string): Key {
     const what = segments[empty] === "" ? "empty" : `"${segments[empty]}"`;
     throw invalid(`must be segments joined by single slashes, but segment ${empty + 1} is ${what}`);
   }
-  const key = foldKey(segments.join("/"));
+  const spelled = segments.join("/");
+  const folded = foldKey(spelled);
+  // The name of a queue is folded in every namespace, and so are the keys that contain one.
+  const key = isExact && !isQueueKey(folded) ? spelled : folded;
   const fault = unprintableIn(key);
   if (fault !== undefined) throw invalid(fault);
   if (Buffer.byteLength(key) > keyBytesMax) throw invalid(tooLong);
@@ -123,6 +131,11 @@ export function isXidText(text: string): boolean {
   return text.length === 20 && xidPattern.test(text);
 }
 
+/** `q/<queue>/msg/<id>` and `q/<queue>/state/<id>` belong to the queues. */
+export function isQueueKey(key: string): boolean {
+  return key.startsWith("q/") && /^q\/[^/]+\/(msg|state)\/[^/]+$/.test(key);
+}
+
 const queueStateKey = /^q\/[^/]+\/state\/[^/]+$/;
 
 /** True for the state key of a queue message; its lease is renewed only with the message's. */
@@ -130,11 +143,20 @@ export function isQueueStateKey(key: Key): boolean {
   return key.startsWith("q/") && queueStateKey.test(key);
 }
 
-/** Canonical form of a key, for comparing and sorting; the separator sorts before any name. */
+/** A key as a folding namespace reads it; the separator sorts before any name. */
 export function keyName({ namespace, key }: KeyAddress): string {
   return `${normalizeNamespace(namespace, "default")}\n${normalizeKey(key ?? "")}`;
 }
 
+/**
+ * Tells spellings apart, and sorts keys into the order in which all clients take them. The folded
+ * name comes first, so that the order is the same whether the namespace is exact or not.
+ */
+export function lockOrderName(address: KeyAddress): string {
+  return `${keyName(address)}\n${normalizeKey(address.key ?? "", true)}`;
+}
+
+/** True if both are the same key, unless their namespace is exact. */
 export function sameKey(one: KeyAddress, other: KeyAddress): boolean {
   return keyName(one) === keyName(other);
 }

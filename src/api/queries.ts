@@ -82,8 +82,13 @@ export interface IndexFlushResult {
 export type QueryEngine = "index" | "scan";
 export type FallbackEngine = "scan" | "none";
 
+/** Whether `A` to `Z` in a key are folded to lower case. */
+export type KeyCase = "fold" | "exact";
+
 export interface NamespaceConfig {
   readonly namespace: string;
+  /** Absent if the namespace folds its keys. */
+  readonly keys?: "exact" | undefined;
   readonly preferredEngine: QueryEngine;
   readonly fallbackEngine: FallbackEngine;
   /** Undefined while nothing was stored and the defaults apply. */
@@ -102,6 +107,8 @@ export interface SetNamespaceConfigRequest extends NamespaceConfigRequest {
         readonly fallbackEngine?: string | undefined;
       }
     | undefined;
+  /** `exact`, which cannot be undone. */
+  readonly keys?: string | undefined;
   /** Apply the change only if the stored configuration has this etag. */
   readonly ifMatch?: string | undefined;
 }

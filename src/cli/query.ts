@@ -114,16 +114,17 @@ export function noteEnd(
 
 export async function writeNamespaceConfig(
   flags: FormatFlags,
-  { namespace, preferredEngine, fallbackEngine, etag }: NamespaceConfig,
+  { namespace, keys, preferredEngine, fallbackEngine, etag }: NamespaceConfig,
 ): Promise<void> {
   const query = { preferred_engine: preferredEngine, fallback_engine: fallbackEngine };
   const lines = [
     `Namespace: ${namespace}`,
+    ...(keys === undefined ? [] : [`Keys: ${keys}`]),
     `Preferred query engine: ${preferredEngine}`,
     `Fallback query engine: ${fallbackEngine}`,
     ...(etag === undefined ? [] : [`ETag: ${etag}`]),
   ];
-  await writeResult(flags, { namespace, query, etag }, asLines(lines));
+  await writeResult(flags, { namespace, keys, query, etag }, asLines(lines));
 }
 
 export interface RowsTarget {

@@ -3,6 +3,7 @@
 import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../api/errors.ts";
 import type { AcquireResult, AcquireRequest as ProtocolRequest, StateResult } from "../api/keys.ts";
 import type { Lockd } from "../api/lockd.ts";
+import { shown } from "../api/names.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { blockSeconds, checkOwner, protocolSeconds, slotsMax } from "./call-options.ts";
 import type { CallOptions } from "./call-types.ts";
@@ -97,9 +98,36 @@ export async function acquireLease(
     }
     const granted = clearlyShortenedTo(clock, result.expiresAtUnix, ttlSeconds);
     warnOfShort(client.options, result.key, { granted, requested: ttlSeconds });
+    if (result.folded === true) warnOfFolding(client, result);
     return grant;
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
+  }
+}
+
+const warnedOfFolding = new WeakSet<object>();
+
+/** Warns once for each client, because two ids would share one lease and one state unnoticed. */
+function warnOfFolding({ options }: ClientBase, { namespace, key }: Grant["result"]): void {
+  if (warnedOfFolding.has(options)) return;
+  warnedOfFolding.add(options);
+  const text =
+    `the key "${shown(key)}" was folded to lower case, as namespace ${namespace} does with all ` +
+    "keys; to keep case, use a new namespace after `lockd namespace set keys exact -n NAME`";
+  process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_KEY_FOLDED" });
+}
+
+/**
+ * True if `key`, which differs from the key of a held lease only in case, is that same key. Only
+ * the store knows, and a read under the lease asks it without further rights or any effect.
+ */
+export async function isKeyOf(lease: HeldLease, key: string, call: TransportCall) {
+  try {
+    await lease.lockd.attachments.list({ ...lease.address(), key }, call);
+    return true;
+  } catch (error) {
+    if (error instanceof LockdApiError && error.code === "lease_required") return false;
+    throw error;
   }
 }
 

@@ -164,7 +164,7 @@ class SlotSearch {
     this.#lockd = lockd;
     this.#options = options;
     this.#namespace = namespace;
-    this.#prefix = normalizeKey(first).slice(0, -1);
+    this.#prefix = normalizeKey(first, true).slice(0, -1);
   }
 
   /** Undefined if all are held, and the caller does not wait or waits no longer. */

@@ -81,7 +81,7 @@ export class World {
     const { scheduler, faults, trace, history, truth } = this;
     const rng = this.rng.fork("network");
     this.network = new Network({ scheduler, faults, rng, trace, history });
-    this.keys = Array.from({ length: scenario.keys }, (_, at) => `k${at}`);
+    this.keys = Array.from({ length: scenario.keys }, (_, at) => (at === 1 ? "k:1 é@x" : `k${at}`));
     const healed = new Promise<void>((resolve) => {
       this.#heal = resolve;
     });

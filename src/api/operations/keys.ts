@@ -15,6 +15,9 @@ export const key: is.Fields<api.KeyAddress> = {
   namespace: is.textInQuery,
 };
 
+/** Sent by a client that does not take keys for one and the same if they differ only in case. */
+export const keepsCaseHeader = "x-lockd-keeps-case";
+
 const tokenHeader = { header: "X-Fencing-Token" } as const;
 
 /** A held lease: its key in the query string, its ids and token in headers. */
@@ -144,6 +147,7 @@ const acquire: Operation<api.AcquireRequest, Omit<api.AcquireResult, "state">> =
     stateEtag: is.optionalText,
     fencingToken: { ...is.integer, orHeader: "X-Fencing-Token" },
     correlationId: is.textOr(""),
+    folded: { kind: "true", optional: true, header: "X-Lockd-Key-Folded", allowed: ["true"] },
     replayed: { kind: "true", optional: true, header: "X-Idempotent-Replay", allowed: ["true"] },
   },
 };

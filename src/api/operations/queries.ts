@@ -10,6 +10,7 @@ const orBody = { ...is.textInQuery, orBody: true } as const;
 
 const config: is.Fields<api.NamespaceConfig> = {
   namespace: is.text,
+  keys: { kind: "string", optional: true, allowed: ["exact"] },
   preferredEngine: { ...is.oneOf(["index", "scan"]), within: "query" },
   fallbackEngine: { ...is.oneOf(["scan", "none"]), within: "query" },
   etag: is.inHeader("ETag"),
@@ -66,6 +67,7 @@ const plainCalls = plainOperations("queries", {
         preferredEngine: is.optionalText,
         fallbackEngine: is.optionalText,
       }),
+      keys: is.optionalText,
       ifMatch: is.inHeader("If-Match"),
     },
     response: config,

@@ -1,6 +1,7 @@
 /** One page of the keys that begin with a prefix and whose documents match a query. */
 
 import type { LockdCall } from "../../api/lockd.ts";
+import { foldKey, hasCapitals } from "../../api/names.ts";
 import type { Queries, QueryKeys, QueryRequest } from "../../api/queries.ts";
 import { parseSelector } from "../../lql/selector/parse-selector.ts";
 import { byBytes } from "../../platform/bytes/buffers.ts";
@@ -27,6 +28,10 @@ export async function storedKeys(
     page = await queries.keys({ ...request, selector, cursor: page.cursor }, call);
   }
   const keys = page.keys.filter((key) => key.startsWith(prefix));
+  // Only an exact namespace has keys with capitals.
+  if (keys.length === 0 && hasCapitals(prefix)) {
+    return storedKeys(queries, { ...request, query, prefix: foldKey(prefix) }, call);
+  }
   return { ...page, keys, cursor: page.keys.at(-1)?.startsWith(prefix) ? page.cursor : undefined };
 }
 

@@ -63,9 +63,11 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
   };
 
   readonly updateNamespaceConfig: QueryMethods["updateNamespaceConfig"] = async (config, o) => {
-    const { preferredEngine, fallbackEngine } = config;
+    const { preferredEngine, fallbackEngine, keys } = config;
     const { namespace = this.namespace, ifMatch } = callOptions(o);
-    const request = { namespace, query: { preferredEngine, fallbackEngine }, ifMatch };
+    const isOnlyKeys = keys !== undefined && (preferredEngine ?? fallbackEngine) === undefined;
+    const query = isOnlyKeys ? undefined : { preferredEngine, fallbackEngine };
+    const request = { namespace, query, keys, ifMatch };
     const call = this.carrierCall(o);
     return configState(await this.lockd.queries.setNamespaceConfig(request, call));
   };
@@ -94,8 +96,11 @@ function keysResult({ namespace, keys, cursor, indexSeq, metadata }: QueryKeys):
   };
 }
 
-function configState({ preferredEngine, fallbackEngine, etag }: ConfigResult) {
-  return { config: { preferredEngine, fallbackEngine }, ...withoutEmpty({ etag }) };
+function configState({ preferredEngine, fallbackEngine, keys, etag }: ConfigResult) {
+  return {
+    config: { preferredEngine, fallbackEngine, ...(keys && { keys }) },
+    ...withoutEmpty({ etag }),
+  };
 }
 
 class DocumentRowStream implements DocumentRows {

@@ -71,6 +71,8 @@ export interface IndexFlushResult {
 
 /** Whether a namespace is queried by index or by scan, and what to use if that fails. */
 export interface NamespaceConfig {
+  /** Upper and lower case differ in the keys. It cannot be undone; absent, keys are folded. */
+  readonly keys?: "exact" | undefined;
   preferredEngine: QueryEngine;
   fallbackEngine: FallbackEngine;
 }

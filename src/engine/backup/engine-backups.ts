@@ -10,7 +10,7 @@ import { recordPrefix } from "../keys/key-record.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { NamedObject, ObjectStream, Snapshot, Store } from "../ports/store.ts";
-import { configName } from "../query/namespace-configs.ts";
+import { configName } from "../query/config-codec.ts";
 import { deadLetterPrefix, messagePrefix, stateOwnerOf } from "../queues/message.ts";
 import { revokedName, serialsIn } from "../revocations/revoked-serials.ts";
 import { callStore, isDamage, scanPages, unlessDamaged } from "../store-failure.ts";

@@ -6,10 +6,12 @@
 import type { RestoreResult } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
+import { keyCasePrefix } from "../keys/key-case.ts";
 import { BulkWriter } from "../ports/bulk-writer.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
 import { batchStepsMax, type Cipher, type Store } from "../ports/store.ts";
+import { configCodec, configPrefix } from "../query/config-codec.ts";
 import { Records } from "../records/records.ts";
 import { StoredRevocations } from "../revocations/revoked-serials.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
@@ -108,13 +110,14 @@ async function writeParts(
   await empty(store, writer);
   /** Names of the last record's bodies, which follow it in the backup. */
   let bodies: readonly string[] = [];
+  let hasExact = false;
   for await (const part of readParts(frames)) {
     signal?.throwIfAborted();
     if (part.kind === "end") {
       const serials = header.revoked;
       if (serials)
         await new StoredRevocations(new Records({ store, clock, random })).add({ serials });
-      await writeMark(writer, { ...mark, isWhole: true });
+      await writeMark(writer, { ...mark, isWhole: true }, hasExact);
       const { sha256: _sha256, ...counts } = part.end;
       return { ...counts, undecided, createdAtMs };
     }
@@ -138,6 +141,7 @@ async function writeParts(
     bodies = restored?.bodies ?? [];
     if (restored === undefined) continue;
     const { name, bytes } = restored;
+    hasExact ||= name.startsWith(configPrefix) && !!configCodec.decode(name, bytes).value.keys;
     await writer.add({ kind: "put", name, bytes, when: { kind: "any" } });
   }
   throw new Error("a backup without an end was read to its end");
@@ -145,7 +149,9 @@ async function writeParts(
 
 /** @throws store_not_empty */
 export async function refuseFilled(store: Store): Promise<void> {
-  const [name] = await firstNames(store, 1);
+  // A process may remember that a namespace folds, which the backup could contradict.
+  const decided = await callStore(() => store.list(keyCasePrefix, { limit: 1 }));
+  const [name] = [...(await firstNames(store, 1)), ...decided.names];
   if (name === undefined) return;
   const mark = await readRestoreMark(store);
   // Leftovers of an interrupted restore may be overwritten.
@@ -154,9 +160,9 @@ export async function refuseFilled(store: Store): Promise<void> {
 }
 
 /** Writes the mark after all that was added so far. @throws store errors */
-async function writeMark(writer: BulkWriter, mark: RestoreMark): Promise<void> {
+async function writeMark(writer: BulkWriter, mark: RestoreMark, hasExact = false): Promise<void> {
   await writer.flush();
-  await writer.add(markStep(mark));
+  await writer.add(markStep(mark, hasExact));
   await writer.flush();
 }
 

@@ -1,14 +1,21 @@
 /**
  * The mark that a restore leaves in a store: whether it finished, and where the fencing tokens of
  * new keys start. Tokens were issued after the backup too, even for keys that the backup lacks.
+ *
+ * Every release reads this record when it opens a store, and again for each acquire unless it owns
+ * the store. So its format is also what keeps releases that would fold the keys of an exact
+ * namespace away from the store.
  */
 import { failure } from "../../api/errors.ts";
 import type { ServedLockd } from "../../api/lockd.ts";
+import { BulkWriter } from "../ports/bulk-writer.ts";
 import { type BatchStep, refuseUnreadable, type Store, StoreFailure } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 
 const markName = ".lockd/restored";
 const formatVersion = 1;
+/** Older releases print the version that they refuse, so it names the cause. */
+const exactVersion = "2 (with exact namespaces)";
 
 export interface RestoreMark {
   /** False until all records of the backup are written. */
@@ -28,14 +35,23 @@ export async function readRestoreMark(store: Pick<Store, "get">): Promise<Restor
     return found;
   });
   if (stored === undefined) return undefined;
-  const { v, ...mark } = JSON.parse(Buffer.from(stored.bytes).toString()) as { v: number };
-  if (v === formatVersion) return mark as unknown as RestoreMark;
+  const { v, ...mark } = JSON.parse(Buffer.from(stored.bytes).toString()) as { v: unknown };
+  if (v === exactVersion && !("isWhole" in mark)) return undefined;
+  if (v === formatVersion || v === exactVersion) return mark as RestoreMark;
   throw new StoreFailure("corrupt", `${markName}: format ${v} is unknown to this lockd`);
 }
 
-export function markStep(mark: RestoreMark): BatchStep {
-  const bytes = Buffer.from(JSON.stringify({ v: formatVersion, ...mark }));
+export function markStep(mark: RestoreMark | undefined, hasExact = false): BatchStep {
+  const v = hasExact ? exactVersion : formatVersion;
+  const bytes = Buffer.from(JSON.stringify({ v, ...mark }));
   return { kind: "put", name: markName, bytes, when: { kind: "any" } };
+}
+
+/** Makes releases without exact namespaces refuse the store. @throws store errors */
+export async function lockOutOlderReleases(store: Store): Promise<void> {
+  const writer = new BulkWriter(store);
+  await writer.add(markStep(await readRestoreMark(store), true));
+  await callStore(() => writer.flush());
 }
 
 /** The error for a store that holds only part of its backup. */

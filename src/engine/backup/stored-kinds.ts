@@ -12,7 +12,7 @@ import { type KeyRecord, recordPrefix, referencedObjects } from "../keys/key-rec
 import { rolledBack } from "../keys/leases/lease-rules.ts";
 import { keyCodec } from "../keys/record-codec.ts";
 import { StoreFailure } from "../ports/store.ts";
-import { configCodec } from "../query/namespace-configs.ts";
+import { configCodec, configPrefix } from "../query/config-codec.ts";
 import { type DedupeRecord, dedupeCodec, groupCodec } from "../queues/groups-and-dedupe.ts";
 import {
   deadLetterPrefix,
@@ -226,7 +226,7 @@ export const storedKinds: readonly StoredKind[] = [
       }),
   },
   kind(markerPrefix, markerCodec, restoredMarker),
-  kind("n/", configCodec),
+  kind(configPrefix, configCodec),
   kind(recordPrefix, keyCodec, restoredKey, referencedObjects),
   messagesBelow(messagePrefix),
   messagesBelow(deadLetterPrefix),

@@ -26,6 +26,12 @@ export interface CheckedKey {
   readonly key: Key;
 }
 
+/** How the names in a request are read. */
+export interface KeyNames {
+  readonly defaultNamespace: string;
+  readonly isExact: boolean;
+}
+
 export function present(raw: string | undefined): string {
   return raw === undefined ? "" : raw.trim();
 }
@@ -36,10 +42,10 @@ export function requireToken(request: api.LeaseAddress): number {
   return token;
 }
 
-export function requireKey(request: api.KeyAddress, defaultNamespace: string): CheckedKey {
+export function requireKey(request: api.KeyAddress, names: KeyNames): CheckedKey {
   const text = requireKeyText(request);
-  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
-  return { namespace, key: normalizeKey(text) };
+  const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
+  return { namespace, key: normalizeKey(text, names.isExact) };
 }
 
 export function requireKeyText(request: api.KeyAddress): string {
@@ -69,22 +75,16 @@ export function chosenTxnId(raw: string | undefined): string | undefined {
 }
 
 /** Checks the fields that renewal and release share. */
-function checkHolder(
-  request: api.LeaseAddress,
-  defaultNamespace: string,
-): Omit<LeaseClaim, "txnId"> {
+function checkHolder(request: api.LeaseAddress, names: KeyNames): Omit<LeaseClaim, "txnId"> {
   const fencingToken = requireToken(request);
-  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
-  const key = normalizeKey(requireKeyText(request));
+  const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
+  const key = normalizeKey(requireKeyText(request), names.isExact);
   return { namespace, key, leaseId: requireLeaseId(request), fencingToken };
 }
 
 /** A missing transaction id is reported later, by the lease check. */
-export function checkKeepAlive(
-  request: api.KeepAliveRequest,
-  defaultNamespace: string,
-): LeaseClaim {
-  const holder = checkHolder(request, defaultNamespace);
+export function checkKeepAlive(request: api.KeepAliveRequest, names: KeyNames): LeaseClaim {
+  const holder = checkHolder(request, names);
   if (isQueueStateKey(holder.key)) {
     throw failure(
       "queue_state_keepalive_unsupported",
@@ -94,8 +94,8 @@ export function checkKeepAlive(
   return { ...holder, txnId: present(request.txnId) || undefined };
 }
 
-export function checkRelease(request: api.ReleaseRequest, defaultNamespace: string): LeaseClaim {
-  return { ...checkHolder(request, defaultNamespace), txnId: requireTxnId(request) };
+export function checkRelease(request: api.ReleaseRequest, names: KeyNames): LeaseClaim {
+  return { ...checkHolder(request, names), txnId: requireTxnId(request) };
 }
 
 /** A validated read, either public or by the lease holder. */
@@ -109,22 +109,22 @@ export interface CheckedRead {
 export function publicTarget(
   request: Pick<api.GetRequest, "leaseId" | "namespace" | "public">,
   text: string,
-  defaultNamespace: string,
+  names: KeyNames,
 ): CheckedKey | undefined {
   if (present(request.leaseId) !== "" || request.public !== true) return undefined;
-  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
-  return { namespace, key: normalizeKey(text) };
+  const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
+  return { namespace, key: normalizeKey(text, names.isExact) };
 }
 
 /** A read that is not public and names neither lease nor token fails for the missing token. */
-export function checkGet(request: api.GetRequest, defaultNamespace: string): CheckedRead {
+export function checkGet(request: api.GetRequest, names: KeyNames): CheckedRead {
   const text = present(request.key);
   if (text === "") throw failure("missing_params", "no key given");
-  const publicKey = publicTarget(request, text, defaultNamespace);
+  const publicKey = publicTarget(request, text, names);
   if (publicKey !== undefined) return { target: publicKey, claim: undefined };
   const fencingToken = requireToken(request);
-  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
-  const target = { namespace, key: normalizeKey(text) };
+  const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
+  const target = { namespace, key: normalizeKey(text, names.isExact) };
   const leaseId = present(request.leaseId);
   if (leaseId === "") {
     throw failure("missing_params", `${target.key}: neither a lease id nor public mode given`);
@@ -133,8 +133,8 @@ export function checkGet(request: api.GetRequest, defaultNamespace: string): Che
 }
 
 /** The checks that every write to a key makes first. */
-export function checkWriteClaim(request: api.LeaseAddress, defaultNamespace: string): LeaseClaim {
-  const { namespace, key } = requireKey(request, defaultNamespace);
+export function checkWriteClaim(request: api.LeaseAddress, names: KeyNames): LeaseClaim {
+  const { namespace, key } = requireKey(request, names);
   const leaseId = requireLeaseId(request);
   const txnId = requireTxnId(request);
   return { namespace, key, leaseId, txnId, fencingToken: requireToken(request) };
@@ -150,8 +150,8 @@ export function checkCas(request: api.RemoveRequest): CasClaim {
 const sha256Pattern = /^[0-9a-fA-F]{64}$/;
 
 /** Everything that is checked before the body is read. */
-export function checkUpdate(request: api.UpdateRequest, defaultNamespace: string) {
-  const claim = checkWriteClaim(request, defaultNamespace);
+export function checkUpdate(request: api.UpdateRequest, names: KeyNames) {
+  const claim = checkWriteClaim(request, names);
   const cas = checkCas(request);
   const expectedBytes = parseDecimal(
     request.expectedBytes,
@@ -180,25 +180,25 @@ export type CheckedMutate = ReturnType<typeof checkMutate>;
 type Parse = (expressions: readonly string[]) => readonly Mutation[];
 
 /** Everything that is checked before the lease. */
-export function checkMutate(request: api.MutateRequest, defaultNamespace: string, parse: Parse) {
+export function checkMutate(request: api.MutateRequest, names: KeyNames, parse: Parse) {
   const text = requireKeyText(request);
   if (request.mutations.every((expression) => expression.trim() === "")) {
     throw failure("invalid_body", `${text}: no mutations given; send for example "/count++"`);
   }
-  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
+  const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
   const leaseId = requireLeaseId(request);
   const txnId = requireTxnId(request);
   const fencingToken = requireToken(request);
   const cas = checkCas(request);
   const queryHidden = parseQueryHidden(request.queryHidden);
   const mutations = parse(request.mutations);
-  const key = normalizeKey(text);
+  const key = normalizeKey(text, names.isExact);
   const claim = { namespace, key, leaseId, txnId, fencingToken };
   return { claim, cas, mutations, queryHidden, release: request.release === "commit" };
 }
 
 /** Unlike other requests, validates the namespace and the key last. */
-export function checkUpdateMetadata(request: api.UpdateMetadataRequest, defaultNamespace: string) {
+export function checkUpdateMetadata(request: api.UpdateMetadataRequest, names: KeyNames) {
   const text = requireKeyText(request);
   const leaseId = requireLeaseId(request);
   const txnId = requireTxnId(request);
@@ -208,8 +208,8 @@ export function checkUpdateMetadata(request: api.UpdateMetadataRequest, defaultN
     throw failure("invalid_metadata", `${text}: nothing to change; set query_hidden`);
   }
   const ifVersion = parseDecimal(request.ifVersion, "invalid_version", "the version condition");
-  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
-  const key = normalizeKey(text);
+  const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
+  const key = normalizeKey(text, names.isExact);
   return { claim: { namespace, key, leaseId, txnId, fencingToken }, ifVersion, queryHidden };
 }
 

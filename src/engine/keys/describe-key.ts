@@ -60,8 +60,11 @@ export async function keyStatus(
 }
 
 async function readDescription(deps: DescribeDependencies, request: KeyAddress) {
-  const { defaultNamespace, keys } = deps;
-  const { namespace, key } = requireKey(request, defaultNamespace);
+  const { keys } = deps;
+  const { namespace, key } = requireKey(
+    request,
+    keys.cases.plain(request) ?? (await keys.cases.read(request)),
+  );
   const name = recordName(namespace, key);
   const record = (await keys.read(name)) ?? absentRecord;
   const decider = await deciderOfKey(deps, record);

@@ -4,7 +4,7 @@
  */
 
 import type { AttachmentInfo } from "../../api/attachments.ts";
-import type { Key, Namespace } from "../../api/names.ts";
+import { isQueueKey, type Key, type Namespace } from "../../api/names.ts";
 import { byBytes } from "../../platform/bytes/buffers.ts";
 import type { PrecisionMs } from "../time/seconds.ts";
 
@@ -131,12 +131,9 @@ export function namespaceOfRecord(name: string): Namespace {
   return name.slice(recordPrefix.length, name.indexOf("/", recordPrefix.length)) as Namespace;
 }
 
-/** `q/<queue>/msg/<id>` and `q/<queue>/state/<id>` belong to the queues. */
-const queueKey = /^q\/[^/]+\/(msg|state)\/[^/]+$/;
-
 /** True for keys that no query ever shows, whatever they hold. */
 export function isInternalKey(key: string): boolean {
-  return key.startsWith("lockd-diagnostics/") || (key.startsWith("q/") && queueKey.test(key));
+  return key.startsWith("lockd-diagnostics/") || isQueueKey(key);
 }
 
 export const recordPrefix = "k/";

@@ -13,6 +13,7 @@ import {
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import { Records } from "../records/records.ts";
 import { unlessDamaged } from "../store-failure.ts";
+import { KeyCases } from "./key-case.ts";
 import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts";
 import type { TtlLimits } from "./leases/lease-rules.ts";
 import { committedOf, isUndecided, redateFutureLease } from "./leases/lease-rules.ts";
@@ -51,10 +52,12 @@ const cachedBytesMax = 32 * 1024 * 1024;
 /** Attempts to resolve an {@link InDoubt} lease before its key acts as held. */
 const resolveAttemptsMax = 4;
 
-type RepositoryDependencies = RecordPorts & Pick<TtlLimits, "maxTtlMs">;
+type RepositoryDependencies = RecordPorts &
+  Pick<TtlLimits, "maxTtlMs"> & { readonly defaultNamespace: string };
 
 export class KeyRepository {
   readonly records: Records;
+  readonly cases: KeyCases;
   readonly #ports: RepositoryDependencies;
   readonly #observer: KeyObserver;
   readonly #keys = new RecordKind(keyCodec, { bytesMax: cachedBytesMax, isPermanent: true });
@@ -63,6 +66,7 @@ export class KeyRepository {
     this.#ports = ports;
     this.#observer = observer;
     this.records = new Records(ports);
+    this.cases = new KeyCases(ports, this.records);
   }
 
   /** The time by the store's clock, with which all stored times are compared. */

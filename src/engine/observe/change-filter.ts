@@ -1,4 +1,5 @@
 /** What a change stream watches: the checked request, and the records and events that match it. */
+
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
 import {
@@ -11,6 +12,7 @@ import {
   unprintableIn,
 } from "../../api/names.ts";
 import type { ChangesRequest } from "../../api/observation.ts";
+import type { KeyNames } from "../keys/checked-requests.ts";
 import { type KeyRecord, recordName, recordPrefix } from "../keys/key-record.ts";
 import { decodeRecord } from "../keys/record-codec.ts";
 import { pause } from "../ports/clock.ts";
@@ -27,7 +29,7 @@ interface KeyRange {
 export type ChangeFilter = ReturnType<typeof checkChanges>;
 
 /** @throws invalid_observation, invalid_namespace, invalid_key, invalid_version */
-export function checkChanges(request: ChangesRequest, defaultNamespace: string) {
+export function checkChanges(request: ChangesRequest, { defaultNamespace, isExact }: KeyNames) {
   const { key, prefix, queue, txnId } = request;
   const subjects = [key, prefix, queue, txnId].filter((subject) => subject !== undefined);
   if (subjects.length > 1) {
@@ -43,7 +45,8 @@ export function checkChanges(request: ChangesRequest, defaultNamespace: string) 
   }
   const isNamed = (request.namespace ?? "").trim() !== "" || followsStates || queue !== undefined;
   const namespace = isNamed ? normalizeNamespace(request.namespace, defaultNamespace) : undefined;
-  const text = key === undefined ? normalizePrefix(prefix ?? "") : normalizeKey(key);
+  const text =
+    key === undefined ? normalizePrefix(prefix ?? "", isExact) : normalizeKey(key, isExact);
   return {
     namespace,
     key: key === undefined ? undefined : text,
@@ -62,8 +65,8 @@ export function checkChanges(request: ChangesRequest, defaultNamespace: string) 
   };
 }
 
-function normalizePrefix(raw: string): string {
-  const text = foldKey(raw.trim().replace(/^\//, ""));
+function normalizePrefix(raw: string, isExact: boolean): string {
+  const text = (isExact ? raw : foldKey(raw)).trim().replace(/^\//, "");
   const isLong = Buffer.byteLength(text) > keyBytesMax;
   const fault = isLong ? `is longer than ${keyBytesMax} bytes` : unprintableIn(text);
   if (fault === undefined) return text;

@@ -55,8 +55,10 @@ export class EngineObservation implements api.Observation {
     return makeOverview(this.#deps, this.#engine, request, call);
   }
 
-  names(request: api.NamesRequest, call?: LockdCall): Promise<api.NamesAnswer> {
-    return storedNames(this.#deps, request, call?.signal);
+  async names(request: api.NamesRequest, call?: LockdCall): Promise<api.NamesAnswer> {
+    const { cases } = this.#deps.keys;
+    const { isExact } = cases.plain({ key: request.prefix }) ?? (await cases.read(request));
+    return storedNames(this.#deps, request, call?.signal, isExact);
   }
 
   messages(request: api.MessagesRequest): Promise<api.MessagesAnswer> {
@@ -64,9 +66,11 @@ export class EngineObservation implements api.Observation {
   }
 
   async changes(request: api.ChangesRequest, call?: LockdCall): Promise<api.ChangeStream> {
-    const { store, clock, random, defaultNamespace } = this.#deps;
+    const { store, clock, random, keys } = this.#deps;
     const { exclusive } = store.capabilities;
-    const filter = checkChanges(request, defaultNamespace);
+    const key = request.key ?? request.prefix;
+    const names = keys.cases.plain({ key }) ?? (await keys.cases.read(request));
+    const filter = checkChanges(request, names);
     const waiter =
       request.slotWaiter && filter.prefix !== undefined
         ? { name: `${filter.records.name}1`, owner: checkOwner(request.slotWaiter, call?.caller) }

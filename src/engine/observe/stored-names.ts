@@ -38,10 +38,12 @@ export async function storedNames(
   { store, defaultNamespace }: { readonly store: Store; readonly defaultNamespace: string },
   request: NamesRequest,
   signal: AbortSignal | undefined,
+  isExact = false,
 ): Promise<NamesAnswer> {
   const kind = checkKind(request.kind);
   const { limit = namesDefault } = request;
-  const prefix = foldKey(request.prefix ?? "");
+  const { prefix: typed = "" } = request;
+  const prefix = isExact && kind === "key" ? typed : foldKey(typed);
   if (!Number.isInteger(limit) || limit < 1 || limit > namesMax) {
     throw failure("invalid_observation", `1 to ${namesMax} names can be asked for, not ${limit}`);
   }

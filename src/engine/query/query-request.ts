@@ -64,7 +64,7 @@ export function cursorBefore(engine: QueryEngine, prefix: string): string | unde
 }
 
 function isKey(text: string): boolean {
-  return orUndefined(() => normalizeKey(text)) === text;
+  return orUndefined(() => normalizeKey(text, true)) === text;
 }
 
 /**

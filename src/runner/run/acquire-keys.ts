@@ -1,9 +1,9 @@
 /** Waits for the keys of a `lockd run`. */
 import { failure } from "../../api/errors.ts";
 import type { AcquireRequest, KeyAddress, Lockd } from "../../api/lockd.ts";
-import { keyName } from "../../api/names.ts";
+import { keyName, lockOrderName, sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { checkJoined, requestLease } from "../../client/acquire.ts";
+import { checkJoined, isKeyOf, requestLease } from "../../client/acquire.ts";
 import { blockSecondsLeft } from "../../client/call-options.ts";
 import type { LeaseKeeper } from "../../client/lease-keeper.ts";
 import { abortLater } from "../../platform/pause.ts";
@@ -49,11 +49,15 @@ export function inLockOrder(keys: readonly RunKey[]): readonly RunKey[] {
   for (const key of keys) {
     // Slots sort where their keys `KEY/N` do.
     const suffix = key.slots === undefined ? "" : "/";
-    const name = `${key.on?.member.backendHash}\n${keyName(key)}${suffix}`;
-    if (byName.has(name)) throw new UsageError(`the key ${key.key} is named twice`);
+    const name = `${key.on?.member.backendHash}\n${keyName(key)}${suffix}\n${lockOrderName(key)}`;
+    if (byName.has(name)) throw namedTwice(key);
     byName.set(name, key);
   }
   return [...byName].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, key]) => key);
+}
+
+function namedTwice({ key }: RunKey): Error {
+  return new UsageError(`the key ${key} is named twice`);
 }
 
 export interface Acquisition {
@@ -86,6 +90,15 @@ export async function acquireKeys(
   let keeper: LeaseKeeper | undefined;
   try {
     for (const key of run.sortedKeys) {
+      // Spellings of one key are neighbours in the order.
+      const last = leases.grants.at(-1);
+      const isAlike =
+        last &&
+        last.island?.backendHash === key.on?.address.backendHash &&
+        sameKey(last.result, key);
+      if (isAlike && !key.slots && (await isKeyOf(last.lease, key.key ?? "", { signal }))) {
+        throw namedTwice(key);
+      }
       const grant = await acquireKey(run, key, clock.nowMs() - startedAt, cancelled);
       transaction.addLease(grant.lease, key.on?.address);
       leases.add({ ...grant, island: key.on?.address });

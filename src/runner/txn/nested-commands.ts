@@ -14,7 +14,7 @@ import type {
   Lockd,
   LockdCall,
 } from "../../api/lockd.ts";
-import { sameKey } from "../../api/names.ts";
+import { lockOrderName, sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { meansLeaseLost } from "../../client/lease-keeper.ts";
 import { tmpdirAdvice, unwritable } from "../../platform/replace-file.ts";
@@ -194,19 +194,32 @@ export async function enclosingLease(
   if (request.ifNotExists === true) return undefined;
   const here = request.island?.backendHash;
   const keys = (await enclosingKeys(env)).filter(({ island }) => island?.backendHash === here);
-  const held = keys.findLast((one) => one.txnId === request.txnId && sameKey(one, request));
+  const alike = keys.filter((one) => one.txnId === request.txnId && sameKey(one, request));
+  const { key = "" } = request;
+  // Under the requested spelling, an exact namespace refuses to renew the lease of another key.
+  const held =
+    alike.findLast((one) => lockOrderName(one) === lockOrderName(request)) ?? alike.at(-1);
   if (held === undefined) return undefined;
-  const { namespace, key, leaseId, txnId = "" } = held;
+  const { namespace, leaseId, txnId = "" } = held;
   const ttlSeconds = Math.max(held.ttlSeconds, request.ttlSeconds);
   try {
-    const renewed = await lockd.keepAlive({ ...held, ttlSeconds }, call);
+    const renewed = await lockd.keepAlive({ ...held, key, ttlSeconds }, call);
     const { owner = "" } = await lockd.describe({ namespace, key }, call).catch((error) => {
       // A certificate that may only write cannot look the owner up.
       if (error instanceof ForbiddenError) return request;
       throw error;
     });
     const { correlationId = "" } = call;
-    return { ...renewed, namespace, key, leaseId, txnId, owner, correlationId, state: undefined };
+    return {
+      ...renewed,
+      namespace,
+      key: held.key,
+      leaseId,
+      txnId,
+      owner,
+      correlationId,
+      state: undefined,
+    };
   } catch (error) {
     if (meansLeaseLost(error)) return undefined;
     throw error;

@@ -1,9 +1,10 @@
 /** The hand-written endpoints for leases and states. */
+
 import { anyNamespace } from "../../api/access.ts";
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
-import type { AcquireRequest, UpdateResult } from "../../api/lockd.ts";
-import { keyCalls } from "../../api/operations/keys.ts";
+import type { AcquireRequest, Lockd, UpdateResult } from "../../api/lockd.ts";
+import { keepsCaseHeader, keyCalls } from "../../api/operations/keys.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { nonBlank } from "../http/query-string.ts";
 import { collectLongText, collectText, stateBody } from "../http/request-body.ts";
@@ -34,9 +35,23 @@ async function acquireRequest(exchange: Exchange): Promise<AcquireRequest> {
   };
 }
 
+/**
+ * Older clients fold the keys of a transaction themselves, and would use one lease for two keys.
+ * They are known by naming the kind of their transaction. @throws invalid_namespace
+ */
+export async function refuseExactNamespace(lockd: Pick<Lockd, "queries">, request: AcquireRequest) {
+  const { namespace, keys } = await lockd.queries.namespaceConfig({ namespace: request.namespace });
+  if (keys === undefined) return;
+  const detail = `namespace ${namespace} has exact keys, which this client would fold; upgrade it`;
+  throw failure("invalid_namespace", detail);
+}
+
 async function acquire(exchange: Exchange): Promise<void> {
   const request = await acquireRequest(exchange);
   const lockd = exchange.lockdFor(keyCalls.acquire, request);
+  if (request.txnLocal !== undefined && exchange.header(keepsCaseHeader) === undefined) {
+    await refuseExactNamespace(lockd, request);
+  }
   if (request.blockSeconds !== -1) exchange.forgetHeaders();
   const result = await lockd.acquire(request, exchange);
   const headers = [
@@ -46,6 +61,7 @@ async function acquire(exchange: Exchange): Promise<void> {
     String(result.version),
   ];
   if (result.replayed === true) headers.push("X-Idempotent-Replay", "true");
+  if (result.folded === true) headers.push("X-Lockd-Key-Folded", "true");
   const json = jsonOf(keyCalls.acquire, result);
   const { state } = result;
   if (request.returnState !== true || !(state?.body instanceof Uint8Array)) {

@@ -1,4 +1,5 @@
 /** The handler of each WebSocket call: the operation table's `run`, or a hand-written one. */
+
 import { setImmediate } from "node:timers/promises";
 import type { LockdCall } from "../../api/call.ts";
 import { failure } from "../../api/errors.ts";
@@ -12,11 +13,14 @@ import { queueCalls } from "../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, ServedQueues } from "../../api/queues.ts";
 import { type PacketForm, packetFormOf, webSocketCalls } from "../../api/websocket/packet-forms.ts";
 import { packetBodyBytesMax } from "../../api/websocket/protocol.ts";
+import { refuseExactNamespace } from "../endpoints/keys.ts";
 import { ClientGone } from "../http/exchange.ts";
 
 /** What a route may use of its call. */
 export interface RoutedCall extends LockdCall {
   readonly signal: AbortSignal;
+  /** False for a client that folds the keys of its transactions. */
+  readonly keepsCase: boolean;
   haStatus(): HaStatus | undefined;
 }
 
@@ -38,6 +42,8 @@ function handler<Request, Result>(
 
 const handWritten = new Map([
   handler(keyCalls.acquire, async (lockd, request, call) => {
+    if (request.txnLocal !== undefined && !call.keepsCase)
+      await refuseExactNamespace(lockd, request);
     const grant = await lockd.acquire(request, call);
     const { state } = grant;
     // The client reads a long state with a call of its own.

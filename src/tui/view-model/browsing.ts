@@ -1,5 +1,4 @@
 /** Browsing stored keys: the text of a search, and the way from one page of keys to the next. */
-import { foldKey } from "../../api/names.ts";
 import type { KeySearch } from "../source/dashboard-source.ts";
 import type { Overlay, Page } from "./state.ts";
 
@@ -18,7 +17,7 @@ export function searchOf(text: string, namespaces: readonly string[]): KeySearch
   return {
     kind: "stored",
     namespaces: namespace ? [namespace] : namespaces,
-    prefix: foldKey(prefix),
+    prefix,
     query: query.trim(),
     cursors: [],
   };

@@ -86,7 +86,7 @@ export function withPageEvents(state: DashboardState, newEvents: readonly StoreE
   const { detail, events: before = [] } = overlay;
   const subject: Subject =
     detail?.kind === "key"
-      ? { kind: "key", namespace: detail.status.namespace, key: foldKey(detail.status.key) }
+      ? { kind: "key", namespace: detail.status.namespace, key: detail.status.key }
       : overlay.subject;
   const events = withEvents(before, newEvents, subject);
   if (events === before) return noEffects(state);
@@ -107,7 +107,7 @@ function isAbout(event: StoreEvent, subject: Subject): boolean {
   if (subject.kind === "stored") return false;
   if (subject.kind === "transaction") return event.txnId === subject.txnId;
   if (event.namespace !== (subject.namespace || "default")) return false;
-  if (subject.kind === "key") return event.key === subject.key;
+  if (subject.kind === "key") return foldKey(event.key ?? "") === foldKey(subject.key);
   // Queue pages ignore events, because a busy queue would reload them constantly.
   return subject.kind === "message" && event.messageId === subject.messageId;
 }

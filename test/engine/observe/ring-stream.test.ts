@@ -66,7 +66,7 @@ class World {
 
   stream(request: ChangesRequest, ended = () => false): AsyncGenerator<ChangeEvent> {
     const { ring, store, clock } = this;
-    const filter = checkChanges(request, "default");
+    const filter = checkChanges(request, { defaultNamespace: "default", isExact: false });
     return new RingStream({ ring, store, clock, filter, ended }).events();
   }
 }

@@ -22,7 +22,7 @@ import { backupCalls } from "../../../api/operations/backups.ts";
 import { clusterCalls } from "../../../api/operations/cluster.ts";
 import { rowsOf } from "../../../api/operations/fields.ts";
 import { islandCalls } from "../../../api/operations/islands.ts";
-import { keyCalls, mutateCounters } from "../../../api/operations/keys.ts";
+import { keepsCaseHeader, keyCalls, mutateCounters } from "../../../api/operations/keys.ts";
 import { haStatus } from "../../../api/operations/observation.ts";
 import { methodsOf, type Operation } from "../../../api/operations/operation.ts";
 import { revocationCalls } from "../../../api/operations/revocations.ts";
@@ -91,6 +91,7 @@ export class HttpLockd implements Lockd {
     const { blockSeconds = 0, idempotencyKey } = request;
     // A blank key is sent too, so that the server rejects it instead of running without one.
     const headers = idempotencyKey?.trim() === "" ? ["x-idempotency-key", ""] : [];
+    if (request.txnLocal !== undefined) headers.push(keepsCaseHeader, "1");
     let isGivenUp = false;
     // A repeated request may get the same lease, and a release would decide a transaction.
     const unwanted = (grant: Record<string, unknown>): void => {

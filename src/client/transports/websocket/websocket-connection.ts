@@ -3,6 +3,7 @@
 import type { Socket } from "node:net";
 import { type ClientOptions, WebSocket } from "ws";
 import { isJsonObject } from "../../../api/json-text.ts";
+import { keepsCaseHeader } from "../../../api/operations/keys.ts";
 import {
   gracefulCloseCode,
   type Notice,
@@ -88,7 +89,7 @@ export class WebSocketConnection implements CallChannel {
     // The socket is ours, and encrypted where it has to be, so the address only names the path.
     this.#webSocket = new WebSocket(`ws://lockd${path}`, webSocketProtocol, {
       createConnection: () => socket,
-      headers: { host },
+      headers: { host, [keepsCaseHeader]: "1" },
       perMessageDeflate: false,
       maxPayload: messageBytesMax,
     } as ClientOptions)

@@ -12,6 +12,7 @@ import {
   type CheckedKey,
   type CheckedRead,
   checkWriteClaim,
+  type KeyNames,
   present,
   publicTarget,
   requireKeyText,
@@ -74,7 +75,7 @@ export class EngineAttachments implements api.Attachments {
     call: LockdCall = noCall,
   ): Promise<api.AttachResult> {
     const { random, clock, keys, transactions } = this.#deps;
-    const checked = checkAttach(request, this.#deps);
+    const checked = checkAttach(request, await this.#names(request), this.#deps);
     const { claim } = checked;
     const taken = await keys.inspect(nameOf(claim), (record, nowMs) =>
       admitUpload(record, checked, nowMs),
@@ -128,15 +129,15 @@ export class EngineAttachments implements api.Attachments {
   }
 
   async list(request: api.ListAttachmentsRequest): Promise<api.AttachmentList> {
-    const read = checkRead(request, this.#deps.defaultNamespace);
+    const read = checkRead(request, await this.#names(request));
     const { namespace, key } = read.target;
     const entries = await this.#entries(read);
     return { namespace, key: request.key?.trim() ?? key, attachments: entries.map(infoOf) };
   }
 
   async retrieve(request: api.RetrieveAttachmentRequest): Promise<api.RetrievedAttachment> {
-    const { store, defaultNamespace } = this.#deps;
-    const read = checkRead(request, defaultNamespace);
+    const { store } = this.#deps;
+    const read = checkRead(request, await this.#names(request));
     const selector = checkSelector(request);
     const wanted = selector.name ?? selector.id ?? "";
     for (let attempt = 0; attempt < stateOpenAttemptsMax; attempt += 1) {
@@ -154,7 +155,7 @@ export class EngineAttachments implements api.Attachments {
     { caller } = noCall,
   ): Promise<api.DeleteAttachmentResult> {
     const { transactions } = this.#deps;
-    const claim = checkWriteClaim(request, this.#deps.defaultNamespace);
+    const claim = checkWriteClaim(request, await this.#names(request));
     const selector = checkSelector(request);
     const staged = await transactions().joining.transact(
       claim,
@@ -170,13 +171,18 @@ export class EngineAttachments implements api.Attachments {
     { caller } = noCall,
   ): Promise<api.DeleteAllAttachmentsResult> {
     const { transactions } = this.#deps;
-    const claim = checkWriteClaim(request, this.#deps.defaultNamespace);
+    const claim = checkWriteClaim(request, await this.#names(request));
     const staged = await transactions().joining.transact(
       claim,
       (record, nowMs) => stageClearing(record, claim, nowMs),
       { caller },
     );
     return { ...staged, fencingToken: claim.fencingToken };
+  }
+
+  #names(request: LeaseAddress): KeyNames | Promise<KeyNames> {
+    const { cases } = this.#deps.keys;
+    return cases.plain(request) ?? cases.read(request);
   }
 
   async #entries(read: CheckedRead): Promise<readonly AttachmentEntry[]> {
@@ -218,11 +224,11 @@ const typeDefault = "application/octet-stream";
 /** Printable ASCII: the content type must fit into an HTTP header. */
 const typePattern = /^[\x20-\x7e]+$/;
 
-function checkAttach(request: api.AttachRequest, options: AttachmentDependencies) {
+function checkAttach(request: api.AttachRequest, names: KeyNames, options: AttachmentDependencies) {
   requireKeyText(request);
   const name = present(request.name);
   if (name === "") throw failure("missing_attachment", "no attachment name given");
-  const claim = checkWriteClaim(request, options.defaultNamespace);
+  const claim = checkWriteClaim(request, names);
   const bytesMax = checkBytesMax(request, options.attachmentBytesMax);
   checkName(name);
   const type = present(request.contentType);
@@ -270,14 +276,14 @@ function shown(name: string): string {
 }
 
 /** Checks a list or a download, which is public if it asks for that and names no lease. */
-function checkRead(request: api.ListAttachmentsRequest, defaultNamespace: string): CheckedRead {
+function checkRead(request: api.ListAttachmentsRequest, names: KeyNames): CheckedRead {
   const text = requireKeyText(request);
-  const open = publicTarget(request, text, defaultNamespace);
+  const open = publicTarget(request, text, names);
   if (open !== undefined) return { target: open, claim: undefined };
   const fencingToken = requireToken(request);
-  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
+  const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
   const txnId = requireTxnId(request);
-  const target = { namespace, key: normalizeKey(text) };
+  const target = { namespace, key: normalizeKey(text, names.isExact) };
   return { target, claim: { ...target, leaseId: requireLeaseId(request), txnId, fencingToken } };
 }
 

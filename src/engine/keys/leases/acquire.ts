@@ -5,7 +5,12 @@ import { failure, type LockdError } from "../../../api/errors.ts";
 import { msOfSeconds } from "../../../api/exact-seconds.ts";
 import { acceptedCorrelationId } from "../../../api/header-value.ts";
 import type { AcquireRequest, AcquireResult, LockdCall } from "../../../api/lockd.ts";
-import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../../api/names.ts";
+import {
+  acquiredKeyText,
+  hasCapitals,
+  normalizeKey,
+  normalizeNamespace,
+} from "../../../api/names.ts";
 import type { TokenFloor } from "../../backup/restore-mark.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type Ttl, toSeconds, toSecondsUp } from "../../time/seconds.ts";
@@ -54,7 +59,10 @@ export async function acquireLease(
   raw: AcquireRequest,
   call: LockdCall,
 ): Promise<AcquireResult> {
-  const request = checkAcquire(deps, raw, call);
+  let request = checkAcquire(deps, raw, call, false);
+  if (request.isFolded && (await deps.keys.cases.isExactOrFold(request.namespace))) {
+    request = checkAcquire(deps, raw, call, true);
+  }
   if (request.explicit && call.caller !== undefined) await deps.loadLeases();
   const hasWaiters = deps.waitQueues().waiting(request.name) > 0;
   const seen = await (hasWaiters ? behindOthers(deps, request) : attempt(deps, request));
@@ -73,6 +81,7 @@ export async function acquireLease(
     stateEtag: record.state?.etag,
     fencingToken: lease.fencingToken,
     ...(isReplay === true ? { replayed: true } : {}),
+    ...(request.isFolded ? { folded: true } : {}),
     correlationId: acceptedCorrelationId(call.correlationId) ?? deps.random.uuid(),
     state: raw.returnState === true ? inlineState(record, lease.fencingToken) : undefined,
   };
@@ -92,7 +101,12 @@ async function behindOthers(
   return held ?? attempt(deps, request);
 }
 
-function checkAcquire(deps: AcquireDependencies, raw: AcquireRequest, { caller }: LockdCall) {
+function checkAcquire(
+  deps: AcquireDependencies,
+  raw: AcquireRequest,
+  { caller }: LockdCall,
+  isExact: boolean,
+) {
   const namespace = normalizeNamespace(raw.namespace, deps.defaultNamespace);
   deps.refuseWhenDraining();
   const named = raw.owner ?? "";
@@ -106,13 +120,14 @@ function checkAcquire(deps: AcquireDependencies, raw: AcquireRequest, { caller }
   const isGenerated = namedKey === "" && (raw.key ?? "").trim() === "";
   const generated = binding === undefined ? deps.random.uuid : () => derivedKey(binding);
   const keyText = isGenerated ? generated() : namedKey;
-  const key = normalizeKey(keyText);
+  const key = normalizeKey(keyText, isExact);
   const chosen = chosenTxnId(txnId);
   return {
     namespace,
     key,
     /** The key as the response shows it. */
     keyText,
+    isFolded: hasCapitals(keyText) && key !== normalizeKey(keyText, true),
     name: recordName(namespace, key),
     owner,
     ttl,

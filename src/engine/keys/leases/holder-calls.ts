@@ -19,7 +19,8 @@ export async function keepAlive(
   request: api.KeepAliveRequest,
   { caller }: api.LockdCall,
 ): Promise<api.KeepAliveResult> {
-  const claim = checkKeepAlive(request, deps.defaultNamespace);
+  const names = deps.keys.cases.plain(request) ?? (await deps.keys.cases.read(request));
+  const claim = checkKeepAlive(request, names);
   const ttl = checkTtl(request, deps);
   const renewed = await deps.transactions().joining.transact(
     claim,
@@ -43,7 +44,8 @@ export async function release(
   request: api.ReleaseRequest,
   { caller }: api.LockdCall,
 ): Promise<api.ReleaseResult> {
-  const claim = checkRelease(request, deps.defaultNamespace);
+  const names = deps.keys.cases.plain(request) ?? (await deps.keys.cases.read(request));
+  const claim = checkRelease(request, names);
   const { rollback = false, decide } = request;
   const isJoined = deps.isJoined(claim.txnId ?? "");
   const name = recordName(claim.namespace, claim.key);

@@ -16,7 +16,6 @@ import {
 import { type KeyDecision, keep, refuse } from "../transition.ts";
 
 interface ReadDependencies extends Pick<EnginePorts, "store"> {
-  readonly defaultNamespace: string;
   readonly keys: KeyRepository;
 }
 
@@ -43,7 +42,7 @@ export function inlineState(record: KeyRecord, fencingToken: number): StateResul
 
 /** @throws validation errors, lease errors, staged_state_missing, store errors */
 export async function readState(deps: ReadDependencies, raw: GetRequest): Promise<StateResult> {
-  const request = checkGet(raw, deps.defaultNamespace);
+  const request = checkGet(raw, deps.keys.cases.plain(raw) ?? (await deps.keys.cases.read(raw)));
   const fencingToken = request.claim?.fencingToken;
   for (let attempt = 0; ; attempt += 1) {
     const { state, version, staged } = await find(deps, request);

@@ -6,6 +6,7 @@
  * that stages the result checks that the holder's view is still the one that was read; if not, the
  * mutation starts over.
  */
+
 import { failure, type LockdApiError, LqlSyntaxError } from "../../../api/errors.ts";
 import type * as api from "../../../api/lockd.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
@@ -22,6 +23,7 @@ import {
   checkWriteClaim,
 } from "../checked-requests.ts";
 import { metadataOf } from "../describe-key.ts";
+import type { KeyCases } from "../key-case.ts";
 import { type KeyRecord, recordName, type StoredState } from "../key-record.ts";
 import type { KeyDependencies } from "../key-transactions.ts";
 import {
@@ -68,11 +70,13 @@ class MissingObject extends Error {
 
 export class StateWriter {
   readonly #deps: WriteDependencies;
+  readonly #cases: KeyCases;
   /** Serialises the mutations of each key: run concurrently, most would have to be redone. */
   readonly #mutex = new KeyedMutex();
 
   constructor(deps: WriteDependencies) {
     this.#deps = deps;
+    this.#cases = deps.keys.cases;
   }
 
   /** @throws errors of the body, lease and CAS errors, store errors */
@@ -81,7 +85,8 @@ export class StateWriter {
     body: api.BodyIn,
     call: api.LockdCall,
   ): Promise<api.UpdateResult> {
-    const checked = checkUpdate(request, this.#deps.defaultNamespace);
+    const names = this.#cases.plain(request) ?? (await this.#cases.read(request));
+    const checked = checkUpdate(request, names);
     const state = isSmall(body)
       ? inlineBody(body, this.#deps.jsonBytesMax, checked)
       : await storeBody(this.#deps, checked.claim, body, {
@@ -97,13 +102,14 @@ export class StateWriter {
 
   /** @throws invalid_mutations, invalid_body, document_too_large, lease and CAS errors */
   async mutate(request: api.MutateRequest, call: api.LockdCall): Promise<api.MutateResult> {
-    const { clock, defaultNamespace, jsonBytesMax } = this.#deps;
+    const { clock, jsonBytesMax } = this.#deps;
     if (request.mutations.reduce((sum, { length }) => sum + length, 0) > jsonBytesMax) {
       const detail = `the mutations are longer than json-max (${jsonBytesMax} bytes)`;
       throw failure("document_too_large", detail);
     }
     const { parseMutations } = await this.#deps.lql();
-    const checked = checkMutate(request, defaultNamespace, (expressions) => {
+    const names = this.#cases.plain(request) ?? (await this.#cases.read(request));
+    const checked = checkMutate(request, names, (expressions) => {
       try {
         return parseMutations(expressions, { now: new Date(clock.wallMs()), files: "refuse" });
       } catch (error) {
@@ -119,7 +125,8 @@ export class StateWriter {
   }
 
   async remove(request: api.RemoveRequest, { caller }: api.LockdCall): Promise<api.RemoveResult> {
-    const claim = checkWriteClaim(request, this.#deps.defaultNamespace);
+    const names = this.#cases.plain(request) ?? (await this.#cases.read(request));
+    const claim = checkWriteClaim(request, names);
     const cas = checkCas(request);
     const staged = await this.#deps
       .transactions()
@@ -137,7 +144,8 @@ export class StateWriter {
     request: api.UpdateMetadataRequest,
     { caller }: api.LockdCall,
   ): Promise<api.UpdateMetadataResult> {
-    const checked = checkUpdateMetadata(request, this.#deps.defaultNamespace);
+    const names = this.#cases.plain(request) ?? (await this.#cases.read(request));
+    const checked = checkUpdateMetadata(request, names);
     const { claim } = checked;
     const staged = await this.#deps
       .transactions()
