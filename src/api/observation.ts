@@ -189,7 +189,10 @@ export interface ChangeEvent {
   /** Committed version of the key. */
   readonly version?: number | undefined;
   readonly stateEtag?: string | undefined;
-  /** `queue_settled`: `ack`, `nack` or `defer`; `txn_decided`: `commit` or `rollback`. */
+  /**
+   * `queue_settled`: `ack`, `nack`, `defer`, `expired` or `cancelled`; `txn_decided`: `commit` or
+   * `rollback`.
+   */
   readonly outcome?: string | undefined;
   /** For `missed`: the number of skipped events of all kinds; undefined if unknown. */
   readonly missed?: number | undefined;
@@ -264,6 +267,8 @@ export interface MessagesRequest extends QueueAddress {
   readonly messageId?: string | undefined;
   /** 1 to 1000; default 100. */
   readonly limit?: number | undefined;
+  /** The cursor of the previous response, or any message id: list the messages after it. */
+  readonly cursor?: string | undefined;
 }
 
 export const messageStates = ["ready", "delayed", "in_flight"] as const;
@@ -271,6 +276,9 @@ export const messageStates = ["ready", "delayed", "in_flight"] as const;
 /** A message in its queue. `lastError` is that of its last nack, until the next delivery. */
 export interface QueuedMessage extends Omit<DeadLetter, "diedAtUnix"> {
   readonly state: (typeof messageStates)[number];
+  readonly group?: string | undefined;
+  /** Absent: 0. */
+  readonly priority?: number | undefined;
   /** The consumer that holds the message. */
   readonly owner: string | undefined;
   /** The end of its delay, or of its delivery. */
@@ -283,6 +291,8 @@ export interface MessagesAnswer {
   /** Oldest first. */
   readonly messages: readonly QueuedMessage[];
   readonly more: boolean;
+  /** With `more`, except from older servers. */
+  readonly cursor?: string | undefined;
 }
 
 export interface Observation {

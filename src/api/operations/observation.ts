@@ -76,6 +76,16 @@ export const haStatus: is.Fields<api.HaStatus> = {
 
 const { diedAtUnix: _, ...storedMessage } = deadLetter;
 
+export const queuedMessage: is.Fields<api.QueuedMessage> = {
+  ...storedMessage,
+  state: is.oneOf(messageStates, "ready"),
+  group: is.optionalText,
+  priority: is.optionalInteger,
+  owner: is.optionalText,
+  notVisibleUntilUnix: is.count,
+  payloadBase64: is.optionalText,
+};
+
 /** Common to the calls that do not stream. */
 const reading = { method: "GET", changes: false, noNewline: true, responseBytesMax } as const;
 
@@ -152,17 +162,9 @@ const plainCalls = plainOperations("observation", {
       queue: is.optionalText,
       messageId: is.optionalText,
       limit: is.optionalInteger,
+      cursor: is.optionalText,
     },
-    response: {
-      messages: is.listOf<api.QueuedMessage>({
-        ...storedMessage,
-        state: is.oneOf(messageStates, "ready"),
-        owner: is.optionalText,
-        notVisibleUntilUnix: is.count,
-        payloadBase64: is.optionalText,
-      }),
-      more: is.flag,
-    },
+    response: { messages: is.listOf(queuedMessage), more: is.flag, cursor: is.optionalText },
   },
 });
 

@@ -19,6 +19,7 @@ import {
   dedupePrefix,
   groupPrefix,
   instantMsMax,
+  isCancelled,
   type Message,
   messagePrefix,
   payloadObjects,
@@ -26,6 +27,7 @@ import {
   timeOfMessageId,
 } from "../queues/message.ts";
 import { messageCodec } from "../queues/message-codec.ts";
+import { queueConfigCodec, queueConfigPrefix } from "../queues/queue-config.ts";
 import { requeued } from "../queues/transitions.ts";
 import type { Codec } from "../records/record-kind.ts";
 import { ceilToSecond } from "../time/seconds.ts";
@@ -89,7 +91,8 @@ function restoredMessage(message: Message, options: RestoreOptions): Message | u
     ...message,
     fencingToken,
     notVisibleUntilMs: later(message.notVisibleUntilMs, options),
-    expiresAtMs: expiresAtMs === undefined ? undefined : later(expiresAtMs, options),
+    expiresAtMs:
+      expiresAtMs === undefined || isCancelled(message) ? expiresAtMs : later(expiresAtMs, options),
     dedupe: dedupe && { ...dedupe, untilMs: later(dedupe.untilMs, options) },
   };
   if (lease === undefined) return next;
@@ -232,6 +235,7 @@ export const storedKinds: readonly StoredKind[] = [
   messagesBelow(deadLetterPrefix),
   kind(groupPrefix, groupCodec),
   kind(dedupePrefix, dedupeCodec, restoredDedupeKey),
+  kind(queueConfigPrefix, queueConfigCodec, ({ paused, rate }) => ({ paused, rate })),
 ];
 
 /** The kind of a record; undefined for names that this lockd does not know. */

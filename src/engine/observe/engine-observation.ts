@@ -7,7 +7,7 @@ import type { KeyRecord } from "../keys/key-record.ts";
 import { Pool } from "../pool.ts";
 import type { ScheduledCall } from "../ports/clock.ts";
 import type { ChangeDraft, EnginePorts } from "../ports/engine-ports.ts";
-import { queuedMessages } from "../queues/inspect.ts";
+import { queuedMessages } from "../queues/peek.ts";
 import { checkChanges } from "./change-filter.ts";
 import { makeOverview, type ObservedEngine, type OverviewDependencies } from "./overview.ts";
 import { PollStream } from "./poll-stream.ts";

@@ -15,7 +15,6 @@ import { type Discard, writeOrDiscard } from "../records/garbage.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import { bodyAgeCheck } from "../sweep/orphans.ts";
 import { toSeconds } from "../time/seconds.ts";
-import { inspectedFields } from "./inspect.ts";
 import {
   deadLetterPrefix,
   type Message,
@@ -28,6 +27,7 @@ import {
   type StoredMessage,
 } from "./message.ts";
 import { decodeMessage } from "./message-codec.ts";
+import { inspectedFields } from "./peek.ts";
 import type { QueueRecords } from "./queue-records.ts";
 import { checkMessageId, checkQueue, rowLimit } from "./requests.ts";
 

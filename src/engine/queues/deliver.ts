@@ -29,6 +29,7 @@ import { toSeconds } from "../time/seconds.ts";
 import { candidateRetryMs } from "./live-queue.ts";
 import { describeMessage, isLeaseOver, type MessageLocator, stateLeaseEnd } from "./message.ts";
 import type { MessageTransactions } from "./message-transactions.ts";
+import type { LiveConfig } from "./queue-config.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
 import { type MessageRead, type QueueRecords, stateName } from "./queue-records.ts";
 import type { CheckedDequeue } from "./requests.ts";
@@ -74,7 +75,9 @@ export async function deliverTo(
   deps: DeliveryDependencies,
   request: CheckedDequeue,
   at: MessageLocator,
+  config: LiveConfig,
 ): Promise<Delivery | Obstacle> {
+  if (config.isStale) await config.refresh();
   const { random, clock, defaultTtlMs, maxTtlMs } = deps;
   const { owner, txnId = deps.mintTxnId(), visibility, txnBound, shared, caller } = request;
   const explicit = request.txnId !== undefined;
@@ -90,7 +93,7 @@ export async function deliverTo(
   try {
     const attempt = () =>
       changeWithLookups(deps, at, lookups, (view, seen) =>
-        leaseMessage(deps, view, seen, { options, lookups, caller }),
+        leaseMessage(deps, view, seen, { options, lookups, caller, config }),
       );
     const result = await (explicit
       ? deps.transactions().joining.withEnlistment(attempt)
@@ -125,7 +128,7 @@ export function remove(deps: RemovalDependencies, at: MessageLocator): Promise<O
 }
 
 /** Repeats `decide`, each time with the lookup that it asks for, until it needs no more. */
-async function changeWithLookups<Result extends NewDelivery | Obstacle>(
+export async function changeWithLookups<Result extends { readonly kind: string }>(
   deps: RemovalDependencies,
   at: MessageLocator,
   lookups: Lookups,
@@ -148,11 +151,15 @@ async function changeWithLookups<Result extends NewDelivery | Obstacle>(
       const missing: MissingLookup = { kind: "missing", what: "transaction outcome", message };
       return { kind: "keep", result: missing };
     });
-    if (result.kind !== "missing") return result;
+    if (!isMissing(result)) return result;
     const obstacle = await lookUp(deps, at, result, lookups);
     if (obstacle !== undefined) return obstacle;
   }
   return { kind: "held", untilMs: deps.clock.wallMs() + candidateRetryMs };
+}
+
+function isMissing(result: { readonly kind: string }): result is MissingLookup {
+  return result.kind === "missing";
 }
 
 /**
@@ -204,6 +211,7 @@ interface DeliveryContext {
   readonly options: DeliveryOptions;
   readonly lookups: Lookups;
   readonly caller: Caller | undefined;
+  readonly config: LiveConfig;
 }
 
 /**
@@ -214,16 +222,18 @@ function leaseMessage(
   { records, keys, transactions }: DeliveryDependencies,
   view: View,
   seen: MessageRead,
-  { options, lookups, caller }: DeliveryContext,
+  { options, lookups, caller, config }: DeliveryContext,
 ): Decision<NewDelivery | Obstacle | MissingLookup> {
   const alone = records.toWrites(view, seen, deliver(seen.current, options, lookups, view));
   if (alone.kind !== "write" || alone.result.kind !== "delivered") return alone;
+  const rateWrites = config.admit(view);
+  if (rateWrites === undefined) return { kind: "keep", result: { kind: "later", untilMs: 0 } };
   let { result } = alone;
   const { at } = seen;
   const { lease } = result;
   const { namespace } = at;
   const addresses = [{ namespace, key: messageKeyOf(at) }];
-  const otherWrites: Write[] = [];
+  const otherWrites: Write[] = [...rateWrites];
   const joining = lease.explicit ? transactions().joining : undefined;
   joining?.admit(view, lease.txnId, caller);
   const shared = joining?.isDistributed(view, lease.txnId, options.shared) === true;

@@ -104,7 +104,9 @@ export async function takeFirst(
   const { target, waitMs } = consumer.request;
   const first = await take(consumer, { waitMs, signal });
   if (first !== undefined) return first;
-  const detail = `nothing to deliver in ${target.namespace}/${target.queue}`;
+  const { paused, rate } = consumer.queue.config.fields;
+  const why = paused ? ", which is paused" : rate === undefined ? "" : ` at its rate of ${rate}`;
+  const detail = `nothing to deliver in ${target.namespace}/${target.queue}${why}`;
   throw failure("waiting", detail, waitMs === 0 ? {} : { retryAfterMs: waitMs ?? 1000 });
 }
 
@@ -235,7 +237,7 @@ async function tryCandidate(
   messageId: string,
 ): Promise<Delivery | undefined | "failed"> {
   try {
-    const result = await deliverTo(deps, request, { ...request.target, messageId });
+    const result = await deliverTo(deps, request, { ...request.target, messageId }, queue.config);
     if (!("kind" in result)) return result;
     queue.setAside(messageId, result);
     return undefined;

@@ -8,6 +8,8 @@
  *     deliver.ts        turns a candidate into a delivery: a lease on the message
  *     settle.ts         ends the delivery: ack, nack, extend
  *     dead-letters.ts   keeps messages that failed too often, until redrive or purge
+ *     cancel.ts         removes messages at an operator's request
+ *     queue-config.ts   holds deliveries back: pause and rate
  *
  * Each step is a pure function in transitions.ts. queue-records.ts writes its effect in one atomic
  * batch, together with the records of groups and dedupe keys (groups-and-dedupe.ts).
@@ -16,6 +18,7 @@ import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import type * as api from "../../api/queues.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
 import type { Orphans } from "../sweep/orphans.ts";
+import { cancelMessage, purgeMessages } from "./cancel.ts";
 import { listLetters, purgeLetters, redriveLetters, showLetter } from "./dead-letters.ts";
 import { remove } from "./deliver.ts";
 import { type ConsumerDependencies, dequeue } from "./dequeue.ts";
@@ -26,6 +29,7 @@ import { MessageIds } from "./message.ts";
 import { MessageParticipants } from "./message-participants.ts";
 import { QueueDirectory } from "./queue-directory.ts";
 import { QueueRecords } from "./queue-records.ts";
+import { checkQueue } from "./requests.ts";
 import { ackMessage, extendDelivery, nackMessage } from "./settle.ts";
 import { subscribe } from "./subscription.ts";
 import { QueueSweeper } from "./sweep-queues.ts";
@@ -103,6 +107,20 @@ export class EngineQueues implements api.ServedQueues {
 
   list(request: api.QueueListRequest, call = noCall): Promise<api.QueueListResult> {
     return listQueues(this.#deps, request, call);
+  }
+
+  async configure(request: api.ConfigureRequest): Promise<api.QueueConfig> {
+    const { directory, records, defaultNamespace } = this.#deps;
+    const target = checkQueue(request, defaultNamespace);
+    return directory.with(target, ({ config }) => config.change(records, request));
+  }
+
+  cancel(request: api.CancelRequest, call = noCall): Promise<api.CancelResult> {
+    return cancelMessage(this.#deps, request, call);
+  }
+
+  purgeMessages(request: api.PurgeRequest): Promise<api.PurgeResult> {
+    return purgeMessages(this.#deps, request);
   }
 
   deadLetters(request: api.DeadLetterListRequest): Promise<api.DeadLetterList> {

@@ -7,11 +7,9 @@
  */
 
 import { isAllowed } from "../../api/access.ts";
-import { beginningOfBody } from "../../api/bodies.ts";
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
-import * as observation from "../../api/observation.ts";
 import type * as api from "../../api/queues.ts";
 import { present } from "../keys/checked-requests.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
@@ -21,7 +19,6 @@ import { toSeconds } from "../time/seconds.ts";
 import type { LiveQueue } from "./live-queue.ts";
 import {
   deadLetterPrefix,
-  isLeased,
   isMessageId,
   type Message,
   messagePrefix,
@@ -30,10 +27,11 @@ import {
   type QueueId,
 } from "./message.ts";
 import { decodeMessage, readSchedule } from "./message-codec.ts";
+import { queueConfigPrefix } from "./queue-config.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
 import type { QueueRecords } from "./queue-records.ts";
 import { type ReadyCounts, ReadySet } from "./ready-set.ts";
-import { checkMessageId, checkQueue, correlationOf, rowLimit } from "./requests.ts";
+import { checkQueue, correlationOf, rowLimit } from "./requests.ts";
 
 interface InspectionDependencies extends Pick<EnginePorts, "store" | "clock" | "random"> {
   readonly defaultNamespace: string;
@@ -73,7 +71,7 @@ export async function queueStats(
       ...(pending.isAll ? {} : { pendingAtLeast: true }),
       totalConsumers: deps.directory.consumers,
       hasActiveWatcher: queue.isComplete || store.capabilities.watch,
-      available: head !== undefined,
+      available: head !== undefined && !queue.config.fields.paused,
       headMessageId: head?.messageId,
       headEnqueuedAtUnix: head && toSeconds(head.enqueuedAtMs),
       headNotVisibleUntilUnix: head && toSeconds(head.notVisibleUntilMs),
@@ -110,7 +108,7 @@ async function* changesOf(
   try {
     await queue.scan();
     while (!ended.aborted) {
-      const head = queue.head();
+      const head = queue.config.fields.paused ? undefined : queue.head();
       if (head !== last) {
         last = head;
         yield {
@@ -133,7 +131,7 @@ async function* changesOf(
   }
 }
 
-/** Lists the non-empty queues that the caller may read, in the store's name order. */
+/** Lists the queues that the caller may read, in the store's name order. */
 export async function listQueues(
   deps: InspectionDependencies,
   request: api.QueueListRequest,
@@ -147,7 +145,8 @@ export async function listQueues(
   const add = async (target: QueueId): Promise<void> => {
     const found = await summaryOf(deps, target, count, checksPayloads);
     // A queue that holds only staged messages counts as empty.
-    if (found.ready + found.delayed + found.inFlight + found.dead > 0) queues.push(found);
+    const isEmpty = found.ready + found.delayed + found.inFlight + found.dead === 0;
+    if (!isEmpty || found.paused || found.rate !== undefined) queues.push(found);
   };
   if (present(request.queue) !== "") {
     await add(checkQueue(request, defaultNamespace));
@@ -167,7 +166,7 @@ export async function listQueues(
   return { queues, cursor: after };
 }
 
-/** The first queue after `after` that has messages or dead letters; two short listings. */
+/** The first queue after `after` that has messages, dead letters, a pause or a rate. */
 async function nextQueue(
   store: Store,
   namespace: string | undefined,
@@ -182,10 +181,11 @@ async function nextQueue(
     const first = ownerOf(names[0]);
     return { namespace: first.namespace, queue: first.queue };
   };
-  const [one, other] = await Promise.all([nextOf(messagePrefix), nextOf(deadLetterPrefix)]);
-  if (one === undefined || other === undefined) return one ?? other;
+  const found = await Promise.all([messagePrefix, deadLetterPrefix, queueConfigPrefix].map(nextOf));
   // Compare in the store's name order, or the next listing would skip a queue.
-  return nameOf(messagePrefix, one) <= nameOf(messagePrefix, other) ? one : other;
+  return found
+    .filter((one) => one !== undefined)
+    .sort((one, other) => (nameOf("", one) < nameOf("", other) ? -1 : 1))[0];
 }
 
 function summaryOf(
@@ -208,6 +208,7 @@ function summaryOf(
       ...messages,
       dead: dead.count,
       oldestAgeSeconds: head && ageOf(head, clock.wallMs()),
+      ...queue.config.fields,
       ...(atLeast.length === 0 ? {} : { atLeast }),
       ...(lost === 0 ? {} : { lostPayloads: lost }),
     };
@@ -314,72 +315,4 @@ async function hasPayload(store: Store, { payload }: Message): Promise<boolean> 
   const opened = await openUnlessLost(store, location.name);
   await opened?.body.close();
   return opened?.size === size;
-}
-
-/** Lists the messages of a queue, or shows one with the start of its payload. Delivers none. */
-export async function queuedMessages(
-  {
-    store,
-    clock,
-    defaultNamespace,
-  }: Pick<InspectionDependencies, "store" | "clock" | "defaultNamespace">,
-  request: observation.MessagesRequest,
-): Promise<observation.MessagesAnswer> {
-  const prefix = nameOf(messagePrefix, checkQueue(request, defaultNamespace));
-  if (request.messageId === undefined) {
-    const limit = rowLimit(request.limit);
-    const { objects, more } = await callStore(() => store.scan(prefix, { limit }));
-    const messages = objects.flatMap(({ name, bytes }) => {
-      // The queue's own scan reports damaged records.
-      const read = unlessDamaged(() => decodeMessage(name, bytes).message);
-      if ("damage" in read || read.value.staged !== undefined) return [];
-      return [describeQueued(name.slice(prefix.length), read.value, clock.wallMs())];
-    });
-    return { messages, more };
-  }
-  const messageId = checkMessageId(request.messageId);
-  return callStore(async () => {
-    const stored = await store.get(prefix + messageId);
-    const message = stored && decodeMessage(prefix + messageId, stored.bytes).message;
-    if (message === undefined || message.staged !== undefined) return { messages: [], more: false };
-    const { location } = message.payload;
-    const body =
-      location.kind === "inline" ? location.bytes : (await store.getStream(location.name))?.body;
-    const beginning = body && (await beginningOfBody(body, observation.shownBytesMax));
-    const payloadBase64 = beginning?.toString("base64");
-    return {
-      messages: [{ ...describeQueued(messageId, message, clock.wallMs()), payloadBase64 }],
-      more: false,
-    };
-  });
-}
-
-function describeQueued(
-  messageId: string,
-  message: Message,
-  nowMs: number,
-): observation.QueuedMessage {
-  const isHeld = isLeased(message, nowMs);
-  return {
-    ...inspectedFields(messageId, message),
-    state: isHeld ? "in_flight" : message.notVisibleUntilMs > nowMs ? "delayed" : "ready",
-    owner: isHeld ? message.lease?.owner : undefined,
-    notVisibleUntilUnix: toSeconds(message.notVisibleUntilMs),
-  };
-}
-
-/** The fields that queued messages and dead letters have in common. */
-export function inspectedFields(messageId: string, message: Message) {
-  return {
-    messageId,
-    attempts: message.attempts,
-    failureAttempts: message.failureAttempts,
-    maxAttempts: message.maxAttempts,
-    enqueuedAtUnix: toSeconds(message.enqueuedAtMs),
-    attributes: message.attributes ?? {},
-    payloadContentType: message.payload.contentType,
-    payloadBytes: message.payload.size,
-    correlationId: message.correlationId,
-    lastError: message.lastError,
-  };
 }

@@ -20,6 +20,7 @@ import {
   scheduleOf,
 } from "./message.ts";
 import { readSchedule } from "./message-codec.ts";
+import { LiveConfig } from "./queue-config.ts";
 import { type ReadyCounts, ReadySet } from "./ready-set.ts";
 import type { Obstacle } from "./transitions.ts";
 import { WaitingConsumers } from "./waiting-consumers.ts";
@@ -73,6 +74,7 @@ export class LiveQueue {
   readonly target: QueueId;
   readonly known = new ReadySet();
   readonly consumers: WaitingConsumers;
+  readonly config: LiveConfig;
   readonly #ports: LiveQueuePorts;
   readonly windows = new DeliveryWindows();
   /** Called on every change, and when a timer or a scan has run. */
@@ -93,12 +95,18 @@ export class LiveQueue {
   #timer: ScheduledCall | undefined;
   #timerAt = 0;
   #pollAt = 0;
+  /** When the rate allows the delivery that `next` last refused. */
+  #allowedAt = Number.POSITIVE_INFINITY;
   #closed = false;
 
   constructor(target: QueueId, ports: LiveQueuePorts) {
     this.target = target;
     this.#ports = ports;
     this.consumers = new WaitingConsumers(ports.clock, () => this.#arm());
+    this.config = new LiveConfig(target, ports, () => {
+      this.#notify();
+      this.serve();
+    });
   }
 
   get isIdle(): boolean {
@@ -139,9 +147,14 @@ export class LiveQueue {
     if (this.#isWatched()) this.#rescan();
   }
 
-  /** Takes the next candidate; undefined when none is known to be ready. */
+  /** Takes the next candidate; undefined when none is known to be ready, or none is allowed. */
   next(): string | undefined {
-    return this.#removesFirst() ? undefined : this.known.take();
+    const { nextDeliveryMs, hasRate } = this.config;
+    const isEarly = nextDeliveryMs > 0 && nextDeliveryMs > this.#ports.clock.wallMs();
+    this.#allowedAt = isEarly ? nextDeliveryMs : Number.POSITIVE_INFINITY;
+    // Under a rate, each delivery decides when the next is due, so they are made one at a time.
+    if (this.#removesFirst() || isEarly || (hasRate && this.known.taken > 0)) return undefined;
+    return this.known.take();
   }
 
   /** The message that would be delivered next, without taking it. */
@@ -235,7 +248,10 @@ export class LiveQueue {
     this.#sawEnd = false;
     try {
       while (!this.#sawEnd) {
-        const { objects, more } = await callStore(() => store.scan(prefix, { after, limit }));
+        const [{ objects, more }] = await Promise.all([
+          callStore(() => store.scan(prefix, { after, limit })),
+          after === undefined && this.config.refresh(),
+        ]);
         this.known.advance(clock.wallMs());
         for (const { name, bytes } of objects) this.#seen(name, bytes);
         after = objects.at(-1)?.name ?? after;
@@ -328,7 +344,8 @@ export class LiveQueue {
     // No advance here: a message that fell due since the last one would be ready, yet not served.
     const dueMs = this.known.nextChangeMs() ?? Number.POSITIVE_INFINITY;
     const pollMs = this.isComplete ? Number.POSITIVE_INFINITY : this.#pollAt;
-    const at = Math.min(dueMs, pollMs, nowMs + timerMsMax);
+    const allowedMs = this.consumers.length > 0 ? this.#allowedAt : Number.POSITIVE_INFINITY;
+    const at = Math.min(dueMs, pollMs, allowedMs, nowMs + timerMsMax);
     // An earlier timer can stay: it re-arms when it fires.
     if (this.#timer !== undefined && this.#timerAt <= at) return;
     this.#timer?.cancel();

@@ -13,6 +13,7 @@ import { toSeconds } from "../time/seconds.ts";
 import {
   describeMessage,
   instantMsMax,
+  isCancelled,
   isLeased,
   isPinned,
   type Message,
@@ -100,7 +101,7 @@ export class MessageParticipants {
     const seen = records.readIn(view, at);
     const message = seen.current?.message;
     // Idempotent: a message that is gone has been settled.
-    if (message === undefined) return nothingToDo;
+    if (message === undefined || isCancelled(message)) return nothingToDo;
     const { staged } = message;
     if (staged === undefined) {
       const nack =

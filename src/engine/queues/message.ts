@@ -112,6 +112,18 @@ export function isPastTtl(message: Message, nowMs: number): boolean {
   return message.expiresAtMs !== undefined && message.expiresAtMs <= nowMs;
 }
 
+/** The expiry of a message that was cancelled, but keeps its place in its group for now. */
+export const cancelledExpiryMs = 1;
+
+export function isCancelled({ expiresAtMs }: Message): boolean {
+  return expiresAtMs === cancelledExpiryMs;
+}
+
+/** To users, a staged message does not exist yet, and a cancelled one no longer. */
+export function isQueued(message: Message | undefined): message is Message {
+  return message !== undefined && message.staged === undefined && !isCancelled(message);
+}
+
 /** True when it has a lease and that lease has expired. */
 export function isLeaseOver(message: Message, nowMs: number): boolean {
   return message.lease !== undefined && message.notVisibleUntilMs <= nowMs;
@@ -139,7 +151,7 @@ export function isPinned({ lease, notVisibleUntilMs }: Message): boolean {
 export function shiftMessageTimes(message: Message, shift: Shift): Message {
   const { lease, visibilityMs, expiresAtMs, enqueuedAtMs } = message;
   const next: { -readonly [Name in keyof Message]: Message[Name] } = { ...message };
-  if (expiresAtMs !== undefined) {
+  if (expiresAtMs !== undefined && !isCancelled(message)) {
     const period = shift({ writtenMs: enqueuedAtMs, endsMs: expiresAtMs });
     next.expiresAtMs = period.endsMs;
     // Shifted too, or the next read would count the clock change again.

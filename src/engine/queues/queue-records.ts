@@ -36,6 +36,7 @@ import {
 } from "./groups-and-dedupe.ts";
 import {
   deadLetterPrefix,
+  isCancelled,
   isLeased,
   isStagedBy,
   type Message,
@@ -50,8 +51,7 @@ import {
 } from "./message.ts";
 import { messageCodec } from "./message-codec.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
-import type { CheckedNack } from "./requests.ts";
-import { giveBack, type MessageDecision } from "./transitions.ts";
+import { giveBack, type MessageDecision, type NackEffect } from "./transitions.ts";
 
 export interface QueueRecordsDependencies extends Pick<EnginePorts, "clock"> {
   readonly keys: KeyRepository;
@@ -81,7 +81,7 @@ export class QueueRecords {
    * The nacks whose transactions are being rolled back, by lease id. The rollback applies such a
    * nack in its own write, or a waiting consumer would get the message without delay or count.
    */
-  readonly nacksUnderWay = new Map<string, CheckedNack>();
+  readonly nacksUnderWay = new Map<string, NackEffect>();
   readonly #deps: QueueRecordsDependencies;
   readonly #directory: QueueDirectory;
   readonly #messages = new RecordKind(messageCodec, {
@@ -113,6 +113,12 @@ export class QueueRecords {
 
   readIn(view: View, at: MessageLocator): MessageRead {
     return { at, current: view.read(this.#message(at)) };
+  }
+
+  /** As `readIn`, with one read of the store for all of them. */
+  readAllIn(view: View, messages: readonly MessageLocator[]): readonly MessageRead[] {
+    const found = view.readAll(messages.map((at) => this.#message(at)));
+    return messages.map((at, index) => ({ at, current: found[index] }));
   }
 
   /** @throws the error of a refusal, cas_mismatch, store errors */
@@ -171,10 +177,12 @@ export class QueueRecords {
       const isNew = before === undefined || before.staged !== undefined;
       return { kind: "write", writes: [isNew ? this.#reloadIfUnknown(at, write) : write], result };
     }
-    // While the lease runs, only its holder can have deleted the message. A delete without a lease
-    // is cleanup, and it does not matter who did it.
+    // While the lease runs, only its holder or a cancel can have deleted the message, and to the
+    // holder these are the same. A delete without a lease is cleanup, and it does not matter who
+    // did it. A cancel, however, must not report a message as its own that a consumer has finished.
     const isHeld = before !== undefined && isLeased(before, view.nowMs);
-    const oursUntilMs = isHeld ? before.notVisibleUntilMs : Number.POSITIVE_INFINITY;
+    const untilMs = isHeld ? before.notVisibleUntilMs : Number.POSITIVE_INFINITY;
+    const oursUntilMs = "isCancel" in decision ? 0 : untilMs;
     const writes: Write[] = [{ ref, next: undefined, oursUntilMs, done }];
     if (decision.kind === "dead letter") {
       writes.unshift(overwrite(this.letter(at), { message: decision.letter, etag }));
@@ -261,7 +269,7 @@ export class QueueRecords {
     const after = decision.kind === "put" ? decision.next : undefined;
     this.#directory.changed(at, after);
     if (before === undefined) return;
-    const step = { kind: decision.kind, before, after };
+    const step = { kind: decision.kind, before, after, isCancel: "isCancel" in decision };
     publish(() => messageChange(at, step, clock.wallMs()));
     if (decision.kind === "delete") discard(payloadObjects(before));
   }
@@ -299,6 +307,7 @@ interface MessageStep {
   readonly before: Message;
   /** undefined when the record is gone. */
   readonly after: Message | undefined;
+  readonly isCancel: boolean;
 }
 
 /**
@@ -307,13 +316,17 @@ interface MessageStep {
  */
 function messageChange(
   at: MessageLocator,
-  { kind, before, after }: MessageStep,
+  { kind, before, after, isCancel }: MessageStep,
   nowMs: number,
 ): ChangeDraft | undefined {
   const { staged, lease: held } = before;
   if (staged !== undefined) {
     if (after === undefined || after.staged !== undefined) return undefined;
     return { ...messageEvent(at, "queue_enqueued", nowMs), txnId: staged.txnId };
+  }
+  if (isCancelled(before)) return undefined;
+  if (isCancel || (after !== undefined && isCancelled(after))) {
+    return { ...messageEvent(at, "queue_settled", nowMs, held), outcome: "cancelled" };
   }
   if (kind === "dead letter") return messageEvent(at, "queue_dead", nowMs, held);
   if (after?.lease !== undefined) {

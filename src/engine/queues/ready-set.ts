@@ -42,6 +42,11 @@ export class ReadySet {
     this.#timed = new RowHeap({ before: (a, b) => dueBefore(rows, a, b), index });
   }
 
+  /** How many messages are being delivered or removed right now. */
+  get taken(): number {
+    return this.#taken;
+  }
+
   has(id: string): boolean {
     return this.#rows.find(id) !== -1;
   }

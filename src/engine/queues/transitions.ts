@@ -28,11 +28,13 @@ import {
 import {
   describeMessage,
   instantMsMax,
+  isCancelled,
   isExhausted,
   isLeased,
   isLeaseOver,
   isPastTtl,
   isPinned,
+  isQueued,
   leaseEndMsMax,
   type Message,
   type MessageLease,
@@ -45,7 +47,7 @@ export type MessageDecision<Result> =
   | { readonly kind: "keep"; readonly result: Result }
   | { readonly kind: "put"; readonly next: Message; readonly result: Result }
   /** Delete it with everything that belongs to it. */
-  | { readonly kind: "delete"; readonly result: Result }
+  | { readonly kind: "delete"; readonly result: Result; readonly isCancel?: true }
   /** Write the dead letter and delete the message. Payload and state are kept. */
   | { readonly kind: "dead letter"; readonly letter: Message; readonly result: Result };
 
@@ -163,7 +165,10 @@ export function retire(
   const { message } = current;
   const { lease, previous } = message;
   // A leased message is left alone, and so is its transaction, which is still live.
-  if (isLeased(message, nowMs)) return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
+  // A cancelled one blocks its group for as long as its last consumer may be working.
+  if ((lease !== undefined || isCancelled(message)) && message.notVisibleUntilMs > nowMs) {
+    return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
+  }
   // A message whose ack has committed must be neither delivered nor dead-lettered.
   if (lease?.explicit === true && lookups.checkedLeaseId !== lease.id) {
     return keep({ kind: "missing", what: "transaction outcome", message });
@@ -253,9 +258,11 @@ export function nackAfterRollback(
   return { kind: "put", next, result: { message: next, etag: view.writeId } };
 }
 
+export type NackEffect = Pick<CheckedNack, "isFailure" | "lastError" | "delayMs">;
+
 export function applyNack(
   message: Message,
-  { isFailure, lastError }: CheckedNack,
+  { isFailure, lastError }: NackEffect,
   dueMs: number,
 ): Message {
   const failureAttempts = message.failureAttempts + (isFailure ? 1 : 0);
@@ -307,8 +314,7 @@ function heldMessage(
   metaEtag?: string,
 ): HeldMessage {
   const name = describeMessage(claim);
-  // A staged message does not exist for consumers yet.
-  if (current === undefined || current.message.staged !== undefined) {
+  if (current === undefined || !isQueued(current.message)) {
     throw failure("not_found", `there is no ${name}`);
   }
   const { message, etag } = current;

@@ -1,0 +1,220 @@
+/**
+ * Removes messages at an operator's request: one (cancel), or all that wait (purge).
+ *
+ * A message is deleted with its payload and state, except where that would let the next message of
+ * its group start too early: behind another message, or while a consumer may still work on it. It
+ * is then marked as expired, and leaves in its turn like any expired message.
+ *
+ * A delivery in a transaction is never taken from under a commit. A cancel rolls the transaction
+ * back first, and fails if a commit was faster.
+ */
+import { failure, LockdError } from "../../api/errors.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import { messageKeyOf } from "../../api/names.ts";
+import type * as api from "../../api/queues.ts";
+import { present } from "../keys/checked-requests.ts";
+import { listLimitMax } from "../ports/store.ts";
+import { BatchBuilder, type Decision, type View, writesOf } from "../records/decision.ts";
+import { callStore, isDamage, unlessDamaged } from "../store-failure.ts";
+import { changeWithLookups, type RemovalDependencies } from "./deliver.ts";
+import {
+  cancelledExpiryMs,
+  describeMessage,
+  isLeased,
+  isMessageId,
+  isPinned,
+  isQueued,
+  type Message,
+  type MessageIds,
+  type MessageLocator,
+  messagePrefix,
+  nameOf,
+  timeOfMessageId,
+} from "./message.ts";
+import { decodeMessage } from "./message-codec.ts";
+import { stateOf } from "./peek.ts";
+import type { MessageRead } from "./queue-records.ts";
+import { checkMessageId, checkQueue } from "./requests.ts";
+import { type Lookups, requeued } from "./transitions.ts";
+
+interface CancelDependencies extends RemovalDependencies {
+  readonly defaultNamespace: string;
+  readonly ids: MessageIds;
+}
+
+/** Messages in one write batch of a purge. Each takes two steps if it has a state. */
+const purgeBatchMax = 125;
+
+/** Rollbacks of one cancel, if other transactions keep taking the message. */
+const rollbacksMax = 8;
+
+/** The writes that remove a message. Until `busyUntilMs` a consumer may still be working on it. */
+function cancelStep<Result>(
+  { records }: CancelDependencies,
+  view: View,
+  { seen, busyUntilMs }: { readonly seen: MessageRead; readonly busyUntilMs: number },
+  result: Result,
+): Decision<Result> {
+  const message = seen.current?.message;
+  if (message === undefined) return { kind: "keep", result };
+  const { group, previous } = message;
+  const isBehind =
+    previous !== undefined &&
+    records.readIn(view, { ...seen.at, messageId: previous }).current !== undefined;
+  if (!isBehind && (group === undefined || busyUntilMs <= view.nowMs)) {
+    return records.toWrites(view, seen, { kind: "delete", isCancel: true, result });
+  }
+  const next = { ...requeued(message, busyUntilMs), expiresAtMs: cancelledExpiryMs };
+  return records.toWrites(view, seen, { kind: "put", next, result });
+}
+
+/** @throws message_not_found, txn_conflict, txn_prepared, txn_pending, store errors */
+export async function cancelMessage(
+  deps: CancelDependencies,
+  request: api.CancelRequest,
+  { caller }: LockdCall,
+): Promise<api.CancelResult> {
+  const target = checkQueue(request, deps.defaultNamespace);
+  if (present(request.messageId) === "") throw failure("missing_fields", "missing: message_id");
+  const at = { ...target, messageId: checkMessageId(present(request.messageId)) };
+  const lookups: Lookups = {};
+  let busyUntilMs = 0;
+  for (let rollbacks = 0; rollbacks <= rollbacksMax; rollbacks += 1) {
+    const found = await changeWithLookups<Removal>(deps, at, lookups, (view, seen) => {
+      const message = seen.current?.message;
+      if (!isQueued(message)) throw failure("message_not_found", `no ${describeMessage(at)}`);
+      const isHeld = isLeased(message, view.nowMs);
+      if (isHeld && message.lease?.explicit && message.lease.id !== lookups.resolvedLeaseId) {
+        return { kind: "keep", result: { kind: "in transaction", message } };
+      }
+      const untilMs = isHeld ? message.notVisibleUntilMs : busyUntilMs;
+      const state = busyUntilMs > 0 ? "in_flight" : stateOf(message, view.nowMs);
+      return cancelStep(deps, view, { seen, busyUntilMs: untilMs }, { kind: "removed", state });
+    });
+    if (found.kind === "removed") return { state: found.state };
+    if (found.kind !== "in transaction") break;
+    await rollBack(deps, at, found.message, caller);
+    lookups.resolvedLeaseId = found.message.lease?.id;
+    busyUntilMs = found.message.notVisibleUntilMs;
+  }
+  throw failure("txn_pending", `${describeMessage(at)} is held by an undecided transaction`);
+}
+
+type Removal =
+  | ({ readonly kind: "removed" } & api.CancelResult)
+  | { readonly kind: "in transaction"; readonly message: Message };
+
+/** Rolls back a delivery's transaction, and hides the message for the rest of the lease. */
+async function rollBack(
+  { records, transactions, clock }: CancelDependencies,
+  at: MessageLocator,
+  message: Message,
+  caller: LockdCall["caller"],
+): Promise<void> {
+  const { id = "", txnId = "" } = message.lease ?? {};
+  if (isPinned(message)) {
+    throw failure("txn_prepared", `${describeMessage(at)} is in prepared transaction ${txnId}`);
+  }
+  const expiresAtMs = message.notVisibleUntilMs;
+  const delayMs = expiresAtMs - clock.wallMs();
+  const addresses = [{ namespace: at.namespace, key: messageKeyOf(at) }];
+  records.nacksUnderWay.set(id, { isFailure: false, lastError: undefined, delayMs });
+  await transactions()
+    .settleDelivery(txnId, "rollback", { addresses, expiresAtMs, caller })
+    .finally(() => records.nacksUnderWay.delete(id));
+}
+
+/**
+ * Purges one page. The cursor also carries an id made by the first call: messages that were sent
+ * after it stay, so a purge ends however fast the producers are.
+ */
+export async function purgeMessages(
+  deps: CancelDependencies,
+  request: api.PurgeRequest,
+): Promise<api.PurgeResult> {
+  const target = checkQueue(request, deps.defaultNamespace);
+  const [lastId = "", endId = ""] = request.cursor
+    ? request.cursor.split("/")
+    : ["", deps.ids.next()];
+  if (!isMessageId(endId)) {
+    throw failure(
+      "invalid_queue_option",
+      "cursor: pass it exactly as the previous page returned it",
+    );
+  }
+  const prefix = nameOf(messagePrefix, target);
+  const options = { limit: listLimitMax, after: prefix + lastId };
+  const { objects, more } = await callStore(() => deps.store.scan(prefix, options));
+  const page = objects.filter(({ name }) => name < prefix + endId);
+  const waiting: MessageLocator[] = [];
+  const damaged: api.DamagedLetter[] = [];
+  let inFlight = 0;
+  for (const { name, bytes } of page) {
+    const messageId = name.slice(prefix.length);
+    const read = unlessDamaged(() => decodeMessage(name, bytes).message);
+    if ("damage" in read) damaged.push({ messageId, detail: read.damage });
+    // A commit adds a message later than its id says.
+    else if (!isQueued(read.value) || read.value.enqueuedAtMs > timeOfMessageId(endId)) continue;
+    else if (isLeased(read.value, deps.clock.wallMs())) inFlight += 1;
+    else waiting.push({ ...target, messageId });
+  }
+  const outcomes: Purged[] = request.dryRun === true ? waiting.map(() => "removed") : [];
+  while (outcomes.length < waiting.length) {
+    const batch = waiting.slice(outcomes.length, outcomes.length + purgeBatchMax);
+    outcomes.push(...(await purgeBatch(deps, batch, damaged)));
+  }
+  const count = (kind: Purged): number => outcomes.filter((one) => one === kind).length;
+  const last = more && page.length === objects.length ? page.at(-1) : undefined;
+  const cursor = last && `${last.name.slice(prefix.length)}/${endId}`;
+  return { purged: count("removed"), inFlight: inFlight + count("held"), damaged, cursor };
+}
+
+/** `held`: by a consumer or a transaction. `gone`: no longer waiting, or damaged. */
+type Purged = "removed" | "held" | "gone";
+
+function purgeStep(deps: CancelDependencies, view: View, seen: MessageRead) {
+  const message = seen.current?.message;
+  if (isQueued(message) && !isLeased(message, view.nowMs)) {
+    return cancelStep<{ kind: Purged }>(deps, view, { seen, busyUntilMs: 0 }, { kind: "removed" });
+  }
+  return { kind: "keep", result: { kind: isQueued(message) ? "held" : "gone" } } as const;
+}
+
+/** One outcome for each message. They go in one write batch if possible, else one by one. */
+async function purgeBatch(
+  deps: CancelDependencies,
+  messages: readonly MessageLocator[],
+  damaged: api.DamagedLetter[],
+): Promise<readonly Purged[]> {
+  const together = await deps.records
+    .change((view) => {
+      const batch = new BatchBuilder(view);
+      const result = deps.records.readAllIn(view, messages).map((seen) => {
+        // The transaction of an expired delivery has to be looked up first.
+        if (seen.current?.message.lease?.explicit === true) return undefined;
+        const decision = purgeStep(deps, batch, seen);
+        batch.add(writesOf(decision));
+        return decision.kind === "refuse" ? undefined : decision.result.kind;
+      });
+      return { kind: "write", writes: batch.writes, result };
+    })
+    .catch((error: unknown) => {
+      // Consumers in other processes can defeat a large batch again and again.
+      const isDefeated = error instanceof LockdError && error.code === "cas_mismatch";
+      if (isDefeated || isDamage(error)) return [];
+      throw error;
+    });
+  const alone = async (at: MessageLocator): Promise<Purged> => {
+    try {
+      const { kind } = await changeWithLookups<{ kind: Purged }>(deps, at, {}, (view, seen) =>
+        purgeStep(deps, view, seen),
+      );
+      return kind === "removed" || kind === "gone" ? kind : "held";
+    } catch (error) {
+      if (!isDamage(error)) throw error;
+      damaged.push({ messageId: at.messageId, detail: (error as Error).message });
+      return "gone";
+    }
+  };
+  return Promise.all(messages.map((at, index) => together[index] ?? alone(at)));
+}

@@ -1,0 +1,183 @@
+/**
+ * A queue's pause and rate. They share one record, which exists only while either is set.
+ *
+ * A queue with a rate writes that record in the batch of each delivery, so the rate holds for all
+ * processes together. A pause is only read, from a copy in memory. If other processes may write,
+ * that copy is trusted for `configMaxAgeMs`, and a change waits that long before it is reported.
+ */
+import { failure } from "../../api/errors.ts";
+import { shown } from "../../api/names.ts";
+import type * as api from "../../api/queues.ts";
+import { pause } from "../ports/clock.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
+import type { View, Write } from "../records/decision.ts";
+import { jsonCodec } from "../records/envelope.ts";
+import { type Codec, RecordKind, type Ref, readRecord } from "../records/record-kind.ts";
+import type { Records } from "../records/records.ts";
+import { unlessDamaged } from "../store-failure.ts";
+import { nameOf, type QueueId } from "./message.ts";
+
+export const queueConfigPrefix = "qs/";
+
+/** Milliseconds for which a copy is used without a new read, if others may write to the store. */
+export const configMaxAgeMs = 500;
+
+/**
+ * Milliseconds by which a delivery may be late without delaying the next ones, because timers and
+ * writes take time. The period is longer by as much, so that no period has a delivery too many.
+ */
+const rateSlackMs = 20;
+
+/** The field names are part of the stored format. */
+interface ConfigRecord {
+  readonly paused?: true | undefined;
+  readonly rate?: Rate | undefined;
+  /** When the last delivery under the rate was due. */
+  readonly lastMs?: number | undefined;
+}
+
+interface Rate {
+  readonly text: string;
+  /** Between two deliveries. */
+  readonly intervalMs: number;
+}
+
+export const queueConfigCodec: Codec<ConfigRecord> = {
+  ...jsonCodec<ConfigRecord>({ letter: "O", noun: "queue configuration" }),
+  shiftTimes(config, shift) {
+    if (config.lastMs === undefined) return config;
+    const period = { writtenMs: config.lastMs, endsMs: nextDeliveryMs(config) };
+    return { ...config, lastMs: shift(period).writtenMs };
+  },
+};
+
+/** An unreadable record may hold a pause, and a delivery cannot be undone. */
+const whenDamaged: ConfigRecord = { paused: true };
+
+function nextDeliveryMs({ paused, rate, lastMs }: ConfigRecord): number {
+  if (paused === true) return Number.POSITIVE_INFINITY;
+  return rate === undefined || lastMs === undefined ? 0 : lastMs + rate.intervalMs;
+}
+
+const unitMs: Readonly<Record<string, number>> = { s: 1e3, m: 60e3, h: 3_600e3, d: 86_400e3 };
+
+/** Undefined for `none`. @throws invalid_queue_option */
+function parseRate(raw: string): Rate | undefined {
+  const text = raw.trim();
+  if (text === "none") return undefined;
+  const wrong = (part: string, rule: string): Error => {
+    const examples = "write for example 100/m, 5/10s or none";
+    return failure("invalid_queue_option", `rate ${shown(text)}: ${part} ${rule}; ${examples}`);
+  };
+  const [count = "", ...rest] = text.split("/");
+  if (!/^[1-9]\d{0,8}$/.test(count)) throw wrong(shown(count), "is no number from 1 to 999999999");
+  if (rest.length === 0) throw wrong("the period", "is missing");
+  const period = rest.join("/");
+  const [, units = "1", unit = ""] = /^([1-9]\d{0,3})?([smhd])$/.exec(period) ?? [];
+  const ms = unitMs[unit];
+  if (ms === undefined) throw wrong(shown(period), "is no period in s, m, h or d");
+  return { text, intervalMs: (Number(units) * ms + rateSlackMs) / Number(count) };
+}
+
+/** One queue's record, and the copy of it in memory. */
+export class LiveConfig {
+  readonly #ports: Pick<EnginePorts, "store" | "clock" | "telemetry">;
+  readonly #ref: Ref<ConfigRecord>;
+  readonly #onChange: () => void;
+  #copy: ConfigRecord = {};
+  /** Monotonic time at or after which the store held `#copy`; undefined: not known. */
+  #knownAtMs: number | undefined;
+  /** Counts reads and writes as they begin, so that a slow read cannot replace a newer copy. */
+  #accesses = 0;
+  #copyAccess = 0;
+
+  constructor(target: QueueId, ports: EnginePorts, onChange: () => void) {
+    const kind = new RecordKind(queueConfigCodec, { bytesMax: 0, isPermanent: true });
+    this.#ref = { kind, name: nameOf(queueConfigPrefix, target) };
+    this.#ports = ports;
+    this.#onChange = onChange;
+  }
+
+  get fields(): api.QueueConfig {
+    return { paused: this.#copy.paused, rate: this.#copy.rate?.text };
+  }
+
+  get hasRate(): boolean {
+    return this.#copy.rate !== undefined;
+  }
+
+  /** No message is delivered before this time; infinite during a pause. */
+  get nextDeliveryMs(): number {
+    return nextDeliveryMs(this.#copy);
+  }
+
+  get isStale(): boolean {
+    const { store, clock } = this.#ports;
+    if (this.#knownAtMs === undefined) return true;
+    return !store.capabilities.exclusive && clock.monotonicMs() - this.#knownAtMs >= configMaxAgeMs;
+  }
+
+  /** Reads the record. @throws store errors */
+  async refresh(): Promise<void> {
+    const { clock, telemetry } = this.#ports;
+    const [access, sinceMs] = [++this.#accesses, clock.monotonicMs()];
+    const { value, damage } = await readRecord(this.#ports, this.#ref);
+    if (damage !== undefined && this.#copy !== whenDamaged) {
+      telemetry.error("queue.dispatcher.core", "queue.config_damaged", { error: String(damage) });
+    }
+    if (access < this.#copyAccess) return;
+    const config = this.#ref.kind.afterClockSteps(value, clock) ?? {};
+    this.#adopt(damage === undefined ? config : whenDamaged, access, sinceMs);
+  }
+
+  /** The writes that count a delivery against the rate; undefined if there may be none now. */
+  admit(view: View): readonly Write[] | undefined {
+    if (!this.hasRate) return this.#copy.paused === true ? undefined : [];
+    const config = this.#readIn(view);
+    const dueMs = nextDeliveryMs(config);
+    if (config.rate !== undefined && dueMs <= view.nowMs) {
+      return [this.#write({ ...config, lastMs: Math.max(dueMs, view.nowMs - rateSlackMs) })];
+    }
+    // The copy was out of date. A refusal makes the consumer ask it again.
+    this.#adopt(config, ++this.#accesses, undefined);
+    return undefined;
+  }
+
+  /** Changes what the request names. @throws invalid_queue_option, store errors */
+  async change(records: Pick<Records, "change">, request: api.ConfigureRequest) {
+    const { store, clock } = this.#ports;
+    const newRate = request.rate === undefined ? undefined : parseRate(request.rate);
+    const result = await records.change((view) => {
+      const old = this.#readIn(view);
+      const paused = (request.paused ?? old.paused) || undefined;
+      const rate = request.rate === undefined ? old.rate : newRate;
+      const write = this.#write({ paused, rate, lastMs: rate && old.lastMs });
+      return { kind: "write", writes: [write], result: { paused, rate: rate?.text } };
+    });
+    const restricts = request.paused === true || newRate !== undefined;
+    if (restricts && !store.capabilities.exclusive) await pause(clock, configMaxAgeMs);
+    return result;
+  }
+
+  #readIn(view: View): ConfigRecord {
+    const read = unlessDamaged(() => view.read(this.#ref));
+    return "value" in read ? (read.value ?? {}) : whenDamaged;
+  }
+
+  #write(config: ConfigRecord): Write {
+    const sinceMs = this.#ports.clock.monotonicMs();
+    return {
+      ref: this.#ref,
+      next: config.paused === undefined && config.rate === undefined ? undefined : config,
+      done: () => this.#adopt(config, ++this.#accesses, sinceMs),
+      unsure: () => this.#adopt(this.#copy, ++this.#accesses, undefined),
+    };
+  }
+
+  #adopt(config: ConfigRecord, access: number, sinceMs: number | undefined): void {
+    this.#copy = config;
+    this.#copyAccess = access;
+    this.#knownAtMs = sinceMs;
+    this.#onChange();
+  }
+}
