@@ -29,10 +29,15 @@ groups:
         annotations:
           summary: "{{ $labels.lockd_namespace }}/{{ $labels.lockd_queue }} has dead letters; see lockd queue dlq ls"
       - alert: LockdMessagesWait
-        expr: lockd_queue_oldest_age_seconds > 600
+        expr: lockd_queue_oldest_age_seconds > 600 unless lockd_queue_paused == 1
         for: 5m
         annotations:
           summary: "messages in {{ $labels.lockd_namespace }}/{{ $labels.lockd_queue }} have waited for over ten minutes; start or add workers"
+      - alert: LockdQueuePaused
+        expr: lockd_queue_paused == 1
+        for: 1h
+        annotations:
+          summary: "{{ $labels.lockd_namespace }}/{{ $labels.lockd_queue }} has been paused for an hour; see lockd queue resume"
       - alert: LockdQueuesNotCovered
         expr: lockd_queue_truncated == 1
         for: 15m

@@ -40,6 +40,7 @@ const ownValueNames: Readonly<Record<string, string>> = {
   "serve --ha": "MODE",
   "bench --only": "MEASURE",
   "query --refresh": "MODE",
+  "queue:set --rate": "RATE",
   "watch --messages": "QUEUE",
   "auth:new:client --namespace": "RIGHTS",
   "subscribe --exec": "COMMAND",

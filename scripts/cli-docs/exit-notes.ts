@@ -138,6 +138,11 @@ const notesByCommand: Readonly<Record<string, Notes>> = {
   "config:gen": { 4: fileExists },
   "namespace:set:query": { 4: "`--if-match` does not hold" },
   "index:flush": { 4: "too many flushes are running" },
+  "queue:show": { 3: "there is no such message" },
+  "queue:cancel": {
+    3: "there is no such message",
+    4: "the message's transaction is committed, prepared or in doubt",
+  },
   "queue:dlq:show": { 3: "there is no such dead letter" },
   "txn:commit": { 4: "the transaction was already decided the other way" },
   "txn:rollback": { 4: "the transaction was already decided the other way" },

@@ -526,16 +526,16 @@ export const errorRegistry = {
   ),
   queue_disabled: unsupported("this server has no queues", "use a server that does"),
   invalid_queue_option: rejected(
-    "an option of the message is out of range",
-    "see docs/guides/queues.md for the bounds of priority, group, dedupe and max_deliveries",
+    "an option of the message or queue is out of range",
+    "see docs/guides/queues.md for the bounds of priority, group, dedupe, max_deliveries and rate",
   ),
   message_settled: localFailure(
     "the message was already settled another way",
     "settle each message once",
   ),
   message_not_found: notFound(
-    "there is no such dead letter",
-    "list them with `lockd queue dlq ls QUEUE`",
+    "there is no such message or dead letter",
+    "list them with `lockd queue peek QUEUE` or `lockd queue dlq ls QUEUE`",
   ),
   // Transactions and their coordinators.
   missing_txn_id: rejected("no transaction id was given", "pass the txn_id of the transaction"),

@@ -4,12 +4,14 @@
 import type { AttachmentInfo as ProtocolAttachment } from "../api/attachments.ts";
 import { plainJson } from "../api/json-text.ts";
 import type { DescribeResult } from "../api/lockd.ts";
+import type { QueuedMessage as ProtocolMessage } from "../api/observation.ts";
 import type * as protocol from "../api/queues.ts";
 import type { TxnExplanation, TxnParticipantStatus, TxnSummary } from "../api/transactions.ts";
 import type { AttachmentInfo, KeyDescription } from "./lease-types.ts";
 import type {
   DeadLetter,
   EnqueueResult,
+  QueuedMessage,
   QueueStats,
   QueueSummary,
   QueueWatchEvent,
@@ -111,11 +113,24 @@ export function queueSummary(result: protocol.QueueSummary): QueueSummary {
     delayed,
     inFlight,
     dead,
-    ...withoutEmpty({ oldestAgeMs, atLeast }),
+    ...withoutEmpty({ oldestAgeMs, atLeast, paused: result.paused, rate: result.rate }),
   };
 }
 
 export function deadLetter(letter: protocol.DeadLetter): DeadLetter {
+  return { ...storedMessage(letter), diedAt: dateOf(letter.diedAtUnix) };
+}
+
+export function queuedMessage(message: ProtocolMessage): QueuedMessage {
+  const { state, owner, group, priority = 0 } = message;
+  const notVisibleUntil = dateOf(message.notVisibleUntilUnix);
+  const rest = { state, priority, notVisibleUntil, ...withoutEmpty({ owner, group }) };
+  return { ...storedMessage(message), ...rest };
+}
+
+function storedMessage(
+  letter: Omit<protocol.DeadLetter, "diedAtUnix">,
+): Omit<DeadLetter, "diedAt"> {
   return {
     messageId: letter.messageId,
     attempts: letter.attempts,
@@ -123,7 +138,6 @@ export function deadLetter(letter: protocol.DeadLetter): DeadLetter {
     maxAttempts: letter.maxAttempts,
     payloadBytes: letter.payloadBytes,
     enqueuedAt: dateOf(letter.enqueuedAtUnix),
-    diedAt: dateOf(letter.diedAtUnix),
     attributes: plainJson(letter.attributes) as Record<string, unknown>,
     contentType: letter.payloadContentType,
     ...withoutEmpty({

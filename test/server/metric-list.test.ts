@@ -28,6 +28,7 @@ lockd_queue_dequeue_total counter namespace queue queue_stateful
 lockd_queue_dequeue_bytes_total counter namespace queue queue_stateful
 lockd_queue_dequeue_duration_ms_milliseconds histogram namespace queue queue_stateful
 lockd_queue_waiters gauge namespace queue
+lockd_queue_paused gauge namespace queue
 lockd_queue_pending gauge namespace queue
 lockd_queue_dead_letters gauge namespace queue
 lockd_queue_oldest_age_seconds gauge namespace queue

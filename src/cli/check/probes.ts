@@ -80,7 +80,7 @@ function isOwner(holder: string, owner: string): boolean {
   return /^(\/([\w.]+=.*)?#[0-9a-f]+)?$/.test(holder.slice(owner.length));
 }
 
-export const queueMetrics = ["ready", "age", "in-flight", "delayed", "dead"] as const;
+export const queueMetrics = ["ready", "age", "in-flight", "delayed", "dead", "paused"] as const;
 
 /** A queue without messages is not listed; all its metrics are 0. */
 export async function probeQueue(
@@ -94,6 +94,7 @@ export async function probeQueue(
   const none = { ready: 0, delayed: 0, inFlight: 0, dead: 0, oldestAgeSeconds: undefined };
   const found = listed.find((one) => one.queue === queue) ?? { namespace, queue, ...none };
   const { ready, delayed, inFlight, dead, oldestAgeSeconds = 0 } = found;
+  const isPaused = listed.some((one) => one.queue === queue && one.paused);
   const oldest = ready === 0 ? "" : ` (oldest ${spanText(oldestAgeSeconds * 1000)})`;
   return {
     subject: `${namespace}/${queue}`,
@@ -103,11 +104,12 @@ export async function probeQueue(
       metric("in-flight", inFlight),
       metric("delayed", delayed),
       metric("dead", dead),
+      metric("paused", Number(isPaused)),
     ],
     findings: [],
     text:
       `${countText(found, "ready")} ready${oldest}, ${countText(found, "inFlight")} in flight, ` +
-      `${countText(found, "delayed")} delayed, ${countText(found, "dead")} dead`,
+      `${countText(found, "delayed")} delayed, ${countText(found, "dead")} dead${isPaused ? ", paused" : ""}`,
   };
 }
 

@@ -103,18 +103,35 @@ export interface LetterWork {
 }
 
 /** Returns the number of letters changed. @throws PartialFailure when stopped partway */
-export async function changeLetters(queues: Queues, work: LetterWork): Promise<number> {
-  const { kind, address, chosen, progress: mode, stop } = work;
+export function changeLetters(queues: Queues, work: LetterWork): Promise<number> {
+  return changeInSteps(queues, { ...work, counted: "letters" }, (call) =>
+    steps(queues, work, call),
+  );
+}
+
+interface SteppedWork extends LetterWork {
+  readonly counted: "letters" | "messages";
+  /** Name of the count, if it is not that of `kind`. */
+  readonly field?: string | undefined;
+}
+
+/** Adds up the steps and shows the progress. @throws PartialFailure when stopped partway */
+export async function changeInSteps(
+  queues: Queues,
+  work: SteppedWork,
+  stepsOf: (call: LockdCall) => AsyncIterable<Pick<DeadLetterChange, "changed" | "damaged">>,
+): Promise<number> {
+  const { kind, address, chosen, progress: mode, stop, counted, field = countFields[kind] } = work;
   const call = { signal: abortLater(stop, graceMs), correlationId: work.correlationId };
-  const total = chosen?.length ?? (await countLetters(queues, address, mode, call));
+  const total = chosen?.length ?? (await totalOf(queues, work, call));
   const label = `${kind} ${address.queue}`;
-  const progress = new Progress({ label, total, counted: "letters" }, mode);
+  const progress = new Progress({ label, total, counted }, mode);
   const damaged: DamagedLetter[] = [];
-  const done = { field: countFields[kind], total };
+  const done = { field, total };
   let count = 0;
   progress.start();
   try {
-    for await (const step of steps(queues, work, call)) {
+    for await (const step of stepsOf(call)) {
       count += step.changed;
       damaged.push(...step.damaged);
       progress.reach(count);
@@ -133,7 +150,7 @@ export async function changeLetters(queues: Queues, work: LetterWork): Promise<n
   } finally {
     progress.stop();
   }
-  const cause = damagedLetters(address.queue ?? "", damaged);
+  const cause = damagedLetters(address.queue ?? "", damaged, counted);
   if (cause === undefined) return count;
   throw new PartialFailure({ ...done, cause, count, isOutcomeUnknown: false, isResumable: false });
 }
@@ -154,17 +171,17 @@ async function* steps(
 }
 
 /** The total for the progress display; undefined when progress is off or the count is not exact. */
-async function countLetters(
+async function totalOf(
   queues: Queues,
-  { namespace, queue }: QueueAddress,
-  mode: ProgressMode,
+  { address: { namespace, queue }, progress: mode, counted }: SteppedWork,
   call: LockdCall,
 ): Promise<number | undefined> {
   if (mode === "off") return undefined;
   // Errors are ignored here; the redrive or purge itself reports them.
   const page = await queues.list({ namespace, queue }, call).catch(() => undefined);
   const found = page?.queues.find((one) => one.queue === queue);
-  return found?.atLeast?.includes("dead") === true ? undefined : found?.dead;
+  if (found?.atLeast?.includes(counted === "letters" ? "dead" : counted)) return undefined;
+  return found && (counted === "letters" ? found.dead : found.ready + found.delayed);
 }
 
 /** Reasons are truncated to this in the table; JSON output and `dlq show` have the full text. */

@@ -124,7 +124,7 @@ async function printDelivery(
 }
 
 /** Small text as it is, anything else as base64. */
-function payloadFields(bytes: Uint8Array): { payload: string } | { payload_base64: string } {
+export function payloadFields(bytes: Uint8Array): { payload: string } | { payload_base64: string } {
   const buffer = Buffer.from(bytes);
   const isText = bytes.length <= textBytesMax && isUtf8(bytes);
   return isText ? { payload: buffer.toString() } : { payload_base64: buffer.toString("base64") };

@@ -1,8 +1,9 @@
 /** Queue operations that take many calls: listing, changing dead letters, enqueueing in bulk. */
 
 import { pagesOf } from "../../api/call.ts";
-import { LockdApiError, LockdError } from "../../api/errors.ts";
+import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
+import type { MessagesRequest, Observation } from "../../api/observation.ts";
 import type {
   DamagedLetter,
   DeadLetter,
@@ -40,6 +41,21 @@ export async function listedQueues(
   const read = (cursor: string | undefined) => queues.list({ ...request, cursor }, call);
   for await (const page of pagesOf(read)) all.push(...page.queues);
   return all;
+}
+
+/** One message with the beginning of its payload. @throws message_not_found */
+export async function shownMessage(
+  observation: Pick<Observation, "messages">,
+  request: MessagesRequest,
+  call: LockdCall,
+) {
+  const { queue, messageId } = request;
+  // Without an id, the call would list the queue.
+  const [found] = messageId ? (await observation.messages(request, call)).messages : [];
+  if (found === undefined)
+    throw failure("message_not_found", `${queue} has no message ${messageId}`);
+  const { payloadBase64 = "", ...message } = found;
+  return { message, payload: Buffer.from(payloadBase64, "base64") };
 }
 
 /** A dry run lists this many ids and only counts the rest. */

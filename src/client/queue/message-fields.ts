@@ -69,16 +69,18 @@ const namedMax = 20;
 export function damagedLetters(
   queue: string,
   damaged: readonly DamagedLetter[],
+  what: "letters" | "messages" = "letters",
 ): LockdApiError | undefined {
   if (damaged.length === 0) return undefined;
   const named = damaged
     .slice(0, namedMax)
     .map(({ messageId, detail }) => `${messageId} (${detail})`);
   const more = damaged.length > namedMax ? [`${damaged.length - namedMax} more`] : [];
+  const noun = what === "letters" ? "dead letter" : "message";
   const [some, remains] =
     damaged.length === 1
-      ? ["1 dead letter", "stays as it is"]
-      : [`${damaged.length} dead letters`, "stay as they are"];
+      ? [`1 ${noun}`, "stays as it is"]
+      : [`${damaged.length} ${noun}s`, "stay as they are"];
   const detail = `${some} of ${queue} cannot be read and ${remains}: `;
   return failure("store_corrupt", detail + [...named, ...more].join("; "));
 }

@@ -1,11 +1,11 @@
 import { pagesOf } from "../../api/call.ts";
-import type { DamagedLetter, MessageAddress } from "../../api/queues.ts";
+import type { ConfigureRequest, DamagedLetter, MessageAddress } from "../../api/queues.ts";
 import { callOptions, secondsOf } from "../call-options.ts";
 import type { InNamespace } from "../call-types.ts";
 import type { ClientBase } from "../client-base.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import * as results from "../results.ts";
-import { deadLetterSteps } from "./bulk-calls.ts";
+import { deadLetterSteps, shownMessage } from "./bulk-calls.ts";
 import { damagedLetters, visibilityOf } from "./message-fields.ts";
 import type { MessageIds, QueueAdmin } from "./queue-types.ts";
 
@@ -18,6 +18,8 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const read = (cursor?: string) => queues().list({ namespace, cursor }, client.carrierCall(o));
       for await (const page of pagesOf(read)) yield* page.queues.map(results.queueSummary);
     },
+
+    ...operatorCalls(client),
 
     async *deadLetters(queue, o) {
       const address = addressOf(client, queue, o);
@@ -63,6 +65,50 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
   };
 }
 
+function operatorCalls(client: ClientBase) {
+  const configure = async (queue: string, o: InNamespace | undefined, change: ConfigureRequest) => {
+    const request = { ...addressOf(client, queue, o), ...change };
+    await client.lockd.queues.configure(request, client.carrierCall(o));
+  };
+  return {
+    pause: (queue, o) => configure(queue, o, { paused: true }),
+    resume: (queue, o) => configure(queue, o, { paused: false }),
+    setRate: (queue, rate, o) => configure(queue, o, { rate }),
+
+    async *peek(queue, o) {
+      const address = addressOf(client, queue, o);
+      const read = (cursor?: string) =>
+        client.lockd.observation.messages({ ...address, cursor }, client.carrierCall(o));
+      for await (const page of pagesOf(read)) yield* page.messages.map(results.queuedMessage);
+    },
+
+    async show(queue, messageId, o) {
+      const request = { ...addressOf(client, queue, o), messageId };
+      const shown = await shownMessage(client.lockd.observation, request, client.carrierCall(o));
+      return { ...results.queuedMessage(shown.message), payload: shown.payload };
+    },
+
+    async cancel(queue, messageId, o) {
+      const request = { ...addressOf(client, queue, o), messageId };
+      return (await client.lockd.queues.cancel(request, client.carrierCall(o))).state;
+    },
+
+    async purgeMessages(queue, o) {
+      const request = { ...addressOf(client, queue, o), dryRun: callOptions(o).dryRun };
+      const read = (cursor?: string) =>
+        client.lockd.queues.purgeMessages({ ...request, cursor }, client.carrierCall(o));
+      const damaged: DamagedLetter[] = [];
+      let purged = 0;
+      for await (const page of pagesOf(read)) {
+        purged += page.purged;
+        damaged.push(...page.damaged);
+      }
+      throwIfAny(queue, damaged, "messages");
+      return purged;
+    },
+  } satisfies Partial<QueueAdmin>;
+}
+
 function addressOf(client: ClientBase, queue: string, o: InNamespace | undefined) {
   const { namespace = client.namespace } = callOptions(o);
   return { namespace, queue };
@@ -94,7 +140,7 @@ function changeAll(client: ClientBase, verb: "redrive" | "purge"): QueueAdmin["r
 }
 
 /** Reports damaged letters after all others were handled. @throws store_corrupt */
-function throwIfAny(queue: string, damaged: readonly DamagedLetter[]): void {
-  const error = damagedLetters(queue, damaged);
+function throwIfAny(queue: string, damaged: readonly DamagedLetter[], what?: "messages"): void {
+  const error = damagedLetters(queue, damaged, what);
   if (error !== undefined) throw error;
 }

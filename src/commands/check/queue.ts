@@ -5,8 +5,8 @@ export default class CheckQueue extends CheckCommand {
   static override summary = "Probe for monitoring: how full a queue is, and how old";
   static override description =
     "One line with performance data; exit code 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. Metrics: " +
-    "ready, age (seconds since the oldest ready message was enqueued), in-flight, delayed, dead. " +
-    "A range without a name applies to ready. An unused queue counts as empty.";
+    "ready, age (seconds since the oldest ready message was enqueued), in-flight, delayed, dead, " +
+    "paused (0 or 1). A range without a name applies to ready. An unused queue counts as empty.";
   static override examples = [
     "lockd check queue jobs --warning 100 --critical 1000",
     "lockd check queue jobs --warning age=60 --critical age=600 --critical dead=0",

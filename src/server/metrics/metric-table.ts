@@ -61,6 +61,7 @@ export const metricTable = {
   "lockd.queue.pending": gauge(queue, "messages ready for delivery"),
   "lockd.queue.dead_letters": gauge(queue, "dead letters"),
   "lockd.queue.oldest_age_seconds": gauge(queue, "age of the message that is next to be delivered"),
+  "lockd.queue.paused": gauge(queue, "1 while the queue is paused"),
   "lockd.queue.truncated": gauge([], "1 if more queues have messages than the gauges cover"),
   "lockd.queue.consumers": gauge([], "consumers that wait or stream, of all queues"),
 

@@ -59,6 +59,7 @@ const queueGauges = [
   ["lockd.queue.pending", "ready"],
   ["lockd.queue.dead_letters", "dead"],
   ["lockd.queue.oldest_age_seconds", "oldestAgeSeconds"],
+  ["lockd.queue.paused", "paused"],
 ] as const;
 
 /** A former owner must not go on reporting these: sums over all servers would count them twice. */
@@ -146,7 +147,10 @@ function setLockdGauges(metrics: LockdMetrics, lockd: MeteredEngine, overview: O
       const gauge = metrics.gauge(name);
       gauge.reset();
       for (const one of queues) {
-        gauge.set({ lockd_namespace: one.namespace, lockd_queue: one.queue }, one[field] ?? 0);
+        gauge.set(
+          { lockd_namespace: one.namespace, lockd_queue: one.queue },
+          Number(one[field] ?? 0),
+        );
       }
     }
   }

@@ -4,6 +4,7 @@
  */
 import { epochMs } from "../sim-clock.ts";
 import type { Violation } from "../violation.ts";
+import { checkControls } from "./controller.ts";
 import { checkDeliveries } from "./delivery-checks.ts";
 import { checkDepartures } from "./departures.ts";
 import { add, type Enqueued, type Handed, type QueueHistory, textOf } from "./history.ts";
@@ -59,6 +60,7 @@ export class QueueChecks {
     this.#groups();
     checkDepartures(this.#evidence, this.#report);
     checkDeliveries(this.#evidence, this.#report);
+    checkControls(this.#evidence, this.#report);
     new StateChecks(this.#evidence, this.#report).run();
     return this.#violations;
   }
@@ -90,6 +92,7 @@ export class QueueChecks {
     if (operation.about.ttlSeconds !== undefined) return true;
     const letter = { queue: textOf(operation, "queue") ?? "", id: messageId };
     if (history.changesOf("purge", letter).length > 0) return true;
+    if (history.removalsOf(letter.queue, messageId).length > 0) return true;
     return ledger.idsOf(ledger.payloadOf(messageId) ?? "").length > 1;
   }
 

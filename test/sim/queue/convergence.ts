@@ -15,6 +15,7 @@ import { leftoversIn } from "../leftovers.ts";
 import type { SimNode } from "../node.ts";
 import { changeCall, dequeueCall, enqueueCall, settleCall } from "./calls.ts";
 import type { FinalState } from "./checks.ts";
+import { configureCall } from "./controller.ts";
 import { type SeenDelivery, seen } from "./delivery.ts";
 import type { QueueLedger } from "./ledger.ts";
 import type { QueueCall } from "./queue-network.ts";
@@ -32,6 +33,14 @@ export class Convergence {
   constructor(cluster: Cluster, queues: readonly string[]) {
     this.#cluster = cluster;
     this.#queues = queues;
+  }
+
+  async resumeAll(): Promise<void> {
+    const { nodes, network } = this.#cluster;
+    for (const queue of this.#queues) {
+      const call = configureCall({ queue, paused: false, rate: "none" });
+      if (nodes[0]) await this.#cluster.settled(network.call(nodes[0], call, 60_000));
+    }
   }
 
   async drain(): Promise<void> {

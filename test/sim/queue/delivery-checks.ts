@@ -58,6 +58,7 @@ function checkOutlived({ history, ledger }: Evidence, delivery: Handed, report: 
 /** A holder's ack succeeds if its lease still runs and no other call tried to end it. */
 function checkHolder({ history }: Evidence, messageId: string, report: Report): void {
   const settles = history.settles.get(messageId) ?? [];
+  if (history.removalsOf(undefined, messageId).length > 0) return;
   for (const ack of settles) {
     const { outcome, about } = ack;
     if (ack.verb !== "ack" || outcome?.kind !== "failed" || isUncertain(outcome)) continue;
@@ -92,7 +93,8 @@ function checkWindows({ history }: Evidence, report: Report): void {
           ({ about, invokedAt }) =>
             about.leaseId === one.leaseId && invokedAt <= operation.returnedAt,
         );
-        return !ended && isLive(one, operation.returnedMs);
+        const isCancelled = history.removalsOf(undefined, one.messageId).length > 0;
+        return !ended && !isCancelled && isLive(one, operation.returnedMs);
       });
       if (open.length <= window) continue;
       const text = `${open.length} in flight at op ${operation.id}, window ${window}`;

@@ -78,6 +78,15 @@ export class QueueHistory {
     );
   }
 
+  /** Cancels of this message, and purges of its queue. */
+  removalsOf(queue: string | undefined, messageId: string): readonly QueueOperation[] {
+    return this.operations.filter(({ verb, about }) =>
+      verb === "cancel"
+        ? about.messageId === messageId
+        : verb === "purgeMessages" && about.queue === queue,
+    );
+  }
+
   /** Redrives or purges that may have affected this dead letter, singly or with `all`. */
   changesOf(verb: "redrive" | "purge", letter: { readonly queue: string; readonly id: string }) {
     return this.changes.filter((operation) => {

@@ -27,6 +27,10 @@ export type QueueVerb =
   | "letter"
   | "redrive"
   | "purge"
+  | "configure"
+  | "peek"
+  | "cancel"
+  | "purgeMessages"
   | "joint";
 
 export interface QueueCall {

@@ -9,6 +9,7 @@ import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
 import { type FinalState, QueueChecks } from "./checks.ts";
 import { Consumer, Producer } from "./clients.ts";
+import { Controller } from "./controller.ts";
 import { Convergence } from "./convergence.ts";
 import { QueueHistory } from "./history.ts";
 import { QueueLedger } from "./ledger.ts";
@@ -79,6 +80,7 @@ export class QueueWorld {
         ...this.#started("c", consumers, (deps) => new Consumer(deps)),
         ...this.#started("s", extras.subscribers, (deps) => new Subscriber({ ...deps, closed })),
         ...this.#started("k", extras.operators, (deps) => new Operator(deps)),
+        ...this.#started("o", extras.controllers, (deps) => new Controller(deps)),
       ],
       workMsMax,
     );
@@ -99,6 +101,7 @@ export class QueueWorld {
   }
 
   async settle(): Promise<void> {
+    if (this.#scenario.extras.controllers > 0) await this.#aftermath.resumeAll();
     await this.#aftermath.drain();
     this.#final = this.#aftermath.inventory();
     await this.#aftermath.serveWaiting();

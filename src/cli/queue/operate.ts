@@ -1,0 +1,52 @@
+/** What the commands that operate a queue have in common. */
+import { writeFields } from "../../api/operations/fields.ts";
+import { queueConfig } from "../../api/operations/queues.ts";
+import type { QueueConfig } from "../../api/queues.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { BaseCommand } from "../base-command.ts";
+import { optionalArg, outputFlag, type ParsedFlags } from "../flags.ts";
+import { writeResult } from "../output/output.ts";
+import { asLines } from "../output/plain-text.ts";
+import { namedQueueFlags, queueAndRest, queueArgs } from "./queue-input.ts";
+
+export const operateFlags = { ...namedQueueFlags, output: outputFlag("text", "json") };
+
+export const messageArgs = { ...queueArgs, message: optionalArg("message id, a UUIDv7") };
+
+/** The queue and the one message that a command names. @throws UsageError */
+export function namedMessage(
+  flags: ParsedFlags<typeof namedQueueFlags>,
+  words: readonly string[],
+  listing = "lockd queue peek",
+) {
+  const { address, rest } = queueAndRest(flags, words, process.env);
+  const [messageId] = rest;
+  if (messageId !== undefined && rest.length === 1) return { ...address, messageId };
+  throw new UsageError(`name one MESSAGE; ${listing} shows them`);
+}
+
+/** The queue of a command that has no other argument. @throws UsageError */
+export function onlyQueue(flags: ParsedFlags<typeof namedQueueFlags>, words: readonly string[]) {
+  const { address, rest } = queueAndRest(flags, words, process.env);
+  if (rest.length === 0) return address;
+  throw new UsageError(`the queue is given twice: ${rest[0]} and --queue ${address.queue}`);
+}
+
+export function writeConfig(flags: Parameters<typeof writeResult>[0], config: QueueConfig) {
+  const text = `paused=${config.paused === true} rate=${config.rate ?? "none"}`;
+  return writeResult(flags, { paused: false, ...writeFields(queueConfig, config) }, asLines(text));
+}
+
+/** Pause or resume. */
+export abstract class PauseCommand extends BaseCommand {
+  static override args = queueArgs;
+  static override flags = operateFlags;
+  protected abstract readonly paused: boolean;
+
+  protected override async run(): Promise<void> {
+    const { flags, argv } = await this.parse(this.constructor as typeof PauseCommand);
+    const request = { ...onlyQueue(flags, argv), paused: this.paused };
+    const { lockd } = await this.connect();
+    await writeConfig(flags, await lockd.queues.configure(request, this.call));
+  }
+}

@@ -1,0 +1,65 @@
+import { pagesOf } from "../../api/call.ts";
+import type { QueuedMessage } from "../../api/observation.ts";
+import { writeFields } from "../../api/operations/fields.ts";
+import { queuedMessage } from "../../api/operations/observation.ts";
+import { BaseCommand } from "../../cli/base-command.ts";
+import { Flags } from "../../cli/flags.ts";
+import { note, writeList } from "../../cli/output/output.ts";
+import { table } from "../../cli/output/plain-text.ts";
+import { onlyQueue, operateFlags } from "../../cli/queue/operate.ts";
+import { queueArgs, wholeInput } from "../../cli/queue/queue-input.ts";
+import { isoTime } from "../../platform/text.ts";
+
+export default class QueuePeek extends BaseCommand {
+  static override summary = "List the messages of a queue, oldest first, without taking them";
+  static override description =
+    "UNTIL is the end of a message's delay or of its delivery, and OWNER the consumer that holds " +
+    "it. A ready message may still wait for an earlier one of its group.";
+  static override hiddenAliases = ["q:peek"];
+  static override examples = [
+    "lockd queue peek jobs",
+    "lockd queue peek jobs --limit 5000 --json | jq -r '.[].message_id'",
+  ];
+  static override args = queueArgs;
+  static override flags = {
+    ...operateFlags,
+    limit: Flags.string({ description: "messages at most; default 100" }),
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags, argv } = await this.parse(QueuePeek);
+    const address = onlyQueue(flags, argv);
+    const limit = wholeInput(flags.limit, "--limit", 1) ?? 100;
+    const call = this.interruptibleCall();
+    const { observation } = (await this.connect()).lockd;
+    const all: QueuedMessage[] = [];
+    let hasMore = false;
+    const read = (cursor: string | undefined) =>
+      observation.messages(
+        { ...address, cursor, limit: Math.min(1_000, limit - all.length) },
+        call,
+      );
+    for await (const page of pagesOf(read)) {
+      hasMore = page.more;
+      if (all.push(...page.messages) >= limit) break;
+    }
+    const json = all.map((one) => writeFields(queuedMessage, one));
+    await writeList(flags, json, tableText(all), `no messages in ${address.queue}`);
+    if (hasMore) note("there are more; see --limit");
+  }
+}
+
+function tableText(messages: readonly QueuedMessage[]): string {
+  const head = ["MESSAGE", "STATE", "SENT", "UNTIL", "ATTEMPTS", "BYTES", "GROUP", "OWNER"];
+  const rows = messages.map((one) => [
+    one.messageId,
+    one.state,
+    isoTime(one.enqueuedAtUnix),
+    one.state === "ready" ? "-" : isoTime(one.notVisibleUntilUnix),
+    String(one.attempts),
+    String(one.payloadBytes),
+    one.group ?? "-",
+    one.owner ?? "-",
+  ]);
+  return table(head, rows);
+}

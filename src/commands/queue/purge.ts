@@ -1,0 +1,65 @@
+import { pagesOf } from "../../api/call.ts";
+import { BaseCommand } from "../../cli/base-command.ts";
+import { destructiveFlags, Flags, progressFlag } from "../../cli/flags.ts";
+import { confirm } from "../../cli/input/prompt.ts";
+import { note, writeResult } from "../../cli/output/output.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
+import { progressMode } from "../../cli/output/progress.ts";
+import { changeInSteps } from "../../cli/queue/dead-letters.ts";
+import { onlyQueue, operateFlags } from "../../cli/queue/operate.ts";
+import { queueArgs } from "../../cli/queue/queue-input.ts";
+
+export default class QueuePurge extends BaseCommand {
+  static override summary = "Delete the ready and delayed messages of a queue for good";
+  static override description =
+    "Messages in flight, dead letters, and messages that are sent meanwhile stay. Asks on a " +
+    "terminal; elsewhere --yes is needed.";
+  static override hiddenAliases = ["q:purge"];
+  static override examples = ["lockd queue purge jobs --dry-run", "lockd queue purge jobs"];
+  static override args = queueArgs;
+  static override flags = {
+    ...operateFlags,
+    ...destructiveFlags,
+    ...progressFlag,
+    yes: Flags.boolean({ char: "y", description: "do not ask" }),
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags, argv } = await this.parse(QueuePurge);
+    const address = onlyQueue(flags, argv);
+    const dryRun = flags["dry-run"];
+    if (!dryRun)
+      await confirm(`delete all waiting messages of ${address.queue} for good?`, flags.yes);
+    const { signal: stop, correlationId } = this.interruptibleCall();
+    const { queues } = (await this.connect()).lockd;
+    const progress = progressMode(flags);
+    const work = {
+      kind: "purge",
+      address,
+      chosen: undefined,
+      progress,
+      stop,
+      correlationId,
+    } as const;
+    const what = { counted: "messages", field: dryRun ? "counted" : undefined } as const;
+    let inFlight = 0;
+    const purged = await changeInSteps(queues, { ...work, ...what }, async function* (call) {
+      const read = (cursor: string | undefined) => {
+        stop.throwIfAborted();
+        return queues.purgeMessages({ ...address, cursor, dryRun }, call);
+      };
+      for await (const page of pagesOf(read)) {
+        inFlight += page.inFlight;
+        yield { changed: page.purged, damaged: page.damaged };
+      }
+    });
+    const json = { ...(dryRun ? { dry_run: true } : {}), purged, in_flight: inFlight };
+    await writeResult(
+      flags,
+      json,
+      asLines(dryRun ? `would be purged: ${purged}` : `purged=${purged}`),
+    );
+    if (inFlight > 0)
+      note(`left in flight: ${inFlight}; lockd queue cancel removes such a message`);
+  }
+}

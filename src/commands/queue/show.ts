@@ -1,0 +1,33 @@
+import { writeFields } from "../../api/operations/fields.ts";
+import { queuedMessage } from "../../api/operations/observation.ts";
+import { BaseCommand } from "../../cli/base-command.ts";
+import { jsonText, writeOut } from "../../cli/output/output.ts";
+import { messageArgs, namedMessage } from "../../cli/queue/operate.ts";
+import { namedQueueFlags } from "../../cli/queue/queue-input.ts";
+import { payloadFields } from "../../cli/queue/receive.ts";
+import { shownMessage } from "../../client/queue/bulk-calls.ts";
+
+export default class QueueShow extends BaseCommand {
+  static override summary = "Show one message and its payload, without taking it";
+  static override description =
+    "Text of up to 64 KiB is printed as payload, anything else as payload_base64. Of a payload " +
+    "above 256 KiB only the beginning is printed, with payload_truncated.";
+  static override usage = "queue show QUEUE MESSAGE [FLAGS]";
+  static override hiddenAliases = ["q:show"];
+  static override examples = [
+    "lockd queue show jobs 019301d0-7a5e-7f3a-9b1c-2f9e6a0c4d11",
+    "lockd queue show jobs 019301d0-7a5e-7f3a-9b1c-2f9e6a0c4d11 | jq -r .payload",
+  ];
+  static override args = messageArgs;
+  static override flags = namedQueueFlags;
+
+  protected override async run(): Promise<void> {
+    const { flags, argv } = await this.parse(QueueShow);
+    const request = namedMessage(flags, argv);
+    const { lockd } = await this.connect();
+    const { message, payload } = await shownMessage(lockd.observation, request, this.call);
+    const cut = payload.length < message.payloadBytes ? { payload_truncated: true } : {};
+    const fields = writeFields(queuedMessage, message);
+    await writeOut(jsonText({ ...fields, ...payloadFields(payload), ...cut }));
+  }
+}

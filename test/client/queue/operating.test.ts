@@ -1,0 +1,47 @@
+/** Operating a queue through the library. */
+import { expect, test } from "vitest";
+import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import { advanceUntil, all, peek, queueFixture } from "./queue-fixture.ts";
+
+test("peek, show, pause, setRate, purgeMessages and resume", async () => {
+  const { client } = queueFixture();
+  const { queues } = client;
+  const { messageId } = await client.enqueue("q", "a", { group: "g" });
+  await queues.pause("q");
+  await queues.setRate("q", "100/m");
+  expect(await peek(client, "q")).toBeNull();
+  expect(await all(queues.list())).toMatchObject([{ paused: true, rate: "100/m", ready: 1 }]);
+  expect(await all(queues.peek("q"))).toMatchObject([{ messageId, state: "ready", group: "g" }]);
+  expect(Buffer.from((await queues.show("q", messageId)).payload).toString()).toBe("a");
+  expect(await queues.purgeMessages("q", { dryRun: true })).toBe(1);
+  expect(await queues.purgeMessages("q")).toBe(1);
+  await expect(queues.show("q", messageId)).rejects.toMatchObject({ code: "message_not_found" });
+  await client.enqueue("q", "b");
+  await queues.resume("q");
+  expect(await peek(client, "q")).toMatchObject({ text: "b" });
+});
+
+test("a cancel aborts the signal of a running handler, and the consumer goes on", async () => {
+  const fixture = queueFixture();
+  const { client } = fixture;
+  const { messageId } = await client.enqueue("q", "hangs");
+  await client.enqueue("q", "next");
+  const seen: string[] = [];
+  const group = startConsumers(client, [
+    {
+      queue: "q",
+      onError: () => {},
+      handler: async ({ message, signal }) => {
+        seen.push(await message.payload.text());
+        if (seen.length > 1) return;
+        await new Promise((resolve) => signal.addEventListener("abort", resolve));
+        seen.push("aborted");
+      },
+    },
+  ]);
+  await advanceUntil(fixture, () => seen.length === 1);
+  expect(await client.queues.cancel("q", messageId)).toBe("in_flight");
+  await advanceUntil(fixture, () => seen.length === 3, 500);
+  expect(seen).toEqual(["hangs", "aborted", "next"]);
+  await group.stop();
+});
