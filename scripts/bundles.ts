@@ -83,6 +83,7 @@ const separate = [
   ...sdks,
   "src/platform/otlp/otlp-tracing.ts",
   "@peculiar/x509",
+  "croner",
   "prom-client",
   "reflect-metadata",
   "undici",

@@ -17,6 +17,7 @@ import type { AnyOperation } from "../src/api/operations/operation.ts";
 import { queryCalls } from "../src/api/operations/queries.ts";
 import { deliveredState, queueCalls, receipt } from "../src/api/operations/queues.ts";
 import { revocationCalls } from "../src/api/operations/revocations.ts";
+import { scheduleCalls } from "../src/api/operations/schedules.ts";
 import { txnCalls } from "../src/api/operations/transactions.ts";
 import { Comments, type OperationTable } from "./openapi-comments.ts";
 import { addExamples } from "./openapi-examples.ts";
@@ -41,6 +42,7 @@ const tables: readonly TableWithCalls[] = [
   { table: "keyCalls", file: "keys", methods: "Lockd", calls: keyCalls },
   { table: "attachmentCalls", file: "attachments", methods: "Attachments", calls: attachmentCalls },
   { table: "queueCalls", file: "queues", methods: "Queues", calls: queueCalls },
+  { table: "scheduleCalls", file: "schedules", methods: "Schedules", calls: scheduleCalls },
   { table: "queryCalls", file: "queries", methods: "Queries", calls: queryCalls },
   { table: "backupCalls", file: "backups", methods: "Backups", calls: backupCalls },
   { table: "txnCalls", file: "transactions", methods: "Transactions", calls: txnCalls },

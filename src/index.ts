@@ -59,6 +59,7 @@ export type * from "./client/query/query-types.ts";
 export { runConsumers, startConsumers } from "./client/queue/consumer-group.ts";
 export type * from "./client/queue/consumer-types.ts";
 export type * from "./client/queue/queue-types.ts";
+export type * from "./client/queue/schedule-types.ts";
 export {
   type Endpoint,
   type EndpointOptions,

@@ -26,6 +26,7 @@ export const purposes: readonly Purpose[] = [
     title: "Queue work",
     pages: ["enqueue", "work", "subscribe", "dequeue", "ack", "nack", "extend", "stats", "queue"],
   },
+  { title: "Repeat work", pages: ["schedule"] },
   { title: "Find documents", pages: ["query", "index", "namespace"] },
   { title: "See what happens", pages: ["tui", "top", "watch", "dev"] },
   {
@@ -54,6 +55,7 @@ export const guides: Readonly<Record<string, readonly string[]>> = {
   run: ["guides/run.md"],
   work: ["guides/work.md"],
   subscribe: ["guides/work.md"],
+  schedule: ["guides/schedules.md"],
   sql: ["guides/postgresql.md"],
   txn: ["guides/transactions.md"],
   attachments: ["guides/attachments.md"],

@@ -529,6 +529,10 @@ export const errorRegistry = {
     "an option of the message or queue is out of range",
     "see docs/guides/queues.md for the bounds of priority, group, dedupe, max_deliveries and rate",
   ),
+  invalid_schedule: rejected(
+    "the name, cron expression, time zone or payload of a schedule is wrong",
+    "see docs/guides/schedules.md; in a shell, put the cron expression in quotes",
+  ),
   message_settled: localFailure(
     "the message was already settled another way",
     "settle each message once",

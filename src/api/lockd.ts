@@ -40,6 +40,7 @@ import type { Observation } from "./observation.ts";
 import type { Queries } from "./queries.ts";
 import type { Queues, ServedQueues } from "./queues.ts";
 import type { Revocations } from "./revocations.ts";
+import type { Schedules } from "./schedules.ts";
 import type { Transactions } from "./transactions.ts";
 
 export type { BodyIn, BodyOut, BodyOutStream } from "./bodies.ts";
@@ -54,6 +55,8 @@ export interface Lockd {
   readonly attachments: Attachments;
   /** Queues on the same store. */
   readonly queues: Queues;
+  /** Repeating jobs, which put messages into queues. */
+  readonly schedules: Schedules;
   /** Search by document content, and the search settings of namespaces. */
   readonly queries: Queries;
   /** Atomic commit or rollback of several keys and messages. */

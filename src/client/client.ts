@@ -25,6 +25,7 @@ import { observationOf } from "./observation/follow-changes.ts";
 import { Snapshot } from "./once-body.ts";
 import { QueryCalls } from "./query/query-calls.ts";
 import { ExtendingThread, type ExtendingTransport } from "./queue/extending-thread.ts";
+import { scheduleApi } from "./queue/schedules.ts";
 import { keyDescription } from "./results.ts";
 import { Session } from "./session.ts";
 import { documentOf } from "./state-calls.ts";
@@ -60,6 +61,7 @@ class Client extends QueryCalls implements LockdClient {
   readonly observation = observationOf(this);
   readonly txn = txnCalls(this);
   readonly tc = tcCalls(this);
+  readonly schedules = scheduleApi(this);
   readonly transaction: LockdClient["transaction"] = (work, o) =>
     runTransaction(this, work, o, (options) => new RunningTransaction(this, options));
 

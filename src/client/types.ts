@@ -23,6 +23,7 @@ import type {
 import type { ObservationMethods } from "./observation/observation-types.ts";
 import type { QueryMethods } from "./query/query-types.ts";
 import type { QueueClient } from "./queue/queue-types.ts";
+import type { ScheduleApi } from "./queue/schedule-types.ts";
 import type { TcApi, TransactionCalls, TransactionOptions, TxnApi } from "./txn/txn-types.ts";
 
 export type * from "./call-types.ts";
@@ -36,6 +37,8 @@ export interface LockdClient
     ObservationMethods,
     AsyncDisposable {
   readonly tc: TcApi;
+  /** Repeating jobs. */
+  readonly schedules: ScheduleApi;
   readonly namespace: string;
   useNamespace(ns: string): void;
   useLeaseId(id: string): void;

@@ -200,6 +200,10 @@ export class Engine implements api.ServedLockd {
     return this.#queues.get();
   }
 
+  get schedules(): api.Lockd["schedules"] {
+    return this.queues.schedules;
+  }
+
   get transactions(): EngineTransactions {
     return this.#transactions.get();
   }

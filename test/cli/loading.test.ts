@@ -74,7 +74,8 @@ const drawing = packages("ink", "react", "yoga-layout");
 const screen = (file: string): boolean => drawing(file) || file.endsWith(".tsx");
 const observing = packages("prom-client", "@opentelemetry");
 const clouds = packages("@aws-sdk", "@smithy", "@azure");
-const rest = [under("src/server"), packages("yaml", "typescript", "undici"), observing, clouds];
+const others = packages("yaml", "typescript", "undici", "croner");
+const rest = [under("src/server"), others, observing, clouds];
 
 /** The files that belong to one of the parts. */
 function among(files: readonly string[], parts: readonly ((file: string) => boolean)[]): string[] {

@@ -12,6 +12,7 @@ import { dequeueCases, enqueueCases, observerCases } from "./queue-delivery-case
 import { handlerCases } from "./queue-handler-cases.ts";
 import { deadLetterCases, settleCases } from "./queue-settle-cases.ts";
 import { extensionCases, stateCases, subscribeCases } from "./queue-state-cases.ts";
+import { scheduleCases } from "./schedule-cases.ts";
 import { indexedSelectorCases, selectorCases } from "./selector-cases.ts";
 import { stagedMessageCases } from "./staged-message-cases.ts";
 import { fusedCases, removalCases, updateCases } from "./state-cases.ts";
@@ -51,6 +52,7 @@ export const suites = {
     handlerCases,
     stateCases,
     extensionCases,
+    scheduleCases,
   ],
   transactions: [
     txnCommitCases,

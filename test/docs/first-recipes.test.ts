@@ -14,6 +14,7 @@ const outputs: readonly (readonly [page: string, output: RegExp])[] = [
   ["guides/queries.md", /"orders\/17"[\s\S]*"doc":\{"status":"open","total":120\}/],
   ["guides/queues.md", /default +jobs +1 [\s\S]*\{"id": 7\}$/],
   ["guides/run.md", /^one at a time\nthree keys\n$/],
+  ["guides/schedules.md", /outcome=created[\s\S]*nightly +0 3 \* \* \* +Europe\/Berlin +reports/],
   ["guides/shell.md", /"released": true/],
   ["guides/watching.md", /committed +default\/jobs\/1 +version 1/],
   ["guides/work.md", /mail to ada@example\.org\n$/],

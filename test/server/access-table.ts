@@ -51,6 +51,8 @@ export const rules: readonly [route: string, needs: string, asking?: Call & { se
     ["POST /v1/x/queue/dlq/show", "read in n"],
     ["POST /v1/x/queue/dlq/redrive", "write in n"],
     ["POST /v1/x/queue/dlq/purge", "read and write in n"],
+    ["POST /v1/x/schedule/list", "read in n"],
+    ...each("POST", "read and write in n", "x/schedule/add x/schedule/remove"),
     ["POST /v1/query", "read in n"],
     ["POST /v1/index/flush", "read and write in n"],
     ["GET /v1/namespace", "read and write in n"],

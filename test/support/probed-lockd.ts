@@ -46,6 +46,10 @@ export class ProbedLockd implements Lockd {
     return this.#inner.observation;
   }
 
+  get schedules(): Lockd["schedules"] {
+    return this.#inner.schedules;
+  }
+
   get revocations(): Lockd["revocations"] {
     return this.#inner.revocations;
   }

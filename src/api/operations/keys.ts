@@ -292,6 +292,7 @@ type NonKeyProperty =
   | "observation"
   | "attachments"
   | "queues"
+  | "schedules"
   | "queries"
   | "transactions"
   | "backups"

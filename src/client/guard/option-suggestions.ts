@@ -23,6 +23,8 @@ const synonyms: Readonly<Record<string, string>> = {
   rollback: "abort commit discard",
   signal: "abortsignal",
   lql: "filter query where",
+  timeZone: "tz zone",
+  cron: "expression pattern schedule",
 };
 
 /**

@@ -47,7 +47,7 @@ type Parameter<Type> =
 type ParametersOf<List> = { readonly [At in keyof List]-?: Parameter<List[At]> };
 
 /** The kinds of the parameters of each method of `Api`, except the `Unchecked` methods. */
-type Signatures<Api, Unchecked = never> = {
+export type Signatures<Api, Unchecked = never> = {
   readonly [Name in Exclude<keyof Api & string, Unchecked> as Api[Name] extends Method
     ? Name
     : never]: Api[Name] extends (...args: infer List) => unknown ? ParametersOf<List> : never;
@@ -60,7 +60,7 @@ export const call = {
 } as const satisfies OptionKinds<library.CallOptions>;
 
 const callParameter = ["options?", call] as const;
-const inNamespace = { namespace: "namespace", ...call } as const;
+export const inNamespace = { namespace: "namespace", ...call } as const;
 const inTxn = { txnId: "text", txnLocal: "flag" } as const;
 const backoffOptions = { baseMs: "ms", maxMs: "ms", multiplier: "number", jitterMs: "ms" } as const;
 

@@ -28,6 +28,7 @@ import {
 } from "../queues/message.ts";
 import { messageCodec } from "../queues/message-codec.ts";
 import { queueConfigCodec, queueConfigPrefix } from "../queues/queue-config.ts";
+import { scheduleCodec, schedulePrefix } from "../queues/schedules.ts";
 import { requeued } from "../queues/transitions.ts";
 import type { Codec } from "../records/record-kind.ts";
 import { ceilToSecond } from "../time/seconds.ts";
@@ -86,6 +87,8 @@ function restoredKey(record: KeyRecord, options: RestoreOptions): KeyRecord {
 function restoredMessage(message: Message, options: RestoreOptions): Message | undefined {
   const { lease, staged, dedupe, expiresAtMs } = message;
   if (staged !== undefined && !options.committing.has(staged.txnId)) return undefined;
+  // An occurrence is a time of the calendar, so it is not shifted.
+  if (message.nextOf !== undefined) return { ...message, fencingToken: options.tokenJump };
   const fencingToken = message.fencingToken + options.tokenJump;
   const next: Message = {
     ...message,
@@ -236,6 +239,7 @@ export const storedKinds: readonly StoredKind[] = [
   kind(groupPrefix, groupCodec),
   kind(dedupePrefix, dedupeCodec, restoredDedupeKey),
   kind(queueConfigPrefix, queueConfigCodec, ({ paused, rate }) => ({ paused, rate })),
+  kind(schedulePrefix, scheduleCodec),
 ];
 
 /** The kind of a record; undefined for names that this lockd does not know. */

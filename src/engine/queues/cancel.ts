@@ -192,6 +192,8 @@ async function purgeBatch(
       const result = deps.records.readAllIn(view, messages).map((seen) => {
         // The transaction of an expired delivery has to be looked up first.
         if (seen.current?.message.lease?.explicit === true) return undefined;
+        // The next occurrence of a schedule needs a successor.
+        if (seen.current?.message.nextOf !== undefined) return undefined;
         const decision = purgeStep(deps, batch, seen);
         batch.add(writesOf(decision));
         return decision.kind === "refuse" ? undefined : decision.result.kind;

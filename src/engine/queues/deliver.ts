@@ -33,6 +33,7 @@ import type { LiveConfig } from "./queue-config.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
 import { type MessageRead, type QueueRecords, stateName } from "./queue-records.ts";
 import type { CheckedDequeue } from "./requests.ts";
+import type { EngineSchedules } from "./schedules.ts";
 import {
   type DeliveryOptions,
   deliver,
@@ -48,6 +49,7 @@ import {
 export interface RemovalDependencies extends Pick<EnginePorts, "store" | "clock" | "telemetry"> {
   readonly records: QueueRecords;
   readonly directory: QueueDirectory;
+  readonly schedules: () => EngineSchedules;
   readonly transactions: () => MessageTransactions;
 }
 
@@ -139,6 +141,12 @@ export async function changeWithLookups<Result extends { readonly kind: string }
       const seen = deps.records.readIn(view, at);
       const decision = decide(view, seen);
       const message = seen.current?.message;
+      if (decision.kind === "write" && message?.nextOf !== undefined) {
+        const next =
+          lookups.cron && deps.schedules().successor(view, at, message.nextOf, lookups.cron);
+        if (next !== undefined) return also(decision, next);
+        return { kind: "keep", result: { kind: "missing", what: "cron", message } };
+      }
       if (decision.kind !== "write" || message?.lease?.explicit !== true) return decision;
       const { id, txnId } = message.lease;
       // Redelivery in the same transaction joins it, which also proves that it is undecided.
@@ -179,6 +187,10 @@ async function lookUp(
     // Any decision has been applied by now, so the message may be gone.
     lookups.checkedLeaseId = message.lease?.id;
     if (decided !== undefined) lookups.resolvedLeaseId = lookups.checkedLeaseId;
+    return undefined;
+  }
+  if (what === "cron") {
+    lookups.cron = await deps.schedules().cron();
     return undefined;
   }
   if (what === "predecessor") {

@@ -10,6 +10,7 @@
  *     dead-letters.ts   keeps messages that failed too often, until redrive or purge
  *     cancel.ts         removes messages at an operator's request
  *     queue-config.ts   holds deliveries back: pause and rate
+ *     schedules.ts      creates a message for each occurrence of a repeating job
  *
  * Each step is a pure function in transitions.ts. queue-records.ts writes its effect in one atomic
  * batch, together with the records of groups and dedupe keys (groups-and-dedupe.ts).
@@ -30,6 +31,7 @@ import { MessageParticipants } from "./message-participants.ts";
 import { QueueDirectory } from "./queue-directory.ts";
 import { QueueRecords } from "./queue-records.ts";
 import { checkQueue } from "./requests.ts";
+import { EngineSchedules } from "./schedules.ts";
 import { ackMessage, extendDelivery, nackMessage } from "./settle.ts";
 import { subscribe } from "./subscription.ts";
 import { QueueSweeper } from "./sweep-queues.ts";
@@ -38,7 +40,7 @@ import { QueueSweeper } from "./sweep-queues.ts";
 interface QueueDependencies
   extends Omit<
     ConsumerDependencies & EnqueueDependencies,
-    "records" | "directory" | "ids" | "drained"
+    "records" | "directory" | "ids" | "schedules" | "drained"
   > {
   readonly queueSettings: Partial<QueueSettings> | undefined;
 }
@@ -49,6 +51,7 @@ export class EngineQueues implements api.ServedQueues {
   readonly participants: MessageParticipants;
   readonly #deps: ConsumerDependencies & EnqueueDependencies;
   readonly #drained = new AbortController();
+  #schedules: EngineSchedules | undefined;
 
   constructor(deps: QueueDependencies) {
     const directory = new QueueDirectory({
@@ -61,9 +64,15 @@ export class EngineQueues implements api.ServedQueues {
       directory,
       records: new QueueRecords(deps, directory),
       ids: new MessageIds(deps),
+      schedules: () => this.schedules,
       drained: this.#drained.signal,
     };
     this.participants = new MessageParticipants(this.#deps);
+  }
+
+  get schedules(): EngineSchedules {
+    this.#schedules ??= new EngineSchedules(this.#deps);
+    return this.#schedules;
   }
 
   sweeper(orphans: Orphans): QueueSweeper {

@@ -8,6 +8,9 @@
  *
  * The fields that the ready set needs are at fixed offsets, so that a million records can be
  * indexed without parsing their JSON.
+ *
+ * Format 2 adds `r`, and is written only for the next occurrence of a schedule. Older releases
+ * refuse that message, which they would deliver without creating its successor.
  */
 
 import { JsonText, parseJson, printJson } from "../../api/json-text.ts";
@@ -32,7 +35,7 @@ const expiresAt = 20;
 const priorityAt = 28;
 const flagsAt = 29;
 const headerAt = 32;
-const envelope = { letter: "Q", noun: "message", bytesMin: headerAt };
+const envelope = { letter: "Q", noun: "message", bytesMin: headerAt, formatMax: 2 };
 
 const leasedFlag = 1;
 const exhaustedFlag = 2;
@@ -67,6 +70,8 @@ interface Header {
   o?: string;
   /** died at */
   d?: number;
+  /** next occurrence of this schedule */
+  r?: string;
 }
 
 /**
@@ -110,6 +115,7 @@ function rareText(message: Message): string {
   }
   if (message.committedBy !== undefined) text += `,"o":"${message.committedBy}"`;
   if (message.diedAtMs !== undefined) text += `,"d":${message.diedAtMs}`;
+  if (message.nextOf !== undefined) text += `,"r":"${message.nextOf}"`;
   return text;
 }
 
@@ -137,7 +143,7 @@ export function encodeMessage(message: Message, etag: string): Uint8Array {
   bytes.writeUInt16LE(0, flagsAt + 1);
   bytes.write(header, headerAt, "utf8");
   if (inline !== undefined) bytes.set(inline, headerAt + headerLength);
-  return writeEnvelope(envelope, bytes);
+  return writeEnvelope(envelope, bytes, message.nextOf === undefined ? 1 : 2);
 }
 
 /** Header fields that hold caller-supplied JSON, which is preserved as written. */
@@ -204,6 +210,7 @@ export function decodeMessage(name: string, stored: Uint8Array): StoredMessage {
     staged: header.t === undefined ? undefined : stagedOf(header.t),
     committedBy: header.o,
     diedAtMs: header.d,
+    nextOf: header.r,
   };
   if (!isConsistent(message)) throw new StoreFailure("corrupt", `${name}: fields contradict`);
   return { message, etag: header.w };

@@ -93,6 +93,8 @@ export interface Message {
   readonly committedBy?: string | undefined;
   /** When it became a dead letter; undefined while it lives. */
   readonly diedAtMs?: number | undefined;
+  /** The schedule whose next occurrence it is, until it is first delivered; see `schedules.ts`. */
+  readonly nextOf?: string | undefined;
 }
 
 /** A stored message. `etag` is the id of its last write; clients see it as `meta_etag`. */

@@ -25,6 +25,7 @@ import {
   toSeconds,
   ttlInSeconds,
 } from "../time/seconds.ts";
+import type { NextOccurrence } from "./cron.ts";
 import {
   describeMessage,
   instantMsMax,
@@ -88,12 +89,14 @@ export interface Lookups {
   /** Id of the previous message in its group, once that is known to be gone. */
   gonePredecessor?: string | undefined;
   payload?: ObjectStream | "lost";
+  /** For the next occurrence of a schedule: finds the one after it. */
+  cron?: NextOccurrence;
 }
 
 /** A lookup that is still needed; the transition runs again afterwards. */
 export interface MissingLookup {
   readonly kind: "missing";
-  readonly what: "transaction outcome" | "predecessor" | "payload";
+  readonly what: "transaction outcome" | "predecessor" | "payload" | "cron";
   readonly message: Message;
 }
 
@@ -146,6 +149,7 @@ export function deliver(
     lease,
     stateEtag: message.stateEtag ?? options.state?.etag,
     committedBy: isOwnAgain ? undefined : message.committedBy,
+    nextOf: undefined,
   };
   const result = { kind: "delivered", message: next, lease, etag: view.writeId } as const;
   return { kind: "put", next, result };

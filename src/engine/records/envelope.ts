@@ -12,13 +12,14 @@ import { refuseUnreadable, StoreFailure } from "../ports/store.ts";
 import type { Codec } from "./record-kind.ts";
 
 const bodyAt = 8;
-const formatVersion = 1;
 
 /** A kind's letter in the envelope, its noun in error messages, and its minimum length. */
 interface Envelope {
   readonly letter: string;
   readonly noun: string;
   readonly bytesMin?: number;
+  /** The newest format of the kind; default 1. */
+  readonly formatMax?: number;
 }
 
 /** Allocates a record's buffer outside Node's shared pool, because stores retain it. */
@@ -27,10 +28,10 @@ export function newRecord(length: number): Buffer {
 }
 
 /** Writes the header and checksum into the first bytes of an encoded record. */
-export function writeEnvelope({ letter }: Envelope, bytes: Buffer): Uint8Array {
+export function writeEnvelope({ letter }: Envelope, bytes: Buffer, format = 1): Uint8Array {
   bytes[0] = 0x4c;
   bytes[1] = letter.charCodeAt(0);
-  bytes[2] = formatVersion;
+  bytes[2] = format;
   bytes[3] = 0;
   bytes.writeUInt32LE(crc32(bytes.subarray(bodyAt)), 4);
   return bytes;
@@ -38,7 +39,7 @@ export function writeEnvelope({ letter }: Envelope, bytes: Buffer): Uint8Array {
 
 /** Verifies the envelope and returns the same bytes. @throws StoreFailure "corrupt" */
 export function checkEnvelope(name: string, envelope: Envelope, stored: Uint8Array): Buffer {
-  const { letter, noun, bytesMin = bodyAt } = envelope;
+  const { letter, noun, bytesMin = bodyAt, formatMax = 1 } = envelope;
   const bytes = Buffer.isBuffer(stored)
     ? stored
     : Buffer.from(stored.buffer, stored.byteOffset, stored.length);
@@ -46,8 +47,8 @@ export function checkEnvelope(name: string, envelope: Envelope, stored: Uint8Arr
     refuseUnreadable(bytes);
     throw new StoreFailure("corrupt", `${name}: not a ${noun} of lockd`);
   }
-  if (bytes[2] !== formatVersion) {
-    const known = `is unknown to this lockd (it knows ${formatVersion})`;
+  if (!bytes[2] || bytes[2] > formatMax) {
+    const known = `is unknown to this lockd (it knows ${formatMax})`;
     throw new StoreFailure("corrupt", `${name}: ${noun} format ${bytes[2]} ${known}`);
   }
   if (bytes.readUInt32LE(4) !== crc32(bytes.subarray(bodyAt))) {

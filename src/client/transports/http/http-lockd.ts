@@ -26,6 +26,7 @@ import { keepsCaseHeader, keyCalls, mutateCounters } from "../../../api/operatio
 import { haStatus } from "../../../api/operations/observation.ts";
 import { methodsOf, type Operation } from "../../../api/operations/operation.ts";
 import { revocationCalls } from "../../../api/operations/revocations.ts";
+import { scheduleCalls } from "../../../api/operations/schedules.ts";
 import { transactionMethodsOf } from "../../../api/operations/transactions.ts";
 import type { Queries } from "../../../api/queries.ts";
 import type { Transactions } from "../../../api/transactions.ts";
@@ -69,6 +70,7 @@ export class HttpLockd implements Lockd {
   readonly queries: Queries;
   readonly backups: Backups;
   readonly revocations: Lockd["revocations"];
+  readonly schedules: Lockd["schedules"];
   readonly #caller: RemoteCaller;
 
   /** Makes no request. @throws LockdConfigError */
@@ -82,6 +84,7 @@ export class HttpLockd implements Lockd {
     this.transactions = transactionMethodsOf(this.#caller.sendCall);
     this.cluster = methodsOf(clusterCalls, this.#caller.sendCall);
     this.revocations = methodsOf(revocationCalls, this.#caller.sendCall);
+    this.schedules = methodsOf(scheduleCalls, this.#caller.sendCall);
     this.islands = methodsOf(islandCalls, this.#caller.sendCall);
   }
 

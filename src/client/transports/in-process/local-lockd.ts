@@ -16,6 +16,7 @@ import { methodsOf } from "../../../api/operations/operation.ts";
 import { queryCalls } from "../../../api/operations/queries.ts";
 import { queueCalls } from "../../../api/operations/queues.ts";
 import { revocationCalls } from "../../../api/operations/revocations.ts";
+import { scheduleCalls } from "../../../api/operations/schedules.ts";
 import { transactionMethodsOf } from "../../../api/operations/transactions.ts";
 import type { DocumentRow, Queries, QueryDocuments } from "../../../api/queries.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, Queues } from "../../../api/queues.ts";
@@ -48,6 +49,7 @@ export class LocalLockd implements Lockd {
   readonly queries: Queries;
   readonly backups: Backups;
   readonly revocations: Lockd["revocations"];
+  readonly schedules: Lockd["schedules"];
   // The plain calls of `keyCalls`, which the constructor adds.
   declare readonly keepAlive: Lockd["keepAlive"];
   declare readonly release: Lockd["release"];
@@ -67,6 +69,7 @@ export class LocalLockd implements Lockd {
     this.transactions = transactionMethodsOf(caller.sendCall);
     this.cluster = methodsOf(clusterCalls, caller.sendCall);
     this.revocations = methodsOf(revocationCalls, caller.sendCall);
+    this.schedules = methodsOf(scheduleCalls, caller.sendCall);
     this.islands = methodsOf(islandCalls, caller.sendCall);
     this.observation = localObservation(caller);
     this.queries = localQueries(caller);
