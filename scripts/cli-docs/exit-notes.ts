@@ -136,6 +136,7 @@ const notesByCommand: Readonly<Record<string, Notes>> = {
   "tc:trust:remove": { 3: "there is no such entry" },
   encrypt: interrupted,
   "config:gen": { 4: fileExists },
+  "namespace:set:keys": { 4: "the namespace has a key whose meaning would change" },
   "namespace:set:query": { 4: "`--if-match` does not hold" },
   "index:flush": { 4: "too many flushes are running" },
   "queue:show": { 3: "there is no such message" },

@@ -71,7 +71,7 @@ export function keyTextCases(fixture: LockdFixture): void {
     const groups = ["ann@example.com: é", "ann@example.com: é", "Ann@example.com: é"];
     for (const [at, group] of groups.entries()) await queues.enqueue({ queue, group }, json(at));
     const request = { queue, owner: "w", waitSeconds: -1, pageSize: 3 };
-    const { deliveries } = await queues.dequeue(request);
+    const deliveries = await queues.dequeue(request);
     const payloads = await Promise.all(deliveries.map(({ payload }) => bytesOf(payload)));
     expect(payloads.map(String)).toEqual(["0", "2"]);
   });

@@ -2,6 +2,7 @@
 import { attachmentCases, uploadCases } from "./attachment-cases.ts";
 import { eligibilityCases } from "./eligibility-cases.ts";
 import { indexCases } from "./index-cases.ts";
+import { exactKeyCases, keyTextCases } from "./key-text-cases.ts";
 import { acquireCases, holdingCases } from "./lease-cases.ts";
 import { mutateCases, mutateRaceCases } from "./mutate-cases.ts";
 import { namesCases } from "./names-cases.ts";
@@ -10,6 +11,7 @@ import { namespaceCases, queryCases } from "./query-cases.ts";
 import { queryTxnCases } from "./query-txn-cases.ts";
 import { dequeueCases, enqueueCases, observerCases } from "./queue-delivery-cases.ts";
 import { handlerCases } from "./queue-handler-cases.ts";
+import { cancelCases, pauseCases } from "./queue-operator-cases.ts";
 import { deadLetterCases, settleCases } from "./queue-settle-cases.ts";
 import { extensionCases, stateCases, subscribeCases } from "./queue-state-cases.ts";
 import { scheduleCases } from "./schedule-cases.ts";
@@ -26,6 +28,8 @@ export const suites = {
   keys: [
     acquireCases,
     holdingCases,
+    keyTextCases,
+    exactKeyCases,
     updateCases,
     removalCases,
     fusedCases,
@@ -52,6 +56,8 @@ export const suites = {
     handlerCases,
     stateCases,
     extensionCases,
+    pauseCases,
+    cancelCases,
     scheduleCases,
   ],
   transactions: [

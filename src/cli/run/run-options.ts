@@ -8,7 +8,7 @@ import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/v
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "../../runner/fencing/deadlines.ts";
 import type { RunKey } from "../../runner/run/acquire-keys.ts";
 import { Flags, keyFlags, type ParsedFlags, postgresFlag } from "../flags.ts";
-import { splitKey } from "../txn/txn-input.ts";
+import { parseKey } from "../txn/txn-input.ts";
 import { waitFlags, waitSecondsOf } from "../wait-flags.ts";
 
 export const runFlags = {
@@ -25,7 +25,7 @@ export const runFlags = {
   }),
   also: Flags.string({
     multiple: true,
-    description: "hold [NAMESPACE:]KEY[@ISLAND] too; repeatable",
+    description: "hold [NAMESPACE:]KEY[@ISLAND] too; \\ escapes : and @; repeatable",
   }),
   islands: Flags.boolean({
     description: "one transaction over islands; implied by KEY@ISLAND",
@@ -126,7 +126,10 @@ export function runKeys(
   also: readonly string[],
   slotsText?: string,
 ): readonly RunKey[] {
-  const others = also.map((text) => alsoKey(text, main.namespace));
+  const others = also.map((text): RunKey => {
+    const { namespace = main.namespace, key, island } = parseKey(text, "--also");
+    return { namespace, key, islandName: island };
+  });
   if (slotsText === undefined) return [main, ...others];
   const slots = wholeWithin(slotsText, "--slots", 1, slotsMax);
   for (const other of others) {
@@ -135,15 +138,6 @@ export function runKeys(
     throw new UsageError(`--also ${other.key} is one of the slots of ${main.key}`);
   }
   return [{ ...main, slots }, ...others];
-}
-
-/** No key has an `@` in it, so the first one begins the name of an island. */
-function alsoKey(text: string, fallback: string | undefined): RunKey {
-  const [, name = "", island] = /^([^@]*)(?:@(.*))?$/s.exec(text) ?? [];
-  const { namespace = fallback, key } = splitKey(name);
-  const islandName = island?.trim();
-  if (key !== "" && namespace !== "" && islandName !== "") return { namespace, key, islandName };
-  throw new UsageError(`--also "${text}" must be [NAMESPACE:]KEY[@ISLAND]`);
 }
 
 /** Milliseconds for `--close-timeout`; the default also for 0. */

@@ -101,10 +101,3 @@ function splitUnescaped(text: string, separator: string): string[] {
   }
   return parts;
 }
-
-/** `NAMESPACE:KEY` or `KEY`. */
-export function splitKey(text: string): { namespace: string | undefined; key: string } {
-  const colon = text.indexOf(":");
-  if (colon === -1) return { namespace: undefined, key: text.trim() };
-  return { namespace: text.slice(0, colon).trim(), key: text.slice(colon + 1).trim() };
-}

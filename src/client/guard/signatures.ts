@@ -243,7 +243,7 @@ export const clientSignatures = {
   flushIndex: [namespace, ["options?", { mode: "text", ...call }]],
   getNamespaceConfig: [namespace, callParameter],
   updateNamespaceConfig: [
-    ["config", { preferredEngine: "text", fallbackEngine: "text" }],
+    ["config", { preferredEngine: "text", fallbackEngine: "text", keys: "text" }],
     ["options?", { ifMatch: "text", ...inNamespace }],
   ],
 } as const satisfies Signatures<library.LockdClient, keyof typeof leaseSignatures | Unchecked>;
@@ -251,7 +251,7 @@ export const clientSignatures = {
 /** Methods that return no promise, unless they are given a handler. */
 export const synchronousMethods = [
   ...["attachSession", "publicAttachments", "useNamespace", "subscribe", "watch", "queryAll"],
-  ...["deadLetters", "events", "retrieveAll"],
+  ...["deadLetters", "peek", "events", "retrieveAll"],
 ];
 
 const conditions = { ifEtag: "text", ifVersion: "any", ...call } as const;
@@ -329,6 +329,13 @@ const ids = ["ids", "object"] as const;
 
 export const queueAdminSignatures = {
   list: [namespaceParameter],
+  peek: [queue, namespaceParameter],
+  show: [queue, ["messageId", "text"], namespaceParameter],
+  cancel: [queue, ["messageId", "text"], namespaceParameter],
+  purgeMessages: [queue, ["options?", { dryRun: "flag", ...inNamespace }]],
+  pause: [queue, namespaceParameter],
+  resume: [queue, namespaceParameter],
+  setRate: [queue, ["rate", "text"], namespaceParameter],
   deadLetters: [queue, namespaceParameter],
   deadLetter: [queue, ["messageId", "text"], namespaceParameter],
   redrive: deadLetterParameters,

@@ -224,6 +224,17 @@ export interface DeadLetter
   readonly lastError?: unknown;
 }
 
+/** A message in its queue, as seen without taking it. */
+export interface QueuedMessage extends Omit<DeadLetter, "diedAt"> {
+  readonly state: protocol.MessageState;
+  readonly priority: number;
+  /** The end of its delay, or of its delivery. */
+  readonly notVisibleUntil: Date;
+  readonly group?: string;
+  /** The consumer that holds it. */
+  readonly owner?: string;
+}
+
 /** One dead letter, or all of a queue. */
 export type DeadLetterChoice = { messageId: string } | { all: true };
 
@@ -241,6 +252,33 @@ export interface NackOptions {
 export interface QueueAdmin {
   /** All queues with their counts, of one namespace or of all. */
   list(o?: InNamespace): AsyncIterable<QueueSummary>;
+  /** The messages of a queue, oldest first, without taking them. */
+  peek(queue: string, o?: InNamespace): AsyncIterable<QueuedMessage>;
+  /**
+   * One message with the first 256 KiB of its payload, without taking it.
+   * @throws LockdApiError with code message_not_found
+   */
+  show(
+    queue: string,
+    messageId: string,
+    o?: InNamespace,
+  ): Promise<QueuedMessage & { readonly payload: Uint8Array }>;
+  /**
+   * Deletes a message. The signal of a handler that works on it aborts at the next renewal, and its
+   * transaction is rolled back. @returns what the message was
+   * @throws LockdApiError with code message_not_found, txn_conflict or txn_prepared
+   */
+  cancel(queue: string, messageId: string, o?: InNamespace): Promise<protocol.MessageState>;
+  /** Deletes the ready and delayed messages for good. @returns how many @throws as redrive */
+  purgeMessages(
+    queue: string,
+    o?: Call<{ namespace?: string | undefined; dryRun?: boolean | undefined }>,
+  ): Promise<number>;
+  /** Stops deliveries until `resume`. Producers can still send. */
+  pause(queue: string, o?: InNamespace): Promise<void>;
+  resume(queue: string, o?: InNamespace): Promise<void>;
+  /** Limits the deliveries to all consumers together: `"100/m"`, `"5/10s"` or `"none"`. */
+  setRate(queue: string, rate: string, o?: InNamespace): Promise<void>;
   /**
    * Oldest first.
    * @throws LockdApiError with code store_corrupt after the last one, if any were damaged
@@ -257,7 +295,7 @@ export interface QueueAdmin {
    * @throws LockdApiError with code store_corrupt at the end, if any were damaged
    */
   redrive(queue: string, choice: DeadLetterChoice, o?: InNamespace): Promise<number>;
-  /** Deletes for good. @returns how many @throws as redrive */
+  /** Deletes dead letters for good. @returns how many @throws as redrive */
   purge(queue: string, choice: DeadLetterChoice, o?: InNamespace): Promise<number>;
   /** Settles a delivery by its ids. */
   ack(ids: MessageIds, o?: Call<{ stateEtag?: string | undefined }>): Promise<void>;

@@ -2,10 +2,10 @@
 import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/keys.ts";
-import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
+import { keyName, lockOrderName, normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { acquireLease } from "../acquire.ts";
+import { acquireLease, isKeyOf } from "../acquire.ts";
 import { anySignal, callOptions } from "../call-options.ts";
 import type { Call, CallOptions } from "../call-types.ts";
 import { checkOptions } from "../guard/argument-checks.ts";
@@ -45,6 +45,8 @@ export class TransactionPart implements TransactionCalls {
   member: ClusterMember | undefined;
   readonly #context: TransactionContext;
   readonly #taken = new Map<string, Promise<TransactionSession>>();
+  /** By folded name, the names in `#taken` that differ only in case. */
+  readonly #spellings = new Map<string, string[]>();
   readonly #granted = new Map<string, TransactionSession>();
   /** Keys whose acquire has an unknown outcome, so that they may be held. */
   readonly #unconfirmed = new Map<string, KeyRequest>();
@@ -68,7 +70,7 @@ export class TransactionPart implements TransactionCalls {
 
   readonly acquireAll: TransactionCalls["acquireAll"] = async (keys, o) => {
     const requested = keys.map((key) => this.#requestOf(key, o));
-    const byName = new Map(requested.map((request) => [nameOf(request), request]));
+    const byName = new Map(requested.map((request) => [lockOrderName(request), request]));
     const sorted = [...byName].sort(([a], [b]) => (a < b ? -1 : 1));
     const fresh: string[] = [];
     const found = new Map<string, TransactionKey>();
@@ -82,7 +84,7 @@ export class TransactionPart implements TransactionCalls {
       throw error;
     }
     // The compiler cannot see that `map` keeps the length of a tuple.
-    return requested.map((request) => found.get(nameOf(request))) as never;
+    return requested.map((request) => found.get(lockOrderName(request))) as never;
   };
 
   readonly dequeue: TransactionCalls["dequeue"] = async (queue, o) =>
@@ -120,7 +122,7 @@ export class TransactionPart implements TransactionCalls {
       member: this.member,
       leases: [...this.#granted.values()].map(({ lease }) => lease),
       others: [
-        ...[...this.#unconfirmed.values()].map(participantOf),
+        ...[...this.#unconfirmed.values()].flatMap(participantsOf),
         ...this.messages.participants(),
       ],
       settlements: this.messages.settlements(state),
@@ -170,10 +172,16 @@ export class TransactionPart implements TransactionCalls {
   }
 
   #take(request: KeyRequest, call: CallOptions): Promise<TransactionSession> {
-    const name = nameOf(request);
+    const name = lockOrderName(request);
     const known = this.#taken.get(name);
     if (known !== undefined) return known;
-    const taking = this.#acquire(name, request, call);
+    const alike = this.#spellings.get(keyName(request)) ?? [];
+    this.#spellings.set(keyName(request), [...alike.filter((one) => one !== name), name]);
+    const others = alike.flatMap((one) => this.#taken.get(one) ?? []);
+    const taking =
+      others.length === 0
+        ? this.#acquire(name, request, call)
+        : this.#acquireUnlessHeld(others, request, call);
     this.#taken.set(name, taking);
     taking.catch((error) => {
       this.#taken.delete(name);
@@ -187,6 +195,22 @@ export class TransactionPart implements TransactionCalls {
       }
     });
     return taking;
+  }
+
+  /** In a folding namespace, one of the `others` is this key already. */
+  async #acquireUnlessHeld(
+    others: readonly Promise<TransactionSession>[],
+    request: KeyRequest,
+    call: CallOptions,
+  ): Promise<TransactionSession> {
+    for (const other of others) {
+      const session = await other.catch(() => undefined);
+      if (session === undefined) continue;
+      if (await isKeyOf(session.lease, request.key, session.lease.carrierCall(call)))
+        return session;
+      break;
+    }
+    return this.#acquire(lockOrderName(request), request, call);
   }
 
   async #acquire(
@@ -261,17 +285,11 @@ export class TransactionPart implements TransactionCalls {
   }
 }
 
-function participantOf(request: { readonly namespace: string; readonly key: string }) {
-  return {
-    namespace: normalizeNamespace(request.namespace, request.namespace),
-    key: normalizeKey(request.key),
-  };
-}
-
-/** The sort key of the global lock order; the separator sorts before any character of a name. */
-function nameOf(request: KeyRequest): string {
-  const { namespace, key } = participantOf(request);
-  return `${namespace}\n${key}`;
+/** The key in both spellings, because only the store knows which of them it has granted. */
+function participantsOf(request: KeyRequest) {
+  const namespace = normalizeNamespace(request.namespace, request.namespace);
+  const keys = new Set([normalizeKey(request.key), normalizeKey(request.key, true)]);
+  return [...keys].map((key) => ({ namespace, key }));
 }
 
 /** A key of a transaction; only the transaction can release it. */

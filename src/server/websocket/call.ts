@@ -1,4 +1,5 @@
 /** One call that arrived over a WebSocket; also the call context that the engine gets. */
+
 import type { IncomingMessage } from "node:http";
 import { type Caller, permissionsFor } from "../../api/access.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
@@ -7,6 +8,7 @@ import { printJson } from "../../api/json-text.ts";
 import type { AnswerReader } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type AnyFields, type Json, writeFields } from "../../api/operations/fields.ts";
+import { keepsCaseHeader } from "../../api/operations/keys.ts";
 import {
   type MessageContext,
   packetBodyBytesMax,
@@ -66,6 +68,10 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
     // Read for each call: a connection's rights change when certificates are reloaded.
     this.caller = router.callerOf(request);
     this.#window = Number.isSafeInteger(context.window) ? Number(context.window) : windowDefault;
+  }
+
+  get keepsCase(): boolean {
+    return keepsCaseHeader in this.#deps.request.headers;
   }
 
   /** Created lazily, because most calls finish without waiting. */

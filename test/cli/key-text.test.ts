@@ -1,0 +1,31 @@
+import { expect, test } from "vitest";
+import type { AcquireResult } from "../../src/api/keys.ts";
+import { leaseEntry, leaseOf } from "../../src/cli/lease/listed-leases.ts";
+import { runKeys } from "../../src/cli/run/run-options.ts";
+import { participantsInput } from "../../src/cli/txn/txn-input.ts";
+
+test.each([
+  ["user:123", "user", "123", undefined],
+  ["user\\:123", "own", "user:123", undefined],
+  ["mail:ann\\@example.com@east", "mail", "ann@example.com", "east"],
+  ["n:a:b", "n", "a:b", undefined],
+  ["a\\\\@east", "own", "a\\", "east"],
+  ["dir\\file\\,1", "own", "dir\\file,1", undefined],
+])("--also and --participant read %s alike", (text, namespace, key, island) => {
+  const [, also] = runKeys({ namespace: "own", key: "main" }, [text]);
+  expect(also).toEqual({ namespace, key, islandName: island });
+  expect(participantsInput({ namespace: "own", participant: [`${text}, last`] })).toEqual([
+    { namespace, key, backendHash: island },
+    { namespace: "own", key: "last" },
+  ]);
+});
+
+test("the list of leases in the environment keeps any key apart from its neighbours", () => {
+  const keys = ["a", "a:b", "a b", "a%20b", "A"];
+  const entries = keys.map((key, at) =>
+    leaseEntry({ namespace: "default", key, leaseId: `l${at}`, fencingToken: 1 } as AcquireResult),
+  );
+  const env = { LOCKD_CLIENT_LEASES: entries.join(" ") };
+  expect(keys.map((key) => leaseOf({ key }, env)?.leaseId)).toEqual(["l0", "l1", "l2", "l3", "l4"]);
+  expect(leaseOf({ key: "A:B" }, env)?.leaseId).toBe("l1");
+});
