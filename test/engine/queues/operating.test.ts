@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { pagesOf } from "../../../src/api/call.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
+import { pause } from "../../../src/engine/ports/clock.ts";
 import { configMaxAgeMs } from "../../../src/engine/queues/queue-config.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
@@ -173,7 +174,7 @@ test.each([true, false])(
       for (;;) {
         const delivery = await take(engine, { waitSeconds: 20 });
         delivered.push(delivery.messageId);
-        await clock.sleep(pauseMs);
+        await pause(clock, pauseMs);
         const ack = await engine.queues.ack(identityOf(delivery)).catch(() => undefined);
         if (ack !== undefined) acked.add(delivery.messageId);
       }
