@@ -31,6 +31,7 @@ export type QueueVerb =
   | "peek"
   | "cancel"
   | "purgeMessages"
+  | "schedule"
   | "joint";
 
 export interface QueueCall {

@@ -4,13 +4,14 @@ import { mutantTests } from "../mutant-tests.ts";
 import { recordMutants } from "../record-mutants.ts";
 import { queueMutants } from "./mutants.ts";
 import { queueScenarioOf } from "./scenario.ts";
+import { scheduleMutants } from "./schedules.ts";
 import { runQueueScenario } from "./world.ts";
 
 const budget = 400;
 const first = 40_000;
 
 test("the same seed gives the same trace", async () => {
-  for (const seed of [3, 8]) {
+  for (const seed of [3, 14]) {
     const one = await runQueueScenario(queueScenarioOf(seed));
     const other = await runQueueScenario(queueScenarioOf(seed));
     expect(one.traceHash).toBe(other.traceHash);
@@ -19,7 +20,7 @@ test("the same seed gives the same trace", async () => {
 });
 
 mutantTests({
-  mutants: [...queueMutants, ...recordMutants],
+  mutants: [...queueMutants, ...scheduleMutants, ...recordMutants],
   first,
   budget,
   hints: { "priority is forgotten": 40_070, "lives too long": 40_016 },

@@ -15,6 +15,7 @@ import { QueueHistory } from "./history.ts";
 import { QueueLedger } from "./ledger.ts";
 import { Operator } from "./operator.ts";
 import { hasNoServerFaults, type QueueScenario } from "./scenario.ts";
+import { runSchedules } from "./schedules.ts";
 import { StreamWatch } from "./stream-watch.ts";
 import { Subscriber } from "./subscriber.ts";
 import type { ClientDependencies } from "./worker.ts";
@@ -33,6 +34,9 @@ export interface QueueReport {
 /** Virtual milliseconds for the clients' work, then for hung calls to end. */
 const workMsMax = 30 * 60_000;
 const settleMs = 90_000;
+
+/** One seed in this many also runs schedules, which need many minutes of virtual time. */
+const scheduleSeedsEvery = 7;
 
 export interface QueueOptions {
   readonly mutant?: Mutant;
@@ -142,7 +146,15 @@ export async function runQueueScenario(
     const world = new QueueWorld(scenario, options);
     await world.work();
     await world.settle();
-    return world.report();
+    const report = world.report();
+    if (scenario.seed % scheduleSeedsEvery !== 0) return report;
+    const timed = await runSchedules(scenario, options);
+    return {
+      ...report,
+      violations: [...report.violations, ...timed.violations],
+      traceHash: report.traceHash + timed.traceHash,
+      trace: [...report.trace, ...timed.trace],
+    };
   } finally {
     uninstall?.();
   }
