@@ -3,7 +3,7 @@
  * skipped.
  *
  * node bench/peers.ts [ROW...] [--seconds 2] [--warm-up 5] [--rounds 3] [--jobs 64]
- *   [--only NAME,...] [--documents 100000]
+ *   [--only NAME,...] [--messages 30000] [--documents 100000]
  *
  * The rows, and the names of their contenders, are in peers/rows.ts. Needs `npm run build`.
  */
@@ -18,6 +18,7 @@ const { values, positionals } = parseArgs({
     "warm-up": { type: "string", default: "5" },
     rounds: { type: "string", default: "3" },
     jobs: { type: "string", default: "64" },
+    messages: { type: "string", default: "30000" },
     documents: { type: "string", default: "100000" },
     only: { type: "string" },
   },
@@ -37,6 +38,7 @@ const settings: Settings = {
   seconds: positive("seconds"),
   warmUpSeconds: positive("warm-up"),
   rounds: positive("rounds"),
+  messages: positive("messages"),
   documents: positive("documents"),
   only: values.only?.split(","),
 };

@@ -8,6 +8,7 @@ export interface Figures {
   /** CPU of one cycle, all threads. */
   readonly serverMicros?: number;
   readonly loadMicros?: number;
+  readonly totalMicros?: number;
 }
 
 /** By contender. Those that are not installed or not wanted are absent. */
@@ -19,6 +20,8 @@ export interface Settings {
   readonly seconds: number;
   readonly warmUpSeconds: number;
   readonly rounds: number;
+  /** In a backlog of jobs. */
+  readonly messages: number;
   /** In the index. */
   readonly documents: number;
   /** Contenders; undefined for all. */
@@ -63,6 +66,7 @@ export function figureLines(row: Row, rounds: readonly Round[]): string[][] {
     value: row.unit,
     serverMicros: "server µs a cycle",
     loadMicros: "load µs a cycle",
+    totalMicros: "all µs a cycle",
   };
   const names = Object.keys(rounds[0] ?? {});
   const cell = (name: string, column: keyof Figures): string =>

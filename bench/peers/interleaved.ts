@@ -15,16 +15,16 @@ export type Contender = readonly [
 
 /** Cycles a second of a load from a fresh process. */
 export function rateOf(cycle: CycleName): Contender[1] {
-  return async (server, { connections, seconds, warmUpSeconds }) => {
-    const result = await loadInChild(server, { cycle, connections, seconds, warmUpSeconds });
+  return async (server, settings) => {
+    const result = await loadInChild(server, { ...settings, cycle });
     assert(result.cyclesPerSecond > 0, `${cycle} finished no cycle`);
-    const isOverHttp = result.httpRequests > 0.01;
+    // A new client's first calls go over HTTP, which shows in a short backlog.
+    const firstCalls = (2 * settings.connections) / settings.messages;
+    const isOverHttp = result.httpRequests > Math.max(0.01, firstCalls);
     assert.equal(isOverHttp, cycle === "libraryOverHttp", `${cycle} used the other transport`);
-    return {
-      value: result.cyclesPerSecond,
-      serverMicros: result.cpuMicros,
-      loadMicros: result.loadCpuMicros,
-    };
+    const { cyclesPerSecond: value, cpuMicros: serverMicros, loadCpuMicros: loadMicros } = result;
+    if (server.pid === process.pid) return { value, totalMicros: loadMicros };
+    return { value, serverMicros, loadMicros, totalMicros: serverMicros + loadMicros };
   };
 }
 
@@ -39,7 +39,10 @@ export function cpuOf(cycle: CycleName, calls: number): Contender[1] {
 /**
  * Each service is started once and runs for all rounds, so that it is as warm as a server in use.
  */
-export function interleaved(contenders: Readonly<Record<string, Contender>>): Row["measure"] {
+export function interleaved(
+  contenders: Readonly<Record<string, Contender>>,
+  hasLibrary = (name: string) => name.startsWith("library"),
+): Row["measure"] {
   return async (settings) => {
     const wanted = Object.entries(contenders).filter(
       ([name]) => settings.only?.includes(name) ?? true,
@@ -54,8 +57,8 @@ export function interleaved(contenders: Readonly<Record<string, Contender>>): Ro
       const round: Record<string, Figures> = {};
       for (const [name, [service, load]] of wanted) {
         const server = servers.get(service);
-        // Once the servers are warm, only the library has much code to compile.
-        const isCold = rounds.length === 0 || name.startsWith("library");
+        // Once the servers are warm, only a library has much code to compile.
+        const isCold = rounds.length === 0 || hasLibrary(name);
         const warmUpSeconds = settings.warmUpSeconds / (isCold ? 1 : 4);
         if (server !== undefined) round[name] = await load(server, { ...settings, warmUpSeconds });
       }

@@ -1,5 +1,6 @@
 /** What programs do with the library as it is built, through its public exports only. */
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import type { LockdClient } from "lockd";
 import { pad } from "../support/cycles.ts";
 import type { Workload } from "../support/load.ts";
@@ -9,18 +10,19 @@ interface Counter {
 }
 
 /** A failure that the library only logs must end the measurement, too. */
-function fail(...said: readonly unknown[]): void {
+export function fail(...said: readonly unknown[]): void {
   process.nextTick(() => assert.fail(`the library reported ${JSON.stringify(said)}`));
 }
 
-/** Imported when used, so that the baselines' processes do not load the library. */
-async function clientOf(url: string, wire?: "never"): Promise<LockdClient> {
-  const { createClient } = await import("lockd");
-  return createClient({
-    endpoints: url,
-    logger: { debug() {}, warn: fail },
-    ...(wire && { wire }),
-  });
+/**
+ * A client of a server, or lockd embedded on a new store below a `disk://` URL. The library is
+ * imported when used, so that the baselines' processes do not load it.
+ */
+export async function clientOf(url: string, wire?: "never"): Promise<LockdClient> {
+  const { createClient, openLockd } = await import("lockd");
+  const logger = { debug() {}, warn: fail };
+  if (url.startsWith("disk:")) return openLockd({ store: `${url}/${randomUUID()}`, logger });
+  return createClient({ endpoints: url, logger, ...(wire && { wire }) });
 }
 
 /** Counts up a key under its lease. Each round reads what the one before has committed. */

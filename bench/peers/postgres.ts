@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
-import { chownSync, globSync, readFileSync, writeFileSync } from "node:fs";
+import { chownSync, globSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import {
   cpuMicrosOf,
@@ -44,18 +44,6 @@ function account(): { readonly uid: number; readonly gid: number } {
   const name = process.getuid?.() === 0 ? ["postgres"] : [];
   const id = (flag: string): number => Number(execFileSync("id", [flag, ...name]));
   return { uid: id("-u"), gid: id("-g") };
-}
-
-/** With that of its backends, running or ended. */
-function cpuOfAll(pid: number): number {
-  const { own, children } = cpuMicrosOf(pid);
-  const running = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").match(/\d+/g) ?? [];
-  try {
-    return running.reduce((sum, child) => sum + cpuMicrosOf(Number(child)).own, own + children);
-  } catch {
-    // A backend has just ended, and now counts among the children.
-    return cpuOfAll(pid);
-  }
 }
 
 let running: ReturnType<Service> | undefined;
@@ -98,7 +86,7 @@ async function startPostgres(): ReturnType<Service> {
     running = undefined;
     return server.stop();
   };
-  return { ...server, cpuMicros: () => cpuOfAll(server.pid), stop };
+  return { ...server, stop };
 }
 
 /** The rate is pgbench's own, without connecting; the CPU includes it. */

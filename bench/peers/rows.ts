@@ -1,17 +1,61 @@
 /** What is compared with what, and the targets. */
 import { heldMemory } from "../support/held-memory.ts";
 import { indexedEquality } from "../support/indexed-documents.ts";
+import type { CycleName } from "../support/named-cycles.ts";
 import { startTimes } from "../support/start-times.ts";
 import type { Round, Row } from "./comparison.ts";
-import { cpuOf, interleaved, rateOf } from "./interleaved.ts";
+import { type Contender, cpuOf, interleaved, rateOf } from "./interleaved.ts";
+import { withPackages } from "./packages.ts";
 import { lockdOnPostgres, pgbench, postgres } from "./postgres.ts";
-import { beanstalkd, echo, etcd, lockd, redis } from "./services.ts";
+import { beanstalkd, echo, embedded, etcd, lockd, redis } from "./services.ts";
 
 function roundOf(values: Readonly<Record<string, number>>): Round {
   return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, { value }]));
 }
 
+const [redisForPackages, postgresForPackages] = [withPackages(redis), withPackages(postgres)];
+
+/** lockd, served and embedded, against other libraries. The target is a ratio to the first one. */
+function everyday(own: CycleName, atLeast: number, peers: Readonly<Record<string, Contender>>) {
+  const ours = { served: [lockd, rateOf(own)], embedded: [embedded, rateOf(own)] } as const;
+  return {
+    measure: interleaved({ ...ours, ...peers }, () => true),
+    comparisons: Object.keys(peers).flatMap((to, at) =>
+      Object.keys(ours).map((of) => ({ of, to, ...(at === 0 && { atLeast }) })),
+    ),
+  };
+}
+
 export const rows: Readonly<Record<string, Row>> = {
+  "with-lease": {
+    title: "withLease, loadOr, save; redlock with GET and SET",
+    unit: "cycles/s",
+    ...everyday("withLease", 1, { redlock: [redisForPackages, rateOf("redlock")] }),
+  },
+  "one-job": {
+    title: "one job, from its enqueue to its handler",
+    unit: "jobs/s",
+    ...everyday("lockdOneJob", 2, {
+      bullmq: [redisForPackages, rateOf("bullMqOneJob")],
+      "graphile-worker": [postgresForPackages, rateOf("graphileOneJob")],
+    }),
+  },
+  "add-jobs": {
+    title: "add a backlog of jobs, in batches of 1,000",
+    unit: "jobs/s",
+    ...everyday("lockdAdd", 1.5, {
+      "graphile-worker": [postgresForPackages, rateOf("graphileAdd")],
+      bullmq: [redisForPackages, rateOf("bullMqAdd")],
+    }),
+  },
+  "work-off": {
+    title: "work off a backlog of jobs; graphile-worker with its batching",
+    unit: "jobs/s",
+    ...everyday("lockdWorkOff", 1, {
+      "graphile-worker": [postgresForPackages, rateOf("graphileWorkOff")],
+      bullmq: [redisForPackages, rateOf("bullMqWorkOff")],
+    }),
+  },
   "lock-one": {
     title: "lock cycle in two calls, all jobs on one client; Redis has a connection a job",
     unit: "cycles/s",

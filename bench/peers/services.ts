@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import {
   type Measured,
   measured,
+  measuredAt,
   owned,
   scratchDirectory,
   startLockd,
@@ -63,6 +64,12 @@ function installed(
 }
 
 export const lockd: Service = () => startLockd(`disk://${scratchDirectory()}`);
+
+/** No server: the load opens a store in this directory, and does all the work itself. */
+export const embedded: Service = async () => ({
+  ...measuredAt(process.pid, `disk://${scratchDirectory()}`),
+  stop: async () => {},
+});
 
 export const echo: Service = () =>
   startProgram(path.join(import.meta.dirname, "../support/echo-server.ts"), []);

@@ -10,7 +10,7 @@ import { text } from "node:stream/consumers";
 export interface Measured {
   readonly url: string;
   readonly pid: number;
-  /** User and system time of all its threads so far, in microseconds. */
+  /** User and system time of all its threads and child processes so far, in microseconds. */
   cpuMicros(): number;
   /** Resident memory in MiB. */
   rssMegabytes(): number;
@@ -29,12 +29,24 @@ export function cpuMicrosOf(pid: number): { readonly own: number; readonly child
   return { own: micros(11), children: micros(13) };
 }
 
+/** With that of its child processes, running or ended. */
+function cpuOfAll(pid: number): number {
+  const { own, children } = cpuMicrosOf(pid);
+  const running = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").match(/\d+/g) ?? [];
+  try {
+    return running.reduce((sum, child) => sum + cpuMicrosOf(Number(child)).own, own + children);
+  } catch {
+    // A child has just ended, and now counts among the children.
+    return cpuOfAll(pid);
+  }
+}
+
 /** A server that somebody else has started. */
 export function measuredAt(pid: number, url: string): Omit<Measured, "stop"> {
   return {
     url,
     pid,
-    cpuMicros: () => cpuMicrosOf(pid).own,
+    cpuMicros: () => cpuOfAll(pid),
     rssMegabytes: () => {
       const status = readFileSync(`/proc/${pid}/status`, "utf8");
       return Number(/VmRSS:\s+(\d+)/.exec(status)?.[1]) / 1024;

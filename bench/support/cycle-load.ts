@@ -5,11 +5,10 @@
  * Prints the result as JSON.
  */
 import { measuredAt } from "./children.ts";
-import { drive } from "./load.ts";
 import type { NamedLoad } from "./load-in-child.ts";
-import { namedCycles } from "./named-cycles.ts";
+import { driveNamed } from "./named-cycles.ts";
 
 const [pid, url = "", optionsJson = ""] = process.argv.slice(2);
 const options = JSON.parse(optionsJson) as NamedLoad;
 const server = measuredAt(Number(pid), url);
-console.log(JSON.stringify(await drive(server, namedCycles[options.cycle], options)));
+console.log(JSON.stringify(await driveNamed(server, options.cycle, options)));

@@ -22,6 +22,8 @@ export interface LoadOptions {
   readonly seconds: number;
   /** Default: a third of `seconds`. */
   readonly warmUpSeconds?: number;
+  /** The size of a backlog. */
+  readonly messages?: number;
 }
 
 /**
@@ -34,6 +36,12 @@ export interface Lanes {
 }
 
 export type Workload = (url: string, lanes: number) => Lanes | Promise<Lanes>;
+
+/** Prepares a fixed amount of work. Only `run` is measured; `finish` checks what is left. */
+export type Backlog = (
+  url: string,
+  options: { readonly name: string; readonly lanes: number; readonly count: number },
+) => Promise<{ run(): Promise<void>; finish(): Promise<void> }>;
 
 /** A cycle on one keep-alive connection for each lane. */
 export function overHttp(cycle: Cycle): Workload {
@@ -56,22 +64,57 @@ export function load(
   return drive(server, overHttp(options.cycle), options);
 }
 
-/** Runs a workload for a while, after a warm-up. */
-export async function drive(
-  server: Pick<Measured, "url" | "cpuMicros">,
-  workload: Workload,
-  { connections, seconds, warmUpSeconds = seconds / 3 }: LoadOptions,
-): Promise<LoadResult> {
+/** Reads the time, the CPU of both sides, and the requests by Node's HTTP clients. */
+function countersOf(server: Pick<Measured, "cpuMicros">) {
   let requests = 0;
   for (const channel of ["undici:request:create", "http.client.request.start"]) {
     subscribe(channel, () => {
       requests += 1;
     });
   }
-  const counters = () => {
+  return () => {
     const { user, system } = process.cpuUsage();
     return { ms: performance.now(), server: server.cpuMicros(), load: user + system, requests };
   };
+}
+
+type Counters = ReturnType<ReturnType<typeof countersOf>>;
+
+function perCycle(before: Counters, after: Counters, count: number) {
+  return {
+    cyclesPerSecond: (count * 1000) / (after.ms - before.ms),
+    cpuMicros: (after.server - before.server) / count,
+    loadCpuMicros: (after.load - before.load) / count,
+    httpRequests: (after.requests - before.requests) / count,
+  };
+}
+
+/** Runs a backlog twice: the first time is the warm-up. Its items count as cycles. */
+export async function driveBacklog(
+  server: Pick<Measured, "url" | "cpuMicros">,
+  backlog: Backlog,
+  { connections: lanes, messages: count = 30_000 }: LoadOptions,
+): Promise<LoadResult> {
+  const counters = countersOf(server);
+  const pass = async (name: string) => {
+    const work = await backlog(server.url, { name: `${name}-${process.pid}`, lanes, count });
+    const before = counters();
+    await work.run();
+    const result = perCycle(before, counters(), count);
+    await work.finish();
+    return result;
+  };
+  await pass("warm-up");
+  return { ...(await pass("bench")), p50: 0, p99: 0 };
+}
+
+/** Runs a workload for a while, after a warm-up. */
+export async function drive(
+  server: Pick<Measured, "url" | "cpuMicros">,
+  workload: Workload,
+  { connections, seconds, warmUpSeconds = seconds / 3 }: LoadOptions,
+): Promise<LoadResult> {
+  const counters = countersOf(server);
   const lanes = await workload(server.url, connections);
   let phase: "warm-up" | "measuring" | "over" = "warm-up";
   const times: number[] = [];
@@ -94,10 +137,7 @@ export async function drive(
   await lanes.finish();
   const count = times.sort((a, b) => a - b).length;
   return {
-    cyclesPerSecond: (count * 1000) / (after.ms - before.ms),
-    cpuMicros: (after.server - before.server) / count,
-    loadCpuMicros: (after.load - before.load) / count,
-    httpRequests: (after.requests - before.requests) / count,
+    ...perCycle(before, after, count),
     p50: times[Math.floor(count / 2)] ?? 0,
     p99: times[Math.floor(count * 0.99)] ?? 0,
   };

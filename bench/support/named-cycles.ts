@@ -1,10 +1,12 @@
 /** The cycles by name, so that a child process can be given one as an argument. */
 import { systemRandom } from "../../src/platform/random.ts";
+import { backlogs, everydayLoads } from "../peers/everyday-loads.ts";
 import { libraryLoads } from "../peers/library-loads.ts";
 import { peerLoads } from "../peers/peer-loads.ts";
 import { webSocketLoads } from "../peers/websocket-loads.ts";
+import type { Measured } from "./children.ts";
 import { type Cycle, commit, commitBoth, publicGet, threeCalls, twoCalls } from "./cycles.ts";
-import { overHttp } from "./load.ts";
+import { drive, driveBacklog, type LoadOptions, overHttp } from "./load.ts";
 
 const random = systemRandom();
 const state = JSON.stringify({ balance: 100, note: "x".repeat(100) });
@@ -26,9 +28,19 @@ export const namedCycles = {
   publicGet: overHttp(publicGet),
   apart: overHttp(apart),
   jointly: overHttp(jointly),
+  ...everydayLoads,
   ...libraryLoads,
   ...webSocketLoads,
   ...peerLoads,
 } as const;
 
-export type CycleName = keyof typeof namedCycles;
+export type CycleName = keyof typeof namedCycles | keyof typeof backlogs;
+
+function isBacklog(name: CycleName): name is keyof typeof backlogs {
+  return name in backlogs;
+}
+
+export function driveNamed(server: Omit<Measured, "stop">, name: CycleName, options: LoadOptions) {
+  if (isBacklog(name)) return driveBacklog(server, backlogs[name], options);
+  return drive(server, namedCycles[name], options);
+}

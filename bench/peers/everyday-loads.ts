@@ -1,0 +1,139 @@
+/** The four things that programs do most, with lockd and with the libraries they could use instead. */
+import assert from "node:assert/strict";
+import { pad } from "../support/cycles.ts";
+import type { Backlog, Workload } from "../support/load.ts";
+import {
+  bullMqQueue,
+  graphileQueue,
+  type JobQueue,
+  lockdQueue,
+  type OpenQueue,
+} from "./job-queues.ts";
+import { clientOf } from "./library-loads.ts";
+import { peerPackage } from "./packages.ts";
+
+const batchSize = 1_000;
+
+const withLease: Workload = async (url, lanes) => {
+  const client = await clientOf(url);
+  return {
+    cycles: Array.from({ length: lanes }, (_, lane) => (round) => {
+      return client.withLease(`bench/${process.pid}/${lane}`, async (lease) => {
+        const { n } = await lease.loadOr({ n: 0, pad });
+        assert.equal(n, round);
+        await lease.save({ n: n + 1, pad });
+      });
+    }),
+    finish: () => client.close(),
+  };
+};
+
+interface Redis {
+  get(key: string): Promise<string | null>;
+  set(key: string, value: string): Promise<unknown>;
+  disconnect(): void;
+}
+
+type Redlock = new (
+  clients: readonly Redis[],
+) => { lock(key: string, ttlMs: number): Promise<{ unlock(): Promise<void> }> };
+
+const redlock: Workload = (url, lanes) => {
+  const { Redis } = peerPackage<{ Redis: new (url: string) => Redis }>("ioredis");
+  const redis = new Redis(url.replace("http:", "redis:"));
+  const locks = new (peerPackage<Redlock>("redlock"))([redis]);
+  return {
+    cycles: Array.from({ length: lanes }, (_, lane) => async (round) => {
+      const key = `bench/${process.pid}/${lane}`;
+      const lock = await locks.lock(`locks:${key}`, 30_000);
+      const { n } = JSON.parse((await redis.get(key)) ?? '{"n":0}') as { n: number };
+      assert.equal(n, round);
+      await redis.set(key, JSON.stringify({ n: n + 1, pad }));
+      await lock.unlock();
+    }),
+    finish: () => redis.disconnect(),
+  };
+};
+
+/** Each lane adds a job, and goes on when a handler has got it. */
+function oneJob(open: OpenQueue): Workload {
+  return async (url, lanes) => {
+    const queue = await open(url, `bench-${process.pid}`, lanes);
+    const waiting = new Map<number, () => void>();
+    const stop = await queue.work(({ n }) => {
+      const handled = waiting.get(n);
+      assert(handled !== undefined && waiting.delete(n), "a job came twice");
+      handled();
+    });
+    let sent = 0;
+    const cycle = async (): Promise<void> => {
+      sent += 1;
+      const handled = new Promise<void>((resolve) => waiting.set(sent, resolve));
+      await queue.add({ n: sent, pad });
+      await handled;
+    };
+    return {
+      cycles: Array.from({ length: lanes }, () => cycle),
+      finish: async () => {
+        await stop();
+        await closeWith(queue, 0);
+      },
+    };
+  };
+}
+
+async function closeWith(queue: JobQueue, count: number): Promise<void> {
+  assert.equal(await queue.count(), count, "jobs in the queue");
+  await queue.close();
+}
+
+async function fill(queue: JobQueue, count: number): Promise<void> {
+  for (let first = 0; first < count; first += batchSize) {
+    const length = Math.min(batchSize, count - first);
+    await queue.addMany(Array.from({ length }, (_, at) => ({ n: first + at, pad })));
+  }
+}
+
+function addJobs(open: OpenQueue): Backlog {
+  return async (url, { name, lanes, count }) => {
+    const queue = await open(url, name, lanes);
+    return { run: () => fill(queue, count), finish: () => closeWith(queue, count) };
+  };
+}
+
+/** From the start of the workers until they have stopped, with every ack confirmed. */
+function workOff(open: OpenQueue): Backlog {
+  return async (url, { name, lanes, count }) => {
+    const queue = await open(url, name, lanes);
+    await fill(queue, count);
+    assert.equal(await queue.count(), count);
+    const run = async (): Promise<void> => {
+      const seen = new Set<number>();
+      const all = Promise.withResolvers<void>();
+      const stop = await queue.work(({ n }) => {
+        assert(!seen.has(n), "a job came twice");
+        if (seen.add(n).size === count) all.resolve();
+      });
+      await all.promise;
+      await stop();
+    };
+    return { run, finish: () => closeWith(queue, 0) };
+  };
+}
+
+export const everydayLoads = {
+  withLease,
+  redlock,
+  lockdOneJob: oneJob(lockdQueue),
+  bullMqOneJob: oneJob(bullMqQueue),
+  graphileOneJob: oneJob(graphileQueue("default")),
+} as const;
+
+export const backlogs = {
+  lockdAdd: addJobs(lockdQueue),
+  bullMqAdd: addJobs(bullMqQueue),
+  graphileAdd: addJobs(graphileQueue("default")),
+  lockdWorkOff: workOff(lockdQueue),
+  bullMqWorkOff: workOff(bullMqQueue),
+  graphileWorkOff: workOff(graphileQueue("batching")),
+} as const;
