@@ -69,7 +69,7 @@ export interface OverviewCounts {
 
 /** A part of the overview that could not be read; the other parts are valid. */
 export interface OverviewTrouble {
-  readonly part: "leases" | "queues" | "transactions";
+  readonly part: "leases" | "queues" | "transactions" | "revocations";
   readonly code: string;
   readonly detail: string;
 }

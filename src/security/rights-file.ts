@@ -1,6 +1,7 @@
 /**
  * The table of `--rights-file`, which gives rights to certificates that carry none of their own.
- * Each line has an identity and then its rights; `#` begins a comment.
+ * Each line has an identity and then its rights; `#` begins a comment. The single line `none` says
+ * that the table is meant to be empty.
  *
  *     spiffe://example.org/shop/worker  orders=rw results=w
  *     dns:locks-1.example.org           server
@@ -30,19 +31,53 @@ export interface Rights {
 
 export interface RightsTable {
   readonly file: string;
+  readonly text: string;
+  /** True if the file has the line `none`. */
+  readonly saysNone: boolean;
   readonly entries: readonly (Rights & { readonly identity: string })[];
 }
 
 /** A missing file is an error: it must not pass for an empty table. @throws invalid_bundle */
 export function readRightsFile(file: string): RightsTable {
   try {
-    const lines = readText(readFileSync(file), file).split(/\r\n?|\n/);
-    return { file, entries: lines.flatMap((line, at) => entryIn(line, at + 1)) };
+    const text = readText(readFileSync(file), file);
+    const lines = text.split(/\r\n?|\n/);
+    const noneAt = lines.findIndex((line) => /^\s*none\s*(#.*)?$/.test(line));
+    const entries = lines.flatMap((line, at) => (at === noneAt ? [] : entryIn(line, at + 1)));
+    if (noneAt === -1 || entries.length === 0)
+      return { file, text, entries, saysNone: noneAt >= 0 };
+    throw new Error(`line ${noneAt + 1}: none is for a file without entries; remove it`);
   } catch (cause) {
     const isMissing = (cause as NodeJS.ErrnoException).code === "ENOENT";
     const problem = isMissing ? "not found; create it, or unset rights-file" : reasonOf(cause);
     throw new LockdConfigError("invalid_bundle", `rights file ${file}: ${problem}`, { cause });
   }
+}
+
+/**
+ * Reads the file again while a server runs. A line may narrow a certificate's own rights, and a
+ * file that is cut off between two lines looks like one from which lines were deleted. So after an
+ * automatic reload, the `removed` identities stay in the table, without rights.
+ * @throws if the file is malformed, or evidently incomplete
+ */
+export function reloadedRights(before: RightsTable, isAutomatic: boolean) {
+  const next = readRightsFile(before.file);
+  const { file, text, entries, saysNone } = next;
+  if (entries.length === 0 && before.entries.length > 0 && !saysNone) {
+    throw new Error(
+      `rights file ${file} has no entries; if that is meant, write the line \`none\``,
+    );
+  }
+  if (!isAutomatic || saysNone) return { table: next, removed: [] };
+  const lost = before.text.startsWith(text) ? before.text.slice(text.length) : "";
+  if (/[^\r\n]$/.test(text) && /^[ \t]*[^\s#]/.test(lost)) {
+    throw new Error(`rights file ${file} is cut off; if it is complete, end it with a line break`);
+  }
+  const gone = new Set(before.entries.map(({ identity }) => identity));
+  for (const { identity } of entries) gone.delete(identity);
+  const removed = [...gone];
+  const without = removed.map((identity) => ({ identity, claims: new Map(), role: undefined }));
+  return { table: { ...next, entries: [...entries, ...without] }, removed };
 }
 
 function entryIn(line: string, number: number): RightsTable["entries"] {

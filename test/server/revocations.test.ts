@@ -2,9 +2,15 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { expect, type TestContext, test } from "vitest";
+import { expect, type TestContext, test, vi } from "vitest";
+import { probeServer } from "../../src/cli/check/probes.ts";
+import { serverFindings } from "../../src/cli/doctor/server-findings.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
+import type { Store } from "../../src/engine/ports/store.ts";
+import { revokedName } from "../../src/engine/revocations/revoked-serials.ts";
 import { credentialsIn } from "../../src/security/client-credentials.ts";
+import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
+import { openStore } from "../../src/storage/open.ts";
 import { type TestBundle, TestCa } from "../support/certificates.ts";
 import { Fleet } from "../support/fleet.ts";
 import { until } from "../support/until.ts";
@@ -89,3 +95,45 @@ test.for(["first", "never"] as const)(
     });
   },
 );
+
+const damage = (store: Store) =>
+  store.apply([{ kind: "put", name: revokedName, bytes: Buffer.from("x"), when: { kind: "any" } }]);
+
+const repairAdvice = expect.stringContaining("lockd auth revoke --repair");
+
+test("a running owner reports a damaged list, and repairs it without loss", async (context) => {
+  const { ca, server, as, settings } = await site(context);
+  const [lost, other] = [await ca.client(), await ca.client({ ALL: "rw" })];
+  const reads = vi.spyOn(MemoryStore.prototype, "get");
+  const owner = await new Fleet(context).start({ bundle: settings.bundle, store: "mem://" });
+  const store = reads.mock.contexts[0] as Store;
+  reads.mockRestore();
+  const [{ revocations }, lockd] = [as(server, owner), as(other, owner)];
+  await revocations.add({ serials: [lost.serial] });
+  await damage(store);
+  const { findings } = await probeServer(lockd, { namespace: undefined, write: false }, {});
+  expect(findings).toMatchObject([{ text: repairAdvice }]);
+  expect(owner.said("revocations.unreadable")).toMatchObject([{ error: repairAdvice }]);
+  await expect(as(lost, owner).status({ key: "k" })).rejects.toMatchObject(hungUp);
+  await expect(revocations.add({ serials: [] })).rejects.toMatchObject({ message: repairAdvice });
+  expect(await revocations.add({ serials: [], repair: true })).toMatchObject({ repaired: "whole" });
+  expect((await revocations.list({})).serials).toEqual([lost.serial]);
+});
+
+test("an owner that starts on a damaged list refuses clients until a repair", async (context) => {
+  const { ca, server, as, settings } = await site(context);
+  const store = `disk://${path.dirname(settings.bundle)}/store`;
+  const opened = await openStore(store, { accessMode: "shared", encryption: { disabled: true } });
+  await damage(opened).finally(() => opened.close());
+  const owner = await new Fleet(context).start({ ...settings, store, ha: "failover" });
+  const client = await ca.client({ ALL: "rw" });
+  const clients = [as(client, owner, "first"), as(client, owner, "never")];
+  for (const lockd of clients) {
+    await expect(lockd.status({ key: "k" })).rejects.toMatchObject({ message: repairAdvice });
+    const findings = await serverFindings({ label: "a", lockd, version: "1.2.3" });
+    expect(findings).toMatchObject([{ level: "fail", fix: repairAdvice }]);
+  }
+  const repaired = await as(server, owner).revocations.add({ serials: ["a"], repair: true });
+  expect(repaired).toMatchObject({ serials: ["a"], repaired: "partial" });
+  for (const lockd of clients) await lockd.status({ key: "k" });
+});

@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
+import { failureReport } from "../../src/cli/output/failure-report.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { createClient } from "../../src/index.ts";
 import { credentialsIn } from "../../src/security/client-credentials.ts";
@@ -48,7 +49,7 @@ test("an SVID gets its rights from the file, and a refusal names the line", asyn
   expect(owner.said("mtls.reload.failed")[0]?.error).toContain("line 2: worker is no identity");
   await ask("billing");
   const stream = await as(worker, owner).observation.changes({ namespace: "orders" });
-  reloadWith("");
+  reloadWith("none");
   await expect(Array.fromAsync(stream)).rejects.toThrow();
   await expect(ask("orders")).rejects.toMatchObject({ code: "namespace_forbidden" });
 });
@@ -109,3 +110,30 @@ test.for(["cn:a", "cn:a orders", "cn:a orders=x", 'cn:"a b" a=r', '"cn:a a=r', "
     expect(() => readRightsFile(site(context).write("rights", `\n${line}`))).toThrow("line 2: ");
   },
 );
+
+test("an incomplete file gives no certificate its own rights back", async (context) => {
+  const { write, start, as } = site(context);
+  const [first, narrowing] = ["cn:other a=r\n", "cn:narrow orders=rw\n"];
+  const owner = await start("a", { "rights-file": write("rights", first + narrowing) });
+  const uris = ["spiffe://lockd/sdk/narrow", "lockd://ns/ALL?perm=rw"];
+  const client = await ca.leaf({ commonName: "narrow", uris });
+  const ask = (namespace: string) => as(client, owner).status({ key: "k", namespace });
+  const reloadWith = async (text: string, isAutomatic: boolean) => {
+    write("rights", text);
+    owner.certificates?.reload(isAutomatic);
+    const results = await Promise.allSettled([ask("orders"), ask("billing")]);
+    return results.map(({ status }) => status === "fulfilled");
+  };
+  expect(failureReport(await ask("billing").catch((error) => error)).text).toContain(
+    "next: edit that rights file",
+  );
+  expect(await reloadWith("", false)).toEqual([true, false]);
+  expect(await reloadWith("# identity\n", true)).toEqual([true, false]);
+  expect(await reloadWith(`${first}cn:narrow orders=r`, true)).toEqual([true, false]);
+  expect(owner.said("mtls.reload.failed")).toHaveLength(3);
+  expect(await reloadWith(first, true)).toEqual([false, false]);
+  expect(owner.said("rights.removed")).toMatchObject([{ identities: "cn:narrow" }]);
+  expect(await reloadWith(first, false)).toEqual([true, true]);
+  expect(await reloadWith(narrowing, true)).toEqual([true, false]);
+  expect(await reloadWith("none\n", true)).toEqual([true, true]);
+});

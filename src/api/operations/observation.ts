@@ -125,7 +125,7 @@ const plainCalls = plainOperations("observation", {
       qrfState: is.oneOf(["disengaged", "soft_arm", "engaged", "recovery"], "disengaged"),
       trouble: {
         ...is.listOf<api.OverviewTrouble>({
-          part: is.oneOf(["leases", "queues", "transactions"], "leases"),
+          part: is.oneOf(["leases", "queues", "transactions", "revocations"], "leases"),
           code: is.textOr(""),
           detail: is.textOr(""),
         }),

@@ -4,7 +4,11 @@ import { plainOperations } from "./operation.ts";
 
 const common = {
   access: () => [{ role: "own server" }] as const,
-  response: { serials: is.texts, server: is.optionalText },
+  response: {
+    serials: is.texts,
+    server: is.optionalText,
+    repaired: { kind: "string", allowed: ["whole", "partial"] } as const,
+  },
 };
 
 export const revocationCalls = plainOperations("revocations", {
@@ -15,7 +19,7 @@ export const revocationCalls = plainOperations("revocations", {
     path: "/v1/x/revocations/add",
     methods: ["POST"],
     changes: true,
-    request: { serials: is.texts },
+    request: { serials: is.texts, repair: is.optionalYes },
   },
   list: {
     ...common,

@@ -1,7 +1,8 @@
 /** The store that `auth revoke` changes, and what the command says about whom it has reached. */
 import { LockdApiError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import type { RevokedSerials } from "../../api/revocations.ts";
+import { type RevokedSerials, repairCommand } from "../../api/revocations.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { loadConfig, serverValue } from "../connection/config-file.ts";
 import { connect } from "../connection/connect.ts";
@@ -65,11 +66,18 @@ function isNotFound(error: unknown): boolean {
   return error instanceof LockdApiError && error.code === "not_found";
 }
 
-export function reachedLines({ location, server, isServed }: StoreReport): string[] {
-  const saved = `saved in the store: ${location}`;
-  if (!isServed) return [saved, "no server runs on it; each applies this when it starts"];
-  if (server === undefined) return [saved, "its server uses no TLS, so it refuses nobody"];
-  return [saved, `applied by its owner ${server}; a standby applies it before it serves a call`];
+const repairLines = {
+  whole: "its damaged list was replaced; the owner still knew all of it, so nothing is lost",
+  partial:
+    "its damaged list was replaced; revocations that `lockd auth revoke --list` does not show " +
+    "are lost. Repeat this command on each server's host, and revoke again what is still missing",
+};
+
+export function reachedLines({ location, server, isServed, repaired }: StoreReport): string[] {
+  const saved = [`saved in the store: ${location}`, ...(repaired ? [repairLines[repaired]] : [])];
+  if (!isServed) return [...saved, "no server runs on it; each applies this when it starts"];
+  if (server === undefined) return [...saved, "its server uses no TLS, so it refuses nobody"];
+  return [...saved, `applied by its owner ${server}; a standby applies it before it serves a call`];
 }
 
 export const notInStoreNote =
@@ -77,9 +85,10 @@ export const notInStoreNote =
   "repeat the command with --store URL or --server URL";
 
 export function storeFailureNote(error: unknown): string {
+  if (reasonOf(error).includes(repairCommand)) return "not saved in the store; add --repair";
   const advice =
     isNotFound(error) && (error as Error).message.includes("/v1/x/revocations")
       ? "its server is an older release: revoke on each server's host, and send it SIGHUP"
       : "repeat the command, or name a running server of the store with --server URL";
-  return `the store was not reached, so servers with other bundles may accept this; ${advice}`;
+  return `the store was not reached, so servers may still accept this; ${advice}`;
 }

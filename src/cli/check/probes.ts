@@ -166,7 +166,9 @@ async function probeCalls(lockd: Lockd, probe: ServerProbe, call: LockdCall): Pr
   const namespaces = readable?.length === 0 ? [first.namespace] : undefined;
   const overview = await lockd.observation.overview({ limit: 0, namespaces }, call);
   const { mode, version, uptimeMs, counts, trouble } = overview;
-  const warnings = trouble.map(({ part, code }) => `${part}: ${code}`);
+  const warnings = trouble.map(
+    ({ part, code, detail }) => `${part}: ${part === "revocations" ? detail : code}`,
+  );
   const asServer = `lockd ${version ?? "of an unknown version"}, up ${spanText(uptimeMs)}`;
   const done = write ? "a lease was taken and given back" : "it answers";
   return {

@@ -10,6 +10,7 @@ import { islandProblems, islandsSummary } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import type { HaStatus, Overview } from "../../api/observation.ts";
+import { repairCommand } from "../../api/revocations.ts";
 import { type HealthProblem, healthOf } from "../../api/server-health.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
 import { reasonOf } from "../../api/usage-error.ts";
@@ -124,6 +125,9 @@ export function errorFinding(label: string, error: unknown): Finding {
   if (code === "namespace_forbidden") {
     return okFinding("server", `${label} answers; this bundle may not read its version and clock`);
   }
+  if (reasonOf(error).includes(repairCommand)) {
+    return failFinding("server", `${label}: ${reasonOf(error)}`, repairCommand);
+  }
   const entry = errorEntry(code);
   if (entry?.exit === exitCodes.denied) {
     const bundleFix = reasonOf(error).includes("no client bundle found")
@@ -160,7 +164,8 @@ export function sampleFindings(label: string, version: string, sample: ServerSam
   const { problems } = healthOf({ draining: overview.draining });
   findings.push(...problems.map((one) => healthFinding(label, one)));
   for (const { part, code, detail } of overview.trouble) {
-    findings.push(failFinding("server", `${label}: ${part}: ${code}: ${detail}`, "see its log"));
+    const fix = detail.includes(repairCommand) ? repairCommand : "see its log";
+    findings.push(failFinding("server", `${label}: ${part}: ${code}: ${detail}`, fix));
   }
   return [...findings, ...preparedFindings(overview.transactions)];
 }

@@ -3,6 +3,7 @@
 import { errorEntry } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
 import { foldKey } from "../../api/names.ts";
+import { repairCommand } from "../../api/revocations.ts";
 import { exitCodeOf } from "../../api/usage-error.ts";
 import { describeFailure, plainText, shellWord } from "../../platform/text.ts";
 import { asLines } from "./plain-text.ts";
@@ -77,6 +78,10 @@ function nextStep(error: LockdError, detail: string): string | undefined {
   }
   // The server has named the invitation that this client needs.
   if (code === "namespace_forbidden" && detail.includes("lockd tc invite")) return undefined;
+  if (code.endsWith("_forbidden") && detail.includes("--rights-file")) {
+    return "edit that rights file on every server; a running server notices a change by itself";
+  }
+  if (code === "store_corrupt" && detail.includes(repairCommand)) return undefined;
   if (code === "namespace_forbidden" && detail.includes("lacks read access to all namespaces")) {
     const reader = "a bundle of `lockd auth new client --read-all`";
     return `use --bundle with tc-client.pem, or with ${reader}`;

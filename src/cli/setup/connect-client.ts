@@ -1,4 +1,5 @@
 /** `lockd connect`: enrols this machine as a client, and makes that server the current context. */
+import type { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { normalEndpoint } from "../../api/endpoints.ts";
@@ -110,20 +111,25 @@ function placeFor(
     .replace(/[^\w.-]/g, "")
     .replace(/^\W+/, "");
   const wanted = inviterName ?? (host.slice(0, 56) || "server");
-  const isOwn = (file: string | undefined): file is string => {
-    const bundle = file === undefined ? undefined : orUndefined(() => readClient(file));
-    return !!bundle && commonNameOf(bundle.leaf) === name && isPinnedCa(token, bundle.cas[0]);
+  const casOf = (file: string) => {
+    const bundle = orUndefined(() => readClient(file));
+    return bundle !== undefined && commonNameOf(bundle.leaf) === name ? bundle.cas : [];
   };
+  const isPinned = (ca: X509Certificate) => isPinnedCa(token, ca);
+  const isOwn = (file: string) => casOf(file).slice(0, 1).some(isPinned);
+  // While the CA is changed, the server's context has a bundle of the old CA that trusts the new.
+  const isRenewed = (file: string | undefined): file is string => casOf(file ?? "").some(isPinned);
   // The token may come from another server of the same store than the first one did.
   const inviter = serverUrls(token.address)[0] ?? "";
   for (const [context, { server, bundle, inviter: first }] of before.contexts) {
     const isListed = first !== undefined && orUndefined(() => serverUrls(server).includes(inviter));
-    if (isListed && inviterName === undefined && isOwn(bundle)) return { context, file: bundle };
+    if (isListed && inviterName === undefined && isRenewed(bundle))
+      return { context, file: bundle };
   }
   for (let number = 1; ; number += 1) {
     const context = number === 1 ? wanted : `${wanted}-${number}`;
     const known = before.contexts.get(context);
-    if (isOwn(known?.bundle)) return { context, file: known.bundle };
+    if (isRenewed(known?.bundle)) return { context, file: known.bundle };
     if (known !== undefined) continue;
     // A second client*.pem would stop the commands that look for the only one.
     const usual = path.join(directory, "client.pem");

@@ -13,7 +13,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { withServer } from "../../engine/ports/island-list.ts";
 import { isoTime } from "../../platform/text.ts";
 import { certificatesIn } from "../../security/bundle.ts";
-import { readClient, readServer } from "../../security/bundle-file.ts";
+import { bundleFilesIn, readClient, readServer } from "../../security/bundle-file.ts";
 import { commonNameOf, isEnrolled } from "../../security/certificate.ts";
 import { newKey, saveLeafBundle, saveServerBundles } from "../../security/enrolled-bundles.ts";
 import { newcomerName } from "../../security/invitations.ts";
@@ -24,6 +24,8 @@ import { blocksAt, saveBundle } from "../../security/save-bundle.ts";
 import { storageKeysIn } from "../../security/storage-keys.ts";
 import { isPinnedCa, publicKeyText, type Token } from "../../security/token.ts";
 import { callEnrol } from "../transports/http/enrol-call.ts";
+
+const progressPrefix = ".enrolment-";
 
 interface EnrolOptions {
   readonly directory: string;
@@ -102,11 +104,22 @@ export async function enrolClient(
     async save(issued, [key]) {
       const file = fileFor(issued);
       checkCaOf(file, token);
+      const replaced = orUndefined(() => String(readClient(file).leaf));
       await changeBundlesIn(path.dirname(file), () => saveLeafBundle(file, issued, key));
+      if (replaced && replaced !== issued.certificate)
+        deleteProgressOf(replaced, options.directory);
     },
   };
   const enrolment = await enrol(options, {}, bundles);
   return { ...enrolment, file: fileFor(enrolment) };
+}
+
+/** A finished progress file lets its command be repeated, until the certificate is replaced. */
+function deleteProgressOf(certificate: string, directory: string): void {
+  for (const file of bundleFilesIn(directory, progressPrefix)) {
+    const isOfIt = orUndefined(() => read(file))?.enrolment?.certificate === certificate;
+    if (isOfIt) rmSync(file, { force: true });
+  }
 }
 
 function checkCaOf(file: string, token: Token): void {
@@ -134,7 +147,10 @@ interface Progress {
 
 async function enrol(options: EnrolOptions, request: EnrolRequest, bundles: Bundles) {
   const { directory, token } = options;
-  const file = path.join(directory, `.enrolment-${publicKeyText(token.key).slice(0, 16)}.pem`);
+  const file = path.join(
+    directory,
+    `${progressPrefix}${publicKeyText(token.key).slice(0, 16)}.pem`,
+  );
   const { changeBundlesIn } = await import("../../storage/file-lock.ts");
   const record = (progress: Progress) => changeBundlesIn(directory, () => save(file, progress));
   const isExpired = token.expiresAtMs <= Date.now();

@@ -10,12 +10,14 @@ export default class AuthRevoke extends BaseCommand {
     "and close their connections. A bucket needs its credentials, unless --server names a " +
     "running server. With --out, --no-propagate or another --server-in, a store changes only if " +
     "--store or --server names it. Exit code 1 when one of the bundles could not be changed, and " +
-    "that of the cause when the store could not be reached.";
+    "that of the cause when the store could not be reached. For a server with separate " +
+    "certificate files, only the store changes.";
   static override usage = "auth revoke SERIAL|NAME... [FLAGS]";
   static override examples = [
     "lockd auth revoke 1d956cf1f7e56e24",
     "lockd auth revoke web-2",
     "lockd auth revoke --list",
+    "lockd auth revoke --repair",
     "lockd auth revoke web-7/CN=worker-1#2f1c9a40d37be815",
     "lockd auth revoke 2F:1C:9A:40:D3:7B:E8:15 --server-in /etc/lockd/server.pem --no-propagate",
   ];
@@ -28,6 +30,9 @@ export default class AuthRevoke extends BaseCommand {
   static override flags = {
     "server-in": serverBundleFlag,
     list: Flags.boolean({ description: "show what is revoked and where; change nothing" }),
+    repair: Flags.boolean({
+      description: "replace the store's list if it is damaged; needs no serial",
+    }),
     out: Flags.string({ description: "file to write; default: that of --server-in" }),
     force: Flags.boolean({ description: "replace the file of --out if it exists" }),
     propagate: Flags.boolean({
@@ -44,6 +49,7 @@ export default class AuthRevoke extends BaseCommand {
       "../../cli/auth/revoke-certificates.ts"
     );
     if (!flags.list) return await revokeCertificates(argv, flags, this.input);
+    if (flags.repair) throw new UsageError("--list changes nothing; leave it out to repair");
     if (argv.length > 0) throw new UsageError("--list takes no serial; leave it out to revoke");
     await listRevoked(flags, this.input);
   }

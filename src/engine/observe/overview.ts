@@ -23,6 +23,7 @@ import type { KeyTransactions } from "../keys/key-transactions.ts";
 import type { WaitersByKey } from "../keys/leases/wait-queues.ts";
 import type { Monotonic } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
+import { type RevokingServer, StoredRevocations } from "../revocations/revoked-serials.ts";
 import { toSeconds } from "../time/seconds.ts";
 import type { HeldKey, KnownLeases } from "./known-leases.ts";
 import { subjectOf } from "./record-changes.ts";
@@ -30,6 +31,7 @@ import { subjectOf } from "./record-changes.ts";
 export interface OverviewDependencies extends DescribeDependencies, Pick<EnginePorts, "store"> {
   readonly version?: string | undefined;
   readonly qrfState?: (() => Overview["qrfState"]) | undefined;
+  readonly revokingServer?: RevokingServer | undefined;
   readonly queues: () => Pick<Queues, "list">;
   readonly transactions: () => KeyTransactions & Pick<Transactions, "list">;
 }
@@ -60,7 +62,7 @@ export async function makeOverview(
   request: OverviewRequest,
   call: LockdCall | undefined,
 ): Promise<Overview> {
-  const { store, clock, defaultNamespace, version } = deps;
+  const { store, clock, defaultNamespace, version, revokingServer } = deps;
   const namespaces = (request.namespaces ?? []).map((raw) =>
     normalizeNamespace(raw, defaultNamespace),
   );
@@ -88,6 +90,11 @@ export async function makeOverview(
     txnRows(deps, call?.caller === undefined ? [] : namespaces, trouble).catch(
       without("transactions", { transactions: [], moreTransactions: false }),
     ),
+    // Damage is to be found while this server still knows the serials.
+    revokingServer &&
+      new StoredRevocations(deps.keys.records, revokingServer)
+        .list()
+        .catch(without("revocations", undefined)),
   ]);
   const { keys, cursor } = selection.rows;
   const islands = await engine.islands();

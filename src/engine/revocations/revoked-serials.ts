@@ -9,11 +9,14 @@ import {
   type Revocations,
   type RevokedSerials,
   type RevokeRequest,
+  repairCommand,
 } from "../../api/revocations.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import { put } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
 import { RecordKind } from "../records/record-kind.ts";
 import type { Records } from "../records/records.ts";
+import { isDamage, unlessDamaged } from "../store-failure.ts";
 
 export const revokedName = ".lockd/revoked";
 
@@ -29,6 +32,16 @@ const serialsMax = 20_000;
 export interface RevokingServer {
   readonly name: string;
   refuse(serials: readonly string[]): void;
+  /** The serials that it has from the store; not all, if it found the list damaged at its start. */
+  known(): { readonly serials: readonly string[]; readonly isWhole: boolean };
+  /** Called with the whole list after each successful `add`. */
+  onIntact(serials: readonly string[]): void;
+  onDamage(text: string): void;
+}
+
+export function damageText(reason: string): string {
+  const advice = `run \`${repairCommand}\` on a server's host`;
+  return `the store's list of revoked certificates is damaged (${reason}); ${advice}`;
 }
 
 /** @throws StoreFailure "corrupt" */
@@ -49,7 +62,7 @@ export class StoredRevocations implements Revocations {
     this.#server = server;
   }
 
-  async add({ serials: added = [] }: RevokeRequest): Promise<RevokedSerials> {
+  async add({ serials: added = [], repair }: RevokeRequest): Promise<RevokedSerials> {
     const wrong = added.find((serial) => !isSerial(serial));
     if (wrong !== undefined) {
       const form = "lower-case hex without leading zeros";
@@ -58,21 +71,35 @@ export class StoredRevocations implements Revocations {
     const ref = this.#ref;
     // Even if the write's outcome stays unknown, the record may hold them.
     this.#server?.refuse(added);
-    const serials = await this.#records.change((view) => {
-      const before = view.read(ref)?.serials ?? [];
-      const all = [...new Set([...before, ...added])].sort();
-      if (all.length === before.length) return { kind: "keep", result: before };
-      if (all.length > serialsMax) {
+    const result = await this.#records.change<Omit<RevokedSerials, "server">>((view) => {
+      const read = unlessDamaged(() => view.read(ref)?.serials ?? []);
+      if ("damage" in read && !repair) throw this.#damaged(read.damage);
+      const known = "damage" in read ? this.#server?.known() : undefined;
+      const before = "value" in read ? read.value : (known?.serials ?? []);
+      const serials = [...new Set([...before, ...added])].sort();
+      if ("value" in read && serials.length === before.length) {
+        return { kind: "keep", result: { serials } };
+      }
+      if (serials.length > serialsMax) {
         const advice = "use --denylist-path for more, or change the CA";
         throw failure("invalid_body", `a store lists at most ${serialsMax} serials; ${advice}`);
       }
-      return { kind: "write", writes: [put(ref, { serials: all })], result: all };
+      const repaired = "value" in read ? undefined : known?.isWhole ? "whole" : "partial";
+      return { kind: "write", writes: [put(ref, { serials })], result: { serials, repaired } };
     });
-    return { serials, server: this.#server?.name };
+    this.#server?.onIntact(result.serials);
+    return { ...result, server: this.#server?.name };
   }
 
   async list(): Promise<RevokedSerials> {
-    const stored = await this.#records.read(this.#ref);
+    const stored = await this.#records.read(this.#ref).catch((error: unknown) => {
+      throw isDamage(error) ? this.#damaged(reasonOf((error as Error).cause)) : error;
+    });
     return { serials: stored?.serials ?? [], server: this.#server?.name };
+  }
+
+  #damaged(reason: string): Error {
+    this.#server?.onDamage(damageText(reason));
+    return failure("store_corrupt", damageText(reason));
   }
 }

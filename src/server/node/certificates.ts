@@ -1,28 +1,17 @@
-/**
- * Loads and reloads the certificate files of a server: its bundle, denylist and trust directory,
- * and the bundle that it presents to other islands.
- */
+/** Loads and reloads a server's bundle, denylist, rights file and trust directory. */
 
-import { X509Certificate } from "node:crypto";
-import { existsSync } from "node:fs";
-import { dirname, join } from "node:path";
 import { createSecureContext } from "node:tls";
-import type { Credentials } from "../../api/credentials.ts";
-import { orUndefined } from "../../api/or-undefined.ts";
-import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import { type Clock, pause } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { parseServerBundle, type ServerBundle, tlsOptionsOf } from "../../security/bundle.ts";
-import { bundleFilesIn, readBundleFile } from "../../security/bundle-file.ts";
+import { readBundleFile } from "../../security/bundle-file.ts";
 import {
   expiryWarningMs,
   fingerprintOf,
   identityOf,
   mayBeUsedFor,
-  rolesOf,
-  serialOf,
 } from "../../security/certificate.ts";
-import { alsoTrusting, credentialsOf, readCredentials } from "../../security/client-credentials.ts";
 import { readDenylist } from "../../security/denylist.ts";
 import { stampIntervalMs, stampOf } from "../../security/file-stamp.ts";
 import { invalidBundle } from "../../security/pem.ts";
@@ -30,7 +19,7 @@ import {
   foreignCaRisk,
   type RightsTable,
   readRightsFile,
-  serverNamesIn,
+  reloadedRights,
 } from "../../security/rights-file.ts";
 import { isSeparate } from "../../security/separate-files.ts";
 import {
@@ -41,8 +30,7 @@ import {
 import type { RunningServer } from "../server.ts";
 import type { TlsMaterial } from "../tls/client-trust.ts";
 import type { TlsOptions } from "../tls/tls-connections.ts";
-import type { PeerCredentials } from "./http-peers.ts";
-import type { CertificateOptions, IslandSettings } from "./options.ts";
+import type { CertificateOptions } from "./options.ts";
 
 const dayMs = 24 * 3_600_000;
 
@@ -67,6 +55,8 @@ export class ServerCertificates {
   #departedSerials: readonly string[] = [];
   /** From the store; they stay revoked while this process runs. */
   readonly #storedSerials = new Set<string>();
+  /** Why clients are refused, while the store's revocations are unknown. */
+  #suspension: string | undefined;
   #trustFiles: readonly TrustFile[] = [];
   #rights: RightsTable | undefined;
   #server: Pick<RunningServer, "useTls"> | undefined;
@@ -82,7 +72,8 @@ export class ServerCertificates {
     this.#bundle = this.#readBundle();
     this.#deniedSerials = this.#readDenylist(undefined);
     this.#trustFiles = this.#readTrust();
-    this.#rights = this.#readRights();
+    const path = options.rightsPath;
+    this.#rights = path === undefined ? undefined : readRightsFile(path);
     const risk = foreignCaRisk(this.#bundle.leaf, this.#rights);
     if (risk !== undefined) telemetry.warn(sys, "rights.file_missing", risk);
   }
@@ -104,6 +95,7 @@ export class ServerCertificates {
     return {
       bundle: this.#bundle,
       rights: this.#rights,
+      suspension: this.#suspension,
       trusted: this.#trustFiles.flatMap(({ certificates }) => certificates),
       denied: new Set([
         ...this.#bundle.denylist,
@@ -134,6 +126,17 @@ export class ServerCertificates {
     this.#telemetry.info(sys, "revocations.applied", { added: added.length });
   }
 
+  get storedSerials(): readonly string[] {
+    return [...this.#storedSerials];
+  }
+
+  /** Refuses all clients for this reason; undefined admits them again. */
+  suspend(reason: string | undefined): void {
+    if (reason === this.#suspension) return;
+    this.#suspension = reason;
+    this.#server?.useTls(this.material);
+  }
+
   /** Includes another bundle in reloads and expiry warnings. */
   addBundle(extra: ExtraBundle): void {
     this.#extra = extra;
@@ -160,9 +163,11 @@ export class ServerCertificates {
   /**
    * If a file is broken, its previous content stays in force, and a revocation in another file
    * still applies.
-   * @param kept serials that stay revoked even if no file lists them any more
+   * @param isAutomatic nobody has said that the files are complete. One that is being written may
+   * well parse, so what it no longer lists lifts no revocation and gives no rights back
    */
-  reload(kept: readonly string[] = []): void {
+  reload(isAutomatic = false): void {
+    const kept = isAutomatic ? [...this.#bundle.denylist, ...this.#deniedSerials] : [];
     this.#stamp = this.#stampNow();
     const readOrKeep = <Content>(read: () => Content, previous: Content): Content => {
       try {
@@ -176,7 +181,7 @@ export class ServerCertificates {
     const listed = readOrKeep(() => this.#readDenylist(this.#deniedSerials), this.#deniedSerials);
     this.#deniedSerials = [...new Set([...kept, ...listed])];
     this.#trustFiles = readOrKeep(() => this.#readTrust(), this.#trustFiles);
-    this.#rights = readOrKeep(() => this.#readRights(), this.#rights);
+    this.#rights = readOrKeep(() => this.#reloadRights(isAutomatic), this.#rights);
     const material = this.material;
     this.#server?.useTls(material);
     this.#extra?.reload();
@@ -188,15 +193,12 @@ export class ServerCertificates {
     });
   }
 
-  /**
-   * Reloads when the files have changed and then stayed the same for one interval. A file that is
-   * being written may well parse, and its writer may stall or die, so this lifts no revocation.
-   */
+  /** Reloads when the files have changed and then stayed the same for one interval. */
   async watch(onReloaded: () => void, clock: Clock, ended: AbortSignal): Promise<void> {
     for (let before = this.#stamp; !ended.aborted; await pause(clock, stampIntervalMs, ended)) {
       const now = this.#stampNow();
       if (now !== this.#stamp && now === before) {
-        this.reload([...this.#bundle.denylist, ...this.#deniedSerials]);
+        this.reload(true);
         onReloaded();
       }
       before = now;
@@ -271,9 +273,13 @@ export class ServerCertificates {
     return [...new Set([...previous, ...serials])];
   }
 
-  #readRights(): RightsTable | undefined {
-    const path = this.#options.rightsPath;
-    return path === undefined ? undefined : readRightsFile(path);
+  #reloadRights(isAutomatic: boolean): RightsTable | undefined {
+    if (this.#rights === undefined) return undefined;
+    const { table, removed } = reloadedRights(this.#rights, isAutomatic);
+    const effect = "they have no rights, not even those in their certificates, until SIGHUP";
+    const fields = { path: table.file, identities: removed.join(", "), effect };
+    if (removed.length > 0) this.#telemetry.warn(sys, "rights.removed", fields);
+    return table;
   }
 
   #readTrust(): readonly TrustFile[] {
@@ -294,99 +300,5 @@ export class ServerCertificates {
   #logReloadFailure(error: string): void {
     const effect = "what the file said before still applies";
     this.#telemetry.error(sys, "mtls.reload.failed", { error, effect });
-  }
-}
-
-export class PeerCertificates {
-  readonly #options: IslandSettings;
-  readonly #own: ServerCertificates;
-  readonly #telemetry: Telemetry;
-  /** Undefined: the server presents its own certificate instead. */
-  #tcClient: Credentials | undefined;
-
-  /** @throws UsageError, invalid_bundle if the server joins others without a TC client bundle */
-  constructor(options: IslandSettings, own: ServerCertificates, telemetry: Telemetry) {
-    this.#options = options;
-    this.#own = own;
-    this.#telemetry = telemetry;
-    // A server that joins no others may have `--self` only for failover, and needs no such bundle.
-    this.#tcClient =
-      options.joinsOthers && !own.rules.tcDisableAuth ? this.#read() : this.#readOrKeep();
-  }
-
-  credentials(): PeerCredentials {
-    const { bundle, trusted, rights } = this.#own.material;
-    const server = credentialsOf(bundle, bundle.source);
-    const trusting = (credentials: Credentials): Credentials => {
-      const trusts = alsoTrusting(credentials, [...server.tls.ca, ...trusted.map(String)]);
-      if (rights !== undefined) return { ...trusts, serverNames: serverNamesIn(rights) };
-      return { ...trusts, wantsServerRole: this.#own.rules.tcRequireSpiffe };
-    };
-    return { server: trusting(server), coordinator: trusting(this.#tcClient ?? server) };
-  }
-
-  /** What `lockd tc leave NAME` needs to know of this server's certificates. */
-  summary(): { readonly presented: readonly string[]; readonly holdsCa: boolean } {
-    const { leaf, source } = this.#own.material.bundle;
-    const leaves = [
-      leaf,
-      ...(this.#tcClient ? [new X509Certificate(this.#tcClient.tls.cert)] : []),
-    ];
-    const holdsCa = existsSync(join(dirname(source), "ca.pem"));
-    return { presented: leaves.map(serialOf), holdsCa };
-  }
-
-  /** Calls `use` now, and after each reload. */
-  subscribe(use: (credentials: PeerCredentials) => void): void {
-    use(this.credentials());
-    this.#own.addBundle({
-      reload: () => {
-        this.#tcClient = this.#readOrKeep();
-        use(this.credentials());
-      },
-      stamp: () => {
-        const { configDirectory: directory, tcBundlePath } = this.#options;
-        const named = orUndefined(tcBundlePath);
-        if (named !== undefined) return stampOf([named]);
-        return stampOf(directory === undefined ? [] : bundleFilesIn(directory, "tc-client"));
-      },
-      files: () => {
-        const { source: file, tls } = this.#tcClient ?? {};
-        // The bundle's expiry does no harm while this server joins no others.
-        const mayJoin = this.#options.joinsOthers || this.#options.islandName !== undefined;
-        if (file === undefined || tls === undefined || !mayJoin) return [];
-        return [{ file, certificates: [new X509Certificate(tls.cert)] }];
-      },
-    });
-  }
-
-  #readOrKeep(): Credentials | undefined {
-    try {
-      return this.#read();
-    } catch (error) {
-      // No warning is due if no TC client bundle was configured and none is in use.
-      const isExpected = this.#tcClient !== undefined || !(error instanceof UsageError);
-      const effect = `${(this.#tcClient ?? this.#own.material.bundle).source} is used`;
-      const fields = { error: reasonOf(error), effect };
-      if (isExpected) this.#telemetry.warn("server.tctrust", "tc.client_bundle.unusable", fields);
-      return this.#tcClient;
-    }
-  }
-
-  #read(): Credentials {
-    const { configDirectory: directory, tcBundlePath } = this.#options;
-    const named = tcBundlePath();
-    if (named !== undefined) return readCredentials(named);
-    const found = (directory === undefined ? [] : bundleFilesIn(directory, "tc-client"))
-      .flatMap((file) => orUndefined(() => readCredentials(file)) ?? [])
-      .filter(({ uris }) => rolesOf(uris).some(({ role }) => role === "tc"));
-    if (found[0] !== undefined && found.length === 1) return found[0];
-    const list = found.map(({ source }) => source).join(", ");
-    throw new UsageError(
-      found.length === 0
-        ? `--join needs a TC client bundle, and ${directory ?? "the config directory"} has none: ` +
-            "make one with 'lockd auth new tcclient', or name one with --tc-client-bundle"
-        : `there are several TC client bundles: ${list}; choose one with --tc-client-bundle`,
-    );
   }
 }

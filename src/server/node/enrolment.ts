@@ -50,7 +50,7 @@ async function maintain(deps: IssuerDependencies, ended: AbortSignal) {
       await save();
     }
     save = undefined;
-    certificates.reload();
+    certificates.reload(true);
     const certificate = identityOf(certificates.material.bundle.leaf);
     telemetry.info(sys, "certificate.renewed", { certificate });
   };

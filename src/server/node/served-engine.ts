@@ -114,7 +114,7 @@ async function newEngine(
   const { options, version, defaultNamespace, observers, random, island } = context;
   const { telemetry, measures } = observers;
   const revokingServer = revocationsOf(context);
-  await revokingServer?.load(async (name) => (await store.get(name))?.bytes);
+  await revokingServer?.load("owner", async (name) => (await store.get(name))?.bytes);
   const [{ Engine }, { openIndex, queryEngineDefault }, { keptOpen }] = await Promise.all([
     import("../../engine/engine.ts"),
     import("../../storage/index/open-index.ts"),

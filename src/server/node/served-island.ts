@@ -15,9 +15,10 @@ import type { IslandOptions, Peers } from "../../engine/ports/peers.ts";
 import { nodeIdIn } from "../../security/certificate.ts";
 import type { IslandFile } from "../../storage/island-file.ts";
 import type { StoreLocation } from "../../storage/store-location.ts";
-import { PeerCertificates, type ServerCertificates } from "./certificates.ts";
+import type { ServerCertificates } from "./certificates.ts";
 import { HttpPeers } from "./http-peers.ts";
 import type { IslandSettings } from "./options.ts";
+import { PeerCertificates } from "./peer-certificates.ts";
 import { loggedSettings, type NodeContext, noticesTo } from "./served-engine.ts";
 
 /** A persistent refusal by a peer is logged again after this long. */

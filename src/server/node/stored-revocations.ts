@@ -22,26 +22,46 @@ export class ServerRevocations implements RevokingServer {
     this.#certificates.refuseStored(serials);
   }
 
-  /** A damaged record must not keep every client out, so it is only logged. @throws store errors */
-  async load(read: (name: string) => Promise<Uint8Array | undefined>): Promise<void> {
-    const { revokedName, serialsIn } = await import("../../engine/revocations/revoked-serials.ts");
+  known() {
+    const { storedSerials, material } = this.#certificates;
+    return { serials: storedSerials, isWhole: material.suspension === undefined };
+  }
+
+  onIntact(serials: readonly string[]): void {
+    this.#lastDamage = undefined;
+    this.refuse(serials);
+    this.#certificates.suspend(undefined);
+  }
+
+  onDamage(error: string): void {
+    if (error === this.#lastDamage) return;
+    this.#lastDamage = error;
+    const effect = this.known().isWhole
+      ? "the revocations that this server has read still apply"
+      : "all clients are refused";
+    this.#telemetry.error("server.lifecycle.core", "revocations.unreadable", { error, effect });
+  }
+
+  /**
+   * A new owner cannot know whom a damaged list revokes, so it refuses all clients. A standby need
+   * not, since the owner checks what it forwards. @throws store errors
+   */
+  async load(role: "owner" | "standby", read: (name: string) => Promise<Uint8Array | undefined>) {
+    const list = await import("../../engine/revocations/revoked-serials.ts");
     const { isDamage } = await import("../../engine/store-failure.ts");
     try {
-      this.refuse(serialsIn(await read(revokedName)));
+      this.onIntact(list.serialsIn(await read(list.revokedName)));
     } catch (error) {
       if (!isDamage(error)) throw error;
-      if (reasonOf(error) === this.#lastDamage) return;
-      this.#lastDamage = reasonOf(error);
-      this.#telemetry.error("server.lifecycle.core", "revocations.unreadable", {
-        error: this.#lastDamage,
-        advice: "list the revoked serials in every server's --denylist-path file",
-      });
+      const text = list.damageText(reasonOf(error));
+      this.#certificates.suspend(role === "owner" ? `clients are refused: ${text}` : undefined);
+      this.onDamage(text);
     }
   }
 
   /** The same standby, which also loads the revocations whenever it has read the store. */
   following(standby: Standby): Standby {
-    const load = () => this.load(async (name) => standby.peek?.(name));
+    const load = () => this.load("standby", async (name) => standby.peek?.(name));
     return {
       ...standby,
       check: (leaseMs) => standby.check(leaseMs).then(load),

@@ -22,6 +22,8 @@ export interface TlsMaterial {
   readonly denied: ReadonlySet<string>;
   /** Undefined without `--rights-file`. */
   readonly rights?: RightsTable | undefined;
+  /** Why only the store's own servers have rights: `denied` may lack revoked serials. */
+  readonly suspension?: string | undefined;
 }
 
 /** The certificates that a client presented. */

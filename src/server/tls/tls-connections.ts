@@ -11,7 +11,7 @@ import { failure } from "../../api/errors.ts";
 import type { ScheduledCall } from "../../engine/ports/clock.ts";
 import { identityOf, serialOf } from "../../security/certificate.ts";
 import { isSameRights, rightsAdvice, rightsOf } from "../../security/rights-file.ts";
-import { type AccessRules, callerOf } from "../access.ts";
+import { type AccessRules, callerOf, type Trust } from "../access.ts";
 import { callerChainHeader, callerHeader } from "../gate.ts";
 import { type Http2Dependencies, http2Server } from "../http/http2-server.ts";
 import type { HttpRequest } from "../http/messages.ts";
@@ -152,11 +152,24 @@ export class TlsConnections implements Connections {
       });
       return { peer, caller, untilMs: Infinity };
     }
-    const caller = callerOf(peer.leaf, verdict.trust, this.#rules, this.#material.rights);
+    const caller = this.#acceptedCaller(peer.leaf, verdict.trust);
     const verified = { peer, caller, untilMs: verdict.untilMs };
     if (this.#forwarded.size >= forwardedCallersMax) this.#forwarded.clear();
     this.#forwarded.set(key, verified);
     return verified;
+  }
+
+  /** A suspension is checked for each call, since a call can make a standby take over. */
+  #acceptedCaller(leaf: X509Certificate, trust: Trust): Caller {
+    const caller = callerOf(leaf, trust, this.#rules, this.#material.rights);
+    const check: Caller["require"] = (needed) => {
+      const { suspension } = this.#material;
+      if (suspension && needed.length > 0 && !isAllowed(caller, [{ role: "own server" }])) {
+        throw failure("store_corrupt", suspension);
+      }
+      caller.require(needed);
+    };
+    return { ...caller, require: check };
   }
 
   #admit(socket: TLSSocket, peer: Peer): boolean {
@@ -181,7 +194,7 @@ export class TlsConnections implements Connections {
     const { telemetry } = this.#deps;
     const { leaf } = peer;
     if (verdict.kind === "accepted") {
-      const caller = callerOf(leaf, verdict.trust, this.#rules, this.#material.rights);
+      const caller = this.#acceptedCaller(leaf, verdict.trust);
       this.#admissions.set(socket, { peer, caller, untilMs: verdict.untilMs });
       this.#checkExpiryBy(verdict.untilMs);
       return true;

@@ -1,9 +1,10 @@
-import { chownSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { chownSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { beforeEach, expect, test } from "vitest";
 import { readServer } from "../../../src/security/bundle-file.ts";
 import { recordEnrolled } from "../../../src/security/enrolled-clients.ts";
 import { revoke } from "../../../src/security/revoke.ts";
 import { changeBundlesIn } from "../../../src/storage/file-lock.ts";
+import { openStore } from "../../../src/storage/open.ts";
 import { at, blocksOf, issue, rewrite, run, textAt, useAuthPlace } from "./auth-sandbox.ts";
 
 useAuthPlace();
@@ -136,4 +137,31 @@ test("a store that cannot be reached fails the command, after the bundles change
 test("--list with a client's bundle names --server-in", async () => {
   const { stderr } = await run("auth:revoke", "--list", "--bundle", (await issue("client")).path);
   expect(stderr).toContain("--server-in");
+});
+
+test("with separate files only the store changes, and --repair replaces its list", async () => {
+  const { leaf, key, cas } = readServer(at("server.pem"));
+  const pems = {
+    cert: `${leaf}`,
+    key: key.export({ type: "pkcs8", format: "pem" }),
+    ca: `${cas[0]}`,
+  };
+  for (const [name, pem] of Object.entries(pems)) writeFileSync(at(name), pem);
+  for (const name of ["server.pem", "server02.pem", "ca.pem"]) rmSync(at(name));
+  const { stderr } = await run("auth:revoke", "a");
+  expect([stderr.includes("--tls-cert"), stderr.includes("auth new")]).toEqual([true, false]);
+  const flags = Object.keys(pems).flatMap((name) => [`--tls-${name}`, at(name)]);
+  const before = readdirSync(at(""));
+  expect((await run("auth:revoke", "a", ...flags)).stderr).toContain("--server URL");
+  expect(readdirSync(at(""))).toEqual(before);
+  const store = `disk://${at("store")}`;
+  await run("acquire", "k", "--store", store);
+  const revoking = (...words: string[]) => run("auth:revoke", ...words, ...flags, "--store", store);
+  expect((await revoking("a")).stdout).toMatch(/^saved in the store/);
+  const opened = await openStore(store, { accessMode: "shared" });
+  const step = { name: ".lockd/revoked", bytes: Buffer.from("x"), when: { kind: "any" } } as const;
+  await opened.apply([{ kind: "put", ...step }]).finally(() => opened.close());
+  expect((await revoking("b")).stderr).toContain("lockd auth revoke --repair");
+  expect((await revoking("--repair")).stdout).toContain("are lost");
+  expect((await revoking("b")).code).toBe(0);
 });

@@ -14,6 +14,7 @@ export class RenewedCredentials {
   /** Of the files that were read last, even if they were of no use. */
   #stamp: string | undefined;
   #checkedMs = -Infinity;
+  #prepared: Promise<void> | undefined;
   #readAgain: ((old: Credentials) => Credentials) | undefined;
 
   /** @throws LockdConfigError, as for a weak key */
@@ -24,11 +25,12 @@ export class RenewedCredentials {
   }
 
   /** Await before connecting. The parser loads here, so a client without TLS never loads it. */
-  async prepare(): Promise<void> {
-    const { readAgain } = await import("../../../security/client-credentials.ts");
-    if (this.#readAgain !== undefined) return;
-    this.#readAgain = readAgain;
-    this.renew(true);
+  prepare(): Promise<void> {
+    this.#prepared ??= import("../../../security/client-credentials.ts").then(({ readAgain }) => {
+      this.#readAgain = readAgain;
+      this.renew(true);
+    });
+    return this.#prepared;
   }
 
   /**
