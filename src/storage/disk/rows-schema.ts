@@ -7,6 +7,7 @@ import assert from "node:assert";
 import Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
 import { changesPrefix } from "../../engine/ports/store.ts";
+import { byBytes } from "../../platform/bytes/buffers.ts";
 
 /**
  * The table of objects in each database format; a database with another format is refused. An
@@ -155,6 +156,7 @@ const statementTexts = (objects: string) => ({
   beginRead: "BEGIN",
   commit: "COMMIT",
   rollback: "ROLLBACK",
+  dataVersion: "PRAGMA data_version",
   get: `SELECT bytes, seq FROM ${objects} WHERE name = ?`,
   getMany: `SELECT wanted.key AS at, bytes, seq FROM json_each(?) AS wanted
     CROSS JOIN ${objects} ON ${objects}.name = wanted.value`,
@@ -174,6 +176,11 @@ const statementTexts = (objects: string) => ({
   deleteMeta: "DELETE FROM meta WHERE key = ?",
 });
 
+/** Parameters of a page query. One extra row shows whether more follow. */
+export function pageParameters(prefix: string, after = "", limit: number) {
+  return { from: byBytes(after, prefix) < 0 ? prefix : after, after, prefix, limit: limit + 1 };
+}
+
 export type Statements = Readonly<
   Record<keyof ReturnType<typeof statementTexts>, Database.Statement>
 >;
@@ -183,5 +190,6 @@ export function prepareStatements(db: Database.Database, format: Format): Statem
   const prepared = all.map(([name, text]) => [name, db.prepare(text)]);
   const statements = Object.fromEntries(prepared) as Statements;
   statements.seq.pluck();
+  statements.dataVersion.pluck();
   return statements;
 }

@@ -1,7 +1,8 @@
 /**
  * The disk store in shared access mode: several processes use one SQLite file, and preconditions
  * are checked in SQL. Write batches that arrive in one iteration of the event loop, or while the
- * database is busy, become one commit.
+ * database is busy, become one commit. Reads that arrive together share one transaction, which
+ * begins after the last of them was requested, so that none of them is stale.
  */
 
 import { type FSWatcher, watch } from "node:fs";
@@ -13,6 +14,7 @@ import {
   StoreFailure,
   type WriteBatch,
 } from "../../engine/ports/store.ts";
+import { CachedRows } from "./cached-rows.ts";
 import type { ContentFiles } from "./content-files.ts";
 import { DiskStore, takeSnapshot } from "./disk-store.ts";
 import { JournalReader, overlayAfter } from "./journal/journal-reader.ts";
@@ -27,10 +29,48 @@ const ownedMsMax = 500;
 /** Milliseconds between two reports of changes. */
 const watchPauseMs = 50;
 
-interface QueuedBatch {
-  readonly batch: WriteBatch;
-  resolve(result: ApplyResult): void;
+interface Queued<Request, Result> {
+  readonly request: Request;
+  resolve(result: Result): void;
   reject(error: unknown): void;
+}
+
+type Read = (records: OverlaidRows) => unknown;
+
+/** Collects requests until `schedule` calls back, and serves them in groups, one at a time. */
+class Groups<Request, Result> {
+  /** Pending while there are requests. */
+  serving: Promise<void> | undefined;
+  readonly #schedule: (start: () => void) => void;
+  readonly #serve: (group: readonly Queued<Request, Result>[]) => Promise<void>;
+  #queue: Queued<Request, Result>[] = [];
+
+  constructor(
+    schedule: (start: () => void) => void,
+    serve: (group: readonly Queued<Request, Result>[]) => Promise<void>,
+  ) {
+    this.#schedule = schedule;
+    this.#serve = serve;
+  }
+
+  add(request: Request): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      this.#queue.push({ request, resolve, reject });
+      this.serving ??= this.#serveAll();
+    });
+  }
+
+  async #serveAll(): Promise<void> {
+    while (this.#queue.length > 0) {
+      await new Promise<void>(this.#schedule);
+      const group = this.#queue;
+      this.#queue = [];
+      await this.#serve(group).catch((error: unknown) => {
+        for (const { reject } of group) reject(error);
+      });
+    }
+    this.serving = undefined;
+  }
 }
 
 interface SharedStoreDependencies {
@@ -51,8 +91,16 @@ export class SharedStore extends DiskStore {
   readonly #dependencies: SharedStoreDependencies;
   readonly #journal: JournalReader;
   #encryptionMetadata: string | undefined;
-  #queue: QueuedBatch[] = [];
-  #flushing: Promise<void> | undefined;
+  /** Served once no promise callback is left to run, without a turn of the event loop. */
+  readonly #reads = new Groups<Read, unknown>(
+    (start) => process.nextTick(start),
+    (group) => this.#retrying(() => this.#readGroup(group)),
+  );
+  readonly #writes = new Groups<WriteBatch, ApplyResult>(
+    (start) => setImmediate(start),
+    (group) => this.#commitGroup(group),
+  );
+  #cache: CachedRows | undefined;
   #failed: StoreFailure | undefined;
 
   constructor(dependencies: SharedStoreDependencies) {
@@ -62,13 +110,10 @@ export class SharedStore extends DiskStore {
     this.#journal = new JournalReader(dependencies.directory);
   }
 
-  apply(batch: WriteBatch): Promise<ApplyResult> {
-    return new Promise((resolve, reject) => {
-      this.refuseWhenClosed();
-      if (this.#failed !== undefined) throw this.#failed;
-      this.#queue.push({ batch, resolve, reject });
-      this.#flushing ??= this.#flushSoon();
-    });
+  async apply(batch: WriteBatch): Promise<ApplyResult> {
+    this.refuseWhenClosed();
+    if (this.#failed !== undefined) throw this.#failed;
+    return await this.#writes.add(batch);
   }
 
   /** @throws StoreFailure "owned": only the owner knows what its journal holds */
@@ -146,24 +191,40 @@ export class SharedStore extends DiskStore {
   }
 
   protected async finish(): Promise<void> {
-    await this.#flushing;
+    await Promise.all([this.#reads.serving, this.#writes.serving]);
     this.#dependencies.rows.close();
   }
 
+  protected read<T>(use: (records: OverlaidRows) => T): Promise<T> {
+    return this.#reads.add(use) as Promise<T>;
+  }
+
   /** If the store has an owner, its newest writes are read from its journal. */
-  protected async read<T>(use: (records: OverlaidRows) => T): Promise<T> {
+  async #readGroup(group: readonly Queued<Read, unknown>[]): Promise<void> {
     const { rows } = this.#dependencies;
-    return this.#retrying(async () => {
-      const isOwned = rows.read(readClaim) !== undefined && !(await this.#tryTakeOver());
-      const journal = isOwned ? this.#journal.read() : [];
-      return rows.read((view) =>
-        view.inReadTransaction(() => {
-          view.refuseRekeyed(this.#encryptionMetadata);
-          const overlay = overlayAfter(view.lastSeq(), journal);
-          return use(new OverlaidRows(view, overlay, this.label));
-        }),
-      );
-    });
+    const isOwned = rows.read(readClaim) !== undefined && !(await this.#tryTakeOver());
+    const journal = isOwned ? this.#journal.read() : [];
+    rows.read((view) =>
+      view.inReadTransaction(() => {
+        const cached = this.#cacheOf(view);
+        cached.validate();
+        view.refuseRekeyed(this.#encryptionMetadata);
+        const records = new OverlaidRows(cached, overlayAfter(view.lastSeq(), journal), this.label);
+        for (const { request, resolve, reject } of group) {
+          try {
+            resolve(request(records));
+          } catch (error) {
+            reject(error);
+          }
+        }
+      }),
+    );
+  }
+
+  /** A cache is valid for one connection only. */
+  #cacheOf(rows: SqliteRows): CachedRows {
+    if (this.#cache?.rows !== rows) this.#cache = new CachedRows(rows);
+    return this.#cache;
   }
 
   /** Like `takeOver`, but false on a full disk: the journal is then read in place. */
@@ -177,25 +238,12 @@ export class SharedStore extends DiskStore {
     }
   }
 
-  /**
-   * Waits for the rest of this iteration of the event loop, so that its batches share the commit.
-   */
-  async #flushSoon(): Promise<void> {
-    await new Promise((resolve) => setImmediate(resolve));
-    while (this.#queue.length > 0) {
-      const group = this.#queue;
-      this.#queue = [];
-      await this.#commitGroup(group);
-    }
-    this.#flushing = undefined;
-  }
-
-  async #commitGroup(group: readonly QueuedBatch[]): Promise<void> {
+  async #commitGroup(group: readonly Queued<WriteBatch, ApplyResult>[]): Promise<void> {
     try {
       const results = await this.#retrying(() => {
         const rows = this.#dependencies.rows.open();
-        const batches = group.map(({ batch }) => batch);
-        return rows.applyBatches(batches, () => this.#refuseRekeyedOrOwned(rows));
+        const batches = group.map(({ request }) => request);
+        return this.#cacheOf(rows).applyBatches(batches, () => this.#refuseRekeyedOrOwned(rows));
       });
       for (const [at, { resolve, reject }] of group.entries()) {
         const result = results[at];
@@ -203,10 +251,7 @@ export class SharedStore extends DiskStore {
         else resolve(result);
       }
     } catch (error) {
-      if (!(error instanceof CommitOutcomeUnknown)) {
-        for (const { reject } of group) reject(error);
-        return;
-      }
+      if (!(error instanceof CommitOutcomeUnknown)) throw error;
       // The device failed and can no longer be trusted.
       this.#failed = error.cause;
       for (const { resolve } of group) resolve({ kind: "unknown", cause: error });
@@ -214,8 +259,8 @@ export class SharedStore extends DiskStore {
   }
 
   /** Retries while the database is busy, or is claimed by an owner that turns out to be dead. */
-  #retrying<T>(run: () => T): Promise<T> {
-    const checked = (): T => {
+  #retrying<T>(run: () => T | Promise<T>): Promise<T> {
+    const checked = (): T | Promise<T> => {
       this.#dependencies.rows.refuseIfReplaced();
       return run();
     };

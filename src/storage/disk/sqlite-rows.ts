@@ -16,7 +16,6 @@ import {
   type VersionTag,
   type WriteBatch,
 } from "../../engine/ports/store.ts";
-import { byBytes } from "../../platform/bytes/buffers.ts";
 import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
 import { firstFailingStep, scanPage } from "../common/record-store.ts";
 import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "./file-systems.ts";
@@ -27,6 +26,7 @@ import {
   checkVersion,
   encryptionMetaKey,
   type Format,
+  pageParameters,
   prepareForWriting,
   prepareStatements,
   type Statements,
@@ -54,6 +54,8 @@ export class SqliteRows {
   readonly path: string;
   /** @throws StoreFailure "replaced" once `path` no longer leads to this database */
   readonly refuseIfReplaced: () => void;
+  /** How many commits this connection has attempted; `dataVersion` does not show them. */
+  commits = 0;
   readonly #db: Database.Database;
   readonly #locksExclusively: boolean;
   #format: Format;
@@ -123,6 +125,11 @@ export class SqliteRows {
     } finally {
       this.#rollBack();
     }
+  }
+
+  /** Changes whenever another connection has committed. */
+  dataVersion(): number {
+    return this.#call(() => this.#statements.dataVersion.get() as number);
   }
 
   get(name: string): StoredObject | undefined {
@@ -354,6 +361,7 @@ export class SqliteRows {
 
   /** @throws StoreFailure when nothing is durable, CommitOutcomeUnknown when that is not known */
   #commit(): void {
+    this.commits += 1;
     try {
       this.#statements.commit.run();
     } catch (error) {
@@ -380,11 +388,6 @@ export class SqliteRows {
 export class CommitOutcomeUnknown extends Error {
   override readonly name = "CommitOutcomeUnknown";
   declare readonly cause: StoreFailure;
-}
-
-/** Parameters of a page query. One extra row shows whether more follow. */
-function pageParameters(prefix: string, after = "", limit: number) {
-  return { from: byBytes(after, prefix) < 0 ? prefix : after, after, prefix, limit: limit + 1 };
 }
 
 function* objectsOf(rows: Iterable<unknown>): Generator<NamedObject> {

@@ -50,6 +50,8 @@ export class OwnerSocket implements OwnerLink {
   #lockd: HttpLockd | undefined;
   /** Identity of a socket file that nobody listened on; a new server makes a new file. */
   #dead: string | undefined;
+  /** True from a look that found no socket until the current promise callbacks have run. */
+  #isAbsent = false;
 
   constructor(directory: string, options: OwnerOptions, onDied: () => void) {
     this.path = join(directory, socketName);
@@ -57,10 +59,20 @@ export class OwnerSocket implements OwnerLink {
     this.#onDied = onDied;
   }
 
-  /** The client for the socket; undefined if certainly nobody listens. Costs one `stat` a call. */
+  /**
+   * The client for the socket; undefined if nobody listens. Calls that begin together share one
+   * `stat`. If a server starts meanwhile, the store refuses their writes and reads its journal.
+   */
   get lockd(): HttpLockd | undefined {
+    if (this.#isAbsent) return undefined;
     const identity = this.#identity();
-    if (identity === undefined || identity === this.#dead) return undefined;
+    if (identity === undefined || identity === this.#dead) {
+      this.#isAbsent = true;
+      process.nextTick(() => {
+        this.#isAbsent = false;
+      });
+      return undefined;
+    }
     if (this.#client === undefined) {
       this.search ??= import("../http/http-lockd.ts").then((loaded) => {
         [this.#client, this.search] = [loaded.HttpLockd, undefined];

@@ -1,0 +1,93 @@
+/**
+ * The records that a process in shared mode has read or written last. Others may write at any time,
+ * so the cache is used only inside a transaction, after `validate` has asked SQLite whether they
+ * did. Preconditions are never checked against it.
+ */
+import type { ApplyResult, StoredObject, WriteBatch } from "../../engine/ports/store.ts";
+import type { ReadRows } from "./journal/overlay.ts";
+import type { SqliteRows } from "./sqlite-rows.ts";
+
+/** A full cache is emptied: a miss costs only a few microseconds. */
+const cachedBytesMax = 4 * 1024 * 1024;
+
+/** Approximate memory overhead of an entry, in bytes. */
+const entryBytes = 512;
+
+/** Larger records would soon displace all others. */
+const recordBytesMax = 64 * 1024;
+
+export class CachedRows implements ReadRows {
+  readonly rows: SqliteRows;
+  /** null stands for a record that is known to be absent. */
+  #entries = new Map<string, StoredObject | null>();
+  #bytes = 0;
+  #dataVersion = -1;
+  #commits = -1;
+
+  constructor(rows: SqliteRows) {
+    this.rows = rows;
+  }
+
+  /** Empties the cache if anything was written past it, by another connection or by this one. */
+  validate(): void {
+    const dataVersion = this.rows.dataVersion();
+    if (dataVersion !== this.#dataVersion || this.rows.commits !== this.#commits) this.#clear();
+    this.#dataVersion = dataVersion;
+    this.#commits = this.rows.commits;
+  }
+
+  get(name: string): StoredObject | undefined {
+    const known = this.#entries.get(name);
+    return copyOf(known === undefined ? this.#remember(name, this.rows.get(name)) : known);
+  }
+
+  /** Leaves the cache as it is: queries read many records, each once. */
+  getMany(names: readonly string[]): (StoredObject | undefined)[] {
+    const missed = this.rows.getMany(names.filter((name) => !this.#entries.has(name))).values();
+    return names.map((name) => (this.#entries.has(name) ? this.get(name) : missed.next().value));
+  }
+
+  readonly list: ReadRows["list"] = (...page) => this.rows.list(...page);
+  readonly scan: ReadRows["scan"] = (...page) => this.rows.scan(...page);
+  readonly changes: ReadRows["changes"] = (...page) => this.rows.changes(...page);
+  readonly lastSeq = (): number => this.rows.lastSeq();
+
+  /** As `SqliteRows.applyBatches`. After a failed commit, the next `validate` empties the cache. */
+  applyBatches(batches: readonly WriteBatch[], guard: () => void): ApplyResult[] {
+    const results = this.rows.applyBatches(batches, () => {
+      guard();
+      this.validate();
+    });
+    this.#commits += 1;
+    for (const [at, result] of results.entries()) {
+      if (result.kind !== "applied") continue;
+      for (const [index, step] of (batches[at] ?? []).entries()) {
+        const tag = result.tags[index];
+        this.#remember(step.name, step.kind === "put" && tag ? { bytes: step.bytes, tag } : null);
+      }
+    }
+    return results;
+  }
+
+  #remember(name: string, object: StoredObject | null = null): StoredObject | null {
+    if (this.#bytes > cachedBytesMax) this.#clear();
+    const size = object?.bytes.length ?? 0;
+    if (size > recordBytesMax) this.#entries.delete(name);
+    else {
+      // Replaced entries stay counted, since their bytes may share a buffer with current ones.
+      this.#bytes += entryBytes + size;
+      this.#entries.set(name, object);
+    }
+    return object;
+  }
+
+  #clear(): void {
+    this.#entries = new Map();
+    this.#bytes = 0;
+  }
+}
+
+/** A message's payload is a view of its record, and the program that gets it may change it. */
+function copyOf(object: StoredObject | null): StoredObject | undefined {
+  return object === null ? undefined : { bytes: Buffer.from(object.bytes), tag: object.tag };
+}
