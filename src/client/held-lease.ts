@@ -2,7 +2,7 @@ import assert from "node:assert";
 import type { AttachmentInfo } from "../api/attachments.ts";
 import { LeaseLostError, LockdError, SessionClosedError } from "../api/errors.ts";
 import type { LeaseAddress, ReleaseRequest, ReleaseResult } from "../api/keys.ts";
-import type { BodyOut, Lockd, StatusResult } from "../api/lockd.ts";
+import type { BodyOut, Lockd, StateResult, StatusResult } from "../api/lockd.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { withDetails } from "../api/with-details.ts";
 import { untilAborted } from "../platform/pause.ts";
@@ -62,6 +62,8 @@ export class HeldLease {
   etag: string;
   /** False for a lease obtained elsewhere whose state was neither read nor changed yet. */
   knowsState: boolean;
+  /** The state that came with the grant, for as long as nobody can have changed it. */
+  grantedState: StateResult | undefined;
   /** True once a change may have been staged. */
   dirty = false;
   /** True after a release or an update-and-commit that may have committed. */
@@ -163,6 +165,13 @@ export class HeldLease {
   /** Adopts the fencing token of a response; 0 means that the response had none. */
   sawToken(token: number | undefined): void {
     if (token !== undefined && token > 0) this.fencingToken = token;
+  }
+
+  /** The state of the grant, once, and only while the lease is surely held. */
+  takeGrantedState(): StateResult | undefined {
+    const state = this.grantedState;
+    this.grantedState = undefined;
+    return state && this.options.clock.monotonicMs() < this.knownHold.sureUntil ? state : undefined;
   }
 
   sawState(state: ExpectedState): void {

@@ -21,11 +21,20 @@ const roundingMs = 2_000;
  */
 export type LeaseEnd = "session" | "handler" | "elsewhere";
 
+/** Whoever is given the lease's id can change the state, so the grant's is then dropped. */
+const watchedLeaseId = {
+  enumerable: true,
+  get(this: Session): string {
+    this.lease.grantedState = undefined;
+    return this.lease.info.leaseId;
+  },
+};
+
 /** A held lease, with the calls that read and change its state, renew it and release it. */
 export class Session extends StateCalls implements LeaseSession {
   readonly namespace: string;
   readonly key: string;
-  readonly leaseId: string;
+  declare readonly leaseId: string;
   readonly txnId: string;
   readonly owner: string;
   readonly endpoint: string;
@@ -47,7 +56,8 @@ export class Session extends StateCalls implements LeaseSession {
     this.#endedBy = endedBy;
     this.namespace = info.namespace;
     this.key = info.key;
-    this.leaseId = info.leaseId;
+    if (endedBy === "handler") Object.defineProperty(this, "leaseId", watchedLeaseId);
+    else this.leaseId = info.leaseId;
     this.txnId = info.txnId;
     this.owner = info.owner ?? "";
     this.endpoint = info.endpoint ?? "";

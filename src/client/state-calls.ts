@@ -42,7 +42,9 @@ export class StateCalls implements StateAccess {
   get(o?: Call): Promise<StateSnapshot> {
     const { lease } = this;
     return lease.guarded("get", async () => {
-      const state = await lease.lockd.get(lease.address(), lease.carrierCall(o));
+      const call = lease.carrierCall(o);
+      const granted = call.signal?.aborted === true ? undefined : lease.takeGrantedState();
+      const state = granted ?? (await lease.lockd.get(lease.address(), call));
       lease.sawToken(state.fencingToken);
       if (state.exists) lease.sawState(state);
       return new Snapshot(lease.watchBody(state));

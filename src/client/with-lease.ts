@@ -102,9 +102,12 @@ export async function openSession(
   client: ClientBase,
   { request, options, work }: LeaseCall<unknown>,
 ): Promise<Session> {
-  const { lease } = await acquireLease(client, request, options);
+  // With the caller's idempotency key, the grant may be of a lease that has staged changes.
+  const wantsState = work !== undefined && request.idempotencyKey === undefined;
+  const { lease, state } = await acquireLease(client, request, options, wantsState || undefined);
   const session = client.adopt(new Session(lease, work === undefined ? "session" : "handler"));
   if (work !== undefined || request.autoKeepAlive === true) session.startKeepAlive();
+  if (wantsState) lease.grantedState = state;
   return session;
 }
 
@@ -192,6 +195,8 @@ function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Pr
     if (isClosing) throw closedError();
     await assertStillHeld(session);
   });
+  // The work has reached its first `await`. A later read must also find out if the lease is lost.
+  lease.grantedState = undefined;
   return running;
 }
 

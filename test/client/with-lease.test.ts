@@ -10,6 +10,59 @@ import {
 import { until } from "../support/until.ts";
 import { advancing, passive, request, sessionFixture } from "./session-fixture.ts";
 
+describe("the state that comes with the grant", () => {
+  it("serves the first read; later ones ask the server", async () => {
+    const { client, lockd } = sessionFixture();
+    for (const expected of [0, 1]) {
+      await client.withLease("k", async (lease) => {
+        expect(await lease.loadOr(0)).toBe(expected);
+        await lease.save(expected + 1);
+        expect(await lease.load()).toBe(expected + 1);
+      });
+    }
+    expect(lockd.verbs).toBe("acquire update get release acquire update get release");
+  });
+
+  it("is read separately if it is large, or if the server does not send it", async () => {
+    const { client, lockd } = sessionFixture();
+    await client.withLease("large", (lease) => lease.save("x".repeat(20_000)));
+    await client.withLease("small", (lease) => lease.save("x"));
+    expect(await client.withLease("large", (lease) => lease.load())).toHaveLength(20_000);
+    lockd.next("acquire", async (_, through) => ({ ...Object(await through()), state: undefined }));
+    expect(await client.withLease("small", (lease) => lease.load())).toBe("x");
+    expect(lockd.requests("get")).toHaveLength(2);
+  });
+
+  it("is not used once the lease's id is known, or the lease may have ended", async () => {
+    const { client, lockd, clock } = sessionFixture();
+    await client.withLease("k", (lease) => lease.loadOr({ ...lease }.leaseId));
+    expect(lockd.verbs).toBe("acquire get release");
+    const late = client.withLease("k", { ttlMs: 1_000 }, (lease) => {
+      clock.work(2_000);
+      return expect(lease.loadOr(0)).rejects.toThrow(LeaseLostError);
+    });
+    await expect(late).rejects.toThrow(LeaseLostError);
+    expect(lockd.requests("get")).toHaveLength(2);
+  });
+
+  it("does not hide that somebody ended the lease while the work waited", async () => {
+    const { client, lockd } = sessionFixture();
+    const call = client.withLease("k", async (lease) => {
+      const { leaseId = "", txnId, fencingToken } = await lockd.status({ key: "k" });
+      await lockd.release({ key: "k", leaseId, txnId: txnId ?? "", fencingToken });
+      await lease.loadOr(0);
+    });
+    await expect(call).rejects.toThrow(LeaseLostError);
+  });
+
+  it("does not hide what an earlier grant of the same request has staged", async () => {
+    const { client } = sessionFixture();
+    const repeated = { ...request, idempotencyKey: "0123456789abcdef" };
+    await (await client.acquire(repeated)).save("staged");
+    expect(await client.withLease(repeated, (lease) => lease.loadOr("none"))).toBe("staged");
+  });
+});
+
 describe("withLease", () => {
   it("needs only a key, and takes options before or after the function", async () => {
     const { client, clock } = sessionFixture();
