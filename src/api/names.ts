@@ -64,6 +64,12 @@ export function shown(text: string): string {
   return printable.length > 80 ? `${printable.slice(0, 77)}...` : printable;
 }
 
+/** As `shown`, but keeps the letters of other scripts, which a key may have. */
+export function shownKey(text: string): string {
+  const characters = [...text.slice(0, 162)].map((one) => (unprintableIn(one) ? "?" : one));
+  return (characters.length > 80 ? [...characters.slice(0, 77), "..."] : characters).join("");
+}
+
 /** The normalised name of a queue. @throws invalid_queue */
 export function normalizeQueue(raw: string): string {
   const name = raw.trim().toLowerCase();
@@ -86,7 +92,7 @@ export function hasCapitals(text: string | undefined): boolean {
 /** The normalised key; folded unless `isExact`. @throws invalid_key */
 export function normalizeKey(raw: string, isExact = false): Key {
   if (raw.length <= keyBytesMax && plainKey.test(raw)) return raw as Key;
-  const invalid = (why: string) => failure("invalid_key", `key "${shown(raw)}" ${why}`);
+  const invalid = (why: string) => failure("invalid_key", `key "${shownKey(raw)}" ${why}`);
   const path = raw.trim().replace(/^\//, "");
   const tooLong = `is longer than ${keyBytesMax} bytes`;
   if (path.length > keyBytesMax) throw invalid(tooLong);

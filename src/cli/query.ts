@@ -177,20 +177,32 @@ async function* lineOf(
 
 /** Derives a unique file name for each key. */
 export class DocumentNames {
-  readonly #given = new Set<string>();
+  /** The names given so far, each with the last number that was appended to it. */
+  readonly #given = new Map<string, number>();
 
   /** @example next("a/b") // "a-b.json", and "a-b-1.json" for a later "a-b" */
   next(key: string): string {
     const base = baseName(key);
     let name = base;
-    for (let again = 1; this.#given.has(name); again += 1) name = `${base}-${again}`;
-    this.#given.add(name);
+    let again = this.#given.get(sameFile(base)) ?? 0;
+    while (this.#given.has(sameFile(name))) name = `${base}-${++again}`;
+    this.#given.set(sameFile(name), 0).set(sameFile(base), again);
     return `${name}.json`;
   }
 }
 
+/** Some file systems take names for one file if they differ only in case or composition. */
+function sameFile(name: string): string {
+  return name.normalize("NFD").toLowerCase().toUpperCase();
+}
+
+/** File systems allow 255 bytes; the rest is for a number, `.json` and a temporary suffix. */
+const baseNameBytesMax = 200;
+
 function baseName(key: string): string {
+  const { read } = new TextEncoder().encodeInto(key, new Uint8Array(baseNameBytesMax));
   const name = key
+    .slice(0, read)
     .replace(/[\s/\\]/g, "-")
     .replace(/[^\p{L}\p{Nd}_.-]/gu, "_")
     .replace(/^[-_.]+|[-_.]+$/g, "");

@@ -21,11 +21,12 @@ test.each([
 });
 
 test("the list of leases in the environment keeps any key apart from its neighbours", () => {
-  const keys = ["a", "a:b", "a b", "a%20b", "A"];
+  const keys = ["a", "a:b", "a b", "a%20B", "A"];
   const entries = keys.map((key, at) =>
     leaseEntry({ namespace: "default", key, leaseId: `l${at}`, fencingToken: 1 } as AcquireResult),
   );
   const env = { LOCKD_CLIENT_LEASES: entries.join(" ") };
   expect(keys.map((key) => leaseOf({ key }, env)?.leaseId)).toEqual(["l0", "l1", "l2", "l3", "l4"]);
   expect(leaseOf({ key: "A:B" }, env)?.leaseId).toBe("l1");
+  expect(leaseOf({ key: "a%20b" }, env)?.leaseId).toBe("l3");
 });

@@ -108,8 +108,8 @@ export function exactKeyCases(fixture: LockdFixture): void {
       const { attachments } = await lockd.attachments.list({ namespace, key, public: true });
       expect(attachments.map(({ name }) => name)).toEqual([key]);
     }
-    const { cursor } = await lockd.queries.keys({ namespace, engine: "scan", limit: 1 });
-    const rest = await lockd.queries.keys({ namespace, engine: "scan", cursor });
+    const { cursor } = await lockd.queries.keys({ namespace, limit: 1, refresh: "wait_for" });
+    const rest = await lockd.queries.keys({ namespace, cursor });
     expect(rest.keys).toEqual(keys.slice(1));
     const { names } = await lockd.observation.names({ kind: "key", namespace, prefix: "ord_A" });
     expect(names).toEqual(["ord_Ab"]);

@@ -201,7 +201,7 @@ export function queryCases(fixture: LockdFixture): void {
       "garbage",
       "scanv1:",
       "scanv1:!!",
-      "scanv1:QQ",
+      "scanv1:AQ",
       "indexv1:YQ",
       `scanv1:${Buffer.from("../x").toString("base64url")}`,
     ]) {

@@ -2,6 +2,7 @@
 
 import { createReadStream } from "node:fs";
 import { rm } from "node:fs/promises";
+import { foldKey } from "../../api/names.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { firstGiven, parseWhole } from "../../platform/values.ts";
 import { nonEmpty } from "../input/input.ts";
@@ -25,7 +26,7 @@ export function fenceInput(flags: FenceFlags, env: NodeJS.ProcessEnv) {
   return {
     file,
     token: parseWhole(token, "--token", 1),
-    key: key === undefined ? undefined : `${namespace}/${key.replace(/^\//, "")}`.toLowerCase(),
+    key: key === undefined ? undefined : foldKey(`${namespace}/${key.replace(/^\//, "")}`),
   };
 }
 

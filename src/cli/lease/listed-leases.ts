@@ -82,7 +82,8 @@ export function leaseOf(
   const wanted = key.trim().replace(/^\//, "");
   // Only the store knows whether the namespace folds keys. It refuses the lease of another key.
   const spelled = listed.filter((one) => one.key === wanted);
-  const all = spelled.length > 0 ? spelled : listed.filter((one) => one.key === foldKey(wanted));
+  const alike = listed.filter((one) => foldKey(one.key) === foldKey(wanted));
+  const all = spelled.length > 0 ? spelled : alike;
   const isHere = (one: ListedLease): boolean =>
     isNamed(one, flags, env) ?? one.server === (env.LOCKD_CLIENT_SERVER ?? "");
   // A lease whose island was reached by endpoint has no name, and may be on the island that is

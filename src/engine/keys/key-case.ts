@@ -8,7 +8,7 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { KeyAddress } from "../../api/keys.ts";
-import { hasCapitals, normalizeNamespace, shown } from "../../api/names.ts";
+import { hasCapitals, normalizeNamespace, shownKey } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { KeyCase } from "../../api/queries.ts";
 import { lockOutOlderReleases } from "../backup/restore-mark.ts";
@@ -117,8 +117,8 @@ export class KeyCases {
       const keys = page.names.map((name) => name.slice(prefix.length));
       const key = keys.find((one) => /[a-z]/.test(one) && !isInternalKey(one));
       if (key !== undefined) {
-        const detail = `namespace ${namespace} has the key "${shown(key)}"`;
-        throw failure("namespace_keys_in_use", `${detail}, which all its spellings name today`);
+        const detail = `namespace ${namespace} has the key "${shownKey(key)}"`;
+        throw failure("namespace_keys_in_use", `${detail}, which programs may spell with capitals`);
       }
       [after, more] = [page.names.at(-1), page.more];
     }

@@ -42,8 +42,9 @@ function handler<Request, Result>(
 
 const handWritten = new Map([
   handler(keyCalls.acquire, async (lockd, request, call) => {
-    if (request.txnLocal !== undefined && !call.keepsCase)
+    if (request.txnLocal !== undefined && !call.keepsCase) {
       await refuseExactNamespace(lockd, request);
+    }
     const grant = await lockd.acquire(request, call);
     const { state } = grant;
     // The client reads a long state with a call of its own.

@@ -14,6 +14,15 @@ test.each([
   expect(new DocumentNames().next(key)).toBe(name);
 });
 
+test("file names fit a file system, also one that ignores case", () => {
+  const names = new DocumentNames();
+  const keys = ["Ab", "aB", "請".repeat(170), "請".repeat(169)];
+  const cut = "請".repeat(66);
+  expect(keys.map((key) => names.next(key))).toEqual(
+    ["Ab", "aB-1", cut, `${cut}-1`].map((name) => `${name}.json`),
+  );
+});
+
 test("file names are unique", () => {
   const names = new DocumentNames();
   const given = ["a-b", "a/b", "a-b-1", "a b", "a-b"].map((key) => names.next(key));

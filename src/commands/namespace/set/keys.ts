@@ -1,22 +1,36 @@
 import { UsageError } from "../../../api/usage-error.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
-import { keyFlags, optionalArg, outputFlag } from "../../../cli/flags.ts";
+import { Flags, keyFlags, optionalArg, outputFlag } from "../../../cli/flags.ts";
+import { canAsk, confirm } from "../../../cli/input/prompt.ts";
+import { note } from "../../../cli/output/output.ts";
 import { writeNamespaceConfig } from "../../../cli/query.ts";
 import { firstGiven } from "../../../platform/values.ts";
+
+const consequence =
+  "This cannot be undone, and from then on releases without exact namespaces refuse the whole " +
+  "store and its backups. Stop or upgrade such servers and programs first.";
 
 export default class NamespaceSetKeys extends BaseCommand {
   static override summary = "Make upper and lower case differ in the keys of a namespace";
   static override description =
-    "Refused once the namespace has a key with one of the letters A to Z. It cannot be undone, " +
-    "and releases without exact namespaces refuse the whole store from then on.";
+    `Refused once the namespace has a key with one of the letters A to Z. ${consequence} ` +
+    "Asks on a terminal.";
   static override hiddenAliases = ["ns:set:keys"];
   static override examples = ["lockd namespace set keys exact -n orders"];
   static override args = { mode: optionalArg("exact") };
-  static override flags = { namespace: keyFlags.namespace, output: outputFlag("json", "text") };
+  static override flags = {
+    namespace: keyFlags.namespace,
+    yes: Flags.boolean({ char: "y", description: "do not ask or warn" }),
+    output: outputFlag("json", "text"),
+  };
 
   protected override async run(): Promise<void> {
     const { args, flags } = await this.parse(NamespaceSetKeys);
-    if (args.mode === undefined) throw new UsageError("write lockd namespace set keys exact");
+    if (args.mode !== "exact") {
+      throw new UsageError("write lockd namespace set keys exact; there is no way back to folding");
+    }
+    if (flags.yes !== true) note(consequence);
+    if (canAsk()) await confirm("Make the namespace exact?", flags.yes);
     const request = { namespace: firstGiven(flags.namespace), keys: args.mode };
     const { lockd } = await this.connect();
     await writeNamespaceConfig(flags, await lockd.queries.setNamespaceConfig(request, this.call));
