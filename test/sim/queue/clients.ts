@@ -4,6 +4,9 @@ import type { SeenDelivery } from "./delivery.ts";
 import { isUncertain } from "./queue-network.ts";
 import { type ClientDependencies, callTimeoutMs, Worker } from "./worker.ts";
 
+/** Ids that differ only in case, or begin with one another. */
+const groupNames = ["Ann+1@x: é", "ann+1@x: é", "ann+1@x: é/請"];
+
 export class Producer {
   readonly #deps: ClientDependencies;
 
@@ -23,7 +26,7 @@ export class Producer {
     const { scenario, network, rng, nodes } = this.#deps;
     const queue = `q${rng.below(scenario.queues)}`;
     const grouped = scenario.groups > 0 && rng.chance(0.6);
-    const group = grouped ? `g${rng.below(scenario.groups)}` : undefined;
+    const group = grouped ? groupNames[rng.below(scenario.groups)] : undefined;
     const dedupeKey = rng.chance(scenario.dedupeShare)
       ? rng.chance(0.5)
         ? `k${rng.below(4)}`

@@ -32,6 +32,7 @@ export type QueueVerb =
   | "cancel"
   | "purgeMessages"
   | "schedule"
+  | "key"
   | "joint";
 
 export interface QueueCall {

@@ -23,6 +23,10 @@ mutantTests({
   mutants: [...queueMutants, ...scheduleMutants, ...recordMutants],
   first,
   budget,
-  hints: { "priority is forgotten": 40_070, "lives too long": 40_016 },
+  hints: {
+    "priority is forgotten": 40_070,
+    "lives too long": 40_083,
+    "folded without a trace": 40_018,
+  },
   run: (seed, options) => runQueueScenario(queueScenarioOf(seed), options),
 });

@@ -12,6 +12,7 @@ import { Consumer, Producer } from "./clients.ts";
 import { Controller } from "./controller.ts";
 import { Convergence } from "./convergence.ts";
 import { QueueHistory } from "./history.ts";
+import { KeyUser, keyCaseFaults } from "./key-users.ts";
 import { QueueLedger } from "./ledger.ts";
 import { Operator } from "./operator.ts";
 import { hasNoServerFaults, type QueueScenario } from "./scenario.ts";
@@ -85,6 +86,7 @@ export class QueueWorld {
         ...this.#started("s", extras.subscribers, (deps) => new Subscriber({ ...deps, closed })),
         ...this.#started("k", extras.operators, (deps) => new Operator(deps)),
         ...this.#started("o", extras.controllers, (deps) => new Controller(deps)),
+        ...this.#started("y", extras.keyUsers, (deps) => new KeyUser(deps)),
       ],
       workMsMax,
     );
@@ -119,6 +121,8 @@ export class QueueWorld {
     const cluster = this.#cluster;
     const { operations } = cluster.network;
     const { clockFaults, exclusive, seed } = this.#scenario;
+    const names = cluster.truth.objects("").map(({ name }) => name);
+    for (const text of keyCaseFaults(operations, names)) cluster.violate("P01 key case", text);
     const checks = new QueueChecks({
       history: new QueueHistory(operations),
       ledger: this.#ledger,
