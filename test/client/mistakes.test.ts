@@ -50,8 +50,8 @@ it.each<[string, (lockd: Loose) => unknown]>([
   ["not an instance of a class", (l) => l.enqueue("q", new Map())],
   ["not a promise", (l) => l.enqueue("q", Promise.resolve({}))],
   ["plain object (not an instance of a class), not 7", (l) => l.enqueue("q", 7)],
-  ['key "locks:a"', (l) => l.withLease("locks:a", work)],
-  ['key "a b"', (l) => l.load("a b")],
+  ['key "locks//a"', (l) => l.withLease("locks//a", work)],
+  ['key "ä?b"', (l) => l.load("ä\tb")],
   ['queue "mail:high"', (l) => l.watch("mail:high")],
   ['namespace "a/b"', (l) => l.enqueue("q", "x", { namespace: "a/b" })],
   ['openLockd takes { store: "', () => open("mem://")],
@@ -69,7 +69,7 @@ it.each<[string, (lockd: Loose) => unknown]>([
 
 it("a mistake shows its line also where nobody awaits the call, of a detached method", async () => {
   const { acquire } = sessionFixture().client;
-  const floats = () => acquire("a:b").catch(firstFrame);
+  const floats = () => acquire("a//b").catch(firstFrame);
   expect(await floats()).toContain("floats");
 });
 

@@ -68,7 +68,7 @@ test("a prefix begins at its first key and ends at its last", async () => {
   const { type } = await browser();
   expect(await type(":browse Orders/\r")).toContain("1 of 3+ ▸ orders/1 orders/2 orders/3");
   expect(await type("G")).toMatch(/4 of 4 ▸ orders\/4$/);
-  expect(await type("/ /n>=5\r")).toMatch(/orders\/ \/n>=5 1 of 2 ▸ orders\/3 orders\/4$/);
+  expect(await type("/ /n>=5\r")).toMatch(/Orders\/ \/n>=5 1 of 2 ▸ orders\/3 orders\/4$/);
   expect(await type(':browse /text="default  1"\r')).toMatch(/1 of 1 ▸ order$/);
   expect(await type(":browse zebra\r")).toContain("no key was found");
 });
