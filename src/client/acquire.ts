@@ -3,7 +3,7 @@
 import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../api/errors.ts";
 import type { AcquireResult, AcquireRequest as ProtocolRequest, StateResult } from "../api/keys.ts";
 import type { Lockd } from "../api/lockd.ts";
-import { shown } from "../api/names.ts";
+import { shownKey } from "../api/names.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { blockSeconds, checkOwner, protocolSeconds, slotsMax } from "./call-options.ts";
 import type { CallOptions } from "./call-types.ts";
@@ -112,8 +112,8 @@ function warnOfFolding({ options }: ClientBase, { namespace, key }: Grant["resul
   if (warnedOfFolding.has(options)) return;
   warnedOfFolding.add(options);
   const text =
-    `the key "${shown(key)}" was folded to lower case, as namespace ${namespace} does with all ` +
-    "keys; to keep case, use a new namespace after `lockd namespace set keys exact -n NAME`";
+    `the key "${shownKey(key)}" was folded to lower case, like all in namespace ${namespace}; ` +
+    "to keep case, use a new namespace after `lockd namespace set keys exact -n NAME`";
   process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_KEY_FOLDED" });
 }
 

@@ -42,7 +42,9 @@ async function acquireRequest(exchange: Exchange): Promise<AcquireRequest> {
 export async function refuseExactNamespace(lockd: Pick<Lockd, "queries">, request: AcquireRequest) {
   const { namespace, keys } = await lockd.queries.namespaceConfig({ namespace: request.namespace });
   if (keys === undefined) return;
-  const detail = `namespace ${namespace} has exact keys, which this client would fold; upgrade it`;
+  const detail =
+    `namespace ${namespace} has exact keys, which this client would fold; upgrade it ` +
+    "(a client that keeps case sends X-Lockd-Keeps-Case: 1)";
   throw failure("invalid_namespace", detail);
 }
 
