@@ -1,4 +1,4 @@
-/** The four things that programs do most, with lockd and with the libraries they could use instead. */
+/** The four things that programs do most, with lockd and with other libraries. */
 import assert from "node:assert/strict";
 import { pad } from "../support/cycles.ts";
 import type { Backlog, Workload } from "../support/load.ts";
