@@ -38,7 +38,7 @@ const put = (name: string, text: string) =>
 const textOf = (object?: { bytes: Uint8Array }) => object && Buffer.from(object.bytes).toString();
 const read = async (store: Store, name: string) => textOf(await store.get(name));
 
-test("reads that begin together share one validation, and known records cost no query", async () => {
+test("concurrent reads share one validation, and known records cost no query", async () => {
   const store = await open();
   await store.apply([put("a", "1")]);
   const validations = vi.spyOn(SqliteRows.prototype, "dataVersion");
