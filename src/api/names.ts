@@ -28,7 +28,8 @@ const plainKey = /^(?!\.{1,2}(?:\/|$))[a-z0-9._-]+(?:\/(?!\.{1,2}(?:\/|$))[a-z0-
 const unprintable = new RegExp(
   [
     // Invisible characters.
-    "[\\u00ad\\u115f\\u1160\\u180e\\u200b\\u2060-\\u206f\\u3164\\ufeff\\uffa0\\u{e0000}-\\u{e007f}]",
+    "[\\u00ad\\u115f\\u1160\\u180e\\u200b\\u2060-\\u206f]",
+    "[\\u3164\\ufeff\\uffa0\\u{e0000}-\\u{e007f}]",
     // Lone surrogates and U+FFFD, into which decoding turns any invalid bytes; noncharacters.
     "[\\ud800-\\udfff\\ufdd0-\\ufdef\\ufff0-\\uffff\\u{10fffe}\\u{10ffff}]",
   ].join("|"),
@@ -79,7 +80,7 @@ export function normalizeQueue(raw: string): string {
   throw failure("invalid_queue", `queue "${shown(raw)}" must be 1 to 128 of a-z 0-9 . _ -`);
 }
 
-/** Folds the case of A to Z only, which is the same in every version of Unicode and every locale. */
+/** Folds the case of A to Z only, which is the same in every Unicode version and locale. */
 export function foldKey(text: string): string {
   return text.replace(capitals, (capital) => capital.toLowerCase());
 }

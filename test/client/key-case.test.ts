@@ -26,7 +26,7 @@ function leaseCount(): Promise<number> {
   });
 }
 
-test("a folding namespace gives a transaction one lease for all spellings, and warns once", async () => {
+test("a folding namespace gives a transaction one lease for all spellings, and warns", async () => {
   expect(await leaseCount()).toBe(1);
   await lockd.withLease("Other", () => {});
   expect(warnings).toEqual([expect.stringContaining("lockd namespace set keys exact")]);

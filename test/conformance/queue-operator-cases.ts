@@ -36,7 +36,7 @@ export function pauseCases(fixture: LockdFixture): void {
     expect((await queues.list({ queue })).queues).toEqual([]);
   });
 
-  test("a rate holds back all consumers until it is lifted, and a wrong one is not stored", async () => {
+  test("a rate holds back all consumers until it is lifted; a wrong one is refused", async () => {
     const q = new QueueFixture(fixture);
     const { queue, queues } = q;
     expect(await refusal(queues.configure({ queue, paused: true, rate: "1/y" }))).toBe(
@@ -64,7 +64,7 @@ export function cancelCases(fixture: LockdFixture): void {
     expect([rest.cursor, (await q.take()).attempts]).toEqual([undefined, 1]);
   });
 
-  test("a cancel takes a message from its consumer, with its state but not its dedupe key", async () => {
+  test("a cancel removes a delivered message and its state, but not its dedupe key", async () => {
     const q = new QueueFixture(fixture);
     const { queue, queues } = q;
     const { messageId } = await q.put("x".repeat(20_000), { dedupeKey: "once" });

@@ -109,7 +109,8 @@ export async function probeQueue(
     findings: [],
     text:
       `${countText(found, "ready")} ready${oldest}, ${countText(found, "inFlight")} in flight, ` +
-      `${countText(found, "delayed")} delayed, ${countText(found, "dead")} dead${isPaused ? ", paused" : ""}`,
+      `${countText(found, "delayed")} delayed, ${countText(found, "dead")} dead` +
+      (isPaused ? ", paused" : ""),
   };
 }
 

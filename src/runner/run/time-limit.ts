@@ -1,4 +1,4 @@
-/** `--limit` of `run` and `work`: ends a command that runs too long, while its leases are renewed. */
+/** `--limit` of `run` and `work`: ends a command that runs too long; its leases stay renewed. */
 
 import type { SupervisedChild } from "../fencing/supervisor.ts";
 import type { CleanupOptions } from "../process/child-process.ts";

@@ -37,7 +37,7 @@ test("a process that has read a key before the switch does not go on folding", a
   expect(keysIn(store)).toEqual(["k/default/Ab"]);
 });
 
-test("a key without capitals costs no read of its namespace, and others only one time", async () => {
+test("a key without capitals costs no read of its namespace, and others only one", async () => {
   const { store, one } = twoProcesses();
   const reads = async (key: string) => {
     const before = store.gets;
@@ -50,7 +50,7 @@ test("a key without capitals costs no read of its namespace, and others only one
   expect(await reads("C")).toBe(2);
 });
 
-test("a restored namespace is exact, and its store has a format that older releases refuse", async () => {
+test("a restored namespace is exact, in a store format that older releases refuse", async () => {
   const { engine } = testEngine();
   await engine.queries.setNamespaceConfig(exact);
   const backup = await bytesOf(await engine.backups.save({ namespaces: ["default"] }));
