@@ -78,6 +78,8 @@ export function meansLeaseLost(error: unknown): boolean {
 export interface KeeperOptions {
   /** Renew after this fraction of the usable time. Default: at half the ttl, or earlier. */
   readonly renewFraction?: number;
+  /** Renew after this many milliseconds at the latest, however long the lease is. */
+  readonly renewMsMax?: number | undefined;
   /** Keep trying until a renewal reports the lease gone; the caller watches the deadline. */
   readonly isEndless?: boolean;
   readonly clock: ClientClock;
@@ -174,14 +176,20 @@ export class LeaseKeeper {
   }
 
   #adopt(hold: Hold): void {
-    const { clock, renewFraction, isEndless } = this.#options;
+    const {
+      clock,
+      renewFraction,
+      renewMsMax = Number.POSITIVE_INFINITY,
+      isEndless,
+    } = this.#options;
     const { sentAt, ttlMs, sureUntil } = hold;
     const stopAt = sureUntil - Math.min(stopMsMax, ttlMs * stopFraction);
     const usableMs = Math.max(0, stopAt - sentAt);
-    const afterMs =
+    const usualMs =
       renewFraction === undefined
         ? Math.min(ttlMs / 2, Math.max(usableMs / 2, usableMs - retryRoomMs))
         : usableMs * renewFraction;
+    const afterMs = Math.min(usualMs, renewMsMax);
     this.#hold = hold;
     this.#stopAt = isEndless === true ? Number.POSITIVE_INFINITY : stopAt;
     this.#tripMs = Math.min(tripMsMax, Math.max(0, clock.monotonicMs() - sentAt));

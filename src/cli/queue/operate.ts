@@ -1,11 +1,12 @@
 /** What the commands that operate a queue have in common. */
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queueConfig } from "../../api/operations/queues.ts";
-import type { QueueConfig } from "../../api/queues.ts";
+import type { ConfigureRequest } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../base-command.ts";
 import { optionalArg, outputFlag, type ParsedFlags } from "../flags.ts";
-import { writeResult } from "../output/output.ts";
+import { note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { namedQueueFlags, queueAndRest, queueArgs } from "./queue-input.ts";
 
@@ -32,9 +33,22 @@ export function onlyQueue(flags: ParsedFlags<typeof namedQueueFlags>, words: rea
   throw new UsageError(`the queue is given twice: ${rest[0]} and --queue ${address.queue}`);
 }
 
-export function writeConfig(flags: Parameters<typeof writeResult>[0], config: QueueConfig) {
+/** Changes the pause or rate of a queue, and prints both. */
+export async function configure(
+  lockd: Pick<Lockd, "queues" | "observation">,
+  flags: Parameters<typeof writeResult>[0],
+  request: ConfigureRequest,
+  call: LockdCall,
+): Promise<void> {
+  const config = await lockd.queues.configure(request, call);
   const text = `paused=${config.paused === true} rate=${config.rate ?? "none"}`;
-  return writeResult(flags, { paused: false, ...writeFields(queueConfig, config) }, asLines(text));
+  await writeResult(flags, { paused: false, ...writeFields(queueConfig, config) }, asLines(text));
+  // Any name can be paused, so a mistyped one would look like success while the real queue runs on.
+  const { namespace, queue } = request;
+  const first = lockd.observation.messages({ namespace, queue, limit: 1 }, call);
+  const page = await first.catch(() => undefined);
+  if (page?.messages.length !== 0 || page.more) return;
+  note(`${queue} has no messages; if you expected some, check name and namespace: lockd queue ls`);
 }
 
 /** Pause or resume. */
@@ -47,6 +61,6 @@ export abstract class PauseCommand extends BaseCommand {
     const { flags, argv } = await this.parse(this.constructor as typeof PauseCommand);
     const request = { ...onlyQueue(flags, argv), paused: this.paused };
     const { lockd } = await this.connect();
-    await writeConfig(flags, await lockd.queues.configure(request, this.call));
+    await configure(lockd, flags, request, this.call);
   }
 }

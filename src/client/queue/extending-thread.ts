@@ -14,7 +14,7 @@ import { type Hold, LeaseKeeper } from "../lease-keeper.ts";
 import type { ClientOptions } from "../types.ts";
 import { ExtensionOffers } from "./extension-offers.ts";
 import type { Extender, Message } from "./message.ts";
-import { meansMessageLost } from "./message-fields.ts";
+import { extendMsMax, meansMessageLost } from "./message-fields.ts";
 
 /** How the thread reaches the queues by itself. */
 export type ExtendingTransport =
@@ -89,6 +89,7 @@ export function loopExtender(
       await message.extendNow({ byMs: message.visibilityMs, timeoutMs });
       return message.hold;
     },
+    renewMsMax: extendMsMax,
     isLost: meansMessageLost,
     lost: (error) => {
       if (!message.settled) lost(error);

@@ -40,6 +40,9 @@ export function meansMessageLost(error: unknown): boolean {
   );
 }
 
+/** Milliseconds between extensions at most, because only an extension reveals a cancel. */
+export const extendMsMax = 5_000;
+
 /**
  * Makes a call on a held message. If the response to an extension was lost, our etag is stale. The
  * refusal then carries the current one, and the call is repeated with it.

@@ -6,8 +6,8 @@ import { messageArgs, namedMessage, operateFlags } from "../../cli/queue/operate
 export default class QueueCancel extends BaseCommand {
   static override summary = "Delete one message, even if a consumer is working on it";
   static override description =
-    "Prints what the message was: ready, delayed or in_flight. Its consumer finds out at the " +
-    "next renewal, and stops the handler. A transaction that holds it is rolled back.";
+    "Prints what the message was: ready, delayed or in_flight. Its consumer finds out within " +
+    "5 s, and stops the handler. A transaction that holds it is rolled back.";
   static override usage = "queue cancel QUEUE MESSAGE [FLAGS]";
   static override hiddenAliases = ["q:cancel"];
   static override examples = [

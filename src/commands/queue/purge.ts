@@ -28,8 +28,8 @@ export default class QueuePurge extends BaseCommand {
     const { flags, argv } = await this.parse(QueuePurge);
     const address = onlyQueue(flags, argv);
     const dryRun = flags["dry-run"];
-    if (!dryRun)
-      await confirm(`delete all waiting messages of ${address.queue} for good?`, flags.yes);
+    const name = [address.namespace, address.queue].filter(Boolean).join("/");
+    if (!dryRun) await confirm(`delete all waiting messages of ${name} for good?`, flags.yes);
     const { signal: stop, correlationId } = this.interruptibleCall();
     const { queues } = (await this.connect()).lockd;
     const progress = progressMode(flags);

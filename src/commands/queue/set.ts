@@ -1,7 +1,7 @@
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
-import { onlyQueue, operateFlags, writeConfig } from "../../cli/queue/operate.ts";
+import { configure, onlyQueue, operateFlags } from "../../cli/queue/operate.ts";
 import { queueArgs } from "../../cli/queue/queue-input.ts";
 
 export default class QueueSet extends BaseCommand {
@@ -25,6 +25,6 @@ export default class QueueSet extends BaseCommand {
     const request = { ...onlyQueue(flags, argv), rate: flags.rate };
     if (!request.rate) throw new UsageError("--rate is required, for example 100/m or none");
     const { lockd } = await this.connect();
-    await writeConfig(flags, await lockd.queues.configure(request, this.call));
+    await configure(lockd, flags, request, this.call);
   }
 }

@@ -153,6 +153,8 @@ export function isStale(sentAt: number, ttlSeconds: number, clock: LeaseClock): 
 export interface FencedLease {
   readonly timing: LeaseTiming;
   readonly hold: Hold;
+  /** See `KeeperOptions.renewMsMax`. */
+  readonly renewMsMax?: number;
   /** Returns the new hold. */
   renew(signal: AbortSignal): Promise<Hold>;
   /** True when the failure of a renewal says that the lease is gone for good. */
@@ -173,6 +175,7 @@ export function keeperOf(
     hold: held.hold,
     what: "the lease",
     renewFraction,
+    renewMsMax: held.renewMsMax,
     isEndless: true,
     renew: (limitMs) => held.renew(AbortSignal.timeout(limitMs)),
     isLost: (error) => held.isLost(error),

@@ -3,7 +3,7 @@ import type { Delivery, Queues } from "../../api/queues.ts";
 import { callOptions } from "../../client/call-options.ts";
 import type { Hold } from "../../client/lease-keeper.ts";
 import { Message } from "../../client/queue/message.ts";
-import { meansMessageLost } from "../../client/queue/message-fields.ts";
+import { extendMsMax, meansMessageLost } from "../../client/queue/message-fields.ts";
 import { systemClientRandom } from "../../platform/client-ports.ts";
 import {
   type FencedLease,
@@ -33,6 +33,7 @@ export class FencedMessage implements FencedLease {
   readonly delivery: Delivery;
   readonly message: Message;
   readonly timing: LeaseTiming;
+  readonly renewMsMax = extendMsMax;
   readonly isLost = meansMessageLost;
   /** The transaction in which the message was dequeued, if any. */
   readonly transaction: CommandTransaction | undefined;

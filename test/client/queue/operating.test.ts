@@ -21,10 +21,10 @@ test("peek, show, pause, setRate, purgeMessages and resume", async () => {
   expect(await peek(client, "q")).toMatchObject({ text: "b" });
 });
 
-test("a cancel aborts the signal of a running handler, and the consumer goes on", async () => {
+test("a cancel aborts a handler within 5 s, however long its lease, and the next one runs", async () => {
   const fixture = queueFixture();
   const { client } = fixture;
-  const { messageId } = await client.enqueue("q", "hangs");
+  const { messageId } = await client.enqueue("q", "hangs", { visibilityMs: 1_200_000 });
   await client.enqueue("q", "next");
   const seen: string[] = [];
   const group = startConsumers(client, [
@@ -41,6 +41,8 @@ test("a cancel aborts the signal of a running handler, and the consumer goes on"
   ]);
   await advanceUntil(fixture, () => seen.length === 1);
   expect(await client.queues.cancel("q", messageId)).toBe("in_flight");
+  await fixture.clock.advance(5_000);
+  expect(seen).toContain("aborted");
   await advanceUntil(fixture, () => seen.length === 3, 500);
   expect(seen).toEqual(["hangs", "aborted", "next"]);
   await group.stop();

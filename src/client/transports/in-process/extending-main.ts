@@ -12,7 +12,12 @@ import type {
   ExtendingTransport,
 } from "../../queue/extending-thread.ts";
 import { ExtensionOffers } from "../../queue/extension-offers.ts";
-import { meansMessageLost, visibilityOf, withCurrentEtag } from "../../queue/message-fields.ts";
+import {
+  extendMsMax,
+  meansMessageLost,
+  visibilityOf,
+  withCurrentEtag,
+} from "../../queue/message-fields.ts";
 import { HttpLockd } from "../http/http-lockd.ts";
 import { LocalLockd } from "./local-lockd.ts";
 
@@ -47,6 +52,7 @@ function start({ id, request, hold, correlationId }: ExtendingCommand & { kind: 
       post({ kind: "extended", id, sentAt, result });
       return heldSince(sentAt, visibilityOf(result).visibilityMs || hold.ttlMs);
     },
+    renewMsMax: extendMsMax,
     isLost: meansMessageLost,
     lost: (error) => {
       keepers.delete(id);
