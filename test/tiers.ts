@@ -89,6 +89,7 @@ export const slowFiles = [
 /** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
 export const longFiles = [
   "test/e2e/bench.test.ts",
+  "test/e2e/queue-operating.test.ts",
   "test/client/queue/blocked-loop.test.ts",
   "test/e2e/island-setup.test.ts",
   "test/e2e/island-certificates.test.ts",

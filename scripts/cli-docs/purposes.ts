@@ -75,7 +75,7 @@ export const guides: Readonly<Record<string, readonly string[]>> = {
   encrypt: ["operations/encryption.md"],
   verify: ["operations/troubleshooting.md", "operations/storage-services.md"],
   config: ["guides/connecting.md", "operations/server.md"],
-  queue: ["guides/queues.md"],
+  queue: ["guides/queues.md", "guides/queue-incidents.md"],
   enqueue: ["guides/queues.md"],
   dequeue: ["guides/queues.md"],
   acquire: ["guides/shell.md", "guides/concepts.md"],

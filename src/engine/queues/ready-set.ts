@@ -10,7 +10,7 @@
  * is the oldest, unless a younger one is in flight.
  */
 import type { QueueSummary } from "../../api/queues.ts";
-import type { ScheduleInfo } from "./message.ts";
+import { cancelledExpiryMs, type ScheduleInfo } from "./message.ts";
 import { MessageTable, RowHeap, rowState } from "./message-table.ts";
 
 interface Group {
@@ -31,6 +31,8 @@ export class ReadySet {
   readonly #groups = new Map<string, Group>();
   /** By row; only rows with a group. */
   readonly #groupOf = new Map<number, Group>();
+  /** Rows of cancelled messages that keep their place in a group; they are not counted. */
+  readonly #cancelled = new Set<number>();
   #nowMs = 0;
   #leasedTimed = 0;
   #taken = 0;
@@ -82,6 +84,7 @@ export class ReadySet {
     rows.leased[row] = schedule.leased ? 1 : 0;
     rows.held[row] = 0;
     rows.seen[row] = seen;
+    if (schedule.expiresMs === cancelledExpiryMs) this.#cancelled.add(row);
     if (schedule.group !== undefined) this.#joinGroup(row, schedule.group);
     this.#schedule(row);
   }
@@ -198,7 +201,9 @@ export class ReadySet {
   counts(): ReadyCounts {
     const ready = this.#ready.size;
     const inFlight = this.#leasedTimed + this.#taken;
-    return { ready, delayed: this.#rows.count - ready - inFlight, inFlight };
+    // A cancelled message whose turn has come is ready or taken for a moment.
+    const delayed = Math.max(0, this.#rows.count - this.#cancelled.size - ready - inFlight);
+    return { ready, delayed, inFlight };
   }
 
   /** Removes a row from its heap or from the taken count. */
@@ -243,6 +248,7 @@ export class ReadySet {
       if (group.active === row) group.active = -1;
       this.#regroup(group);
     }
+    this.#cancelled.delete(row);
     this.#rows.remove(row);
   }
 

@@ -128,6 +128,19 @@ test.each([{}, { txnId }])(
   },
 );
 
+test.each([true, false])(
+  "a message cancelled within its group is not counted, and the group goes on; exclusive: %s",
+  async (exclusive) => {
+    const { one, other } = twoProcesses(exclusive);
+    const ids = await put(one, 5, { group: "g" });
+    const first = await take(one);
+    for (const messageId of ids.slice(1, 4)) await other.queues.cancel({ queue, messageId });
+    expect((await one.queues.list({})).queues).toMatchObject([{ inFlight: 1, delayed: 1 }]);
+    await one.queues.ack(identityOf(first));
+    expect((await take(one, { waitSeconds: 5 })).messageId).toBe(ids[4]);
+  },
+);
+
 test("a cancel that loses against a commit fails, and the commit is whole", async () => {
   const { store, one, other } = twoProcesses();
   const [messageId] = await put(one, 1);
