@@ -6,7 +6,7 @@
  * (`scan`) before the queue is reported empty, and polled while consumers wait. A scan is paged and
  * takes time, so this process's own writes during a scan take precedence over its pages.
  */
-import type { ScheduledCall } from "../ports/clock.ts";
+import { pause, type ScheduledCall } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { callStore } from "../store-failure.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
@@ -33,6 +33,9 @@ const removalsMax = 64;
 
 /** Records per page when a whole queue is loaded into memory. */
 const loadPageSize = 1_000;
+
+/** Pages of a load after which other calls may run: a store can answer without any I/O. */
+const pagesBetweenPauses = 8;
 
 /**
  * Milliseconds between polls for watchers when the store has no change feed, so that they see every
@@ -247,7 +250,8 @@ export class LiveQueue {
     let after: string | undefined;
     this.#sawEnd = false;
     try {
-      while (!this.#sawEnd) {
+      for (let pages = 1; !this.#sawEnd; pages += 1) {
+        if (exclusive && pages % pagesBetweenPauses === 0) await pause(clock, 0);
         const [{ objects, more }] = await Promise.all([
           callStore(() => store.scan(prefix, { after, limit })),
           after === undefined && this.config.refresh(),

@@ -165,6 +165,21 @@ test("cancel and purge leave the message of a prepared transaction", async () =>
   expect(await one.queues.purgeMessages({ queue })).toMatchObject({ purged: 0, inFlight: 1 });
 });
 
+test("loading a long queue lets other work run", async () => {
+  const { clock, store, one } = twoProcesses(true);
+  const [id = ""] = await put(one, 1);
+  const stored = store.objects.get(`m/default/jobs/${id}`);
+  for (let at = 1; stored && at < 9_000; at += 1) {
+    store.objects.set(`m/default/jobs/${id.slice(0, -12)}${String(at).padStart(12, "0")}`, stored);
+  }
+  const order: string[] = [];
+  clock.schedule(0, () => order.push("other"));
+  const listed = one.queues.list({}).finally(() => order.push("loaded"));
+  await clock.advance(0);
+  expect((await listed).queues).toMatchObject([{ ready: 9_000 }]);
+  expect(order).toEqual(["other", "loaded"]);
+});
+
 test("a purge deletes a whole group in few writes, and keeps what is sent meanwhile", async () => {
   const { store, one } = twoProcesses(true);
   await put(one, 1_100, { group: "g" });
