@@ -40,6 +40,7 @@ export async function loadCron(): Promise<NextOccurrence> {
     checkTimeZone(timeZone);
     const words = cron.split(" ").filter(Boolean);
     if (words.length !== fields.length && !nicknames.includes(cron)) {
+      if (cron.startsWith("@")) throw wrong(`is none of ${nicknames.join(", ")}`);
       const names = fields.map(([, name]) => name).join(", ");
       throw wrong(`needs 5 fields (${names}), not ${words.length}`);
     }

@@ -43,7 +43,7 @@ test.each([
   ["0 03:00 * * *", "UTC", '"03:00" in field 2, the hour'],
   ["0 0 * * fri-mon", "UTC", '"fri-mon" in field 5, the day of the week'],
   ["0 3 * * ? *", "UTC", "needs 5 fields"],
-  ["@reboot", "UTC", "needs 5 fields"],
+  ["@reboot", "UTC", "is none of @hourly, @daily"],
   ["0 0 30 2 *", "UTC", "never matches"],
   ["0 0 31 4,6 *", "UTC", '"0 3 * * *" is every day at 03:00'],
   ["@daily", "Europe/Berln", "such as Europe/Berlin"],
