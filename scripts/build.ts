@@ -39,12 +39,15 @@ function declarations(): void {
   };
   want(path.join(root, "dist/types/index.d.ts"));
   want(path.join(root, "dist/types/conformance/conformance.d.ts"));
+  want(path.join(root, "dist/types/testing/testing.d.ts"));
   for (const name of globSync("dist/**/*.d.ts", { cwd: root })) {
     if (!wanted.has(path.join(root, name))) rmSync(path.join(root, name));
   }
   // Types that count as CommonJS serve both kinds of module; those of an ES module only one.
   writeFileSync(path.join(root, "dist/types/package.json"), '{"type":"commonjs"}\n');
   writeFileSync(path.join(root, "dist/index.d.ts"), 'export * from "./types/index.js";\n');
+  const testing = 'export * from "./types/testing/testing.js";\n';
+  writeFileSync(path.join(root, "dist/testing.d.ts"), testing);
 }
 
 /** oclif's list of commands, shipped so that none has to be loaded to be found. */

@@ -221,6 +221,19 @@ function conformance(): Promise<Metafile> {
   });
 }
 
+/** `lockd/testing`. Each form loads the library of the same form, and so shares its classes. */
+async function testing(): Promise<Metafile[]> {
+  const over = (file: string): BuildOptions => ({
+    ...readable,
+    entryPoints: { testing: "src/testing/testing.ts" },
+    plugins: [loadedFrom(new Map([["src/index.ts", file]]))],
+  });
+  return [
+    await bundle({ ...asModule, banner: {}, ...over("./index.js") }),
+    await bundle({ ...asCommonJs, ...over("./index.cjs") }),
+  ];
+}
+
 /** esbuild escapes all but regular expressions. A file in ASCII loads without being decoded. */
 function inAscii(text: string): string {
   const digits = (unit: string): string => unit.charCodeAt(0).toString(16).padStart(4, "0");
@@ -242,7 +255,8 @@ async function bundle(options: BuildOptions): Promise<Metafile> {
 
 /** Writes every bundle that is shipped; the results say which files went into them. */
 export async function bundleProgram(): Promise<Metafile[]> {
-  return [...(await modules()), ...(await commonJs()), await dashboard(), await conformance()];
+  const library = [...(await modules()), ...(await commonJs())];
+  return [...library, await dashboard(), await conformance(), ...(await testing())];
 }
 
 /** One file for each command, from which oclif makes its manifest. They are not shipped. */

@@ -27,6 +27,7 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   tui: ["api", "platform", "client", "cli"],
   "index.ts": [...base, "client", "~storage"],
   conformance: [...base, "index.ts", "engine", "storage/memory"],
+  testing: [...base, "index.ts"],
 };
 
 /** Layers inside one top-level folder, highest first. A layer never imports an earlier one. */

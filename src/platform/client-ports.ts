@@ -10,6 +10,8 @@ export interface ClientClock {
   schedule(delayMs: number, run: () => void): { cancel(): void };
   /** Milliseconds this thread has spent working rather than idle; absent if not measured. */
   busyMs?(): number;
+  /** Set by `lockd/testing`: a store in memory follows this clock, and no wait keeps Node alive. */
+  readonly isManual?: boolean;
 }
 
 /** Randomness of the client: order of endpoints, jitter. */

@@ -5,6 +5,11 @@ import type { ClientClock } from "./client-ports.ts";
 /** The longest delay that a Node timer accepts. */
 export const timerMsMax = 2_147_483_647;
 
+/** Keeps the process alive until it is cleared; not on a manual clock, where that would hang. */
+export function keepAwake(clock: ClientClock): NodeJS.Timeout | undefined {
+  return clock.isManual === true ? undefined : setInterval(() => {}, timerMsMax);
+}
+
 /**
  * Waits `delayMs`; rejects with the signal's reason as soon as it aborts. Unlike a bare scheduled
  * call it keeps the process alive: a caller that waits for a lease has nothing else that would.
@@ -15,7 +20,7 @@ export async function pause(
   signal: AbortSignal | undefined,
 ): Promise<void> {
   signal?.throwIfAborted();
-  const awake = setInterval(() => {}, timerMsMax);
+  const awake = keepAwake(clock);
   await endOfPause(clock, delayMs, signal);
   clearInterval(awake);
   signal?.throwIfAborted();

@@ -8,12 +8,12 @@ import { randomXid, XidSource } from "./xid.ts";
  * because host name and process id are equal for two clients in one program, and often for two
  * containers. Such sources would generate the same id as soon as their counters met.
  */
-export function systemRandom(): Random {
+export function systemRandom(nowMs = Date.now): Random {
   const random = randomBytes(8);
   // Islands set this bit in the transaction ids that they generate, so no other id may have it.
   random[0] = random.readUInt8(0) & ~0x10;
   const source = new XidSource({
-    nowMs: Date.now,
+    nowMs,
     origin: random.subarray(0, 5),
     counter: random.readUIntBE(5, 3),
   });
@@ -21,7 +21,7 @@ export function systemRandom(): Random {
   return {
     fraction: Math.random,
     xid: () => source.next(),
-    secretXid: () => randomXid(Date.now(), rng()),
+    secretXid: () => randomXid(nowMs(), rng()),
     uuid: () => v7({ rng }),
   };
 }

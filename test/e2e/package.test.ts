@@ -73,7 +73,7 @@ test("oclif's plugin finds the commands without their files", () => {
 
 test("the licences of the bundled packages are shipped", () => {
   const notices = readFileSync(path.join(sandbox, "dist/THIRD-PARTY-NOTICES.txt"), "utf8");
-  for (const name of ["@aws-sdk/client-s3", "ink", "undici", "ws"] as const) {
+  for (const name of ["@aws-sdk/client-s3", "croner", "ink", "undici", "ws"] as const) {
     const title = `${name} ${own.devDependencies[name]} \\(.+\\)`;
     expect(notices).toMatch(RegExp(`^${title}\n\n[^=]+Copyright`, "im"));
   }
@@ -124,6 +124,32 @@ await lockd.close();
 console.log(JSON.stringify({ version, n, code }));
 `;
 
+const testingPage = readFileSync(path.join(root, "docs/guides/testing.md"), "utf8");
+const testingRecipe = /```ts\n(.*?)```/s.exec(testingPage)?.[1] ?? "";
+
+test("the manual's tests on lockd/testing pass, by import and by require", () => {
+  const required = testingRecipe.replace(/^import (.*) from (".*");$/gm, "const $1 = require($2);");
+  for (const [file, text] of Object.entries({ "jobs.mts": testingRecipe, "jobs.cts": required })) {
+    writeFileSync(path.join(directory, file), text);
+    expect(run(file)).toMatch(/pass 2\n.*fail 0\n/);
+  }
+});
+
+test("lockd/testing shares the library's classes, and its waits keep no process alive", () => {
+  const text = `import { LockdConfigError, startConsumers } from "lockd";
+    import { openTestLockd } from "lockd/testing";
+    const { lockd, clock } = await openTestLockd();
+    startConsumers(lockd, [{ queue: "q", workers: 2, handler: () => clock.sleep(60_000) }]);
+    await lockd.enqueue("q", "job");
+    await lockd.acquire("k", { autoKeepAlive: true });
+    void lockd.acquire("k");
+    await clock.advance(0);
+    const errors = [clock.advance(-1), lockd.acquire(7)].map((call) => call.catch((e) => e));
+    for await (const error of errors) console.log(error.constructor === LockdConfigError);`;
+  writeFileSync(path.join(directory, "unclosed.mjs"), text);
+  expect(run("unclosed.mjs")).toBe("true\ntrue\n");
+});
+
 test("it can be imported and run, and its types do not need the newest TypeScript libs", () => {
   symlinkSync(
     path.join(root, "node_modules", "@types"),
@@ -131,13 +157,16 @@ test("it can be imported and run, and its types do not need the newest TypeScrip
   );
   writeFileSync(path.join(directory, "program.ts"), program);
   const required = `import { type Lockd, openLockd } from "lockd";
-    export const open: (options: never) => Promise<Lockd> = openLockd;`;
+    export const open: (options: never) => Promise<Lockd> = openLockd;
+    import { openTestLockd } from "lockd/testing";
+    export const tested: Promise<Lockd> = openTestLockd().then(({ lockd }) => lockd);`;
   writeFileSync(path.join(directory, "required.cts"), required);
   const suite = `import type { DatabaseAdapter } from "lockd";
     import { type DeciderFixture, deciderCases } from "lockd/conformance";
     export const cases = (fixture: DeciderFixture<string>, adapter: DatabaseAdapter<string>) =>
       deciderCases({ ...fixture, connect: async () => adapter });`;
   writeFileSync(path.join(directory, "suite.ts"), suite);
+  writeFileSync(path.join(directory, "jobs.ts"), testingRecipe);
   const compilerOptions = {
     module: "node16",
     target: "es2022",
@@ -148,7 +177,7 @@ test("it can be imported and run, and its types do not need the newest TypeScrip
     noEmit: true,
     skipLibCheck: false,
   };
-  const config = { compilerOptions, files: ["program.ts", "required.cts", "suite.ts"] };
+  const config = { compilerOptions, files: ["program.ts", "required.cts", "suite.ts", "jobs.ts"] };
   writeFileSync(path.join(directory, "tsconfig.json"), JSON.stringify(config));
   const tsc = path.join(root, "node_modules/.bin/tsc");
   execFileSync(process.execPath, [tsc, "-p", directory], { stdio: "inherit" });

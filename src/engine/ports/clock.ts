@@ -25,6 +25,8 @@ export interface Clock {
   monotonicMs(): Monotonic;
   /** Recent jumps of `wallMs`, oldest first; kept while a lease from before them may still run. */
   readonly steps?: readonly ClockStep[];
+  /** True for the clock of `lockd/testing`, which runs every timer exactly at its time. */
+  readonly isManual?: boolean;
   /**
    * Calls `run` once after `delayMs` (>= 0). A scheduled call keeps no process alive by itself.
    */

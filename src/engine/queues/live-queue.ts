@@ -349,7 +349,8 @@ export class LiveQueue {
     const dueMs = this.known.nextChangeMs() ?? Number.POSITIVE_INFINITY;
     const pollMs = this.isComplete ? Number.POSITIVE_INFINITY : this.#pollAt;
     const allowedMs = this.consumers.length > 0 ? this.#allowedAt : Number.POSITIVE_INFINITY;
-    const at = Math.min(dueMs, pollMs, allowedMs, nowMs + timerMsMax);
+    const latestMs = clock.isManual === true ? Number.POSITIVE_INFINITY : nowMs + timerMsMax;
+    const at = Math.min(dueMs, pollMs, allowedMs, latestMs);
     // An earlier timer can stay: it re-arms when it fires.
     if (this.#timer !== undefined && this.#timerAt <= at) return;
     this.#timer?.cancel();

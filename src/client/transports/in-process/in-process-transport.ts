@@ -1,6 +1,6 @@
 import type { LockdCall } from "../../../api/lockd.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
-import { timerMsMax, untilAborted } from "../../../platform/pause.ts";
+import { keepAwake, untilAborted } from "../../../platform/pause.ts";
 import { limitedSignal } from "../../call-options.ts";
 
 interface InlineCallInfo {
@@ -28,7 +28,7 @@ export class InProcessTransport {
   /** Keeps the process alive meanwhile. */
   async whileAwake<T>(work: () => Promise<T>): Promise<T> {
     this.#running += 1;
-    this.#keepAliveTimer ??= setInterval(() => {}, timerMsMax);
+    this.#keepAliveTimer ??= keepAwake(this.#clock);
     try {
       return await work();
     } finally {

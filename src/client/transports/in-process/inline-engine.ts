@@ -6,6 +6,7 @@ import type { Clock } from "../../../engine/ports/clock.ts";
 import type { SharedLog } from "../../../engine/ports/shared-log.ts";
 import type { Store, StoreFailure } from "../../../engine/ports/store.ts";
 import { silentTelemetry } from "../../../engine/ports/telemetry.ts";
+import type { ClientClock } from "../../../platform/client-ports.ts";
 import { SystemClock } from "../../../platform/clock.ts";
 import type { EncryptionOptions } from "../../../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../../../storage/persistent-store.ts";
@@ -14,6 +15,8 @@ import { InlineSweep } from "./inline-sweep.ts";
 
 /** Settings of an in-process engine; all have defaults. */
 export interface InlineOptions {
+  /** The client's clock. The engine uses it only if it is manual. */
+  readonly clock?: ClientClock | undefined;
   readonly jsonBytesMax?: number | undefined;
   readonly defaultTtlSeconds?: number | undefined;
   readonly maxTtlSeconds?: number | undefined;
@@ -58,7 +61,9 @@ export async function openInlineEngine(
     ...(onNotice && { onNotice: (_event, { message }) => message && onNotice(String(message)) }),
   });
   try {
-    const clock = await code.clocks.openClock({ store: opened, machine: new SystemClock() });
+    const clock =
+      manualClockOf(options) ??
+      (await code.clocks.openClock({ store: opened, machine: new SystemClock() }));
     const lockd = await createEngine({ store, opened, clock }, options, code);
     // Read now, while the copy of a shared log is up to date and a read costs no request.
     const { record } = await code.sweeps.readSweepRecord(opened).catch(() => neverSwept);
@@ -72,6 +77,10 @@ export async function openInlineEngine(
     await opened.close();
     throw error;
   }
+}
+
+function manualClockOf({ clock }: InlineOptions): Clock | undefined {
+  return clock?.isManual === true ? (clock as Clock) : undefined;
 }
 
 /** Loaded before the store is opened, as what is read from a shared log is soon out of date. */
@@ -103,7 +112,7 @@ async function createEngine(
   const { engine, limits, indexing } = code;
   const { onlyRestorable, readRestoreMark, unfinished } = code.marks;
   const { encryption } = options;
-  const random = code.random.systemRandom();
+  const random = code.random.systemRandom(manualClockOf(options) && (() => clock.wallMs()));
   const isNew = (await opened.get(code.stores.backendIdName).catch(() => null)) === undefined;
   const firstSteps = isNew ? [code.sweeps.firstSweepStep(clock.wallMs())] : [];
   const island = await code.stores.backendHash({

@@ -18,7 +18,6 @@ export interface LocalLockdOptions extends InlineOptions {
   readonly ownerAccess?: OwnerAccess | undefined;
   /** Waits for a permit, as the other commands of this machine do, before opening a shared log. */
   readonly needsPermit?: boolean | undefined;
-  readonly clock?: ClientClock | undefined;
 }
 
 export interface StoreLink {

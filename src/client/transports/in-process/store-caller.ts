@@ -168,7 +168,8 @@ export class StoreCaller {
     const arm = (): void => {
       timer = this.clock.schedule(ownerWatchMs, () => void check());
     };
-    arm();
+    // No server can own a store in memory, so its route never changes.
+    if (this.#linked === undefined || this.#linked.link !== undefined) arm();
     return () => {
       isOver = true;
       timer?.cancel();
