@@ -450,7 +450,8 @@ export const errorRegistry = {
   index_unavailable: unsupported("the store has no index", "use the scan engine"),
   invalid_namespace_request: rejected(
     "the namespace configuration has nothing to change or an unknown value",
-    'send {"query":{"preferred_engine":"index"|"scan","fallback_engine":"none"|"scan"}} or {"keys":"exact"}',
+    'send {"query":{"preferred_engine":"index"|"scan","fallback_engine":"none"|"scan"}} ' +
+      'or {"keys":"exact"}',
   ),
   namespace_config_conflict: conflict(
     "the namespace configuration's etag is not the expected one",

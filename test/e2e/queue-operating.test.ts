@@ -95,7 +95,7 @@ test.each(["--visibility=20m", "--transaction"])(
   },
 );
 
-test("a pause of a mistyped queue says that it is empty, and a wrong rate stores nothing", async () => {
+test("a pause of a mistyped queue says that it is empty; a wrong rate is refused", async () => {
   expect((await sandbox.run(["queue", "pause", "jbos"])).stderr).toContain("jbos has no messages");
   await lockd("queue resume jbos");
   const refused = await sandbox.run(["queue", "set", "jobs", "--rate", "100/min"]);

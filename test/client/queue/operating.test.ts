@@ -21,7 +21,7 @@ test("peek, show, pause, setRate, purgeMessages and resume", async () => {
   expect(await peek(client, "q")).toMatchObject({ text: "b" });
 });
 
-test("a cancel aborts a handler within 5 s, however long its lease, and the next one runs", async () => {
+test("a cancel aborts a handler within 5 s, however long its lease is", async () => {
   const fixture = queueFixture();
   const { client } = fixture;
   const { messageId } = await client.enqueue("q", "hangs", { visibilityMs: 1_200_000 });

@@ -1,4 +1,4 @@
-/** Pause, rate, cancel and purge on the manual clock, mostly with several processes on one store. */
+/** Pause, rate, cancel and purge on the manual clock, mostly with two processes on one store. */
 import { expect, test } from "vitest";
 import { pagesOf } from "../../../src/api/call.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
@@ -45,7 +45,7 @@ async function take(engine: Engine, request: object = {}) {
   return delivery;
 }
 
-test("a pause reaches a process that knows ready messages, and a resume one that waits", async () => {
+test("a pause reaches a process with ready messages, and a resume one that waits", async () => {
   const { clock, one, other, start, configure } = twoProcesses();
   await put(one, 3);
   await take(other);
@@ -193,7 +193,7 @@ test("a purge deletes a whole group in few writes, and keeps what is sent meanwh
 });
 
 test.each([true, false])(
-  "pause, cancel and purge race with 16 workers, and nothing else is lost or repeated; exclusive: %s",
+  "pause, cancel and purge race with 16 workers, and lose or repeat nothing; exclusive: %s",
   async (exclusive) => {
     const { clock, store, one, other, configure } = twoProcesses(exclusive);
     const early = [...(await put(one, 500)), ...(await put(one, 100, { group: "g" }))];
