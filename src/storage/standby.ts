@@ -97,6 +97,7 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
         const detail = `${storeLabel(url)} has become a shared log; start this server again`;
         throw failure("store_unusable", detail);
       }
+      indicator?.refuseIfReplaced();
       try {
         const store = await openStore(url, { ...options, accessMode: "exclusive", cas, node });
         indicator?.clear();
