@@ -138,8 +138,9 @@ function callerWith(
     const coordinator = rolesOf(uris)[0]?.role === "tc" ? " --coordinator" : "";
     const flags = `${flagsFor(widerClaims(claims, access, namespace))}${coordinator}`;
     refuse(
-      `${reason}; run this on an island's machine, or connect with a token from ` +
-        `\`lockd tc invite --client ${invitedAs} ${flags}\``,
+      `${reason}; run this on a server's machine with its tc-client.pem as --bundle, or ` +
+        "connect with a token from " +
+        `\`lockd tc invite --client ${invitedAs} ${flags}\` on the machine that has ca.pem`,
     );
   };
   return {

@@ -1,4 +1,5 @@
 /** `lockd auth new`: its flags, the certificate options that they give, and its output. */
+import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import path from "node:path";
 import { domainToASCII } from "node:url";
@@ -19,6 +20,7 @@ import {
 import { bundleInfo } from "../../security/inspect-bundle.ts";
 import type { CertificateOptions } from "../../security/issue.ts";
 import type { WrittenBundle } from "../../security/issue-bundle.ts";
+import { invalidBundle } from "../../security/pem.ts";
 import { type BundleTarget, blocksAt, fileFor } from "../../security/save-bundle.ts";
 import { Flags, outputFlag, type ParsedFlags } from "../flags.ts";
 import { msUntil } from "../input/dates.ts";
@@ -172,6 +174,15 @@ export async function issueInto(
   const target = targetOf(flags, kind, process.env);
   const caFile = () => resolveConfigPath(flags["ca-in"], "ca.pem", process.env);
   // Check the CA first, so that a failure leaves no new directory behind.
+  const isRenewal = needsCa && kind !== "ca" && flags.force && existsSync(target.file);
+  if (isRenewal && flags["ca-in"] === undefined && !existsSync(caFile())) {
+    const invite = ", or run 'lockd tc invite --client NAME' there and 'lockd connect TOKEN' here";
+    throw invalidBundle(
+      caFile(),
+      `not found; copy ${target.file} to the machine that has ca.pem, issue it there with ` +
+        `--force --out FILE and copy it back${kind === "client" ? invite : ""}`,
+    );
+  }
   if (needsCa) readCa(caFile());
   const caution = kind === "ca" ? ", and a new CA means new bundles for everybody" : "";
   const { changeBundlesIn } = await import("../../storage/file-lock.ts");

@@ -81,6 +81,13 @@ function nextStep(error: LockdError, detail: string): string | undefined {
   if (code.endsWith("_forbidden") && detail.includes("--rights-file")) {
     return "edit that rights file on every server; a running server notices a change by itself";
   }
+  if (code === "not_found" && detail.startsWith("the backup is empty")) {
+    return "check that this is the right store; if it was lost, restore the last backup";
+  }
+  if (code === "invalid_bundle" && detail.includes("the machine that has ca.pem")) return undefined;
+  if (code === "self_fenced" && detail.includes("no room to renew")) {
+    return "see the server's log and its max-ttl, and compare the clocks";
+  }
   if (code === "store_corrupt" && detail.includes(repairCommand)) return undefined;
   if (code === "namespace_forbidden" && detail.includes("lacks read access to all namespaces")) {
     const reader = "a bundle of `lockd auth new client --read-all`";

@@ -113,7 +113,10 @@ export async function acquireKeys(
     const { ttlSeconds } = leases.timing;
     if (ttlSeconds >= runTtlSecondsMin) return leases;
     const short = `the server's lease lasts ${ttlSeconds}s, not ${timing.ttlSeconds}s`;
-    throw failure("self_fenced", `${short}, which leaves no room to renew it (see its max-ttl)`);
+    const causes =
+      "it was released or lost right after the grant, the server's max-ttl caps it, or the " +
+      "server did not say how much is left and this machine's clock is ahead";
+    throw failure("self_fenced", `${short}, which leaves no room to renew it: ${causes}`);
   } catch (error) {
     void keeper?.stop();
     if (leases.grants.length > 0) await transaction.rollBack(run.closeTimeoutMs);

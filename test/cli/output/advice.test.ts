@@ -3,6 +3,9 @@ import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
+import { failure } from "../../../src/api/errors.ts";
+import { failureReport } from "../../../src/cli/output/failure-report.ts";
+import { emptyBackupText } from "../../../src/client/admin/backup-files.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { at, run, useAuthPlace } from "../auth/auth-sandbox.ts";
@@ -34,6 +37,23 @@ test("inspecting is advised for a damaged bundle, not for a missing one", async 
 test("a missing CA may lie elsewhere", async () => {
   const { stderr } = await run("auth:new:client");
   expect(stderr).toMatch(/run 'lockd auth new ca' first.*LOCKD_CONFIG_DIR.*--ca-in/);
+});
+
+test.each([
+  ["client", /that has ca\.pem.*tc invite --client NAME.*lockd connect TOKEN' here\n$/],
+  ["server", /that has ca\.pem, issue it there with --force --out FILE and copy it back\n$/],
+])("a %s bundle is renewed where the CA is", async (kind, advice) => {
+  const { code } = await run(`auth:new:${kind}`, "--force");
+  writeFileSync(at(`${kind}.pem`), (await ca.client()).pem);
+  const refused = await run(`auth:new:${kind}`, "--force");
+  expect(refused).toMatchObject({ code, stderr: expect.stringMatching(advice) });
+  const mistyped = await run(`auth:new:${kind}`, "--force", "--ca-in", at("typo.pem"));
+  expect(mistyped.stderr).toContain("next: check the path");
+});
+
+test("an empty backup points to the store", () => {
+  const { text } = failureReport(failure("not_found", emptyBackupText));
+  expect(text).toMatch(/next: check that this is the right store.*restore the last backup/);
 });
 
 test.each(["https", "http"])(

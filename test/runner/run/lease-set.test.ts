@@ -1,12 +1,15 @@
 /** A command that holds several leases is bound by the one that expires first. */
+import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
 import { apiErrorOf, LockdTransportError } from "../../../src/api/errors.ts";
 import { UsageError } from "../../../src/api/usage-error.ts";
+import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { runKeys, runOptionsOf } from "../../../src/cli/run/run-options.ts";
 import { requestLease } from "../../../src/client/acquire.ts";
 import { leaseHost, leaseTiming, RunClock } from "../../../src/runner/fencing/deadlines.ts";
-import { inLockOrder } from "../../../src/runner/run/acquire-keys.ts";
+import { acquireKeys, inLockOrder } from "../../../src/runner/run/acquire-keys.ts";
 import { LeaseSet } from "../../../src/runner/run/lease-set.ts";
+import { CommandTransaction } from "../../../src/runner/txn/command-transaction.ts";
 import { ProbedLockd } from "../../support/probed-lockd.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
@@ -82,6 +85,19 @@ test("the shortest TTL granted applies to all keys", async () => {
   const { leases } = await held(leaseTiming(60, undefined));
   await leases.measureTtl(noSignal);
   expect(leases.timing.ttlSeconds).toBeLessThanOrEqual(30);
+});
+
+test("a lease that is gone right after its grant is not blamed on max-ttl alone", async () => {
+  const { lockd, runClock: clock } = await held();
+  const transaction = new CommandTransaction({ lockd, clock, directory: tmpdir() });
+  lockd.next("status", () => lockd.status({ key: "free" }));
+  const run = { lockd, clock, transaction, timing, acquire: fields, closeTimeoutMs: 1_000 };
+  const report = await acquireKeys(
+    { ...run, sortedKeys: [{ key: "c" }], reportWait: (acquiring) => acquiring },
+    clock.nowMs(),
+    noSignal,
+  ).then(() => undefined, failureReport);
+  expect(report?.text).toMatch(/self_fenced: .*lasts 0s.*released or lost.*\nnext: .*server's log/);
 });
 
 test("one failed renewal fails all, and a permanent error takes precedence", async () => {

@@ -74,6 +74,8 @@ test("a client of a bootstrapped server gets the invitation's rights", async (co
   expect(await status("/v1/x/status?key=k&namespace=orders")).toBe(200);
   expect(await status("/v1/x/status?key=k&namespace=default")).toBe(403);
   expect(await status("/v1/tc/rm/list")).toBe(403);
+  const refused = await client.ask("/v1/x/status?key=k", "", { ":method": "GET" });
+  expect(JSON.stringify(refused.json)).toMatch(/on a server's machine.*machine that has ca\.pem/);
 
   const soon = { nowMs: Date.now() + 350 * dayMs };
   expect(bundleProblems(pc.at("client.pem"), "client", soon)[0]?.fix).toBe(
