@@ -7,6 +7,7 @@ import { reasonOf } from "../../api/usage-error.ts";
 import { knownConfigDirectory } from "../../platform/home-directory.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import { bundleFilesIn, readBlocks } from "../../security/bundle-file.ts";
+import { isOpenToOthers } from "../../security/key-file-mode.ts";
 import { clientValue, type LoadedConfig, serverValue } from "../connection/config-file.ts";
 import { serveOptionsOf } from "../serve/serve-options.ts";
 import { readSettings, secretSettings, serverSettings, unknownKeys } from "../serve/settings.ts";
@@ -129,7 +130,7 @@ export function readableFindings(files: readonly string[]): Finding[] {
     return [...new Set(labels)].join() === "CERTIFICATE";
   };
   return files
-    .filter((file) => ((statOf(file)?.mode ?? 0) & groupOrOthers) !== 0 && !isPublic(file))
+    .filter((file) => isOpenToOthers(file) && !isPublic(file))
     .map((file) =>
       failFinding("credentials", `others may read ${file}`, `chmod 600 ${shellWord(file)}`),
     );

@@ -1,10 +1,9 @@
 /** Runs a node as the main job of its process: start, serve until it is stopped, drain, close. */
 import { AssertionError } from "node:assert";
 import { once } from "node:events";
-import { statSync } from "node:fs";
-import { orUndefined } from "../../api/or-undefined.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { SystemClock } from "../../platform/clock.ts";
+import { isOpenToOthers } from "../../security/key-file-mode.ts";
 import type { RunningServer } from "../server.ts";
 import type { ServingNode } from "./node.ts";
 import type { NodeOptions } from "./options.ts";
@@ -55,7 +54,7 @@ export async function runNode(options: NodeOptions, control: ProcessControl): Pr
 
 function warnOfReadableBundles({ encryption }: NodeOptions, telemetry: Telemetry): void {
   for (const path of [encryption.bundle ?? []].flat()) {
-    if (((orUndefined(() => statSync(path).mode) ?? 0) & 0o044) === 0) continue;
+    if (!isOpenToOthers(path)) continue;
     const advice = "others may read the server's private key and the storage key; chmod 600 it";
     telemetry.warn("server.lifecycle.init", "bundle.readable", { path, advice });
   }
