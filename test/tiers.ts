@@ -116,6 +116,7 @@ export const longFiles = [
   "test/storage/index/crash.test.ts",
   "test/docs/backup.test.ts",
   "test/deploy/ci.test.ts",
+  "test/deploy/kubernetes.test.ts",
   "test/deploy/schemas.test.ts",
   "test/deploy/systemd.test.ts",
   "test/devenv/islands.test.ts",

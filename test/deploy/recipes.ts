@@ -12,6 +12,6 @@ export const recipe = (file: string): string => readFileSync(recipePath(file), "
 /** Resolves with the standard output of a process that must exit with 0. */
 export async function succeeds(running: Promise<ProcessResult>): Promise<string> {
   const { code, stdout, stderr } = await running;
-  expect(code, stderr).toBe(0);
+  expect(code, stdout + stderr).toBe(0);
   return stdout;
 }

@@ -11,10 +11,15 @@ const sandbox = new Sandbox();
 afterAll(() => sandbox.remove());
 
 const builtIn = (name: string) => ["check-jsonschema", "--builtin-schema", `vendor.${name}`];
+const kubernetes = ["kubernetes-validate", "--strict"];
 
 test.for([
   { file: "ci/github-actions.yml", validator: builtIn("github-workflows"), field: "runs-on" },
   { file: "ci/gitlab-ci.yml", validator: builtIn("gitlab-ci"), field: "after_script" },
+  { file: "kubernetes/servers.yaml", validator: kubernetes, field: "readinessProbe" },
+  { file: "kubernetes/backup.yaml", validator: kubernetes, field: "workingDir" },
+  { file: "kubernetes/locked-job.yaml", validator: kubernetes, field: "backoffLimit" },
+  { file: "kubernetes/bundles.yaml", validator: kubernetes, field: "name" },
 ])("$file is valid, but not with $field misspelt", ({ file, validator, field }, context) => {
   const [name = "", ...words] = validator;
   const program = path.join(services, "schemas/bin", name);
