@@ -76,7 +76,10 @@ const session: readonly (readonly [id: string, line: string])[] = [
   ["verify:store", "mkdir other; lockd verify store --store disk://$HOME/other --json"],
   ["version", "lockd version --json"],
   ["config:show", "lockd config show --json"],
-  ["schedule:add", "lockd schedule add nightly '0 3 * * *' -q reports --tz Europe/Berlin --json"],
+  [
+    "schedule:add",
+    "lockd schedule add nightly '0 3 * * *' -q reports --tz Europe/Berlin go --json",
+  ],
   ["schedule:ls", "lockd schedule ls --json"],
   ["schedule:rm", "lockd schedule rm nightly --json"],
   ["subscribe", "lockd enqueue news -d hi >/dev/null; lockd subscribe news --ack --max 1"],

@@ -38,6 +38,7 @@ function localise(recipe: string, replacements: Readonly<Record<string, string>>
     "disk:///var/lib/lockd": `disk://${at("var")}`,
     "aws://my-bucket/lockd": `'${s3.awsUrl("target")}'`,
     "/etc/lockd": at("etc"),
+    "PATH=/usr/local/bin": `PATH=${sandbox.directory}`,
     "cd /backups": `cd ${at("backups")}`,
     ...replacements,
   };
