@@ -59,7 +59,7 @@ text of nested blocks | lql/mutation/parse-mutations nestedBlockLengthMax
 leases in a page | api/observation overviewLeasesMax
 names in a list of keys | api/observation namesMax
 a filter of the overview | engine/observe/overview overviewFilterLengthMax
-a prefix for a list of names | engine/observe/stored-names prefixLengthMax
+a prefix for a list of names | api/names keyBytesMax
 any text field in the body | server/limits textLengthMax
 any list field | server/limits listItemsMax
 the JSON body of a lease | server/limits bodyBytesMaxDefault

@@ -16,7 +16,10 @@ export default class NamespaceSetKeys extends BaseCommand {
     `Refused once the namespace has a key with one of the letters A to Z. ${consequence} ` +
     "Asks on a terminal.";
   static override hiddenAliases = ["ns:set:keys"];
-  static override examples = ["lockd namespace set keys exact -n orders"];
+  static override examples = [
+    "lockd namespace set keys exact -n orders",
+    "lockd namespace set keys exact -n orders --yes -o text",
+  ];
   static override args = { mode: optionalArg("exact") };
   static override flags = {
     namespace: keyFlags.namespace,
