@@ -1,4 +1,4 @@
-/** What no schema checks in deploy/kubernetes: names that must agree, and the pods' restrictions. */
+/** What no schema checks in deploy/kubernetes: names that must agree, and restrictions. */
 import { describe, expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
 import { serverSettings } from "../../src/cli/serve/settings.ts";
