@@ -1,9 +1,10 @@
 /** Converts the bodies that programs pass (text, bytes, streams, functions) for the transports. */
 import { isReplayable, type ReplayableBody } from "../api/bodies.ts";
-import { failure } from "../api/errors.ts";
+import { failure, LockdConfigError } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { type SpooledBody, spoolBody } from "../platform/body-spool.ts";
 import { NotText, toUtf8 } from "../platform/bytes/text-encoding.ts";
+import { describeFailure } from "../platform/text.ts";
 import type { BodyInput, BodySource } from "./call-types.ts";
 import { invalidOption } from "./guard/argument-checks.ts";
 
@@ -35,7 +36,13 @@ export async function oneShotBody(input: BodyInput): Promise<BodyIn> {
 
 /** JSON text of a value. @throws LockdConfigError when it has none */
 export function jsonBody(value: unknown): Uint8Array {
-  const text: unknown = JSON.stringify(value);
+  let text: unknown;
+  try {
+    text = JSON.stringify(value);
+  } catch (cause) {
+    const message = `the value has no JSON form: ${describeFailure(cause).detail}`;
+    throw new LockdConfigError("invalid_option", message, { cause });
+  }
   if (typeof text === "string") return Buffer.from(text);
   throw invalidOption("a value without JSON form cannot be saved");
 }

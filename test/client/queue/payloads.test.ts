@@ -25,6 +25,8 @@ test.for<[string, Payload, string, string]>([
   ["a string", "ab", "ab", bytes],
   ["bytes", Buffer.from("ab"), "ab", bytes],
   ["an object that is a stream", { [Symbol.asyncIterator]: chunks }, "ab", bytes],
+  ["a Blob", new Blob(["ab"]), "ab", bytes],
+  ["a function that opens a stream", chunks, "ab", bytes],
   ["null", null, "", bytes],
 ])("%s, outside and inside a transaction", async ([, payload, text, type]) => {
   await using client = queueFixture().client;
@@ -40,8 +42,17 @@ test("JSON keeps a content type that the caller names", async () => {
   expect(await received(client)).toEqual(["{}", "application/ld+json"]);
 });
 
-test("an object without a JSON form is refused, and nothing is stored", async () => {
+const cycle: { next?: unknown } = {};
+cycle.next = cycle;
+
+test.for<[string, Payload, RegExp]>([
+  ["a BigInt", { amount: 1n }, /no JSON form: .*BigInt/],
+  ["a cycle", cycle, /no JSON form: .*circular.*'next'/s],
+  ["a Map", new Map(), /not an instance of a class/],
+])("%s is refused, and nothing is stored", async ([, payload, cause]) => {
   await using client = queueFixture().client;
-  await expect(client.enqueue("q", { amount: 1n })).rejects.toThrow(/BigInt/);
+  const error = { name: "LockdConfigError", message: expect.stringMatching(cause) };
+  await expect(client.enqueue("q", payload)).rejects.toMatchObject(error);
+  await expect(client.transaction((tx) => tx.enqueue("q", payload))).rejects.toMatchObject(error);
   expect(await received(client)).toBeNull();
 });

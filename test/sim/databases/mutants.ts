@@ -8,9 +8,11 @@ import type { Troubles } from "./troubles.ts";
 
 export const databaseSources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src"),
-  roots: ["engine/engine", "client/database/database"],
+  roots: ["engine/engine", "client/database/database", "client/queue/consumer-group"],
   isCopied: (file) =>
-    /^(engine\/(engine$|transactions\/)|client\/(database\/|txn\/running-))/.test(file),
+    /^(engine\/(engine$|transactions\/)|client\/(database\/|txn\/running-|queue\/(consumer-group|subscription)$))/.test(
+      file,
+    ),
 };
 
 export interface DatabaseMutant {
@@ -221,6 +223,14 @@ export const databaseMutants: Readonly<Record<Rule | "failedBodyDiscards", Datab
 
   failedBodyDiscards: {
     patches: [[running, "releaseAll(true));\n    } catch", "releaseAll());\n    } catch"]],
+    plan: plan([], []),
+  },
+  limitEndsHandler: {
+    patches: [["client/queue/subscription", "timeoutMs: limitMs", "timeoutMs: undefined"]],
+    plan: plan([], []),
+  },
+  lateHandlerFails: {
+    patches: [["client/queue/subscription", "if (isOverLimit)", "if (false)"]],
     plan: plan([], []),
   },
 };

@@ -2,7 +2,7 @@
  * What programs do. Each run of a transaction's body has a mark of its own, and writes it to some
  * tables, keys and queues. A consumer does the same for each order that it takes.
  */
-import { LockdError } from "../../../src/api/errors.ts";
+import { LockdError, LockdTimeoutError } from "../../../src/api/errors.ts";
 import type { TransactionCalls } from "../../../src/client/txn/txn-types.ts";
 import type { DatabaseTransaction } from "../../../src/client/types.ts";
 import type { MemoryHandle } from "../../support/memory-database-pool.ts";
@@ -11,6 +11,8 @@ import type { Program } from "./program.ts";
 import { type Stage, type StoreName, storeNames } from "./stage.ts";
 
 const keys = ["a", "b", "c"];
+
+const limitMs = 15_000;
 
 /** Runs transactions until the faults stop, and consumes orders until the program is closed. */
 export async function work(stage: Stage, program: Program): Promise<void> {
@@ -57,17 +59,30 @@ export async function transact(stage: Stage, program: Program): Promise<Attempt[
 export function consume(stage: Stage, program: Program): void {
   const [client, database] = [program.clients.get("east"), program.opened.get("east")];
   if (client === undefined || database === undefined) return;
+  const hangs = program.rng.fork("hangs");
+  /** Hangs with all of its work done. It returns just after the limit, much later, or never. */
+  const hang = async (attempt: Attempt, signal: AbortSignal): Promise<void> => {
+    attempt.mayCommit = false;
+    await program.sleep(limitMs + 1);
+    if (!signal.aborted) stage.oracle.violate("progress", attempt.mark, "it outlasts its limit");
+    // If the consumer was stopped before the limit, a handler that returns has succeeded.
+    attempt.mayCommit = !(signal.reason instanceof LockdTimeoutError);
+    const moreMs = hangs.pick([0, 20_000, Infinity]);
+    await (moreMs === Infinity ? new Promise(() => {}) : program.sleep(moreMs));
+  };
   const group = stage.code.startConsumers(client, [
     {
       queue: "orders",
       database,
+      limitMs,
       subscribe: { owner: program.name, visibilityMs: program.rng.pick([2_000, 8_000]) },
       restart: { maxMs: 5_000 },
       onError: ({ error }) => stage.oracle.onError(error),
-      handler: async ({ message, tx }) => {
+      handler: async ({ message, tx, signal }) => {
         const attempt = stage.oracle.begin(program.name, tx.txnId);
         attempt.order = await message.payload.text();
         await body(stage, { program, home: "east", tx, attempt, pending: [] });
+        if (!stage.isHealed && hangs.chance(0.15)) await hang(attempt, signal);
       },
     },
   ]);
