@@ -29,7 +29,7 @@ export async function runEffect(
   effect: Effect,
   dispatch: Dashboard["dispatch"],
 ): Promise<void> {
-  const event = await resultOf(ports, effect).catch((error: unknown): DashboardEvent => {
+  const event = await resultOf(ports, effect, dispatch).catch((error: unknown): DashboardEvent => {
     const failure = describeFailure(error);
     if (effect.kind !== "detail") return { kind: "actionFailed", failure };
     return { kind: "detailLoaded", subject: effect.subject, failure };
@@ -40,6 +40,7 @@ export async function runEffect(
 async function resultOf(
   { sources, quit, wake, watchIsland, writeTerminal, signal }: EffectPorts,
   effect: Effect,
+  dispatch: Dashboard["dispatch"],
 ): Promise<DashboardEvent | undefined> {
   const sourceAt = (index: number): DashboardSource => {
     const source = sources[index];
@@ -80,7 +81,10 @@ async function resultOf(
       const text = await sourceAt(effect.server).control?.(effect.verb);
       return text === undefined ? undefined : { kind: "actionDone", text };
     }
-    case "act":
-      return { kind: "actionDone", text: await sourceAt(effect.server).act(effect.action, signal) };
+    case "act": {
+      const onProgress = (text: string) => dispatch({ kind: "actionProgressed", text });
+      const text = await sourceAt(effect.server).act(effect.action, signal, onProgress);
+      return { kind: "actionDone", text };
+    }
   }
 }

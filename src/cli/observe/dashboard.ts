@@ -20,7 +20,7 @@ export const dashboardFlags = {
     description: "refresh interval, at least 250ms",
   }),
   write: Flags.boolean({
-    description: "allow release, redrive and purge; each asks first",
+    description: "allow changes to keys and queues; each asks first",
     exclusive: ["readonly"],
   }),
   readonly: Flags.boolean({ description: "change nothing; this is the default" }),

@@ -106,3 +106,8 @@ export function countText(
   const kind = name === "dead" ? "dead" : "messages";
   return `${queue[name]}${queue.atLeast?.includes(kind) === true ? "+" : ""}`;
 }
+
+/** What holds back the deliveries of a queue, such as `paused, 100/m`; empty if nothing does. */
+export function deliveryText({ paused, rate }: QueueSummary): string {
+  return [paused && "paused", rate].filter(Boolean).join(", ");
+}

@@ -83,6 +83,6 @@ function lazySource(open: () => Promise<DashboardSource>): DashboardSource {
     follow: async (after, signal) => (await source(signal)).follow(after, signal),
     owners: async (isLive, signal) => (await source(signal)).owners?.(isLive, signal),
     detail: async (subject, signal) => (await source(signal)).detail(subject, signal),
-    act: async (action, signal) => (await source(signal)).act(action, signal),
+    act: async (action, signal, progress) => (await source(signal)).act(action, signal, progress),
   };
 }

@@ -121,7 +121,11 @@ export type Action =
       readonly isAtLeast: boolean;
       /** Dead letters newer than this were not counted in the confirmation, and are left alone. */
       readonly diedByUnix?: number | undefined;
-    } & QueueName);
+    } & QueueName)
+  | ({ readonly kind: "pause" | "resume" } & QueueName)
+  | ({ readonly kind: "cancel"; readonly messageId: string } & QueueName)
+  /** Takes the messages that wait at the confirmation; `waiting` is their last known number. */
+  | ({ readonly kind: "purgeMessages"; readonly waiting: string } & QueueName);
 
 /** An island as a server of its cluster lists it. */
 export interface ListedIsland {
@@ -144,8 +148,8 @@ export interface DashboardSource {
   /** Asks each endpoint who owns the store; undefined if the last snapshot already says so. */
   owners?(isLive: boolean, signal: AbortSignal): Promise<readonly StoreServer[] | undefined>;
   detail(subject: Subject, signal: AbortSignal): Promise<Detail>;
-  /** Resolves with a sentence for the footer. */
-  act(action: Action, signal: AbortSignal): Promise<string>;
+  /** Resolves with a sentence for the footer. A long action passes others to `onProgress`. */
+  act(action: Action, signal: AbortSignal, onProgress?: (text: string) => void): Promise<string>;
   /** Only for a server that this process has started. Resolves with a sentence for the footer. */
   control?(verb: ControlVerb): Promise<string>;
 }

@@ -1,12 +1,20 @@
 /** Adapts a `Lockd` to a `DashboardSource`. */
+import { pagesOf } from "../../api/call.ts";
 import { ForbiddenError, failure } from "../../api/errors.ts";
 import type { DescribeResult, Lockd } from "../../api/lockd.ts";
 import type { OverviewLease, OverviewOrder, OverviewTrouble } from "../../api/observation.ts";
-import type { DeadLetterSelection } from "../../api/queues.ts";
+import type { DamagedLetter, DeadLetterSelection } from "../../api/queues.ts";
 import type { OwnerProbes } from "../../client/admin/owner-probes.ts";
+import { damagedLetters } from "../../client/queue/message-fields.ts";
 import { describeFailure, plural } from "../../platform/text.ts";
 import { leasesPerPoll } from "../limits.ts";
-import type { Action, DashboardSource, PollRequest, Snapshot } from "./dashboard-source.ts";
+import type {
+  Action,
+  DashboardSource,
+  PollRequest,
+  QueueName,
+  Snapshot,
+} from "./dashboard-source.ts";
 import { detailOf, isUnknownRoute } from "./details.ts";
 
 /** Concurrent describe calls, for servers without the overview route. */
@@ -75,7 +83,7 @@ export function lockdSource(
       }
     },
     detail: (subject, signal) => detailOf(lockd, subject, signal),
-    act: (action, signal) => act(lockd, action, signal),
+    act: (action, signal, onProgress = () => {}) => act(lockd, action, signal, onProgress),
   };
 }
 
@@ -113,6 +121,7 @@ async function withInDoubt(lockd: Lockd, snapshot: Snapshot, signal: AbortSignal
 }
 
 type Release = Action & { readonly kind: "release" };
+type LetterChange = Action & { readonly kind: "redrive" | "purge" };
 
 async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: AbortSignal) {
   const { namespace, key, leaseId, txnId, fencingToken } = lease;
@@ -134,7 +143,7 @@ async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: Abor
 }
 
 /** Redrives or purges, page by page, the dead letters that the user confirmed. */
-async function changeLetters(lockd: Lockd, action: Exclude<Action, Release>, signal: AbortSignal) {
+async function changeLetters(lockd: Lockd, action: LetterChange, signal: AbortSignal) {
   const { namespace, queue, kind, messageId, count, isAtLeast, diedByUnix = Infinity } = action;
   const change = async (which: DeadLetterSelection): Promise<number> =>
     (await lockd.queues[kind]({ namespace, queue, ...which }, { signal })).changed;
@@ -162,11 +171,56 @@ function unlessGone(error: unknown): number {
   throw error;
 }
 
-async function act(lockd: Lockd, action: Action, signal: AbortSignal): Promise<string> {
+async function purgeMessages(
+  lockd: Lockd,
+  { namespace, queue }: QueueName,
+  signal: AbortSignal,
+  onProgress: (text: string) => void,
+): Promise<string> {
+  const read = (cursor?: string) =>
+    lockd.queues.purgeMessages({ namespace, queue, cursor }, { signal });
+  const damaged: DamagedLetter[] = [];
+  let [purged, inFlight] = [0, 0];
+  const done = () => `deleted ${plural(purged, "message")} of ${namespace}/${queue}`;
+  for await (const page of pagesOf(read)) {
+    purged += page.purged;
+    inFlight += page.inFlight;
+    damaged.push(...page.damaged);
+    onProgress(`${done()} so far`);
+  }
+  const error = damagedLetters(queue, damaged, "messages");
+  if (error !== undefined) throw error;
+  return inFlight === 0 ? done() : `${done()}; left ${inFlight} in flight`;
+}
+
+async function act(
+  lockd: Lockd,
+  action: Action,
+  signal: AbortSignal,
+  onProgress: (text: string) => void,
+): Promise<string> {
   if (action.kind === "release") return await release(lockd, action, signal);
-  const changed = plural(await changeLetters(lockd, action, signal), "dead letter");
-  const done = action.kind === "redrive" ? "put back" : "deleted";
-  return `${done} ${changed} of ${action.namespace}/${action.queue}`;
+  const { namespace, queue } = action;
+  const name = `${namespace}/${queue}`;
+  switch (action.kind) {
+    case "pause":
+    case "resume": {
+      const paused = action.kind === "pause";
+      await lockd.queues.configure({ namespace, queue, paused }, { signal });
+      return `${action.kind}d ${name}`;
+    }
+    case "cancel": {
+      const { messageId } = action;
+      const { state } = await lockd.queues.cancel({ namespace, queue, messageId }, { signal });
+      return `cancelled a message of ${name} that was ${state.replace("_", " ")}`;
+    }
+    case "purgeMessages":
+      return await purgeMessages(lockd, action, signal, onProgress);
+    default: {
+      const changed = plural(await changeLetters(lockd, action, signal), "dead letter");
+      return `${action.kind === "redrive" ? "put back" : "deleted"} ${changed} of ${name}`;
+    }
+  }
 }
 
 /** Builds a snapshot from other routes when there is no overview; failed parts go in `trouble`. */

@@ -2,7 +2,7 @@
 import type { QueueSummary } from "../../api/queues.ts";
 import { forcibleLease } from "../../cli/lease/forcible-lease.ts";
 import { inputCharactersMax } from "../limits.ts";
-import type { Action, ControlVerb } from "../source/dashboard-source.ts";
+import type { Action, ControlVerb, QueueName } from "../source/dashboard-source.ts";
 import { grouped, isAtLeast } from "../view/numbers.ts";
 import { closeOverlay, selectedLink } from "./pages.ts";
 import { queueId } from "./polls.ts";
@@ -22,11 +22,12 @@ import {
 
 export const confirmation = "yes";
 
-/** The key, or the queue and perhaps one of its dead letters, that the user is looking at. */
+/** The key, or the queue and perhaps one of its dead letters or messages, that the user is looking at. */
 export interface Target {
   readonly key?: ContendedKey;
   readonly queue?: QueueSummary;
   readonly letterId?: string | undefined;
+  readonly message?: QueueName & { readonly messageId: string };
 }
 
 export function targetOf(state: DashboardState): Target {
@@ -42,13 +43,17 @@ export function targetOf(state: DashboardState): Target {
   if (detail?.kind === "key") return { key: detail.status };
   if (detail?.kind === "message") {
     const { summary: queue, message } = detail;
-    return message && "diedAtUnix" in message ? { queue, letterId: message.messageId } : {};
+    if (message === undefined) return {};
+    const { messageId } = message;
+    if ("diedAtUnix" in message) return { queue, letterId: messageId };
+    return { message: { namespace: queue.namespace, queue: queue.queue, messageId } };
   }
   if (detail?.kind !== "queue") return {};
   const link = selectedLink(state, overlay);
-  const id = link?.kind === "message" ? link.messageId : undefined;
-  const letter = detail.dead.letters.find(({ messageId }) => messageId === id);
-  return { queue: detail.summary, letterId: letter?.messageId };
+  const { summary: queue, dead } = detail;
+  if (link?.kind !== "message") return { queue };
+  const isDead = dead.letters.some(({ messageId }) => messageId === link.messageId);
+  return isDead ? { queue, letterId: link.messageId } : { queue, message: link };
 }
 
 /** The action on a target, or why there is none. */
@@ -60,7 +65,19 @@ export function actionOn(target: Target, kind: Action["kind"], isOne = false): A
     const lease = forcibleLease(key);
     return typeof lease === "string" ? lease : { kind, lease };
   }
+  if (kind === "cancel") {
+    const { message } = target;
+    return message ? { ...message, kind } : "select a message on the page of its queue";
+  }
   const { queue: summary, letterId: messageId } = target;
+  if (kind !== "redrive" && kind !== "purge") {
+    if (summary === undefined) return "select a queue";
+    const { namespace, queue, ready, delayed } = summary;
+    if (kind !== "purgeMessages") return { kind, namespace, queue };
+    const more = isAtLeast(summary, "messages") ? " or more" : "";
+    if (ready + delayed === 0 && !more) return `no message waits in ${queueId(summary)}`;
+    return { kind, namespace, queue, waiting: grouped(ready + delayed) + more };
+  }
   if (summary === undefined) return "select a dead letter, or a queue that has some";
   const { namespace, queue, dead } = summary;
   if (isOne && messageId) return { kind, namespace, queue, messageId, count: 1, isAtLeast: false };
@@ -85,7 +102,20 @@ export function controlIsland(state: DashboardState, verb: ControlVerb): Update 
   return { state: next, effects: [{ kind: "control", server, verb }] };
 }
 
-const verbs = { release: "release", redrive: "put back", purge: "delete" } as const;
+const verbs: Readonly<Record<Action["kind"], string>> = {
+  release: "release",
+  redrive: "put back",
+  purge: "delete",
+  pause: "pause a queue",
+  resume: "resume a queue",
+  cancel: "cancel",
+  purgeMessages: "delete",
+};
+
+/** The one of pause and resume that would change the target. */
+export function pauseOrResume({ queue }: Target): "pause" | "resume" {
+  return queue?.paused ? "resume" : "pause";
+}
 
 /** Opens the confirmation of an action, or warns why the action is not possible. */
 export function confirmAction(state: DashboardState, kind: Action["kind"], isOne = false): Update {
@@ -109,7 +139,7 @@ function limitToSeen(state: DashboardState, action: Action): Action {
     );
     return others.length === 0 ? action : { ...action, count: others.length + 1 };
   }
-  if (action.messageId !== undefined) return action;
+  if (!("isAtLeast" in action) || action.messageId !== undefined) return action;
   // A detail page is newer than the poll, and the dashboard's clock advances in whole seconds.
   const seenMs = state.overlay === undefined ? nowUnixMs : serverNowMs(state) + 1_000;
   return { ...action, diedByUnix: Math.floor(seenMs / 1000) };
@@ -152,10 +182,28 @@ export function confirmationText(action: Action): readonly [requestKey: string, 
         `The holder learns of it at its next call.${next}`,
     ];
   }
+  const name = queueId(action);
+  switch (action.kind) {
+    case "pause":
+      return [`Pause ${name}?`, "No message is delivered until it is resumed. Running jobs go on."];
+    case "resume":
+      return [`Resume ${name}?`, "Its messages will be delivered again."];
+    case "cancel":
+      return [
+        `Cancel message ${action.messageId} of ${name}?`,
+        "It cannot be recovered. If a consumer has it, its job is stopped.",
+      ];
+    case "purgeMessages":
+      return [
+        `Delete all waiting messages of ${name} for good?`,
+        `That is ${action.waiting} now, and any that arrive before you confirm. ` +
+          "Messages in flight and dead letters stay.",
+      ];
+  }
   const { kind, count, messageId } = action;
   const isOne = count === 1 && !action.isAtLeast;
   const many = `all ${grouped(count)}${action.isAtLeast ? " or more" : ""} dead letters`;
-  const which = `${isOne ? "1 dead letter" : many} of ${queueId(action)}`;
+  const which = `${isOne ? "1 dead letter" : many} of ${name}`;
   const subject = messageId === undefined ? (isOne ? "It" : "They") : `Message ${messageId}`;
   return kind === "redrive"
     ? [`Put back ${which}?`, `${subject} will be delivered again, with fresh counters.`]

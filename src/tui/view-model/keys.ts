@@ -7,7 +7,13 @@ import { inputCharactersMax } from "../limits.ts";
 import type { Action, Subject } from "../source/dashboard-source.ts";
 import { clusterExtraScrollMax } from "../view/cluster.ts";
 import { overviewExtraScrollMax } from "../view/overview.ts";
-import { confirmAction, controlIsland, handleConfirmationKey } from "./actions.ts";
+import {
+  confirmAction,
+  controlIsland,
+  handleConfirmationKey,
+  pauseOrResume,
+  targetOf,
+} from "./actions.ts";
 import {
   browse,
   handleSheetKey,
@@ -127,6 +133,9 @@ function handleGlobalKey(state: DashboardState, key: string): Update {
   if (command !== undefined) return runCommand(state, command);
   if (key === ":") return noEffects({ ...state, input: { kind: "command", text: "" } });
   if (key === "K" || key === "S") return controlIsland(state, key === "K" ? "kill" : "restart");
+  if (key === "c" || key === "C")
+    return confirmAction(state, key === "c" ? "cancel" : "purgeMessages");
+  if (key === "P") return confirmAction(state, pauseOrResume(targetOf(state)));
   if (key === "p") return runCommand(state, state.paused ? "resume" : "pause");
   return key === "y" || key === "Y" ? copySelection(state, key === "y") : noEffects(state);
 }

@@ -63,6 +63,8 @@ export function reduce(state: DashboardState, event: DashboardEvent): Update {
       return applyDetail(state, event);
     case "transferred":
       return noEffects(state.paused ? state : { ...state, transfers: event.transfers });
+    case "actionProgressed":
+      return noEffects(withNotice(state, event.text, "plain"));
     case "actionDone":
       return withRefresh(withNotice(state, event.text, "good"));
     case "actionFailed":

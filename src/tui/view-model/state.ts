@@ -302,7 +302,7 @@ export type DashboardEvent =
   | ({ readonly kind: "owners"; readonly server: number } & Pick<ServerState, "owners">)
   | ({ readonly kind: "detailLoaded"; readonly subject: Subject } & DetailResult)
   | { readonly kind: "transferred"; readonly transfers: Transfers }
-  | { readonly kind: "actionDone"; readonly text: string }
+  | { readonly kind: "actionProgressed" | "actionDone"; readonly text: string }
   | { readonly kind: "actionFailed"; readonly failure: Failure }
   | { readonly kind: "copied"; readonly text: string };
 

@@ -4,6 +4,7 @@ import type { OverviewLease, QrfState } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { appliedText, type TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, fitText, wrapText } from "../../cli/output/cells.ts";
+import { deliveryText } from "../../cli/queue/queue-output.ts";
 import type { StoreEvent } from "../source/dashboard-source.ts";
 import { serverNoun } from "../view-model/islands.ts";
 import { queueId } from "../view-model/polls.ts";
@@ -191,12 +192,18 @@ export function queueTable(
       return isLowerBound ? span(`${count.text}+`, count.tone) : count;
     };
   };
+  // A pause or a rate gets a column at the cost of others, or follows the name in a narrow window.
+  const longest = Math.max(0, ...shown.map((queue) => deliveryText(queue).length));
+  const deliveryWidth = Math.max(longest, "DELIVERY".length);
+  const hasColumn = longest > 0 && state.size.columns >= 42 + deliveryWidth;
+  const delivery = column("DELIVERY", deliveryWidth, (queue: QueueSummary) =>
+    span(deliveryText(queue) || "-", queue.paused ? "caution" : "faint"),
+  );
+  const named = (queue: QueueSummary) =>
+    name(`${queueId(queue)} ${hasColumn ? "" : deliveryText(queue)}`.trim());
   const columns: readonly Column<QueueSummary>[] = [
-    column("QUEUE", 14, (queue) => name(queueId(queue)), {
-      grow: 1,
-      widthMax: 64,
-      cut: "middle",
-    }),
+    column("QUEUE", 14, named, { grow: 1, widthMax: 64, cut: "middle" }),
+    ...(hasColumn ? [delivery] : []),
     right("READY", 6, messages("ready", "plain")),
     right("DELAY", 6, messages("delayed", "plain"), { minWindowWidth: 58 }),
     right("FLIGHT", 6, messages("inFlight", "good")),
@@ -211,7 +218,9 @@ export function queueTable(
     right("OUT/S", 5, (queue) => rateText(rateOf(queue)?.outRate), { minWindowWidth: 76 }),
     column("RATE", 8, history, { grow: 1, widthMax: 32, minWindowWidth: 90 }),
   ];
-  return table(columns, state.size.columns, shown);
+  const room = state.size.columns - (hasColumn ? deliveryWidth + 2 : 0);
+  const fitting = columns.filter(({ minWindowWidth = 0 }) => room >= minWindowWidth);
+  return table(fitting, state.size.columns, shown);
 }
 
 function transactionTable(

@@ -5,6 +5,7 @@
 
 import { islandName, islandProblems, islandsSummary } from "../../api/island-health.ts";
 import { clean } from "../../cli/output/cells.ts";
+import { deliveryText } from "../../cli/queue/queue-output.ts";
 import { confirmation, confirmationText } from "../view-model/actions.ts";
 import { clusterReporter } from "../view-model/islands.ts";
 import { queueId } from "../view-model/polls.ts";
@@ -143,7 +144,8 @@ function rowSentence(row: Row, nowMs: number): string {
     case "queue": {
       const { namespace, queue, ready, delayed, inFlight, dead } = row.item;
       const counts = `${ready} ready, ${delayed} delayed, ${inFlight} in flight, ${dead} dead`;
-      return clean(`Queue ${namespace}/${queue}: ${counts}.`);
+      const delivery = deliveryText(row.item);
+      return clean(`Queue ${namespace}/${queue}: ${delivery && `${delivery}, `}${counts}.`);
     }
     case "transaction": {
       const { txnId, state, participants, inDoubt } = row.item;

@@ -6,6 +6,7 @@ import {
   actionOn,
   confirmation,
   confirmationText,
+  pauseOrResume,
   targetIsland,
   targetOf,
 } from "../view-model/actions.ts";
@@ -296,11 +297,18 @@ function hintsOf(state: DashboardState): readonly string[] {
     return [`enter ${input.kind === "filter" ? "keep" : "run"}`, "esc cancel"];
   if (overlay?.kind === "help") return ["esc back"];
   const target = targetOf(state);
-  const can = (kind: "release" | "purge", isOne = false): boolean =>
+  const can = (kind: "release" | "purge" | "purgeMessages", isOne = false): boolean =>
     typeof actionOn(target, kind, isOne) !== "string";
   const all = can("purge") ? ["D put all back", "X delete all"] : [];
   const letters = can("purge", true) ? ["d put back", "x delete", "D/X all"] : all;
-  const possible = can("release") ? ["R release"] : letters;
+  const operating = [
+    target.message && "c cancel",
+    target.queue && `P ${pauseOrResume(target)}`,
+    can("purgeMessages") && "C purge",
+  ].filter((hint) => typeof hint === "string");
+  const possible = can("release")
+    ? ["R release"]
+    : [...letters, ...(target.letterId ? [] : operating)];
   const actions = state.writable ? possible : [];
   if (overlay !== undefined) {
     const open = selectedLink(state, overlay) === undefined ? [] : ["enter open"];

@@ -6,6 +6,7 @@ import { causeText, reasonText } from "../../api/last-error.ts";
 import type { StatusResult } from "../../api/lockd.ts";
 import type { QueuedMessage } from "../../api/observation.ts";
 import type { DeadLetter } from "../../api/queues.ts";
+import { deliveryText } from "../../cli/queue/queue-output.ts";
 import { storedKeysPerPage } from "../limits.ts";
 import type { Detail, StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { type BrowsingPage, isBrowsing, searchText } from "../view-model/browsing.ts";
@@ -196,6 +197,7 @@ function queuePage(out: SheetWriter, detail: DetailOf<"queue">, state: Dashboard
   const counts = `${grouped(ready)} ready, ${grouped(delayed)} delayed`;
   out.fields([
     ["messages", `${more}${counts}, ${grouped(inFlight)} in flight`],
+    deliveryText(summary) !== "" && ["delivery", deliveryText(summary), "caution"],
     age !== undefined && !out.isScreenReader && ["oldest", `ready for ${ageText(age * 1000)}`],
     focused(state).snapshot?.mode === "server" && [
       "consumers",
@@ -326,11 +328,14 @@ const writing: Rows = [
   ["d, x", "put back, or delete, this dead letter"],
   ["D, :redrive", "put back all dead letters of the queue"],
   ["X, :purge", "delete all dead letters of the queue"],
+  ["P", "pause or resume the deliveries of the queue"],
+  ["c", "cancel this message, even if it is in flight"],
+  ["C", "purge the queue: delete its ready and delayed messages"],
 ];
 
 const controlling: Rows = [["K, S", "kill the selected island with SIGKILL; restart it"]];
 
-const readOnly: Rows = [["read-only", "start with --write to release, put back and delete"]];
+const readOnly: Rows = [["read-only", "start with --write to change keys and queues"]];
 
 const commands: Rows = [
   [":key [NS:]NAME", "the page of any key, held or not"],
