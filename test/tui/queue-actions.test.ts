@@ -1,4 +1,4 @@
-/** Operating a queue from the dashboard: key presses, the reducer, its effects and a real engine. */
+/** The actions on a queue: key presses, the reducer, its effects and a real engine. */
 import { expect, onTestFinished, test } from "vitest";
 import { runEffect } from "../../src/tui/effects.ts";
 import { lockdSource } from "../../src/tui/source/lockd-source.ts";

@@ -10,7 +10,8 @@ export const databaseSources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src"),
   roots: ["engine/engine", "client/database/database", "client/queue/consumer-group"],
   isCopied: (file) =>
-    /^(engine\/(engine$|transactions\/)|client\/(database\/|txn\/running-|queue\/(consumer-group|subscription)$))/.test(
+    /^(engine\/(engine$|transactions\/)|client\/(database\/|txn\/running-))/.test(file) ||
+    /^client\/queue\/(consumer-group|subscription)$/.test(
       file,
     ),
 };

@@ -63,7 +63,9 @@ export function consume(stage: Stage, program: Program): void {
   /** Hangs with all of its work done. It returns just after the limit, much later, or never. */
   const hang = async (attempt: Attempt, signal: AbortSignal): Promise<void> => {
     attempt.mayCommit = false;
-    await program.sleep(limitMs + 1);
+    await program.sleep(limitMs);
+    // After a freeze, the timers that are due fire in any order.
+    await program.sleep(1);
     if (!signal.aborted) stage.oracle.violate("progress", attempt.mark, "it outlasts its limit");
     // If the consumer was stopped before the limit, a handler that returns has succeeded.
     attempt.mayCommit = !(signal.reason instanceof LockdTimeoutError);
