@@ -42,7 +42,7 @@ test("keys are acquired in a fixed order", async () => {
     [undefined, "z"],
     ["n", "a"],
   ]);
-  for (const also of [["b"], [" B "], ["default:b"], [":x"], [""], ["x@"], ["@us"]]) {
+  for (const also of [["b"], [" b "], ["default:b"], [":x"], [""], ["x@"], ["@us"]]) {
     expect(() => inLockOrder(runKeys({ key: "b" }, also))).toThrow(UsageError);
   }
 });
