@@ -17,6 +17,14 @@ export function byBytes(a: string, b: string): number {
   return a.length - b.length;
 }
 
+/** Tests whether a text sorts after `bound` in byte order; for comparing many texts with one. */
+export function isAfterInBytes(bound: string): (text: string) => boolean {
+  // The two orders differ only where both texts have such a code unit, and `>` is much faster.
+  return /[\ud800-\uffff]/.test(bound)
+    ? (text) => byBytes(text, bound) > 0
+    : (text) => text > bound;
+}
+
 /** Surrogates encode code points above U+FFFF, so they sort after all other code units. */
 function rankOf(unit: number): number {
   return unit >= 0xd800 && unit <= 0xdfff ? unit + 0x10000 : unit;

@@ -9,7 +9,7 @@ import {
   type PageOptions,
   type StoredObject,
 } from "../../../engine/ports/store.ts";
-import { byBytes } from "../../../platform/bytes/buffers.ts";
+import { byBytes, isAfterInBytes } from "../../../platform/bytes/buffers.ts";
 import { BusySet } from "../../../platform/bytes/busy-map.ts";
 import { type JournalEntry, tagOf } from "../../common/entry-frame.ts";
 import { changePage, scanPage, sequenceOf } from "../../common/record-store.ts";
@@ -91,14 +91,14 @@ export class Overlay {
       more ||= names.length > limit;
       names = names.slice(0, limit);
     };
-    let last: string | undefined;
+    const isAfterStart = isAfterInBytes(after ?? "");
+    let isAfterPage: ((name: string) => boolean) | undefined;
     for (const name of this.#entries.keys()) {
-      if (!name.startsWith(prefix) || (after !== undefined && byBytes(name, after) <= 0)) continue;
-      if (last !== undefined && byBytes(name, last) > 0) continue;
+      if (!isAfterStart(name) || !name.startsWith(prefix) || isAfterPage?.(name)) continue;
       names.push(name);
       if (names.length < 2 * limit) continue;
       shrink();
-      last = names.at(-1);
+      isAfterPage = isAfterInBytes(names.at(-1) ?? "");
     }
     shrink();
     return { names, more };
