@@ -21,6 +21,8 @@ export interface LeaseHost {
 export interface LeaseInfo {
   readonly namespace: string;
   readonly key: string;
+  /** True if the store keeps `key` in lower case. */
+  readonly folded?: boolean | undefined;
   readonly leaseId: string;
   readonly txnId: string;
   readonly fencingToken: number;

@@ -38,3 +38,13 @@ test("an exact namespace gives it one for each, without a warning", async () => 
   for (const key of keys) expect(await lockd.load(key)).toEqual({ key });
   expect(warnings).toEqual([]);
 });
+
+test("a commit releases an unchanged key that was spelled with capitals", async () => {
+  await lockd.transaction(async (tx) => {
+    await tx.acquire("Only/Read");
+    await (await tx.acquire("changed")).save({});
+  });
+  await expect(lockd.withLease("only/read", { waitMs: "none" }, () => "free")).resolves.toBe(
+    "free",
+  );
+});

@@ -10,6 +10,7 @@
 import { ForbiddenError, failure, LockdApiError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/keys.ts";
+import { normalizeKey } from "../../api/names.ts";
 import type { DecideRequest, Transactions, TxnResult, TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { within } from "../../engine/ports/clock.ts";
@@ -84,8 +85,9 @@ export async function decideTransaction(decision: DecisionRequest): Promise<TxnS
 }
 
 export function participantsOf({ leases, others }: StoreParticipants): readonly KeyAddress[] {
-  const all = [...leases.map((lease) => lease.address()), ...others];
-  return all.map(({ namespace, key }) => ({ namespace, key }));
+  // A grant has the key as it was asked for, and a decision takes its participants verbatim.
+  const held = leases.map(({ info }) => ({ ...info, key: normalizeKey(info.key, !info.folded) }));
+  return [...held, ...others].map(({ namespace, key }) => ({ namespace, key }));
 }
 
 /** Asks one island to decide: directly, or by releases and acks once it has responded with 403. */

@@ -14,7 +14,7 @@ import type {
   Lockd,
   LockdCall,
 } from "../../api/lockd.ts";
-import { lockOrderName, sameKey } from "../../api/names.ts";
+import { foldKey, lockOrderName, sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { meansLeaseLost } from "../../client/lease-keeper.ts";
 import { tmpdirAdvice, unwritable } from "../../platform/replace-file.ts";
@@ -115,7 +115,8 @@ export async function recordKey(
   ttlSeconds: number,
   env: Env,
 ): Promise<void> {
-  await append(lease.txnId, keyLine({ ...lease, ttlSeconds }), env);
+  const key = lease.folded === true ? foldKey(lease.key) : lease.key;
+  await append(lease.txnId, keyLine({ ...lease, key, ttlSeconds }), env);
 }
 
 /** Records an island that holds a message of the transaction, so that it can be asked to decide. */

@@ -100,6 +100,21 @@ test("a lease that is gone right after its grant is not blamed on max-ttl alone"
   expect(report?.text).toMatch(/self_fenced: .*lasts 0s.*released or lost.*\nnext: .*server's log/);
 });
 
+test("two spellings of one key are refused, and the first is released", async () => {
+  const { lockd, runClock: clock } = await held();
+  const transaction = new CommandTransaction({ lockd, clock, directory: tmpdir() });
+  const run = { lockd, clock, transaction, timing, acquire: fields, closeTimeoutMs: 1_000 };
+  const sortedKeys = inLockOrder(runKeys({ key: "c" }, [" C "]));
+  await expect(
+    acquireKeys(
+      { ...run, sortedKeys, reportWait: (acquiring) => acquiring },
+      clock.nowMs(),
+      noSignal,
+    ),
+  ).rejects.toThrow("named twice");
+  await expect(lockd.acquire({ key: "c", owner: "next", blockSeconds: -1 })).resolves.toBeDefined();
+});
+
 test("one failed renewal fails all, and a permanent error takes precedence", async () => {
   const { leases, lockd } = await held();
   const cut = new LockdTransportError("transport", "cut");
