@@ -90,6 +90,7 @@ export const slowFiles = [
 export const longFiles = [
   "test/e2e/bench.test.ts",
   "test/e2e/queue-operating.test.ts",
+  "test/e2e/queue-purge-million.test.ts",
   "test/client/queue/blocked-loop.test.ts",
   "test/e2e/island-setup.test.ts",
   "test/e2e/island-certificates.test.ts",

@@ -40,7 +40,7 @@ describe("every command", () => {
     const first = (name: string) => (one: (typeof all)[number]) =>
       Object.keys(one.args)[0] === name;
     expect(breaking(/^key$/, first("key"))).toEqual(["mutate", "set", "update"]);
-    expect(breaking(/^queue$/, first("queue"))).toEqual(["dev", "tui", "watch"]);
+    expect(breaking(/^queue$/, first("queue"))).toEqual(["dev", "schedule:add", "tui", "watch"]);
   });
 
   test("takes it with -k or -q, too", () => {

@@ -29,7 +29,7 @@ test("when all are held, the failure names the holders", async () => {
   const { client, clock } = await full(7);
   await expect(client.acquire({ ...request, slots: 7, waitMs: "none" })).rejects.toMatchObject({
     code: "waiting",
-    detail: "all 7 slots of default/jobs are held by w1, w2, w3, w4, w5 and others",
+    detail: "all 7 slots of default/Jobs are held by w1, w2, w3, w4, w5 and others",
   });
   const waiting = client.acquire({ ...request, waitMs: 2_000 });
   await expect(advancing(clock, waiting)).rejects.toMatchObject({

@@ -31,10 +31,7 @@ test.each([
     ["mutate", "jobs/nightly", "/n++"],
     '2 lockd: usage: "jobs/nightly" is not a mutation .* named with -k',
   ],
-  [
-    ["queue", "nosuch"],
-    '2 lockd: usage: there is no command "queue nosuch" .see lockd queue --help',
-  ],
+  [["queue", "xyzzy"], '2 lockd: usage: there is no command "queue xyzzy" .see lockd queue --help'],
   [
     ["txn", "comit"],
     '2 lockd: usage: there is no command "txn comit"; did you mean "lockd txn commit"',

@@ -29,6 +29,7 @@ async function listen(request: unknown): Promise<unknown> {
 const face = new Proxy({}, { get: () => listen });
 const lockd = {
   ...{ cluster: face, islands: face, transactions: face, queues: face, acquire: listen },
+  queries: { namespaceConfig: async () => ({}) },
   beginDrain: () => {},
 } as unknown as ServedLockd;
 

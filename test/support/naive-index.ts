@@ -1,5 +1,6 @@
 import type { Store } from "../../src/engine/ports/store.ts";
 import type { NamespaceIndex } from "../../src/engine/query/candidates.ts";
+import { byBytes } from "../../src/platform/bytes/buffers.ts";
 
 /**
  * The simplest possible index: returns all keys that existed at the last flush, whatever the
@@ -22,7 +23,9 @@ export class NaiveIndex implements NamespaceIndex {
   async candidates(query: Parameters<NamespaceIndex["candidates"]>[0]) {
     this.calls.push(`candidates ${query.after ?? "-"}`);
     const all = this.#keys.get(query.namespace) ?? [];
-    const following = all.filter((key) => query.after === undefined || key > query.after);
+    const following = all.filter(
+      (key) => query.after === undefined || byBytes(key, query.after) > 0,
+    );
     const keys = following.slice(0, query.limit);
     return { keys, more: following.length > keys.length, stand: this.#stand() };
   }

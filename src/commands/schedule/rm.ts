@@ -9,7 +9,7 @@ export default class ScheduleRm extends BaseCommand {
   static override description =
     "Messages that are already due stay in the queue. Removing a missing schedule is not an error.";
   static override hiddenAliases = ["schedule:remove"];
-  static override examples = ["lockd schedule rm nightly"];
+  static override examples = ["lockd schedule rm nightly", "lockd schedule rm invoices -n billing"];
   static override args = { name: requiredArg("the name of the schedule") };
   static override flags = { namespace: queueFlags.namespace, output: outputFlag("text", "json") };
 

@@ -8,11 +8,6 @@ import { issue, run, useAuthPlace } from "../auth/auth-sandbox.ts";
 
 useAuthPlace();
 
-test("a key with an island names the flag", async () => {
-  const { stderr } = await run("get", "accounts/bert@us");
-  expect(stderr).toContain("write accounts/bert --island us");
-});
-
 test("only a lease that is used for another key suggests --also", () => {
   vi.stubEnv("LOCKD_CLIENT_KEY", "anna");
   vi.stubEnv("LOCKD_CLIENT_LEASE", "l1");

@@ -85,7 +85,7 @@ describe("malformed content under correct checksums", () => {
     ["E", "no valid damaged", withMember({ damaged: null })],
     ["E", "no valid proof", withMember({ proof: 1 })],
     ["B", "no valid size", (content) => content.subarray(0, -1)],
-    ["R", "longer than 512 bytes", () => Buffer.from(encodeName(`k/${"x".repeat(600)}`))],
+    ["R", "longer than 768 bytes", () => Buffer.from(encodeName(`k/${"x".repeat(800)}`))],
   ])("part %s is refused: %s", async (kind, detail, change) => {
     await expect(restoring(new ScriptedStore(), replaced(kind, change))).rejects.toMatchObject({
       code: "backup_damaged",

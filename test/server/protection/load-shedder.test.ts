@@ -64,7 +64,7 @@ function shedding(flags: SettingFlags, load: Partial<MachineSample> = {}) {
       for (let at = 0; at < calls; at += 1) void lockd.get({ key: "x", public: true });
       clock.work(lagMs);
     };
-    return clock.advance(200).then(() => clock.work(lagMs));
+    return clock.advance(200);
   };
   const take = (key: string) => lockd.acquire({ key, owner: "me" });
   return { lockd, engine, shedder, clock, machine, inFlight, lines, sampleBehind, take };

@@ -92,8 +92,10 @@ const deletesFirst = (does: Condition): Patch[] => [
   ],
 ];
 
-/** All but the last have the names of the rules in `test/model/databases/rules.ts`. */
-export const databaseMutants: Readonly<Record<Rule | "failedBodyDiscards", DatabaseMutant>> = {
+/** All but the last three have the names of the rules in `test/model/databases/rules.ts`. */
+export const databaseMutants: Readonly<
+  Record<Rule | "failedBodyDiscards" | "limitEndsHandler" | "lateHandlerFails", DatabaseMutant>
+> = {
   rowBeforePrepare: { patches: lateRows(ofStore), plan: frozenAfter("decide pending") },
   synchronousCommit: { neglect: { decider: "durable" }, plan: crashAfter("commit") },
   idleTimeout: { neglect: { decider: "idleLimit" }, plan: frozenAfter("decide pending") },
