@@ -44,7 +44,7 @@ test("a queue: ready, dead, and one nobody has used", async () => {
     check: "queue",
     status: "warning",
     exit_code: 1,
-    metrics: [{ name: "ready", value: 2, warning: "1", status: "warning" }, {}, {}, {}, {}],
+    metrics: [{ name: "ready", value: 2, warning: "1", status: "warning" }, {}, {}, {}, {}, {}],
   });
   await sandbox.run(["dequeue", "jobs", "--visibility", "10m"]);
   expect((await check("queue", "jobs", "--critical", "in-flight=0")).code).toBe(2);
