@@ -528,11 +528,11 @@ export const errorRegistry = {
   queue_disabled: unsupported("this server has no queues", "use a server that does"),
   invalid_queue_option: rejected(
     "an option of the message or queue is out of range",
-    "see docs/guides/queues.md for the bounds of priority, group, dedupe, max_deliveries and rate",
+    "see docs/guides/queues.md for the bounds of a message, and queue-incidents.md for a rate",
   ),
   invalid_schedule: rejected(
     "the name, cron expression, time zone or payload of a schedule is wrong",
-    "see docs/guides/schedules.md; in a shell, put the cron expression in quotes",
+    "see docs/guides/schedules.md for cron expressions and time zones",
   ),
   message_settled: localFailure(
     "the message was already settled another way",

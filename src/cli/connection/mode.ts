@@ -185,9 +185,11 @@ function clusterMode(
   const known = [...islandNames(config), ...islandContexts(input.env).keys()];
   const near = nearest(name, known);
   const list = known.length === 0 ? "" : `; known are ${known.join(", ")}`;
+  const escaping = name.includes(".") ? "; if it is part of a key, write \\@ for the @" : "";
   throw new UsageError(
     `island "${name}" is not in the config file (client.islands.${name}.server), and no server ` +
-      `is configured that could know it${near === undefined ? list : `; did you mean "${near}"?`}`,
+      `is configured that could know it${near === undefined ? list : `; did you mean "${near}"?`}` +
+      escaping,
   );
 }
 

@@ -22,7 +22,7 @@ import {
 
 export const confirmation = "yes";
 
-/** The key, or the queue and perhaps one of its dead letters or messages, that the user is looking at. */
+/** The selected key, or the queue and perhaps one of its dead letters or messages. */
 export interface Target {
   readonly key?: ContendedKey;
   readonly queue?: QueueSummary;
