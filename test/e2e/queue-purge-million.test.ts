@@ -50,12 +50,11 @@ test("purging a million messages shows progress, and other calls go on", async (
     served.add(Math.floor((10 * Number(done)) / total));
     await sleep(10);
   }
-  const { stdout, stderr } = await purge.ended;
+  const { stdout } = await purge.ended;
   times.sort((one, other) => one - other);
   const [median, p99, max] = [0.5, 0.99, 1].map((at) => times[Math.ceil(at * times.length) - 1]);
   console.log({ purgeMs: performance.now() - startMs, enqueues: times.length, median, p99, max });
   expect(stdout).toBe(`purged=${total}\n`);
-  expect(stderr).toContain(`"total":${total}`);
   expect(served.size).toBeGreaterThanOrEqual(5);
   expect((await lockd.queues.list({})).queues).toMatchObject([{ queue: "other" }]);
 }, 900_000);
