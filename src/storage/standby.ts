@@ -1,10 +1,12 @@
 /**
  * How a server opens a store of any kind: as a standby, which polls until it may become the owner.
  */
+import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { failure, LockdApiError } from "../api/errors.ts";
+import { reasonOf } from "../api/usage-error.ts";
 import type { LogClaim, LogOwner, LogStatus } from "../engine/ports/shared-log.ts";
-import { type Cipher, LogOwned, type Store } from "../engine/ports/store.ts";
+import { type Cipher, LogOwned, type Store, StoreFailure } from "../engine/ports/store.ts";
 import type { OwnerClaim } from "./disk/ownership.ts";
 import {
   initialMetadataOf,
@@ -87,6 +89,7 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
     place.kind === "sqlite"
       ? new (await import("./disk/ownership.ts")).StandbyIndicator(place.directory)
       : undefined;
+  let refuseIfReplaced: (() => void) | undefined;
   return {
     place,
     async check() {
@@ -97,7 +100,7 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
         const detail = `${storeLabel(url)} has become a shared log; start this server again`;
         throw failure("store_unusable", detail);
       }
-      indicator?.refuseIfReplaced();
+      refuseIfReplaced?.();
       try {
         const store = await openStore(url, { ...options, accessMode: "exclusive", cas, node });
         indicator?.clear();
@@ -105,6 +108,7 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
       } catch (error) {
         if (!isOwned(error)) throw error;
         indicator?.set();
+        if (place.kind === "sqlite") refuseIfReplaced ??= await sameStoreCheck(place.directory);
         const claim = error.cause as OwnerClaim | undefined;
         return { detail: error.detail, cas: claim?.cas, node: claim?.node };
       }
@@ -113,6 +117,23 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
     hasSuccessor: () => indicator?.isSetElsewhere() === true,
     interrupt() {},
     close: async () => indicator?.clear(),
+  };
+}
+
+/**
+ * A standby takes over only the store that it waited for. In place of a lost one it would create an
+ * empty store, whose fencing tokens begin at 1 again.
+ */
+async function sameStoreCheck(directory: string): Promise<() => void> {
+  const { sameFileCheck } = await import("./disk/private-database.ts");
+  const check = sameFileCheck(path.join(directory, "lockd.db"));
+  return () => {
+    try {
+      check();
+    } catch (error) {
+      const advice = "move it back, or restore a backup and then restart the servers";
+      throw new StoreFailure("replaced", `${reasonOf(error)}; ${advice}`);
+    }
   };
 }
 

@@ -1,10 +1,12 @@
 /** The library's calls for repeating jobs. */
 import { pagesOf } from "../../api/call.ts";
 import type * as protocol from "../../api/schedules.ts";
+import { utf8Text } from "../../platform/bytes/buffers.ts";
+import { jsonBody } from "../body-input.ts";
 import { callOptions } from "../call-options.ts";
 import type { InNamespace } from "../call-types.ts";
 import type { ClientBase } from "../client-base.ts";
-import { invalidOption } from "../guard/argument-checks.ts";
+import { invalidOption, isJsonPayload } from "../guard/argument-checks.ts";
 import { guard } from "../guard/guard.ts";
 import { inNamespace, type Signatures } from "../guard/signatures.ts";
 import { maxDeliveriesDefault } from "./message-fields.ts";
@@ -62,10 +64,13 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
 function payloadOf({ payload, contentType }: ScheduleOptions) {
   const given = payload ?? "";
   if (typeof given === "string") return { payload: given, payloadContentType: contentType };
-  if (![Object.prototype, Array.prototype, null].includes(Object.getPrototypeOf(given))) {
+  if (!isJsonPayload(given)) {
     throw invalidOption("add: payload must be a string, a plain object or an array");
   }
-  return { payload: JSON.stringify(given), payloadContentType: contentType ?? "application/json" };
+  return {
+    payload: utf8Text(jsonBody(given)),
+    payloadContentType: contentType ?? "application/json",
+  };
 }
 
 function infoOf<Stored extends protocol.Schedule>({ nextAtUnix, ...rest }: Stored) {

@@ -10,7 +10,7 @@ import type Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { openPrivateLock, sameFileCheck } from "./private-database.ts";
+import { openPrivateLock } from "./private-database.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
 
@@ -65,7 +65,6 @@ export class OwnerLock {
 export class StandbyIndicator {
   readonly #directory: string;
   #lock: OwnerLock | undefined;
-  #checkSameFile: (() => void) | undefined;
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -73,21 +72,7 @@ export class StandbyIndicator {
 
   /** Only one of several standbys gets the lock; the others try again at their next poll. */
   set(): void {
-    this.#checkSameFile ??= sameFileCheck(path.join(this.#directory, "lockd.db"));
     this.#lock ??= orUndefined(() => OwnerLock.tryTake(this.#directory, standbyFile));
-  }
-
-  /**
-   * A standby takes over only the store that it waited for. In place of a lost one it would create
-   * an empty store, whose fencing tokens begin at 1 again. @throws StoreFailure "replaced"
-   */
-  refuseIfReplaced(): void {
-    try {
-      this.#checkSameFile?.();
-    } catch (error) {
-      const advice = "move it back, or restore a backup and then restart the servers";
-      throw new StoreFailure("replaced", `${(error as Error).message}; ${advice}`);
-    }
   }
 
   clear(): void {

@@ -16,6 +16,7 @@ test("a program adds, lists and removes a schedule; an object is sent as JSON", 
 
 test.each([
   [{ payload: Buffer.from("x") }, "payload must be a string"],
+  [{ payload: { id: 1n } }, "has no JSON form"],
   [{ timezone: "Europe/Berlin" }, "did you mean timeZone"],
   [{ tz: "Europe/Berlin" }, "did you mean timeZone"],
 ])("%o is refused", async (options, text) => {

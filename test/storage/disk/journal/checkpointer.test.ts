@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import Database from "better-sqlite3";
 import { afterEach, describe, expect, test } from "vitest";
 import { type Store, StoreFailure } from "../../../../src/engine/ports/store.ts";
-import { byBytes } from "../../../../src/platform/bytes/buffers.ts";
+import { byBytes, isAfterInBytes } from "../../../../src/platform/bytes/buffers.ts";
 import { encodeFrame } from "../../../../src/storage/common/entry-frame.ts";
 import {
   Checkpointer,
@@ -220,6 +220,7 @@ describe("listing", () => {
       fc.property(name, name, (a, b) => {
         const expected = Math.sign(Buffer.compare(Buffer.from(a), Buffer.from(b)));
         expect(Math.sign(byBytes(a, b))).toBe(expected);
+        expect(isAfterInBytes(b)(a)).toBe(expected > 0);
       }),
       {
         examples: [
