@@ -1,7 +1,7 @@
 /** Three members of etcd with default timings, whose links to each other can be cut. */
 import { type ChildProcess, spawn } from "node:child_process";
 import type { Socket } from "node:net";
-import { reservablePort } from "../../test/support/ports.ts";
+import { freePort } from "../../examples/support/free-port.ts";
 import { TcpProxy } from "../../test/support/tcp-proxy.ts";
 import { owned, scratchDirectory } from "../support/children.ts";
 
@@ -18,7 +18,7 @@ export interface EtcdMember {
   readonly proxy: TcpProxy;
 }
 
-const freeUrl = async (): Promise<string> => `http://127.0.0.1:${await reservablePort()}`;
+const freeUrl = async (): Promise<string> => `http://127.0.0.1:${await freePort()}`;
 
 export async function startEtcdCluster(): Promise<readonly EtcdMember[]> {
   const planned = [];

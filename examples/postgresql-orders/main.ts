@@ -2,10 +2,10 @@
 import path from "node:path";
 import { createClient } from "lockd";
 import pg from "pg";
+import { freePort } from "../support/free-port.ts";
 import { temporaryPostgres } from "../support/postgres.ts";
 import {
   check,
-  freePort,
   inSandbox,
   lockdProgram,
   Program,

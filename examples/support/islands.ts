@@ -3,7 +3,8 @@ import { execFile } from "node:child_process";
 import path from "node:path";
 import { promisify } from "node:util";
 import { createClient, type LockdClient } from "lockd";
-import { freePort, lockdProgram, Program, type Use, untilReachable } from "./sandbox.ts";
+import { freePort } from "./free-port.ts";
+import { lockdProgram, Program, type Use, untilReachable } from "./sandbox.ts";
 
 export interface Island {
   readonly name: string;

@@ -3,7 +3,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
 import { createInterface } from "node:readline";
-import { freePort, type Use } from "./sandbox.ts";
+import { freePort } from "./free-port.ts";
+import type { Use } from "./sandbox.ts";
 
 const script = path.join(import.meta.dirname, "../../scripts/service.sh");
 const notInstalled = 3;

@@ -3,10 +3,8 @@
  * result.
  */
 import { type ChildProcess, spawn } from "node:child_process";
-import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { LockdError } from "lockd";
@@ -75,21 +73,6 @@ export function untilReachable<T>(what: string, condition: () => Promise<T | und
   return until(what, () => condition().catch(failed)).catch((error: Error) => {
     throw Object.assign(error, cause && { cause });
   });
-}
-
-const portsGiven = new Set<number>();
-
-/** Below the ports that the system hands out, so that it is still free at a restart. */
-export async function freePort(): Promise<number> {
-  for (;;) {
-    const port = randomInt(10_000, 32_000);
-    const server = createServer().listen(port, "127.0.0.1");
-    const isFree = await once(server, "listening").then(Boolean, () => false);
-    await new Promise((resolve) => server.close(resolve));
-    if (!isFree || portsGiven.has(port)) continue;
-    portsGiven.add(port);
-    return port;
-  }
 }
 
 /** A program of the example as a process of its own; its output is shown. */

@@ -4,11 +4,12 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { freePort } from "../../examples/support/free-port.ts";
 import { LockdError } from "../../src/api/errors.ts";
 import type { AcquireResult } from "../../src/api/keys.ts";
 import type { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { Ledger } from "./ledger.ts";
-import { clientOf, freePort, startServer, untilServing } from "./server-process.ts";
+import { clientOf, startServer, untilServing } from "./server-process.ts";
 
 /** Clients with a key of their own, and clients that share one. */
 const ownKeyClients = 6;

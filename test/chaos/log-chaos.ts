@@ -11,6 +11,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { freePort } from "../../examples/support/free-port.ts";
 import { openLockd } from "../../src/index.ts";
 import { checkpointPrefix, framePrefix, numberOfName } from "../../src/storage/log/log-objects.ts";
 import { logTimes } from "../../src/storage/log/log-ports.ts";
@@ -18,7 +19,7 @@ import { Rng } from "../sim/rng.ts";
 import { type S3Call, type S3Fault, S3Server } from "../support/s3-server.ts";
 import { until } from "../support/until.ts";
 import { CommandWriter, LibraryWriter, WriteLedger, type Writer } from "./log-writers.ts";
-import { freePort, program } from "./server-process.ts";
+import { program } from "./server-process.ts";
 
 export interface LogChaosOptions {
   /**

@@ -11,7 +11,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createClient, type LockdClient, startConsumers } from "lockd";
 import type pg from "pg";
-import { freePort } from "../../examples/support/sandbox.ts";
+import { freePort } from "../../examples/support/free-port.ts";
 import { PostgresServer } from "../support/postgres.ts";
 import { until } from "../support/until.ts";
 import type { Step } from "./order-probe.ts";

@@ -7,18 +7,13 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { freePort } from "../../examples/support/free-port.ts";
 import { LockdApiError, LockdError } from "../../src/api/errors.ts";
 import type { Delivery } from "../../src/api/queues.ts";
 import type { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import type { KillChaosOptions } from "./kill-chaos.ts";
 import { QueueLedger } from "./queue-ledger.ts";
-import {
-  clientOf,
-  encryptionFlags,
-  freePort,
-  startServer,
-  untilServing,
-} from "./server-process.ts";
+import { clientOf, encryptionFlags, startServer, untilServing } from "./server-process.ts";
 
 const producers = 4;
 const consumers = 4;

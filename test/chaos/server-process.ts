@@ -1,8 +1,6 @@
 /** A server process that chaos tests start and kill. Needs `npm run build` first. */
 import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
@@ -10,15 +8,6 @@ import { TestCa } from "../support/certificates.ts";
 import { until } from "../support/until.ts";
 
 export const program = path.join(import.meta.dirname, "../../bin/lockd.js");
-
-/** A port nobody listens on at the moment. */
-export async function freePort(): Promise<number> {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address() as { port: number };
-  await new Promise((resolve) => server.close(resolve));
-  return port;
-}
 
 /** The server's own config directory, so that the user's bundles and settings do not count. */
 const configDirectory = mkdtempSync(path.join(tmpdir(), "lockd-chaos-config-"));

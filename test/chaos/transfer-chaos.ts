@@ -8,13 +8,14 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { freePort } from "../../examples/support/free-port.ts";
 import { LockdError } from "../../src/api/errors.ts";
 import { withLease } from "../../src/client/free-functions.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import type { LockdClient } from "../../src/client/types.ts";
 import { createClient } from "../../src/index.ts";
 import type { KillChaosOptions } from "./kill-chaos.ts";
-import { freePort, startServer, untilServing } from "./server-process.ts";
+import { startServer, untilServing } from "./server-process.ts";
 
 const accounts = 5;
 const startBalance = 100;

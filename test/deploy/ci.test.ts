@@ -3,7 +3,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { freePort } from "../chaos/server-process.ts";
+import { freePort } from "../../examples/support/free-port.ts";
 import { type RunningProcess, Sandbox } from "../e2e/sandbox.ts";
 import { readGithubEnv } from "../support/github-env.ts";
 import { recipe, succeeds } from "./recipes.ts";

@@ -13,7 +13,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import path from "node:path";
-import { freePort } from "../chaos/server-process.ts";
+import { freePort } from "../../examples/support/free-port.ts";
 import type { ProcessResult, RunningProcess, Sandbox } from "../e2e/sandbox.ts";
 
 type Texts = Record<string, string>;

@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { freePort } from "../chaos/server-process.ts";
+import { freePort } from "../../examples/support/free-port.ts";
 import { shellBlocks } from "../docs/documented-commands.ts";
 import { type RunningProcess, Sandbox } from "../e2e/sandbox.ts";
 import { needsProgram } from "../support/needs.ts";

@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { freePort } from "../chaos/server-process.ts";
+import { freePort } from "../../examples/support/free-port.ts";
 import { Sandbox } from "../e2e/sandbox.ts";
 import { startCollector } from "../support/otlp-collector.ts";
 import { realBucket } from "../support/services.ts";

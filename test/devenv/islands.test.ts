@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { freePort } from "../chaos/server-process.ts";
+import { freePort } from "../../examples/support/free-port.ts";
 import { succeeds } from "../deploy/recipes.ts";
 import { shellBlocks } from "../docs/documented-commands.ts";
 import { Sandbox } from "../e2e/sandbox.ts";

@@ -2,7 +2,7 @@
 import { copyFileSync, mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { freePort } from "../chaos/server-process.ts";
+import { freePort } from "../../examples/support/free-port.ts";
 import { type ProcessResult, type RunningProcess, Sandbox } from "../e2e/sandbox.ts";
 import { S3Server } from "../support/s3-server.ts";
 import { shellBlocks } from "./documented-commands.ts";

@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import type { TestContext } from "vitest";
-import { reservablePort } from "../support/ports.ts";
+import { freePort } from "../../examples/support/free-port.ts";
 import { until } from "../support/until.ts";
 import { type ProcessResult, type RunningProcess, Sandbox } from "./sandbox.ts";
 
@@ -91,7 +91,7 @@ export async function machinesOf<const Name extends string>(
 ) {
   const sandbox = new Sandbox();
   const ports = new Set<number>();
-  while (ports.size < names.length) ports.add(await reservablePort());
+  while (ports.size < names.length) ports.add(await freePort());
   const sorted = [...ports].sort();
   const all = names.map(
     (name, at) => [name, new Machine(sandbox, name, sorted[at] ?? 0, env)] as const,

@@ -7,9 +7,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { freePort } from "../../examples/support/free-port.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { createClient } from "../../src/index.ts";
-import { freePort, untilServing } from "../chaos/server-process.ts";
+import { untilServing } from "../chaos/server-process.ts";
 import { type Counts, SoakClients } from "./clients.ts";
 import type { Sample } from "./slope.ts";
 import {

@@ -7,12 +7,12 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { TestContext } from "vitest";
+import { freePort } from "../../examples/support/free-port.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { readCredentials } from "../../src/security/client-credentials.ts";
 import type { Sandbox } from "../e2e/sandbox.ts";
 import { TestCa } from "./certificates.ts";
 import { Fleet, type Launch, type Settings } from "./fleet.ts";
-import { reservablePort } from "./ports.ts";
 import { until } from "./until.ts";
 
 /** Elections end soon, and a lease that a busy machine loses is won again. */
@@ -50,7 +50,7 @@ export class IslandSites {
   static async make(context: TestContext, { count, ownCas }: SitesOptions): Promise<IslandSites> {
     const made = new IslandSites(context);
     const ports = new Set<number>();
-    while (ports.size < count) ports.add(await reservablePort());
+    while (ports.size < count) ports.add(await freePort());
     const urls = [...ports].map((port) => `https://127.0.0.1:${port}`).sort();
     const common = await TestCa.make();
     const cas = await Promise.all(urls.map(() => (ownCas === true ? TestCa.make() : common)));

@@ -9,7 +9,7 @@ import type { Socket } from "node:net";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import type { TestContext } from "vitest";
-import { freePort } from "../chaos/server-process.ts";
+import { freePort } from "../../examples/support/free-port.ts";
 
 type Service = "minio" | "azurite" | "ceph" | "postgres" | "pgbouncer";
 

@@ -2,12 +2,12 @@
 import { inspect } from "node:util";
 import pg from "pg";
 import { describe, expect, expectTypeOf, type TestContext, test } from "vitest";
+import { freePort } from "../../../examples/support/free-port.ts";
 import type { DatabaseAdapter } from "../../../src/client/database/ports.ts";
 import { postgresAdapter } from "../../../src/client/database/postgres/adapter.ts";
 import type { PostgresDriver } from "../../../src/client/database/postgres/driver.ts";
 import { inspectPostgres } from "../../../src/client/database/postgres/inspect.ts";
 import { postgresResourceManager } from "../../../src/client/database/postgres/resource-manager.ts";
-import { freePort } from "../../chaos/server-process.ts";
 import {
   freshDatabase,
   postgresPassword,

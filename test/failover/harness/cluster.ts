@@ -12,10 +12,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { freePort } from "../../../examples/support/free-port.ts";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { readCredentials } from "../../../src/security/client-credentials.ts";
 import { TestCa } from "../../support/certificates.ts";
-import { reservablePort } from "../../support/ports.ts";
 import { Network } from "./network.ts";
 import { Server } from "./server.ts";
 import { type StoreKind, storeKinds } from "./stores.ts";
@@ -197,7 +197,7 @@ export class Cluster {
     for (const [index, { store, servers }] of options.islands.entries()) {
       const name = String.fromCharCode("a".charCodeAt(0) + index);
       const before = taken.size;
-      while (taken.size < before + servers) taken.add(await reservablePort());
+      while (taken.size < before + servers) taken.add(await freePort());
       const endpoints = [...taken].slice(before).map((port) => `https://127.0.0.1:${port}`);
       planned.push({ name, store, endpoints, place: await open(store, name) });
     }

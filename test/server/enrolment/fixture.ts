@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import type { ConnectionOptions } from "node:tls";
 import type { TestContext } from "vitest";
+import { freePort } from "../../../examples/support/free-port.ts";
 import { enrolClient, enrolServer } from "../../../src/client/admin/enrol.ts";
 import {
   createFirstIsland,
@@ -17,7 +18,6 @@ import { issueSelfSigned } from "../../../src/security/issue.ts";
 import { parseToken, publicKeyText, type Token } from "../../../src/security/token.ts";
 import { IslandFile } from "../../../src/storage/island-file.ts";
 import { Fleet, type Settings, SkippingClock } from "../../support/fleet.ts";
-import { reservablePort } from "../../support/ports.ts";
 import { Http2Client, presenting } from "../tls-clients.ts";
 
 export const dayMs = 24 * 3_600_000;
@@ -53,7 +53,7 @@ export type Machine = Awaited<ReturnType<typeof machine>>;
 export async function machine(context: TestContext, name: string) {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-enrolment-"));
   context.onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-  const self = `https://127.0.0.1:${await reservablePort()}`;
+  const self = `https://127.0.0.1:${await freePort()}`;
   const at = (file: string): string => path.join(directory, file);
   const text = (file: string): string => readFileSync(at(file), "utf8");
   const clock = new CheckClock();
