@@ -69,7 +69,10 @@ const kinds: Readonly<Record<Field<unknown>["kind"], Json>> = {
   true: { const: true },
   object: { type: "object" },
   any: {},
-  bytes: {},
+  bytes: {
+    description: 'Text, or other bytes as {"base64": "..."}.',
+    oneOf: [{ type: "string" }, { type: "object", properties: { base64: { type: "string" } } }],
+  },
   list: { type: "array" },
 };
 

@@ -21,7 +21,7 @@ export interface TransportCall extends LockdCall {
   readonly onEndpoint?: ((endpoint: string) => void) | undefined;
   /** Called for each request that got no response from lockd, and so may still arrive there. */
   readonly onLostAnswer?: (() => void) | undefined;
-  /** Dedupe key for an enqueue that has none; used only where responses can get lost. */
+  /** The key of an enqueue or batch that has none; used only where responses can get lost. */
   readonly repeatKey?: string | undefined;
   /** Overrides the client's backoff for a waiting acquire. */
   readonly backoff?: Partial<AcquireBackoff> | undefined;

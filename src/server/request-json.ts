@@ -7,9 +7,11 @@ import {
   isJsonBytes,
   isJsonObject,
   JsonText,
+  parseJson,
   parsePassThrough,
 } from "../api/json-text.ts";
 import { type AnyFields, type Field, type Json, rowsOf } from "../api/operations/fields.ts";
+import { passThroughFields } from "../api/websocket/protocol.ts";
 import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
 import { listItemsMax, textLengthMax } from "./limits.ts";
 
@@ -28,10 +30,10 @@ export interface DecodeOptions {
  */
 export function decodeBody(text: string, fields: AnyFields, options: DecodeOptions = {}): Json {
   const { code = "invalid_body", lenient = false } = options;
-  const [value, json] = lenient ? firstValue(text, fields) : [onlyValue(text, code), text];
+  const { known, passThrough, inItems } = bodyFields(fields);
+  const [value, json] = lenient ? firstValue(text, fields) : [onlyValue(text, code, inItems), text];
   if (value === null) return {};
   if (!isJsonObject(value)) throw failure(code, "the body must be one JSON object");
-  const { known, passThrough } = bodyFields(fields);
   let texts: ReadonlyMap<string, string> | undefined;
   const textOf = (name: string): string => {
     texts ??= fieldTexts(json);
@@ -56,6 +58,8 @@ interface BodyFields {
   readonly known: ReadonlyMap<string, Field<unknown>>;
   /** The wire names of the fields whose values are passed through uninterpreted. */
   readonly passThrough: readonly string[];
+  /** The same for the fields of its lists' items. */
+  readonly inItems: readonly string[];
 }
 
 const tables = new WeakMap<AnyFields, BodyFields>();
@@ -70,6 +74,9 @@ function bodyFields(fields: AnyFields): BodyFields {
     table = {
       known: new Map(rows.map(({ wire, field }) => [wire, field])),
       passThrough: rows.filter(({ field }) => isPassThrough(field)).map(({ wire }) => wire),
+      inItems: passThroughFields.filter((name) =>
+        rows.some(({ field: { of } }) => of && bodyFields(of).known.has(name)),
+      ),
     };
     tables.set(fields, table);
   }
@@ -163,9 +170,9 @@ const notAnInteger = Symbol("not an integer literal");
 /** Stands for an integer of more than 64 bits. */
 const notAnInt64 = Symbol("more than 64 bits");
 
-function onlyValue(text: string, code: NonNullable<DecodeOptions["code"]>): unknown {
+function onlyValue(text: string, code: ErrorCode, passThrough: readonly string[]): unknown {
   try {
-    return JSON.parse(text);
+    return parseJson(text, passThrough);
   } catch (error) {
     if (text.trim() === "") throw failure(code, "the body is empty; send one JSON object");
     const reason = error instanceof Error ? error.message : String(error);

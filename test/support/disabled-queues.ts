@@ -15,6 +15,7 @@ export const disabledQueues: ServedQueues = {
   extend: disabled,
   stats: disabled,
   watch: disabled,
+  enqueueMany: disabled,
   list: disabled,
   configure: disabled,
   cancel: disabled,

@@ -1,5 +1,6 @@
 /** Idempotency keys and dedupe keys that the client adds, so that a request becomes repeatable. */
 import type { AcquireRequest } from "../../api/lockd.ts";
+import { repeatWindowMs } from "../../api/message-batch.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 
 /**
@@ -17,13 +18,8 @@ export function withIdempotencyKey(request: AcquireRequest): AcquireRequest {
   return { ...request, idempotencyKey: mintRepeatKey() };
 }
 
-/** Seconds a server remembers the key of an enqueue that may be repeated. */
-const repeatWindowSeconds = 120;
-
-/**
- * How long such an enqueue is retried. The rest of the window is left for the request to travel.
- */
-export const repeatMsMax = (repeatWindowSeconds - 30) * 1_000;
+/** How long an enqueue with such a key is retried. The rest is left for the request to travel. */
+export const repeatMsMax = repeatWindowMs - 30_000;
 
 /** Adds the dedupe key that makes an enqueue safe to retry, unless it already has one. */
 export function withRepeatKey(
@@ -31,5 +27,5 @@ export function withRepeatKey(
   repeatKey: string | undefined,
 ): EnqueueRequest {
   if (repeatKey === undefined || request.dedupeKey !== undefined) return request;
-  return { ...request, dedupeKey: repeatKey, dedupeWindowSeconds: repeatWindowSeconds };
+  return { ...request, dedupeKey: repeatKey, dedupeWindowSeconds: repeatWindowMs / 1_000 };
 }

@@ -3,6 +3,7 @@
  *
  *     enqueue.ts        reads the payload and makes the message durable; in a transaction it is
  *                       staged: invisible until the commit
+ *     write-messages.ts writes that message, or the batch of enqueue-many.ts
  *     live-queue.ts     knows what is ready, and in what order (ready-set.ts)
  *     dequeue.ts        gives candidates to consumers, which may wait (waiting-consumers.ts)
  *     deliver.ts        turns a candidate into a delivery: a lease on the message
@@ -16,6 +17,7 @@
  * batch, together with the records of groups and dedupe keys (groups-and-dedupe.ts).
  */
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
+import type { MessageBatch } from "../../api/message-batch.ts";
 import type * as api from "../../api/queues.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
 import type { Orphans } from "../sweep/orphans.ts";
@@ -24,6 +26,7 @@ import { listLetters, purgeLetters, redriveLetters, showLetter } from "./dead-le
 import { remove } from "./deliver.ts";
 import { type ConsumerDependencies, dequeue } from "./dequeue.ts";
 import { type EnqueueDependencies, enqueue } from "./enqueue.ts";
+import { enqueueMany } from "./enqueue-many.ts";
 import { listQueues, queueStats, watchQueue } from "./inspect.ts";
 import { type QueueSettings, queueSettings } from "./live-queue.ts";
 import { MessageIds } from "./message.ts";
@@ -81,6 +84,10 @@ export class EngineQueues implements api.ServedQueues {
 
   enqueue(request: api.EnqueueRequest, body: BodyIn, call = noCall): Promise<api.EnqueueResult> {
     return enqueue(this.#deps, request, body, call);
+  }
+
+  enqueueMany(request: MessageBatch, call = noCall): Promise<api.EnqueueManyResult> {
+    return enqueueMany(this.#deps, request, call);
   }
 
   dequeue(request: api.DequeueRequest, call = noCall): Promise<readonly api.Delivery[]> {

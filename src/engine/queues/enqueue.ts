@@ -4,25 +4,25 @@
  */
 
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
+import { inlinePayloadBytesMax } from "../../api/message-batch.ts";
 import { messageKeyOf } from "../../api/names.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
 import { ownedBytes } from "../../platform/bytes/buffers.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
-import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
 import type { Decide } from "../records/decision.ts";
 import { type Discard, writeOrDiscard } from "../records/garbage.ts";
 import { callStore } from "../store-failure.ts";
 import { bodyAgeCheck } from "../sweep/orphans.ts";
 import { floorToSecond, toSeconds } from "../time/seconds.ts";
-import { type DedupeRecord, dedupeRecordOf } from "./groups-and-dedupe.ts";
+import { type BatchEntry, type DedupeRecord, dedupeRecordOf } from "./groups-and-dedupe.ts";
 import {
   instantMsMax,
   isMessageId,
   isStagedBy,
   type Message,
-  type MessageIds,
   type MessageLocator,
   makeVisible,
   nameOf,
@@ -31,24 +31,20 @@ import {
   type QueueId,
 } from "./message.ts";
 import type { JoinOptions, MessageTransactions } from "./message-transactions.ts";
-import { type EnqueueOutcome, messageEvent, type QueueRecords } from "./queue-records.ts";
+import type { QueueRecords } from "./queue-records.ts";
 import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts";
+import { type WriteDependencies, writeMessages } from "./write-messages.ts";
 
 export interface EnqueueDependencies
-  extends Pick<EnginePorts, "store" | "clock" | "random">,
+  extends WriteDependencies,
+    Pick<EnginePorts, "store" | "random">,
     Pick<TtlLimits, "defaultTtlMs"> {
   readonly defaultNamespace: string;
-  readonly records: QueueRecords;
-  readonly ids: MessageIds;
   readonly transactions: () => MessageTransactions;
   readonly discard: Discard;
-  readonly publish: Publish;
   /** Awaited before a certificate joins a transaction, whose leases may predate this process. */
   readonly loadLeases: () => Promise<void> | undefined;
 }
-
-/** Bytes. Payloads up to this size live inside the message record: one write, no second object. */
-const inlinePayloadBytesMax = 8 * 1024;
 
 /**
  * Staged messages of the same transaction and queue that an enqueue checks for its dedupe key.
@@ -63,11 +59,10 @@ export async function enqueue(
   body: BodyIn,
   call: LockdCall,
 ): Promise<EnqueueResult> {
-  const { records, ids } = deps;
   const request = checkEnqueue(raw, deps.defaultNamespace);
   const { target, txnId, contentType } = request;
   const stagedMessageIds = txnId === undefined ? [] : await stagedIds(deps, txnId, target);
-  const at: MessageLocator = { ...target, messageId: ids.next(stagedMessageIds.at(-1)) };
+  const at: MessageLocator = { ...target, messageId: deps.ids.next(stagedMessageIds.at(-1)) };
   // Only a stream needs the signal, and reading `call.signal` may allocate one.
   const signal = body instanceof Uint8Array ? undefined : call.signal;
   const { size, location } = await storePayload(deps.store, at, body, signal);
@@ -76,27 +71,31 @@ export async function enqueue(
   const message = messageOf(request, payload, { correlationId, nowMs: deps.clock.wallMs() });
   const object = location.kind === "object" ? location.name : undefined;
   const checkAge = bodyAgeCheck(deps.clock, object);
-  const record = (): Promise<EnqueueOutcome> =>
-    txnId === undefined
-      ? records.change((view) => {
-          checkAge();
-          return records.enqueue(view, at, message);
-        })
-      : stage(deps, at, message, {
-          txnId,
-          stagedMessageIds,
-          shared: request.shared,
-          caller: call.caller,
-          checkAge,
-        });
-  const enqueued = await writeOrDiscard(deps, object, record, ({ kind }) => kind === "new");
-  const isDuplicate = enqueued.kind === "duplicate";
-  if (!isDuplicate && txnId === undefined) {
-    deps.publish(() => messageEvent(at, "queue_enqueued", deps.clock.wallMs()));
-  }
-  const of = isDuplicate ? enqueued.of : dedupeRecordOf(at, enqueued.message, 0);
+  const record = async (): Promise<BatchEntry> => {
+    if (txnId !== undefined) {
+      const { shared } = request;
+      const staging = { txnId, stagedMessageIds, shared, caller: call.caller, checkAge };
+      return await stage(deps, at, message, staging);
+    }
+    const options = { ids: [at.messageId], check: checkAge };
+    return (await writeMessages(deps, target, [message], options)).entries[0] as BatchEntry;
+  };
+  const entry = await writeOrDiscard(deps, object, record, (one) => typeof one === "string");
+  const result = enqueueResultOf(deps, target, message, entry);
+  return txnId === undefined ? result : { ...result, txnId };
+}
+
+export function enqueueResultOf(
+  deps: EnqueueDependencies,
+  { namespace, queue }: QueueId,
+  message: Message,
+  entry: BatchEntry,
+): EnqueueResult {
+  const isDuplicate = typeof entry !== "string";
+  const of = isDuplicate ? entry : dedupeRecordOf({ messageId: entry }, message, 0);
   return {
-    ...target,
+    namespace,
+    queue,
     messageId: of.messageId,
     attempts: 0,
     maxAttempts: of.maxAttempts,
@@ -106,7 +105,6 @@ export async function enqueue(
     payloadBytes: of.payloadBytes,
     correlationId: of.correlationId,
     duplicate: isDuplicate,
-    ...(txnId === undefined ? {} : { txnId }),
   };
 }
 
@@ -148,7 +146,7 @@ async function storePayload(
 }
 
 /** Copies the bytes: the caller may reuse its buffer. */
-function inline(chunks: readonly Uint8Array[]): Pick<Payload, "size" | "location"> {
+export function inline(chunks: readonly Uint8Array[]): Pick<Payload, "size" | "location"> {
   const bytes = ownedBytes(chunks);
   return { size: bytes.length, location: { kind: "inline", bytes } };
 }
@@ -159,7 +157,7 @@ function inline(chunks: readonly Uint8Array[]): Pick<Payload, "size" | "location
  * does the message join its group and take its dedupe key; a rollback deletes it
  * (docs/decisions/0010-staged-messages.md).
  */
-function messageOf(
+export function messageOf(
   request: CheckedEnqueue,
   payload: Payload,
   { correlationId, nowMs }: { readonly correlationId: string; readonly nowMs: number },
@@ -221,15 +219,15 @@ async function stage(
   at: MessageLocator,
   message: Message,
   staging: Staging & Pick<JoinOptions, "shared" | "caller"> & { checkAge(): void },
-): Promise<EnqueueOutcome> {
+): Promise<BatchEntry> {
   const { txnId, stagedMessageIds, shared, caller, checkAge } = staging;
   const { transactions, records } = deps;
   const { dedupe } = message;
   const first = dedupe && (await holderOf(records, at, dedupe.key, { txnId, stagedMessageIds }));
-  if (first !== undefined) return { kind: "duplicate", of: first };
+  if (first !== undefined) return first;
   if (caller !== undefined) await deps.loadLeases();
   const { joining } = transactions();
-  const staged: Decide<EnqueueOutcome> = (view) => {
+  const staged: Decide<BatchEntry> = (view) => {
     checkAge();
     // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
     const expiresAtMs = floorToSecond(view.nowMs) + deps.defaultTtlMs;
@@ -238,7 +236,7 @@ async function stage(
     joining.admit(view, txnId, caller);
     const enlisted = joining.joinWrites(view, txnId, options);
     const writes = [records.created(view, at, message), ...enlisted];
-    return { kind: "write", writes, result: { kind: "new", message } };
+    return { kind: "write", writes, result: at.messageId };
   };
   return joining.withEnlistment(() => records.change(staged));
 }

@@ -46,7 +46,12 @@ export interface DedupeRecord
   readonly payloadBytes: number;
   /** When the key was taken, by the writer's clock; absent in older records. */
   readonly enteredMs?: number;
+  /** Only under the idempotency key of a batch: what became of each message. */
+  readonly batch?: readonly BatchEntry[];
 }
+
+/** The id of a new message, or the record of the message that it duplicates. */
+export type BatchEntry = string | DedupeRecord;
 
 export function dedupeRecordOf(
   { messageId }: Pick<MessageLocator, "messageId">,

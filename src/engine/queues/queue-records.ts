@@ -67,7 +67,7 @@ export interface MessageRead {
   readonly current: StoredMessage | undefined;
 }
 
-export type EnqueueOutcome =
+type EnqueueOutcome =
   | { readonly kind: "new"; readonly message: Message }
   | { readonly kind: "duplicate"; readonly of: DedupeRecord };
 
@@ -212,6 +212,21 @@ export class QueueRecords {
     if (ref !== undefined) writes.push(put(ref, dedupeRecordOf(at, next, view.nowMs)));
     if (next.group !== undefined) writes.push(this.#tailWrite(at, next.group));
     return { kind: "write", writes, result: { kind: "new", message: next } };
+  }
+
+  /** The records that `enqueue` reads for these messages, so that they can be fetched together. */
+  readByEnqueue(at: QueueId, messages: readonly Message[]): Ref<unknown>[] {
+    const refs: Ref<unknown>[] = [];
+    for (const { dedupe, group } of messages) {
+      if (dedupe !== undefined) refs.push(this.#key(at, dedupe.key));
+      if (group !== undefined) refs.push(this.#group(at, group));
+    }
+    return refs;
+  }
+
+  /** The idempotency key of a batch is stored as a dedupe key. No other one begins with a space. */
+  batchKey(at: QueueId, key: string): Ref<DedupeRecord> {
+    return this.#key(at, ` ${key}`);
   }
 
   /** The write that creates a message, without group or dedupe records. */

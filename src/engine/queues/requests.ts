@@ -246,7 +246,10 @@ export type CheckedEnqueue = ReturnType<typeof checkEnqueue>;
  *   invalid_queue_option
  */
 export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: string) {
-  const target = checkQueue(request, defaultNamespace);
+  return checkEnqueueOptions(checkQueue(request, defaultNamespace), request);
+}
+
+export function checkEnqueueOptions(target: QueueId, request: api.EnqueueRequest) {
   const ttl = secondsOf(request, request.ttlSeconds, "ttl_seconds");
   const visibility = visibilityTimeoutOf(request);
   const maxAttempts = whole(request.maxAttempts, "max_attempts");

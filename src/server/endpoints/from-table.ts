@@ -218,8 +218,9 @@ export function headerFlag(exchange: Exchange, { orHeader = "" }: Field<unknown>
 function fromWireNames(value: unknown, fields: AnyFields, within: string): unknown {
   if (value === undefined) return undefined;
   if (Array.isArray(value)) return value.map((item) => fromWireNames(item, fields, within));
-  const entries = rowsOf(fields).map((row) => [row.name, nestedValue(value as Json, row, within)]);
-  return Object.fromEntries(entries);
+  const object: Json = {};
+  for (const row of rowsOf(fields)) object[row.name] = nestedValue(value as Json, row, within);
+  return object;
 }
 
 /** Reads a nested field. The engine reports missing top-level fields, but not nested ones. */
@@ -232,6 +233,7 @@ function nestedValue(object: Json, { wire, field }: FieldRow, within: string): u
     if (!required && (of === undefined || optional)) return fallback;
     throw failure("invalid_body", `field "${name}" is missing`);
   }
+  if (kind === "bytes") return fromJsonBytes(value as JsonBytes);
   if (kind === "string" && allowed?.includes(value as string) === false) {
     throw failure("invalid_body", `field "${name}" must be ${allowed.join(" or ")}`);
   }

@@ -9,7 +9,12 @@ import { errorRegistry } from "../../api/error-registry.ts";
 import { LockdApiError } from "../../api/errors.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
 import { isQueueStateKey, type Key } from "../../api/names.ts";
-import type { Delivery, DeliveryStream, EnqueueResult, QueueAddress } from "../../api/queues.ts";
+import type {
+  Delivery,
+  DeliveryStream,
+  EnqueueManyResult,
+  QueueAddress,
+} from "../../api/queues.ts";
 import type { MeasureLabels } from "../../engine/ports/metrics.ts";
 import type { ApplyResult } from "../../engine/ports/store.ts";
 import type { RequestObserver } from "../request-observer.ts";
@@ -60,14 +65,18 @@ function leaseMeter(
 }
 
 function queueMeters(metrics: LockdMetrics): Readonly<Record<string, Meter>> {
-  const enqueue: Meter = (request, response, ms) => {
+  const enqueueMany: Meter = (request, response, ms) => {
     if (response === undefined) return;
+    const { messages } = response as EnqueueManyResult;
+    const bytes = messages.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0);
     const { namespace, queue } = request as QueueAddress;
     const labels = metrics.queueLabels(namespace, queue);
-    metrics.count("lockd.queue.enqueue", 1, labels);
-    metrics.count("lockd.queue.enqueue.bytes", (response as EnqueueResult).payloadBytes, labels);
+    metrics.count("lockd.queue.enqueue", messages.length, labels);
+    metrics.count("lockd.queue.enqueue.bytes", bytes, labels);
     metrics.observe("lockd.queue.enqueue.duration_ms", ms, labels);
   };
+  const enqueue: Meter = (request, response, ms) =>
+    enqueueMany(request, response && { messages: [response] }, ms);
   const dequeue: Meter = (request, response, ms) => {
     if (response === undefined) return;
     const deliveries = response as readonly Delivery[];
@@ -79,7 +88,7 @@ function queueMeters(metrics: LockdMetrics): Readonly<Record<string, Meter>> {
   // nack as a release.
   const release = leaseMeter(metrics, "release", "queue_message");
   const extend = leaseMeter(metrics, "keepalive", "queue_message");
-  return { enqueue, dequeue, ack: release, nack: release, extend };
+  return { enqueue, enqueueMany, dequeue, ack: release, nack: release, extend };
 }
 
 function deliveryLabels(metrics: LockdMetrics, at: QueueAddress, delivery: Delivery | undefined) {

@@ -52,7 +52,14 @@ export function httpQueues(caller: RemoteCaller): HttpQueues {
     const details = isKeyed ? { headers: ["x-idempotency-key", mintRepeatKey()] } : {};
     return caller.call(operation, request, call, details);
   });
-  return Object.assign(new StreamedCalls(caller, plain), plain);
+  const enqueueMany: Queues["enqueueMany"] = (provided, call: TransportCall = {}) => {
+    const request = { ...provided, idempotencyKey: provided.idempotencyKey ?? call.repeatKey };
+    return caller.call(queueCalls.enqueueMany, request, call, {
+      persistent: isRepeatable(queueCalls.enqueueMany, request),
+      repeatableUntilMs: caller.options.clock.monotonicMs() + repeatMsMax,
+    });
+  };
+  return Object.assign(new StreamedCalls(caller, plain), plain, { enqueueMany });
 }
 
 /** The calls that send or receive payloads or events. */

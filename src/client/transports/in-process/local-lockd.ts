@@ -215,21 +215,18 @@ function localQueues(caller: StoreCaller): Queues {
       const repeatKey = isKeyless && (await caller.isLog()) ? mintRepeatKey() : provided.repeatKey;
       const call = { ...provided, repeatKey };
       const keyed = withRepeatKey(request, repeatKey);
+      const attempt = keyedAfterLoss(request, keyed);
       const options = { content: payload, call };
-      let isResponseLost = false;
-      return await caller.upload(
-        queueCalls.enqueue,
-        keyed,
-        options,
-        async ({ queues }, body, limited) => {
-          try {
-            // The generated key is sent only after a lost response; an inline call is not repeated.
-            return await queues.enqueue(isResponseLost ? keyed : request, body, limited);
-          } catch (error) {
-            isResponseLost ||= error instanceof LockdError && error.outcomeUnknown;
-            throw error;
-          }
-        },
+      return await caller.upload(queueCalls.enqueue, keyed, options, ({ queues }, body, limited) =>
+        attempt((sent) => queues.enqueue(sent, body, limited)),
+      );
+    },
+
+    enqueueMany(request, call: TransportCall = {}) {
+      const keyed = { ...request, idempotencyKey: request.idempotencyKey ?? call.repeatKey };
+      const attempt = keyedAfterLoss(request, keyed);
+      return caller.call(queueCalls.enqueueMany, keyed, { call }, ({ queues }, limited) =>
+        attempt((sent) => queues.enqueueMany(sent, limited)),
       );
     },
 
@@ -252,6 +249,22 @@ function localQueues(caller: StoreCaller): Queues {
         { call },
         ({ queues }, limited) => queues.deadLetter(request, limited),
       ),
+  };
+}
+
+/**
+ * Runs the attempts of an enqueue. An inline call is not repeated, so it gets the generated key
+ * only after a lost response. A call to the owner always has it, from `TransportCall.repeatKey`.
+ */
+function keyedAfterLoss<Request>(request: Request, keyed: Request) {
+  let isResponseLost = false;
+  return async <Result>(send: (request: Request) => Promise<Result>): Promise<Result> => {
+    try {
+      return await send(isResponseLost ? keyed : request);
+    } catch (error) {
+      isResponseLost ||= error instanceof LockdError && error.outcomeUnknown;
+      throw error;
+    }
   };
 }
 

@@ -1,0 +1,42 @@
+/** The messages of `Queues.enqueueMany`, and the limits of one call. */
+
+/** Bytes. Payloads up to this size live inside the message record: one write, no second object. */
+export const inlinePayloadBytesMax = 8 * 1024;
+
+/** The records that a batch may take, so that it fits into one atomic write. */
+export const batchRecordsMax = 250;
+
+/** Milliseconds for which a server remembers the key that makes an enqueue repeatable. */
+export const repeatWindowMs = 120_000;
+
+/** A message takes one record, its group another, and its dedupe key a third. */
+export function recordsOf(message: Pick<BatchMessage, "group" | "dedupeKey">): number {
+  return 1 + (message.group ? 1 : 0) + (message.dedupeKey ? 1 : 0);
+}
+
+/** A payload with the options of `EnqueueRequest`; durations are milliseconds. */
+export interface BatchMessage {
+  /** At most {@link inlinePayloadBytesMax}. */
+  readonly payload: Uint8Array;
+  readonly payloadContentType?: string | undefined;
+  readonly attributes?: Readonly<Record<string, unknown>> | undefined;
+  readonly delayMs?: number | undefined;
+  readonly visibilityMs?: number | undefined;
+  readonly ttlMs?: number | undefined;
+  readonly maxAttempts?: number | undefined;
+  readonly maxDeliveries?: number | undefined;
+  readonly priority?: number | undefined;
+  readonly group?: string | undefined;
+  readonly dedupeKey?: string | undefined;
+  readonly dedupeWindowMs?: number | undefined;
+  /** Default: that of the call. */
+  readonly correlationId?: string | undefined;
+}
+
+export interface MessageBatch {
+  readonly namespace?: string | undefined;
+  readonly queue?: string | undefined;
+  readonly messages: readonly BatchMessage[];
+  /** For {@link repeatWindowMs}, a repeat with this key adds nothing and gets the same response. */
+  readonly idempotencyKey?: string | undefined;
+}

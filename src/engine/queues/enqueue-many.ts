@@ -1,0 +1,81 @@
+/** Enqueues a batch of small messages in one write: all of them, or none. */
+
+import { failure, LockdApiError } from "../../api/errors.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import {
+  type BatchMessage,
+  batchRecordsMax,
+  inlinePayloadBytesMax,
+  type MessageBatch,
+  recordsOf,
+} from "../../api/message-batch.ts";
+import type { EnqueueManyResult } from "../../api/queues.ts";
+import { withDetails } from "../../api/with-details.ts";
+import { present } from "../keys/checked-requests.ts";
+import { type EnqueueDependencies, enqueueResultOf, inline, messageOf } from "./enqueue.ts";
+import type { Message, QueueId } from "./message.ts";
+import { type CheckedEnqueue, checkEnqueueOptions, checkQueue, correlationOf } from "./requests.ts";
+import { writeMessages } from "./write-messages.ts";
+
+/** @throws as checkEnqueue, with the position of the message; store errors */
+export async function enqueueMany(
+  deps: EnqueueDependencies,
+  request: MessageBatch,
+  call: LockdCall,
+): Promise<EnqueueManyResult> {
+  const target = checkQueue(request, deps.defaultNamespace);
+  const { messages: given } = request;
+  if (given === undefined) throw failure("missing_fields", "missing: messages");
+  if (given.reduce((sum, one) => sum + recordsOf(one), 0) > batchRecordsMax) {
+    const limit = `${batchRecordsMax} messages, groups and dedupe keys together`;
+    throw failure("invalid_body", `a batch may have at most ${limit}`);
+  }
+  const messagesOf = (callId: string, nowMs: number) =>
+    given.map((one, index) => {
+      const checked = checkMessage(target, one, index);
+      const { size, location } = inline([one.payload]);
+      const correlationId = correlationOf(one.correlationId, () => callId);
+      const payload = { size, contentType: checked.contentType, location };
+      return messageOf(checked, payload, { correlationId, nowMs });
+    });
+  const correlationId = correlationOf(call.correlationId, () => deps.random.uuid());
+  let messages = messagesOf(correlationId, deps.clock.wallMs());
+  const key = present(request.idempotencyKey);
+  const { entries, earlier } = await writeMessages(deps, target, messages, {
+    ids: messages.map(() => deps.ids.next()),
+    batch: key === "" ? undefined : { key, correlationId },
+  });
+  if (entries.length !== messages.length) {
+    throw failure("invalid_body", "idempotency_key was used for another batch");
+  }
+  if (earlier !== undefined) messages = messagesOf(earlier.correlationId, earlier.enteredMs ?? 0);
+  return {
+    messages: entries.map((one, at) => enqueueResultOf(deps, target, messages[at] as Message, one)),
+  };
+}
+
+function checkMessage(target: QueueId, one: BatchMessage, index: number): CheckedEnqueue {
+  try {
+    if (one.payload.length > inlinePayloadBytesMax) {
+      const detail = `a payload of over ${inlinePayloadBytesMax} bytes needs an enqueue of its own`;
+      throw failure("invalid_body", detail);
+    }
+    return checkEnqueueOptions(target, {
+      exact: true,
+      payloadContentType: one.payloadContentType,
+      attributes: one.attributes,
+      delaySeconds: one.delayMs && one.delayMs / 1_000,
+      visibilityTimeoutSeconds: one.visibilityMs && one.visibilityMs / 1_000,
+      ttlSeconds: one.ttlMs && one.ttlMs / 1_000,
+      maxAttempts: one.maxAttempts,
+      maxDeliveries: one.maxDeliveries,
+      priority: one.priority,
+      group: one.group,
+      dedupeKey: one.dedupeKey,
+      dedupeWindowSeconds: one.dedupeWindowMs && one.dedupeWindowMs / 1_000,
+    });
+  } catch (error) {
+    if (!(error instanceof LockdApiError)) throw error;
+    throw withDetails(error, { detail: `messages[${index}]: ${error.detail}` });
+  }
+}

@@ -1,0 +1,82 @@
+/** Batches of messages, on every transport and store. */
+import { JsonText, printJson } from "../../src/api/json-text.ts";
+import type { BatchMessage } from "../../src/api/message-batch.ts";
+import { bytesOf, expect, type LockdFixture, refusal, test } from "./lockd-suite.ts";
+import { QueueFixture, textOf } from "./queue-fixture.ts";
+
+function message(text: string, options: Partial<BatchMessage> = {}): BatchMessage {
+  return { payload: Buffer.from(text), visibilityMs: 600_000, ...options };
+}
+
+async function texts(q: QueueFixture): Promise<string[]> {
+  return await Promise.all((await q.page({ pageSize: 64 })).map(textOf));
+}
+
+export function batchCases(fixture: LockdFixture): void {
+  test("each message of a batch has its own options, and the results are in order", async () => {
+    const q = new QueueFixture(fixture);
+    const bytes = Buffer.from([0, 255, 10]);
+    const attributes = new JsonText('{"id":12345678901234567890}') as never;
+    const given = [
+      message("first", { group: "g" }),
+      message("second", { group: "g" }),
+      message("later", { delayMs: 3_600_000 }),
+      message("", {
+        payload: bytes,
+        priority: 5,
+        attributes,
+        correlationId: "own",
+        maxAttempts: 2,
+      }),
+      message("é", { payloadContentType: "text/plain" }),
+    ];
+    const request = { queue: q.queue, messages: given };
+    const { messages } = await q.queues.enqueueMany(request, { correlationId: "call" });
+    expect(messages.map(({ payloadBytes }) => payloadBytes)).toEqual([5, 6, 5, 3, 2]);
+    const [urgent, first, last] = [await q.take(), await q.take(), await q.take()];
+    expect([urgent, first, last]).toMatchObject([
+      { messageId: messages[3]?.messageId, correlationId: "own", maxAttempts: 2 },
+      { messageId: messages[0]?.messageId, correlationId: "call", visibilityTimeoutSeconds: 600 },
+      { messageId: messages[4]?.messageId, payloadContentType: "text/plain" },
+    ]);
+    expect(await bytesOf(urgent.payload)).toEqual(bytes);
+    expect(printJson(urgent.attributes)).toBe('{"id":12345678901234567890}');
+    await q.expectEmpty();
+    await q.ack(first);
+    expect(await textOf(await q.take())).toBe("second");
+  });
+
+  test("a repeated batch adds nothing, and gets the first response again", async () => {
+    const q = new QueueFixture(fixture);
+    const before = await q.put("before", { dedupeKey: "old" });
+    const keys = ["old", "new", "new", undefined];
+    const messages = keys.map((dedupeKey, at) => message(`m${at}`, { dedupeKey }));
+    // An idempotency key is no dedupe key, even if they are spelled alike.
+    const request = { queue: q.queue, messages, idempotencyKey: "old" };
+    const first = await q.queues.enqueueMany(request);
+    expect(first.messages).toMatchObject([
+      { duplicate: true, messageId: before.messageId },
+      { duplicate: false },
+      { duplicate: true, messageId: first.messages[1]?.messageId },
+      { duplicate: false },
+    ]);
+    expect(await q.queues.enqueueMany(request)).toEqual(first);
+    expect(await refusal(q.queues.enqueueMany({ ...request, messages: [] }))).toBe("invalid_body");
+    expect(await texts(q)).toEqual(["before", "m1", "m3"]);
+  });
+
+  test("a batch with one bad message, or with too many, stores none", async () => {
+    const q = new QueueFixture(fixture);
+    const send = (messages: BatchMessage[]) =>
+      q.queues.enqueueMany({ queue: q.queue, messages, idempotencyKey: "k" });
+    expect(await send([message("a"), message("b", { priority: 101 })]).catch(String)).toMatch(
+      /invalid_queue_option: messages\[1\]: priority/,
+    );
+    expect(await refusal(send([message("a"), message("x".repeat(8_193))]))).toBe("invalid_body");
+    const full = Array.from({ length: 125 }, (_, at) => message("", { dedupeKey: `k${at}` }));
+    expect(await refusal(send([...full, message("")]))).toBe("invalid_body");
+    expect(await send([])).toEqual({ messages: [] });
+    await q.expectEmpty();
+    expect((await send(full)).messages).toHaveLength(125);
+  });
+}
