@@ -1,0 +1,38 @@
+/** Gathers what callers ask for in one turn of the event loop, so that it can become one call. */
+import timers from "node:timers";
+import type { ClientClock } from "../../platform/client-ports.ts";
+
+/** Taken at once, because a test runner's fake timers replace it later. */
+const { setImmediate: nextTurn } = timers;
+
+export interface Gathered<Request, Result> {
+  readonly request: Request;
+  resolve(result: Result): void;
+  reject(error: unknown): void;
+}
+
+export class Gatherer<Request, Result> {
+  readonly #clock: ClientClock;
+  readonly #serve: (group: readonly Gathered<Request, Result>[]) => void;
+  #group: Gathered<Request, Result>[] = [];
+
+  /** `serve` must not throw, and must see to it that each member is settled. */
+  constructor(clock: ClientClock, serve: (group: readonly Gathered<Request, Result>[]) => void) {
+    this.#clock = clock;
+    this.#serve = serve;
+  }
+
+  add(request: Request): Promise<Result> {
+    return new Promise((resolve, reject) => this.join({ request, resolve, reject }));
+  }
+
+  /** Also for a member that an earlier group has left unsettled. */
+  join(member: Gathered<Request, Result>): void {
+    if (this.#group.push(member) > 1) return;
+    // A manual clock lets only a few turns pass before it advances.
+    if (this.#clock.isManual === true) void Promise.resolve().then(this.#flush);
+    else nextTurn(this.#flush);
+  }
+
+  readonly #flush = (): void => this.#serve(this.#group.splice(0));
+}
