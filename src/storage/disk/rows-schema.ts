@@ -75,13 +75,18 @@ export function prepareForWriting(
  * @returns makes the statement that inserts `count` rows
  */
 export function prepareForFilling(db: Database.Database): (count: number) => Database.Statement {
-  // New pages are never journaled, and OR FAIL spares each statement a journal of its own.
+  // New pages are never journaled.
   db.pragma("journal_mode = MEMORY");
   db.pragma("synchronous = OFF");
   db.exec(`BEGIN; ${tablesOf(tables[1])}`);
   db.prepare(setMeta).run("format", 1);
-  const insert = `INSERT OR FAIL INTO ${tables[1]}(name, seq, bytes) VALUES`;
-  return (count) => db.prepare(`${insert} ${Array(count).fill("(?, ?, ?)").join()}`);
+  return (count) => db.prepare(insertText(tables[1], count));
+}
+
+/** OR FAIL spares the statement a journal of its own; a failure undoes the whole transaction. */
+function insertText(objects: string, count: number): string {
+  const rows = Array(count).fill("(?, ?, ?)").join();
+  return `INSERT OR FAIL INTO ${objects}(name, seq, bytes) VALUES ${rows}`;
 }
 
 function has(db: Database.Database, name: string): boolean {
@@ -161,8 +166,6 @@ const statementTexts = (objects: string) => ({
   getMany: `SELECT wanted.key AS at, bytes, seq FROM json_each(?) AS wanted
     CROSS JOIN ${objects} ON ${objects}.name = wanted.value`,
   seq: `SELECT seq FROM ${objects} WHERE name = ?`,
-  put: `INSERT INTO ${objects}(name, seq, bytes) VALUES(?, ?, ?)
-    ON CONFLICT(name) DO UPDATE SET seq = excluded.seq, bytes = excluded.bytes`,
   delete: `DELETE FROM ${objects} WHERE name = ?`,
   list: `SELECT name FROM ${objects} WHERE name >= @from AND name > @after
     AND name < ${prefixEnd} ORDER BY name LIMIT @limit`,
@@ -183,13 +186,32 @@ export function pageParameters(prefix: string, after = "", limit: number) {
 
 export type Statements = Readonly<
   Record<keyof ReturnType<typeof statementTexts>, Database.Statement>
->;
+> & {
+  /** Takes name, sequence and bytes of `count` rows. */
+  putMany(count: number): Database.Statement;
+  /** Takes `count` names, and returns the position and sequence of those that exist. */
+  seqOfMany(count: number): Database.Statement;
+};
 
 export function prepareStatements(db: Database.Database, format: Format): Statements {
-  const all = Object.entries(statementTexts(tables[format]));
+  const objects = tables[format];
+  const all = Object.entries(statementTexts(objects));
   const prepared = all.map(([name, text]) => [name, db.prepare(text)]);
   const statements = Object.fromEntries(prepared) as Statements;
   statements.seq.pluck();
   statements.dataVersion.pluck();
-  return statements;
+  const puts: Database.Statement[] = [];
+  const seqs: Database.Statement[] = [];
+  return {
+    ...statements,
+    putMany: (count) =>
+      (puts[count] ??= db.prepare(`${insertText(objects, count)}
+        ON CONFLICT(name) DO UPDATE SET seq = excluded.seq, bytes = excluded.bytes`)),
+    seqOfMany: (count) =>
+      (seqs[count] ??= db
+        .prepare(`SELECT column1, seq
+          FROM (VALUES ${Array.from({ length: count }, (_, at) => `(${at}, ?)`).join()})
+          CROSS JOIN ${objects} ON name = column2`)
+        .raw()),
+  };
 }

@@ -7,7 +7,6 @@
 import Database from "better-sqlite3";
 import {
   type ApplyResult,
-  type BatchStep,
   type NamedObject,
   type NamePage,
   type ObjectPage,
@@ -17,9 +16,10 @@ import {
   type WriteBatch,
 } from "../../engine/ports/store.ts";
 import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
-import { firstFailingStep, scanPage } from "../common/record-store.ts";
+import { scanPage } from "../common/record-store.ts";
 import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "./file-systems.ts";
 import { openPrivate, refuseReadOnly, sameFileCheck } from "./private-database.ts";
+import { writeBatches, writeRows } from "./row-writes.ts";
 import {
   changeToEncrypted,
   changeToRetired,
@@ -162,15 +162,7 @@ export class SqliteRows {
   applyBatches(batches: readonly WriteBatch[], guard: () => void): ApplyResult[] {
     return this.#write(() => {
       guard();
-      let seq = this.lastSeq();
-      const results = batches.map((batch): ApplyResult => {
-        const step = firstFailingStep(batch, (name) => this.tagOf(name));
-        if (step !== -1) return { kind: "conflict", step };
-        const tags = batch.map((one) => this.#perform(one, ++seq));
-        return { kind: "applied", tags };
-      });
-      this.#statements.setMeta.run("seq", seq);
-      return results;
+      return writeBatches(this.#statements, batches, this.lastSeq());
     });
   }
 
@@ -179,16 +171,12 @@ export class SqliteRows {
    * writing them again could bring back what was changed or deleted since.
    * @param change a compare-and-swap in the same transaction, which fails as "corrupt"
    */
-  writeEntries(rows: Iterable<JournalEntry>, lastSeq: number, change?: MetaChange): void {
+  writeEntries(rows: readonly JournalEntry[], lastSeq: number, change?: MetaChange): void {
     this.#write(() => {
       if (change !== undefined) this.#changeMeta(change);
       const known = this.lastSeq();
-      for (const { name, bytes, seq } of rows) {
-        if (seq <= known) continue;
-        if (bytes === undefined) this.#statements.delete.run(name);
-        else this.#statements.put.run(name, seq, bytes);
-      }
-      this.#statements.setMeta.run("seq", Math.max(lastSeq, known));
+      const unknown = rows.filter(({ seq }) => seq > known);
+      writeRows(this.#statements, unknown, Math.max(lastSeq, known));
     }, segmentFreeBytes);
     this.checkpointWal();
   }
@@ -327,15 +315,6 @@ export class SqliteRows {
       throw new StoreFailure("corrupt", `${this.path} was changed by another process`);
     }
     this.#statements.setMeta.run(key, to);
-  }
-
-  #perform(step: BatchStep, seq: number): VersionTag | undefined {
-    if (step.kind === "delete") {
-      this.#statements.delete.run(step.name);
-      return undefined;
-    }
-    this.#statements.put.run(step.name, seq, step.bytes);
-    return tagOf(seq);
   }
 
   /** One durable transaction; what `run` throws undoes it. */

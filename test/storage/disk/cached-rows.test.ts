@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import type { Store } from "../../../src/engine/ports/store.ts";
+import type { BatchStep, Store } from "../../../src/engine/ports/store.ts";
 import { CachedRows } from "../../../src/storage/disk/cached-rows.ts";
 import { SqliteRows } from "../../../src/storage/disk/sqlite-rows.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";
@@ -106,6 +106,35 @@ test("a journal that the same connection replays is not hidden", () => {
   rows.writeEntries([{ name: "a", bytes: Buffer.from("2"), seq: 2 }], 2);
   cached.validate();
   expect(textOf(cached.get("a"))).toBe("2");
+});
+
+test("batches that share a commit have the effect that they would have one by one", () => {
+  const step = fc.record({
+    kind: fc.constantFrom("put", "put", "delete"),
+    name: fc.nat(40).map((number) => `n${number}`),
+    when: fc.constantFrom("any", "absent", "last"),
+  });
+  const group = fc.array(fc.array(step, { maxLength: 3 }), { maxLength: 60, size: "max" });
+  const [together, single] = ["together", "single"].map((name) =>
+    kept(SqliteRows.open({ path: path.join(top, name) })),
+  ) as [SqliteRows, SqliteRows];
+  const check = fc.property(group, (drafts) => {
+    const batches = drafts.map((draft, at) =>
+      draft.map(({ kind, name, when }): BatchStep => {
+        const tag = single.tagOf(name);
+        const condition = when === "last" && tag ? ({ kind: "tag", tag } as const) : any;
+        return {
+          ...put(name, `${at}`),
+          kind,
+          when: when === "absent" ? { kind: when } : condition,
+        };
+      }),
+    );
+    const expected = batches.flatMap((batch) => single.applyBatches([batch], () => {}));
+    expect(together.applyBatches(batches, () => {})).toEqual(expected);
+    expect(together.scan("", undefined, 100)).toEqual(single.scan("", undefined, 100));
+  });
+  fc.assert(check, { numRuns: 10 });
 });
 
 test("a cached record is not served once the directory has been moved", async () => {

@@ -4,7 +4,6 @@ import path from "node:path";
 import { StoreFailure } from "../../../engine/ports/store.ts";
 import { freeBytes } from "../../../platform/bytes/buffers.ts";
 import { syncDirectory } from "../../../platform/replace-file.ts";
-import type { JournalEntry } from "../../common/entry-frame.ts";
 import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
 import { journalDirectory, readSegment, segmentsIn } from "./segment-format.ts";
@@ -76,10 +75,6 @@ async function remove(directory: string, files: readonly string[]): Promise<void
 export function checkpointSegment(file: string, rows: SqliteRows): void {
   const { entries, buffer } = readSegment(file);
   const lastSeq = entries.at(-1)?.seq ?? 0;
-  // Only the last write of a name has to reach SQLite. The map is filled in a loop: an array of
-  // pairs for a segment full of tiny entries would not fit into the worker's heap.
-  const last = new Map<string, JournalEntry>();
-  for (const entry of entries) last.set(entry.name, entry);
-  if (lastSeq > 0) rows.writeEntries(last.values(), lastSeq);
+  if (lastSeq > 0) rows.writeEntries(entries, lastSeq);
   freeBytes(buffer);
 }
