@@ -23,16 +23,13 @@ export type OpenQueue = (url: string, queue: string, workers: number) => Promise
 export const lockdQueue: OpenQueue = async (url, queue, workers) => {
   const { startConsumers } = await import("lockd");
   const client = await clientOf(url);
-  const add = (job: Job) => client.enqueue(queue, JSON.stringify(job));
   return {
-    add,
-    addMany: async (jobs) => {
-      const left = jobs.values();
-      const lane = async (): Promise<void> => {
-        for (const job of left) await add(job);
-      };
-      await Promise.all(Array.from({ length: workers }, lane));
-    },
+    add: (job) => client.enqueue(queue, job),
+    addMany: (jobs) =>
+      client.enqueueMany(
+        queue,
+        jobs.map((payload) => ({ payload })),
+      ),
     work: async (handler) => {
       const group = startConsumers(client, [
         {

@@ -41,7 +41,7 @@ export const rows: Readonly<Record<string, Row>> = {
     }),
   },
   "add-jobs": {
-    title: "add a backlog of jobs; the other libraries in batches of 1,000",
+    title: "add a backlog of jobs, in batches of 1,000",
     unit: "jobs/s",
     ...everyday("lockdAdd", 1.5, {
       "graphile-worker": [postgresForPackages, rateOf("graphileAdd")],

@@ -22,6 +22,8 @@ export class LockdError extends Error {
   readonly endpoint: string | undefined;
   readonly correlationId: string | undefined;
   readonly outcomeUnknown: boolean;
+  /** Set by `enqueueMany`: how many of its first messages are known to be stored. */
+  declare readonly enqueued?: number;
 
   static override readonly [Symbol.hasInstance] = isInstance;
 

@@ -1,4 +1,4 @@
-import { apiErrorOf, type LockdApiError } from "./errors.ts";
+import { apiErrorOf, type LockdApiError, LockdError } from "./errors.ts";
 
 /** A copy of the error with added details; the original becomes its cause. */
 export function withDetails(
@@ -6,4 +6,14 @@ export function withDetails(
   more: { readonly staged?: boolean; readonly outcomeUnknown?: boolean; readonly detail?: string },
 ): LockdApiError {
   return apiErrorOf(error.code, more.detail ?? error.detail, { ...error, cause: error, ...more });
+}
+
+/** A copy of a lockd error of any class, for one of several callers; other errors as they are. */
+export function copyOfError(
+  error: unknown,
+  more: Partial<Pick<LockdError, "correlationId" | "enqueued">>,
+): unknown {
+  if (!(error instanceof LockdError)) return error;
+  const copy = new Error(error.message, error.cause === undefined ? {} : { cause: error.cause });
+  return Object.assign(Object.setPrototypeOf(copy, Object.getPrototypeOf(error)), error, more);
 }

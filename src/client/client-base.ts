@@ -10,6 +10,7 @@ import { callOptions } from "./call-options.ts";
 import type { Call } from "./call-types.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
 import type { ClusterIslands } from "./cluster-islands.ts";
+import { EnqueueBatches } from "./queue/enqueue-batches.ts";
 import type { Extender, Message } from "./queue/message.ts";
 import type { LockdClient } from "./types.ts";
 
@@ -50,6 +51,7 @@ export class ClientShared {
   readonly closers = new BusySet<() => Promise<void>>();
   /** Undefined where no worker thread can be used. */
   readonly extending: BackgroundExtenders | undefined;
+  readonly enqueues: EnqueueBatches;
   readonly warned = new Set<string>();
   /** The islands for `tx.on(name)`; undefined for a client without endpoints. */
   islands: ClusterIslands<InternalClient> | undefined;
@@ -68,6 +70,7 @@ export class ClientShared {
     this.extending = extending;
     this.namespace = options.namespace;
     this.lockd = open((endpoint) => this.#onDraining(endpoint));
+    this.enqueues = new EnqueueBatches(this.lockd, options.clock);
   }
 
   #onDraining(endpoint: string): void {

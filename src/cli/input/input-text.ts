@@ -67,13 +67,13 @@ export interface InputLine {
 const newline = 0x0a;
 
 /**
- * Yields the non-blank lines, converted to UTF-8.
+ * Yields the non-blank lines, converted to UTF-8; those that arrive together, together.
  * @throws UsageError for a line longer than 16 MiB, or for malformed UTF-16
  */
 export async function* inputLines(
   source: AsyncIterable<Uint8Array>,
   name: string,
-): AsyncGenerator<InputLine> {
+): AsyncGenerator<InputLine[]> {
   const pieces: Uint8Array[] = [];
   let bytes = 0;
   let number = 0;
@@ -85,6 +85,7 @@ export async function* inputLines(
     return { bytes: line, number };
   };
   for await (const chunk of utf8Chunks(source, name)) {
+    const lines: InputLine[] = [];
     let from = 0;
     for (;;) {
       const end = chunk.indexOf(newline, from);
@@ -94,12 +95,13 @@ export async function* inputLines(
       pieces.push(piece);
       if (end === -1) break;
       const line = take();
-      if (!isBlank(line)) yield line;
+      if (!isBlank(line)) lines.push(line);
       from = end + 1;
     }
+    yield lines;
   }
   const last = take();
-  if (!isBlank(last)) yield last;
+  if (!isBlank(last)) yield [last];
 }
 
 /** True for ASCII white space only. */

@@ -1,11 +1,17 @@
 /** `lockd enqueue --jsonl`: many messages, one JSON object a line. */
 
-import type { LockdError } from "../../api/errors.ts";
+import { LockdError } from "../../api/errors.ts";
 import { isJsonObject, JsonText, parseJson, plainJson } from "../../api/json-text.ts";
 import type { LockdCall } from "../../api/lockd.ts";
-import type { EnqueueResult, QueueAddress, Queues } from "../../api/queues.ts";
+import type { EnqueueResult, QueueAddress } from "../../api/queues.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
-import { enqueueAll } from "../../client/queue/bulk-calls.ts";
+import {
+  type Batch,
+  EnqueueBatches,
+  type OutgoingMessage,
+  type Producer,
+} from "../../client/queue/enqueue-batches.ts";
+import { SystemClock } from "../../platform/clock.ts";
 import { plural, shellWord } from "../../platform/text.ts";
 import type { ParsedFlags } from "../flags.ts";
 import { delaySeconds, lifetimeSeconds } from "../input/dates.ts";
@@ -19,11 +25,13 @@ import { secondsInput, wholeInput } from "./queue-input.ts";
 /** Interval of progress notes, which are shown on a terminal only. */
 const progressMs = 1_000;
 
-/** Limit on concurrent enqueues. */
+/** Limit on concurrent calls. */
 const bulkParallelMax = 64;
 
-interface BulkTarget {
-  readonly queues: Pick<Queues, "enqueue">;
+/** After an interrupt, a call may take this long to finish, so that its lines are reported. */
+const interruptGraceMs = 1_000;
+
+interface BulkTarget extends Producer {
   readonly address: QueueAddress;
   readonly defaults: MessageOptions;
   readonly call: LockdCall;
@@ -79,29 +87,83 @@ export interface BulkOptions extends BulkTarget {
   readonly failed: (line: number, error: LockdError) => void;
 }
 
-/** `error` is the first failure, which determines the exit code. */
+interface MessageLine extends OutgoingMessage {
+  readonly number: number;
+  readonly hasPayload: boolean;
+}
+
+/** `error` is the first failure, which determines the exit code. Earlier lines stay enqueued. */
 export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, options: BulkOptions) {
-  const { queues, address, defaults, name } = options;
-  let first: LockdError | undefined;
+  const { name, continueOnError, call } = options;
+  const clock = new SystemClock();
+  const batches = new EnqueueBatches(options, clock);
+  const work = workOf(source, batches, options);
   const withoutPayload = { count: 0, first: 0 };
-  const counts = await enqueueAll(queues, inputLines(source, name), {
-    ...options,
-    messageOf: ({ bytes, number }) => {
-      const { payload, messageOptions, hasPayload } = parseMessageLine(lineText(bytes), defaults);
-      if (!hasPayload) {
-        withoutPayload.count += 1;
-        withoutPayload.first ||= number;
+  const summary = { enqueued: 0, failed: 0, error: undefined as LockdError | undefined };
+  const goesOn = (): boolean => summary.failed === 0 || continueOnError;
+  const fail = (number: number, error: unknown): void => {
+    // An interrupt or an unexpected error is not this line's fault.
+    if (!(error instanceof LockdError) || error.code === "interrupted") throw error;
+    const message = `${name}, line ${number}: ${error.message}`;
+    summary.error ??= error instanceof UsageError ? new UsageError(message, error) : error;
+    summary.failed += 1;
+    options.failed(number, error);
+  };
+  const late = new AbortController();
+  call.signal?.addEventListener("abort", () =>
+    clock.schedule(interruptGraceMs, () => late.abort(call.signal?.reason)),
+  );
+  const send = async (batch: Batch<MessageLine>): Promise<void> => {
+    for await (const sent of batches.inOrder(batch, { left: { ...call, signal: late.signal } })) {
+      for (const [at, { number, hasPayload }] of sent.messages.entries()) {
+        if ("error" in sent) {
+          // Lines that may be stored are all named. The others count as not tried.
+          if (at === 0 || goesOn() || (sent.error as LockdError).outcomeUnknown)
+            fail(number, sent.error);
+          continue;
+        }
+        summary.enqueued += 1;
+        if (!hasPayload) withoutPayload.count += 1;
+        if (!hasPayload) withoutPayload.first ||= number;
+        await options.done(sent.results[at] as EnqueueResult);
       }
-      return { request: { ...address, ...messageOptions }, payload };
-    },
-    onEnqueued: options.done,
-    onFailed: ({ number }, error) => {
-      const message = `${name}, line ${number}: ${error.message}`;
-      first ??= error instanceof UsageError ? new UsageError(message, error) : error;
-      options.failed(number, error);
-    },
-  });
-  return { ...counts, error: first, withoutPayload };
+      call.signal?.throwIfAborted();
+      if (!goesOn()) return;
+    }
+  };
+  const worker = async (): Promise<void> => {
+    while (goesOn()) {
+      const { done, value } = await work.next();
+      if (done === true) return;
+      call.signal?.throwIfAborted();
+      if ("error" in value) fail(value.number, value.error);
+      else await send(value);
+    }
+  };
+  await Promise.all(Array.from({ length: options.parallel }, worker));
+  return { ...summary, withoutPayload };
+}
+
+/** The batches, and between them the lines that are no messages. No line waits for a later one. */
+async function* workOf(
+  source: AsyncIterable<Uint8Array>,
+  batches: EnqueueBatches,
+  { name, address, defaults, call }: BulkOptions,
+): AsyncGenerator<Batch<MessageLine> | { readonly number: number; readonly error: unknown }, void> {
+  for await (const lines of inputLines(source, name)) {
+    const messages: MessageLine[] = [];
+    for (const { bytes, number } of lines) {
+      try {
+        const { payload, messageOptions, hasPayload } = parseMessageLine(lineText(bytes), defaults);
+        const request = { ...address, ...messageOptions };
+        messages.push({ request, payload, call, number, hasPayload });
+      } catch (error) {
+        yield* batches.split(messages.splice(0));
+        yield { number, error };
+      }
+    }
+    yield* batches.split(messages);
+  }
 }
 
 type Fields = Readonly<Record<string, unknown>>;

@@ -135,6 +135,8 @@ const enqueue = {
   ...inNamespace,
 } as const satisfies OptionKinds<queues.EnqueueOptions>;
 
+export const newMessage = { ...enqueue, payload: "payload" } as const;
+
 const consumeOptions = {
   owner: "text",
   visibilityMs: "ms",
@@ -232,6 +234,7 @@ export const clientSignatures = {
   database: [["adapter", "any"]],
   postgres: [["pool", "any"]],
   enqueue: enqueueParameters,
+  enqueueMany: [queue, ["messages", "list"], ["options?", enqueue]],
   dequeue: dequeueParameters,
   dequeueWithState: dequeueParameters,
   dequeueBatch: dequeueParameters,

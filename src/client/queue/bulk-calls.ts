@@ -1,4 +1,4 @@
-/** Queue operations that take many calls: listing, changing dead letters, enqueueing in bulk. */
+/** Queue operations that take many calls: listing, and changing dead letters. */
 
 import { pagesOf } from "../../api/call.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
@@ -8,8 +8,6 @@ import type {
   DamagedLetter,
   DeadLetter,
   DeadLetterChange,
-  EnqueueRequest,
-  EnqueueResult,
   QueueAddress,
   QueueListRequest,
   QueueSummary,
@@ -137,43 +135,4 @@ export async function* deadLetterSteps(
     // Older servers return no cursor and start anew, so stop when a step has changed nothing.
     hasMore = step.more && (cursor !== undefined || step.changed > 0);
   }
-}
-
-interface EnqueueAllOptions<Item> {
-  /** Enqueues in flight at once; above 1 the order of the messages may change. */
-  readonly parallel: number;
-  readonly continueOnError: boolean;
-  /** May throw a `LockdError`, which counts as a failure of that item. */
-  readonly messageOf: (item: Item) => { request: EnqueueRequest; payload: Uint8Array };
-  readonly onEnqueued: (result: EnqueueResult) => Promise<void>;
-  readonly onFailed: (item: Item, error: LockdError) => void;
-  readonly call: LockdCall;
-}
-
-/** Enqueues a message for each item. After a failure, those already enqueued stay. */
-export async function enqueueAll<Item>(
-  queues: Pick<Queues, "enqueue">,
-  items: AsyncIterator<Item>,
-  options: EnqueueAllOptions<Item>,
-): Promise<{ enqueued: number; failed: number }> {
-  const counts = { enqueued: 0, failed: 0 };
-  const work = async (): Promise<void> => {
-    while (counts.failed === 0 || options.continueOnError) {
-      const next = await items.next();
-      if (next.done === true) return;
-      try {
-        const { request, payload } = options.messageOf(next.value);
-        const result = await queues.enqueue(request, payload, options.call);
-        counts.enqueued += 1;
-        await options.onEnqueued(result);
-      } catch (error) {
-        // An interrupt or an unexpected error is not this item's fault.
-        if (!(error instanceof LockdError) || error.code === "interrupted") throw error;
-        counts.failed += 1;
-        options.onFailed(next.value, error);
-      }
-    }
-  };
-  await Promise.all(Array.from({ length: options.parallel }, work));
-  return counts;
 }

@@ -1,14 +1,15 @@
-import { randomUUID } from "node:crypto";
-import { isReplayable } from "../../api/bodies.ts";
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
+import { copyOfError } from "../../api/with-details.ts";
 import { jsonBody, streamedBody } from "../body-input.ts";
 import { callOptions, isStreamLost, secondsOf } from "../call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../call-types.ts";
 import { ClientBase } from "../client-base.ts";
-import { isJsonPayload } from "../guard/argument-checks.ts";
+import { checkOptions, invalidOption, isJsonPayload, isObject } from "../guard/argument-checks.ts";
+import { newMessage } from "../guard/signatures.ts";
 import * as results from "../results.ts";
+import { CallLimit } from "../retry/call-limit.ts";
 import {
   giveUp,
   type RetryDecision,
@@ -16,12 +17,16 @@ import {
   retryStream,
   StreamEnded,
 } from "../retry/retry.ts";
+import type { OutgoingMessage } from "./enqueue-batches.ts";
 import { type Message, receivedMessage } from "./message.ts";
 import { consumerFields, maxDeliveriesDefault } from "./message-fields.ts";
 import { queueAdmin } from "./queue-admin.ts";
 import type {
   DequeueOptions,
   EnqueueOptions,
+  EnqueueResult,
+  NewMessage,
+  Payload,
   QueueClient,
   QueueMessage,
   QueueWatchEvent,
@@ -40,18 +45,45 @@ export class QueueCalls extends ClientBase implements QueueClient {
 
   readonly enqueue: QueueClient["enqueue"] = async (queue, payload, o) => {
     const call = this.carrierCall(o);
-    const options = callOptions(o);
-    const { namespace = this.namespace, dedupeKey } = options;
-    const isJson = isJsonPayload(payload);
-    const contentType = options.contentType ?? (isJson ? "application/json" : undefined);
-    const request = enqueueRequest(queue, { ...options, namespace, contentType });
-    // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
-    const body = isJson ? jsonBody(payload) : streamedBody((payload ?? "") as BodyInput);
-    const isRepeatable = dedupeKey === undefined && isReplayable(body);
-    const repeatKey = isRepeatable ? randomUUID() : undefined;
-    const keyed: TransportCall = { ...call, repeatKey };
-    return results.enqueueResult(await this.lockd.queues.enqueue(request, body, keyed));
+    const message = this.#outgoing(queue, payload, callOptions(o), call);
+    return results.enqueueResult(await this.shared.enqueues.alone(message));
   };
+
+  readonly enqueueMany: QueueClient["enqueueMany"] = async (queue, given, o) => {
+    const { enqueues } = this.shared;
+    const { correlationId = enqueues.newCorrelationId(), ...limits } = this.carrierCall(o);
+    const call = { ...limits, correlationId };
+    const limit = new CallLimit(this.options.clock, call);
+    const common = callOptions(o);
+    if (common.dedupeKey) throw invalidOption("enqueueMany: give each message its own dedupeKey");
+    const all = Array.from(given, (one, at) => {
+      checkMessage(one, `enqueueMany: messages[${at}]`);
+      return this.#outgoing(queue, one.payload, withDefaults(one, common), call);
+    });
+    const enqueued: EnqueueResult[] = [];
+    for (const batch of enqueues.split(all)) {
+      for await (const sent of enqueues.inOrder(batch, limit)) {
+        if ("error" in sent) throw copyOfError(sent.error, { enqueued: enqueued.length });
+        for (const result of sent.results) enqueued.push(results.enqueueResult(result));
+      }
+    }
+    return enqueued;
+  };
+
+  #outgoing(
+    queue: string,
+    given: Payload,
+    options: EnqueueOptions,
+    call: TransportCall,
+  ): OutgoingMessage {
+    const { namespace = this.namespace, dedupeKey } = options;
+    const isJson = isJsonPayload(given);
+    const contentType = options.contentType ?? (isJson ? "application/json" : undefined);
+    const request = enqueueRequest(queue, options, { namespace, contentType });
+    // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
+    const payload = isJson ? jsonBody(given) : streamedBody((given ?? "") as BodyInput);
+    return { request, payload, isKeyed: dedupeKey !== false, call };
+  }
 
   readonly dequeue: QueueClient["dequeue"] = async (queue, o) => {
     const [message = null] = await this.#dequeue(queue, { ...o, pageSize: 1 }, false);
@@ -119,10 +151,35 @@ export class QueueCalls extends ClientBase implements QueueClient {
   }
 }
 
-function enqueueRequest(queue: string, o: EnqueueOptions): EnqueueRequest {
+/** @throws LockdConfigError */
+function checkMessage(message: NewMessage, name: string): void {
+  if (!isObject(message) || message.payload === undefined) {
+    throw invalidOption(`${name} must be an object with a payload, such as { payload: "text" }`);
+  }
+  const misplaced = callWide.find((option) => message[option] !== undefined);
+  if (misplaced !== undefined) {
+    throw invalidOption(`${name}: ${misplaced} belongs in the last argument`);
+  }
+  checkOptions(name, newMessage, message);
+}
+
+const callWide = ["namespace", "txnId", "txnLocal", "signal", "timeoutMs", "correlationId"];
+
+/** An option that a message leaves undefined has the call's value. */
+function withDefaults(message: NewMessage, common: EnqueueOptions): EnqueueOptions {
+  const options: Record<string, unknown> = { ...common };
+  for (const [name, value] of Object.entries(message)) options[name] = value ?? options[name];
+  return options;
+}
+
+function enqueueRequest(
+  queue: string,
+  o: EnqueueOptions,
+  { namespace, contentType }: EnqueueOptions,
+): EnqueueRequest {
   const { dedupeKey, maxDeliveries = maxDeliveriesDefault } = o;
   return {
-    namespace: o.namespace,
+    namespace,
     queue,
     maxAttempts: o.maxAttempts,
     attributes: o.attributes,
@@ -133,7 +190,7 @@ function enqueueRequest(queue: string, o: EnqueueOptions): EnqueueRequest {
     delaySeconds: secondsOf("delayMs", o.delayMs),
     visibilityTimeoutSeconds: secondsOf("visibilityMs", o.visibilityMs),
     ttlSeconds: secondsOf("ttlMs", o.ttlMs),
-    payloadContentType: o.contentType,
+    payloadContentType: contentType,
     maxDeliveries: maxDeliveries === 0 ? undefined : maxDeliveries,
     dedupeKey: dedupeKey === false ? undefined : dedupeKey,
     dedupeWindowSeconds: secondsOf("dedupeWindowMs", o.dedupeWindowMs),

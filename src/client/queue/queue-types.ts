@@ -43,6 +43,11 @@ export interface EnqueueOptions {
   txnLocal?: boolean | undefined;
 }
 
+/** A message of `enqueueMany`: its payload, and the options in which it differs from the call. */
+export interface NewMessage extends Omit<EnqueueOptions, "namespace" | "txnId" | "txnLocal"> {
+  payload: Payload;
+}
+
 /** Fields that are the same as in the protocol. */
 type CommonField =
   | "namespace"
@@ -311,6 +316,16 @@ export interface QueueClient {
   readonly queues: QueueAdmin;
   /** Durable when it resolves. */
   enqueue(queue: string, payload: Payload, o?: Call<EnqueueOptions>): Promise<EnqueueResult>;
+  /**
+   * Enqueues any number of messages in their order, up to 250 in one write. If it fails, the first
+   * `error.enqueued` messages are stored, and no others unless `error.outcomeUnknown` is true.
+   * @example await lockd.enqueueMany("mails", users.map((user) => ({ payload: user })));
+   */
+  enqueueMany(
+    queue: string,
+    messages: readonly NewMessage[],
+    o?: Call<EnqueueOptions>,
+  ): Promise<EnqueueResult[]>;
   /** null when no message arrived in time. */
   dequeue(queue: string, o: DequeueOptions & CallOptions): Promise<QueueMessage | null>;
   dequeueWithState(queue: string, o: DequeueOptions & CallOptions): Promise<StatefulMessage | null>;

@@ -160,6 +160,10 @@ describe("lines of messages", () => {
           payloads.push(Buffer.from(payload as Uint8Array).toString());
           return {} as never;
         },
+        enqueueMany: async ({ messages }) => {
+          payloads.push(...messages.map(({ payload }) => Buffer.from(payload).toString()));
+          return { messages: messages as never };
+        },
       },
     });
     if (error !== undefined) throw error;

@@ -2,12 +2,12 @@
 
 import { describe, expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
-import type { EnqueueRequest } from "../../../src/api/queues.ts";
 import { type InputLine, inputLines } from "../../../src/cli/input/input-text.ts";
 import { bulkEnqueue, parseMessageLine } from "../../../src/cli/queue/bulk-enqueue.ts";
 import { attributesInput, enqueueOptionsOf } from "../../../src/cli/queue/enqueue-input.ts";
 import { deliveryInput, namedQueue, queueInput } from "../../../src/cli/queue/queue-input.ts";
 import { fc } from "../../support/seeded-fc.ts";
+import { testEngine } from "../../support/test-engine.ts";
 
 const delivered = {
   LOCKD_QUEUE_NAME: "jobs",
@@ -140,7 +140,7 @@ describe("a JSONL line", () => {
           }
         }
         const found: InputLine[] = [];
-        for await (const one of inputLines(pieces(), "list")) found.push(one);
+        for await (const some of inputLines(pieces(), "list")) found.push(...some);
         expect(found.map(({ bytes }) => textOf(bytes))).toEqual(lines);
         expect(found.map(({ number }) => number)).toEqual(lines.map((_, at) => at * 2 + 1));
       }),
@@ -153,28 +153,61 @@ describe("bulk", () => {
     yield Buffer.from(lines.join("\n"));
   }
 
-  /** Enqueues every line except "bad", and records what happened. */
-  function bulk(continueOnError: boolean, lines: string[]) {
-    const payloads: string[] = [];
+  /** Enqueues the lines into a new engine; `accident` runs after each batch that is stored. */
+  async function bulk(
+    continueOnError: boolean,
+    lines: string[],
+    { accident = () => {}, signal }: { accident?: () => void; signal?: AbortSignal } = {},
+  ) {
+    const { queues } = testEngine().engine;
     const failures: number[] = [];
-    const enqueue = async (_request: EnqueueRequest, payload: unknown) => {
-      const text = Buffer.from(payload as Uint8Array).toString();
-      if (text === "bad") throw failure("invalid_queue_option", "no");
-      payloads.push(text);
-      return {
-        ...{ namespace: "n", queue: "q", messageId: text, attempts: 0, maxAttempts: 5 },
-        ...{ failureAttempts: 0, notVisibleUntilUnix: 0, visibilityTimeoutSeconds: 30 },
-        ...{ payloadBytes: 0, correlationId: "c", duplicate: false },
-      };
+    const batches: number[] = [];
+    let printed = 0;
+    const enqueueMany: typeof queues.enqueueMany = async (request, call) => {
+      const result = await queues.enqueueMany(request, call);
+      batches.push(request.messages.length);
+      accident();
+      call?.signal?.throwIfAborted();
+      return result;
     };
-    const summary = bulkEnqueue(source(...lines), {
-      ...{ name: "list", queues: { enqueue }, address: { queue: "q" }, defaults: {}, call: {} },
-      ...{ parallel: 1, continueOnError, done: async () => {} },
+    const summary = await bulkEnqueue(source(...lines), {
+      ...{ name: "list", address: { queue: "q" }, defaults: {}, call: { signal } },
+      queues: { enqueue: queues.enqueue.bind(queues), enqueueMany },
+      ...{ parallel: 1, continueOnError, done: async () => void printed++ },
       failed: (line) => void failures.push(line),
-    });
-    return summary.then((given) => ({ ...given, payloads, failures }));
+    }).catch((thrown: unknown) => ({ thrown }));
+    const page = await queues.dequeue({ queue: "q", owner: "w", pageSize: 64, waitSeconds: -1 });
+    const payloads = page.map(({ payload }) => Buffer.from(payload as Uint8Array).toString());
+    const ids = new Set(page.map(({ correlationId }) => correlationId)).size;
+    return { ...summary, payloads, failures, batches, printed, ids };
   }
-  const line = (payload: string) => JSON.stringify({ payload });
+  const line = (payload: string) =>
+    JSON.stringify({ payload, priority: payload === "bad" ? 101 : 0 });
+  const many = Array.from({ length: 300 }, (_, at) => line(`${at}`));
+
+  test("sends lines in batches, and each message has its own correlation id", async () => {
+    expect(await bulk(false, [...many, ""])).toMatchObject({
+      ...{ enqueued: 300, printed: 300, batches: [250, 50], ids: 64 },
+    });
+  });
+
+  test.each([
+    [true, 250],
+    [false, 1],
+  ])("a batch that fails with outcomeUnknown %s names %i lines", async (outcomeUnknown, failed) => {
+    const accident = (): never => {
+      throw failure("store_unavailable", "no", { outcomeUnknown });
+    };
+    expect(await bulk(false, many, { accident })).toMatchObject({ enqueued: 0, failed });
+  });
+
+  test("after an interrupt it reports the batch under way, and sends no other", async () => {
+    const stop = new AbortController();
+    const options = { accident: () => stop.abort("interrupted"), signal: stop.signal };
+    expect(await bulk(false, many, options)).toMatchObject({
+      ...{ thrown: "interrupted", printed: 250, batches: [250] },
+    });
+  });
 
   test("enqueues in order and stops at the first failure", async () => {
     const lines = [line("a"), line("b"), line("bad"), line("c")];

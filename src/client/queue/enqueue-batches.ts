@@ -1,0 +1,174 @@
+/** Sends many messages in few calls: for `enqueueMany`, concurrent enqueues and `--jsonl`. */
+
+import { isReplayable } from "../../api/bodies.ts";
+import { LockdApiError } from "../../api/errors.ts";
+import { msOfSeconds } from "../../api/exact-seconds.ts";
+import { isValidCorrelationId } from "../../api/header-value.ts";
+import { printJson } from "../../api/json-text.ts";
+import type { BodyIn } from "../../api/lockd.ts";
+import {
+  type BatchMessage,
+  batchRecordsMax,
+  inlinePayloadBytesMax,
+  recordsOf,
+} from "../../api/message-batch.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import type { EnqueueRequest, EnqueueResult, Queues } from "../../api/queues.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { systemRandom } from "../../platform/random.ts";
+import type { CallLimit } from "../retry/call-limit.ts";
+import { mintRepeatKey } from "../retry/repeats.ts";
+
+/** Bytes of a batch: it usually fits into a WebSocket packet, and always into an HTTP request. */
+const batchBytesMax = 112 * 1024;
+
+/** About the bytes of a message's field names and short options. */
+const optionBytes = 120;
+
+/** Milliseconds for which no batch is sent after a server has not known the call. */
+const unsupportedMs = 600_000;
+
+export interface OutgoingMessage {
+  readonly request: EnqueueRequest;
+  readonly payload: BodyIn;
+  /** Whether a generated key makes the enqueue repeatable; by default the transport decides. */
+  readonly isKeyed?: boolean | undefined;
+  /** If it has no correlation id, the message gets a new one. */
+  readonly call: TransportCall;
+}
+
+/** Messages of one queue for one call. */
+export type Batch<Message> = readonly [Message, ...Message[]];
+
+/** What one call has done. */
+type Sent<Message> =
+  | { readonly messages: Batch<Message>; readonly results: readonly EnqueueResult[] }
+  | { readonly messages: Batch<Message>; readonly error: unknown };
+
+export interface Producer {
+  readonly queues: Pick<Queues, "enqueue" | "enqueueMany">;
+}
+
+export class EnqueueBatches {
+  readonly #lockd: Producer;
+  readonly #clock: ClientClock;
+  readonly newCorrelationId = systemRandom().uuid;
+  #unsupportedUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(lockd: Producer, clock: ClientClock) {
+    this.#lockd = lockd;
+    this.#clock = clock;
+  }
+
+  /** Divides messages of one queue into batches, in their order. */
+  *split<Message extends OutgoingMessage>(messages: Iterable<Message>): Generator<Batch<Message>> {
+    let batch: [Message, ...Message[]] | undefined;
+    let records = 0;
+    let bytes = 0;
+    const isUnsupported = this.#isUnsupported;
+    for (const message of messages) {
+      const size = isUnsupported ? Number.POSITIVE_INFINITY : bytesInBatch(message);
+      records += recordsOf(message.request);
+      bytes += size;
+      const fits = records <= batchRecordsMax && bytes <= batchBytesMax;
+      if (batch !== undefined && fits && isAlike(batch[0], message)) batch.push(message);
+      else {
+        if (batch !== undefined) yield batch;
+        [batch, records, bytes] = [[message], recordsOf(message.request), size];
+      }
+    }
+    if (batch !== undefined) yield batch;
+  }
+
+  alone(message: OutgoingMessage, call = message.call): Promise<EnqueueResult> {
+    const { request, payload, isKeyed } = message;
+    const needsKey = isKeyed === true && request.dedupeKey === undefined && isReplayable(payload);
+    const repeatKey = needsKey ? mintRepeatKey() : undefined;
+    const own: TransportCall = { ...call, repeatKey };
+    return this.#lockd.queues.enqueue(request, payload, own);
+  }
+
+  /**
+   * Enqueues a batch in one call. Undefined if nothing was stored, and each message is to be sent
+   * alone: the server may be too old for batches, or one of the messages is at fault.
+   */
+  async together(batch: Batch<OutgoingMessage>, call: TransportCall) {
+    if (batch.length === 1 || this.#isUnsupported) return undefined;
+    const [{ request, isKeyed }] = batch;
+    const { namespace, queue } = request;
+    const messages = batch.map((one) =>
+      inBatch(one, one.call.correlationId ?? this.newCorrelationId()),
+    );
+    const keyed = { ...call, repeatKey: isKeyed === false ? undefined : mintRepeatKey() };
+    try {
+      return (await this.#lockd.queues.enqueueMany({ namespace, queue, messages }, keyed)).messages;
+    } catch (error) {
+      if (!(error instanceof LockdApiError) || error.outcomeUnknown) throw error;
+      const { status, code } = error;
+      if (status === 404) this.#unsupportedUntilMs = this.#clock.monotonicMs() + unsupportedMs;
+      if ((status < 500 && status !== 429) || code === "store_corrupt") return undefined;
+      throw error;
+    }
+  }
+
+  /** Enqueues a batch, if need be one message after the other, and yields each call's outcome. */
+  async *inOrder<Message extends OutgoingMessage>(
+    batch: Batch<Message>,
+    limit: Pick<CallLimit, "left">,
+  ): AsyncGenerator<Sent<Message>> {
+    const whole = await this.together(batch, limit.left).then(
+      (results) => results && { messages: batch, results },
+      (error: unknown) => ({ messages: batch, error }),
+    );
+    if (whole !== undefined) return yield whole;
+    for (const message of batch) {
+      yield await this.alone(message, limit.left).then(
+        (result): Sent<Message> => ({ messages: [message], results: [result] }),
+        (error: unknown): Sent<Message> => ({ messages: [message], error }),
+      );
+    }
+  }
+
+  get #isUnsupported(): boolean {
+    return this.#clock.monotonicMs() < this.#unsupportedUntilMs;
+  }
+}
+
+/** The messages of a batch are retried together, and given up together. */
+function isAlike({ isKeyed, call }: OutgoingMessage, other: OutgoingMessage): boolean {
+  const { signal, timeoutMs } = other.call;
+  return isKeyed === other.isKeyed && call.signal === signal && call.timeoutMs === timeoutMs;
+}
+
+export function isSmall(payload: BodyIn): payload is Uint8Array {
+  return payload instanceof Uint8Array && payload.length <= inlinePayloadBytesMax;
+}
+
+/** Infinite for a message that must be sent alone, such as one whose attributes are not JSON. */
+function bytesInBatch({ request, payload, call: { correlationId } }: OutgoingMessage): number {
+  const { attributes, group = "", dedupeKey = "", txnId } = request;
+  const json = attributes === undefined ? "" : orUndefined(() => printJson(attributes));
+  const isValid = json !== undefined && isValidCorrelationId(correlationId ?? "-");
+  if (!isValid || !isSmall(payload) || txnId !== undefined) return Number.POSITIVE_INFINITY;
+  return optionBytes + payload.length + `${json}${group}${dedupeKey}`.length;
+}
+
+function inBatch({ request, payload }: OutgoingMessage, correlationId: string): BatchMessage {
+  const msOf = (seconds: number | undefined) => seconds && msOfSeconds(seconds);
+  return {
+    payload: payload as Uint8Array,
+    payloadContentType: request.payloadContentType,
+    attributes: request.attributes,
+    delayMs: msOf(request.delaySeconds),
+    visibilityMs: msOf(request.visibilityTimeoutSeconds),
+    ttlMs: msOf(request.ttlSeconds),
+    maxAttempts: request.maxAttempts,
+    maxDeliveries: request.maxDeliveries,
+    priority: request.priority,
+    group: request.group,
+    dedupeKey: request.dedupeKey,
+    dedupeWindowMs: msOf(request.dedupeWindowSeconds),
+    correlationId,
+  };
+}
