@@ -11,6 +11,7 @@ import type { Call } from "./call-types.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
 import type { ClusterIslands } from "./cluster-islands.ts";
 import { EnqueueBatches } from "./queue/enqueue-batches.ts";
+import { enqueueGatherer } from "./queue/gathered-enqueues.ts";
 import type { Extender, Message } from "./queue/message.ts";
 import type { LockdClient } from "./types.ts";
 
@@ -52,6 +53,7 @@ export class ClientShared {
   /** Undefined where no worker thread can be used. */
   readonly extending: BackgroundExtenders | undefined;
   readonly enqueues: EnqueueBatches;
+  readonly gatheredEnqueues: ReturnType<typeof enqueueGatherer>;
   readonly warned = new Set<string>();
   /** The islands for `tx.on(name)`; undefined for a client without endpoints. */
   islands: ClusterIslands<InternalClient> | undefined;
@@ -71,6 +73,7 @@ export class ClientShared {
     this.namespace = options.namespace;
     this.lockd = open((endpoint) => this.#onDraining(endpoint));
     this.enqueues = new EnqueueBatches(this.lockd, options.clock);
+    this.gatheredEnqueues = enqueueGatherer(this.enqueues, options.clock);
   }
 
   #onDraining(endpoint: string): void {

@@ -1,6 +1,7 @@
 /** Validates the options of a client and fills in their defaults. */
 import { LockdConfigError } from "../api/errors.ts";
 import type { Complete } from "../platform/client-ports.ts";
+import { type TraceContextSource, usesOpenTelemetry } from "../platform/trace-context.ts";
 import { type ResolvedCommonOptions, resolveCommonOptions, timeLimit } from "./common-options.ts";
 import type { ClientLogger, LockdClient, SessionOptions } from "./types.ts";
 
@@ -15,12 +16,15 @@ export interface TransportInfo {
   readonly mayFailOver?: boolean;
   /** Creates a client of other servers, with the same options and credentials. */
   readonly clientAt?: ((endpoints: string) => LockdClient) | undefined;
+  readonly traceContext?: TraceContextSource | undefined;
 }
 
 /** Validated, with defaults filled in. */
 export type ResolvedSessionOptions = Complete<SessionOptions> &
   ResolvedCommonOptions & {
     readonly mayFailOver: boolean;
+    /** True if a call may belong to a trace of the program. */
+    readonly isTraced: () => boolean;
     /** Timeout of an automatic release. */
     readonly releaseTimeoutMs: number;
   };
@@ -37,6 +41,7 @@ export function resolveSessionOptions(
   return {
     ...common,
     mayFailOver,
+    isTraced: options.traceContext === undefined ? usesOpenTelemetry : () => true,
     releaseTimeoutMs: mayWaitForFailover ? failoverReleaseMs : common.closeTimeoutMs,
     forUpdateTimeoutMs: timeLimit(options, "forUpdateTimeoutMs") ?? forUpdateTimeoutMsDefault,
     namespace: checkedNamespace(options.namespace ?? "default"),

@@ -180,6 +180,7 @@ class Client extends QueryCalls implements LockdClient {
     const closing = [...shared.closers].map((close) => close());
     if (closing.length > 0) await Promise.all(closing);
     shared.isOver = true;
+    shared.gatheredEnqueues.flush();
     const sessions = [...shared.sessions];
     if (releaseSessions) {
       const releasing = sessions.map((session) =>

@@ -19,8 +19,11 @@ const registryKey = Symbol.for("opentelemetry.js.api.1");
  * other applications pay for one lookup of a global.
  */
 export function activeTraceContext(): Promise<TraceContext | undefined> | undefined {
-  const registered = (globalThis as Readonly<Record<symbol, unknown>>)[registryKey];
-  return registered === undefined ? undefined : injectedContext();
+  return usesOpenTelemetry() ? injectedContext() : undefined;
+}
+
+export function usesOpenTelemetry(): boolean {
+  return (globalThis as Readonly<Record<symbol, unknown>>)[registryKey] !== undefined;
 }
 
 async function injectedContext(): Promise<TraceContext | undefined> {

@@ -23,8 +23,8 @@ import { mintRepeatKey } from "../retry/repeats.ts";
 /** Bytes of a batch: it usually fits into a WebSocket packet, and always into an HTTP request. */
 const batchBytesMax = 112 * 1024;
 
-/** About the bytes of a message's field names and short options. */
-const optionBytes = 120;
+/** About the bytes of a message's field names and numbers. */
+const optionBytes = 80;
 
 /** Milliseconds for which no batch is sent after a server has not known the call. */
 const unsupportedMs = 600_000;
@@ -81,12 +81,12 @@ export class EnqueueBatches {
     if (batch !== undefined) yield batch;
   }
 
-  alone(message: OutgoingMessage, call = message.call): Promise<EnqueueResult> {
+  async alone(message: OutgoingMessage, call = message.call): Promise<EnqueueResult> {
     const { request, payload, isKeyed } = message;
     const needsKey = isKeyed === true && request.dedupeKey === undefined && isReplayable(payload);
     const repeatKey = needsKey ? mintRepeatKey() : undefined;
     const own: TransportCall = { ...call, repeatKey };
-    return this.#lockd.queues.enqueue(request, payload, own);
+    return await this.#lockd.queues.enqueue(request, payload, own);
   }
 
   /**
@@ -147,11 +147,15 @@ export function isSmall(payload: BodyIn): payload is Uint8Array {
 
 /** Infinite for a message that must be sent alone, such as one whose attributes are not JSON. */
 function bytesInBatch({ request, payload, call: { correlationId } }: OutgoingMessage): number {
-  const { attributes, group = "", dedupeKey = "", txnId } = request;
-  const json = attributes === undefined ? "" : orUndefined(() => printJson(attributes));
-  const isValid = json !== undefined && isValidCorrelationId(correlationId ?? "-");
-  if (!isValid || !isSmall(payload) || txnId !== undefined) return Number.POSITIVE_INFINITY;
-  return optionBytes + payload.length + `${json}${group}${dedupeKey}`.length;
+  if (!isSmall(payload) || request.txnId !== undefined) return Number.POSITIVE_INFINITY;
+  const { attributes, group, dedupeKey, payloadContentType } = request;
+  const json = attributes === undefined ? "" : (orUndefined(() => printJson(attributes)) ?? null);
+  let bytes = optionBytes + payload.length;
+  for (const text of [json, group, dedupeKey, payloadContentType, correlationId]) {
+    if (typeof text === "string") bytes += text.length;
+    else if (text !== undefined) return Number.POSITIVE_INFINITY;
+  }
+  return isValidCorrelationId(correlationId ?? "-") ? bytes : Number.POSITIVE_INFINITY;
 }
 
 function inBatch({ request, payload }: OutgoingMessage, correlationId: string): BatchMessage {

@@ -30,9 +30,9 @@ export class Gatherer<Request, Result> {
   join(member: Gathered<Request, Result>): void {
     if (this.#group.push(member) > 1) return;
     // A manual clock lets only a few turns pass before it advances.
-    if (this.#clock.isManual === true) void Promise.resolve().then(this.#flush);
-    else nextTurn(this.#flush);
+    if (this.#clock.isManual === true) void Promise.resolve().then(this.flush);
+    else nextTurn(this.flush);
   }
 
-  readonly #flush = (): void => this.#serve(this.#group.splice(0));
+  readonly flush = (): void => this.#serve(this.#group.splice(0));
 }

@@ -17,7 +17,7 @@ import {
   retryStream,
   StreamEnded,
 } from "../retry/retry.ts";
-import type { OutgoingMessage } from "./enqueue-batches.ts";
+import { isSmall, type OutgoingMessage } from "./enqueue-batches.ts";
 import { type Message, receivedMessage } from "./message.ts";
 import { consumerFields, maxDeliveriesDefault } from "./message-fields.ts";
 import { queueAdmin } from "./queue-admin.ts";
@@ -46,7 +46,11 @@ export class QueueCalls extends ClientBase implements QueueClient {
   readonly enqueue: QueueClient["enqueue"] = async (queue, payload, o) => {
     const call = this.carrierCall(o);
     const message = this.#outgoing(queue, payload, callOptions(o), call);
-    return results.enqueueResult(await this.shared.enqueues.alone(message));
+    const { enqueues, gatheredEnqueues } = this.shared;
+    // A batch can belong to one trace only.
+    const isAlone = message.request.txnId !== undefined || this.options.isTraced();
+    const sent = isAlone ? enqueues.alone(message) : gatheredEnqueues.add(message);
+    return results.enqueueResult(await sent);
   };
 
   readonly enqueueMany: QueueClient["enqueueMany"] = async (queue, given, o) => {
@@ -81,7 +85,9 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const contentType = options.contentType ?? (isJson ? "application/json" : undefined);
     const request = enqueueRequest(queue, options, { namespace, contentType });
     // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
-    const payload = isJson ? jsonBody(given) : streamedBody((given ?? "") as BodyInput);
+    const body = isJson ? jsonBody(given) : streamedBody((given ?? "") as BodyInput);
+    // The caller may reuse a small buffer before the message is sent.
+    const payload = body === given && isSmall(body) ? Buffer.from(body) : body;
     return { request, payload, isKeyed: dedupeKey !== false, call };
   }
 
@@ -177,12 +183,12 @@ function enqueueRequest(
   o: EnqueueOptions,
   { namespace, contentType }: EnqueueOptions,
 ): EnqueueRequest {
-  const { dedupeKey, maxDeliveries = maxDeliveriesDefault } = o;
+  const { attributes, dedupeKey, maxDeliveries = maxDeliveriesDefault } = o;
   return {
     namespace,
     queue,
     maxAttempts: o.maxAttempts,
-    attributes: o.attributes,
+    attributes: isObject(attributes) && isJsonPayload(attributes) ? { ...attributes } : attributes,
     priority: o.priority,
     group: o.group,
     txnId: o.txnId,
