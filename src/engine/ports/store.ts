@@ -154,6 +154,8 @@ export interface StoreCapabilities {
   readonly exclusive: boolean;
   /** `watch` exists and reports changes of other writers. */
   readonly watch: boolean;
+  /** A conflict costs about as much as a read, so a write may be tried without reading first. */
+  readonly cheapConflicts?: boolean;
 }
 
 /** A consistent view of the store at one moment, however long it is read. */

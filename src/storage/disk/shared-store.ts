@@ -1,12 +1,14 @@
 /**
  * The disk store in shared access mode: several processes use one SQLite file, and preconditions
  * are checked in SQL. Write batches that arrive in one iteration of the event loop, or while the
- * database is busy, become one commit. Reads that arrive together share one transaction, which
- * begins after the last of them was requested, so that none of them is stale.
+ * database is busy, become one commit. Likewise reads share one transaction, which begins after the
+ * last of them was requested, so that none of them is stale.
  */
 
 import { type FSWatcher, watch } from "node:fs";
 import path from "node:path";
+// Not the global one: programs replace that in their tests.
+import { setImmediate } from "node:timers";
 import {
   type ApplyResult,
   type Snapshot,
@@ -37,19 +39,14 @@ interface Queued<Request, Result> {
 
 type Read = (records: OverlaidRows) => unknown;
 
-/** Collects requests until `schedule` calls back, and serves them in groups, one at a time. */
+/** Collects requests for an iteration of the event loop, and serves one group at a time. */
 class Groups<Request, Result> {
   /** Pending while there are requests. */
   serving: Promise<void> | undefined;
-  readonly #schedule: (start: () => void) => void;
   readonly #serve: (group: readonly Queued<Request, Result>[]) => Promise<void>;
   #queue: Queued<Request, Result>[] = [];
 
-  constructor(
-    schedule: (start: () => void) => void,
-    serve: (group: readonly Queued<Request, Result>[]) => Promise<void>,
-  ) {
-    this.#schedule = schedule;
+  constructor(serve: (group: readonly Queued<Request, Result>[]) => Promise<void>) {
     this.#serve = serve;
   }
 
@@ -62,7 +59,7 @@ class Groups<Request, Result> {
 
   async #serveAll(): Promise<void> {
     while (this.#queue.length > 0) {
-      await new Promise<void>(this.#schedule);
+      await new Promise((resolve) => setImmediate(resolve));
       const group = this.#queue;
       this.#queue = [];
       await this.#serve(group).catch((error: unknown) => {
@@ -87,19 +84,18 @@ interface SharedStoreDependencies {
 }
 
 export class SharedStore extends DiskStore {
-  readonly capabilities: StoreCapabilities = { exclusive: false, watch: true };
+  readonly capabilities: StoreCapabilities = {
+    exclusive: false,
+    watch: true,
+    cheapConflicts: true,
+  };
   readonly #dependencies: SharedStoreDependencies;
   readonly #journal: JournalReader;
   #encryptionMetadata: string | undefined;
-  /** Served once no promise callback is left to run, without a turn of the event loop. */
-  readonly #reads = new Groups<Read, unknown>(
-    (start) => process.nextTick(start),
-    (group) => this.#retrying(() => this.#readGroup(group)),
+  readonly #reads = new Groups<Read, unknown>((group) =>
+    this.#retrying(() => this.#readGroup(group)),
   );
-  readonly #writes = new Groups<WriteBatch, ApplyResult>(
-    (start) => setImmediate(start),
-    (group) => this.#commitGroup(group),
-  );
+  readonly #writes = new Groups<WriteBatch, ApplyResult>((group) => this.#commitGroup(group));
   #cache: CachedRows | undefined;
   #failed: StoreFailure | undefined;
 

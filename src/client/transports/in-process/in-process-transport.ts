@@ -22,7 +22,8 @@ export class InProcessTransport {
   }
 
   run<T>(info: InlineCallInfo, call: LockdCall, run: (call: LockdCall) => Promise<T>): Promise<T> {
-    return this.whileAwake(() => this.#runLimited(info, call, run));
+    const hasLimits = call.signal !== undefined || call.timeoutMs !== undefined;
+    return this.whileAwake(() => (hasLimits ? this.#runLimited(info, call, run) : run(call)));
   }
 
   /** Keeps the process alive meanwhile. */

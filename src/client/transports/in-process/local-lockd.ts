@@ -4,7 +4,7 @@ import { isReplayable } from "../../../api/bodies.ts";
 import type { Cluster } from "../../../api/cluster.ts";
 import { LockdError } from "../../../api/errors.ts";
 import type { Islands } from "../../../api/islands.ts";
-import type { Lockd, LockdCall } from "../../../api/lockd.ts";
+import type { Lockd, LockdCall, StateResult } from "../../../api/lockd.ts";
 import type { Observation } from "../../../api/observation.ts";
 import { attachmentCalls } from "../../../api/operations/attachments.ts";
 import { backupCalls } from "../../../api/operations/backups.ts";
@@ -85,18 +85,19 @@ export class LocalLockd implements Lockd {
     const request = (await this.#caller.isLog()) ? withIdempotencyKey(provided) : provided;
     const { blockSeconds: seconds, exact } = request;
     const waits = seconds === -1 ? undefined : { seconds, exact };
-    return await this.#caller.call(
+    const grant = await this.#caller.call(
       keyCalls.acquire,
       request,
       { call, waits },
       (lockd, limited, blockSeconds = seconds) =>
         lockd.acquire({ ...request, blockSeconds }, limited),
     );
+    return grant.state === undefined ? grant : { ...grant, state: copyOf(grant.state) };
   };
 
   readonly get: Lockd["get"] = (request, call) =>
-    this.#caller.call(keyCalls.get, request, { call }, (lockd, limited) =>
-      lockd.get(request, limited),
+    this.#caller.call(keyCalls.get, request, { call }, async (lockd, limited) =>
+      copyOf(await lockd.get(request, limited)),
     );
 
   readonly update: Lockd["update"] = (request, content, call) =>
@@ -115,6 +116,11 @@ export class LocalLockd implements Lockd {
   close(): Promise<void> {
     return this.#caller.close();
   }
+}
+
+/** The engine caches the bytes of a small state, and the program that gets them may change them. */
+function copyOf(state: StateResult): StateResult {
+  return state.body instanceof Uint8Array ? { ...state, body: Buffer.from(state.body) } : state;
 }
 
 function localAttachments(caller: StoreCaller): Attachments {

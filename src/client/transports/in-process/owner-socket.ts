@@ -1,5 +1,6 @@
 import { lstatSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { setImmediate } from "node:timers";
 import { LockdApiError, type LockdError, LockdTransportError } from "../../../api/errors.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { withDetails } from "../../../api/with-details.ts";
@@ -50,7 +51,7 @@ export class OwnerSocket implements OwnerLink {
   #lockd: HttpLockd | undefined;
   /** Identity of a socket file that nobody listened on; a new server makes a new file. */
   #dead: string | undefined;
-  /** True from a look that found no socket until the current promise callbacks have run. */
+  /** True from a look that found no socket until the end of that iteration of the event loop. */
   #isAbsent = false;
 
   constructor(directory: string, options: OwnerOptions, onDied: () => void) {
@@ -68,7 +69,7 @@ export class OwnerSocket implements OwnerLink {
     const identity = this.#identity();
     if (identity === undefined || identity === this.#dead) {
       this.#isAbsent = true;
-      process.nextTick(() => {
+      setImmediate(() => {
         this.#isAbsent = false;
       });
       return undefined;
