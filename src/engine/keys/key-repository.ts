@@ -46,8 +46,14 @@ export class InDoubt extends LeaseLostError {
   }
 }
 
-/** Bytes of records kept decoded in memory when this process is the only writer. */
+/** Bytes of records kept decoded in memory. */
 const cachedBytesMax = 32 * 1024 * 1024;
+
+/**
+ * Bytes beyond the first 2 KiB of a record count eightfold. Reading a large record again costs
+ * little beside writing it, and V8 frees the buffers of evicted ones late.
+ */
+const chargeOf = (size: number): number => size + 7 * Math.max(0, size - 2048);
 
 /** Attempts to resolve an {@link InDoubt} lease before its key acts as held. */
 const resolveAttemptsMax = 4;
@@ -60,7 +66,12 @@ export class KeyRepository {
   readonly cases: KeyCases;
   readonly #ports: RepositoryDependencies;
   readonly #observer: KeyObserver;
-  readonly #keys = new RecordKind(keyCodec, { bytesMax: cachedBytesMax, isPermanent: true });
+  readonly #keys = new RecordKind(keyCodec, {
+    bytesMax: cachedBytesMax,
+    isPermanent: true,
+    allowsGuesses: true,
+    chargeOf,
+  });
 
   constructor(ports: RepositoryDependencies, observer: KeyObserver) {
     this.#ports = ports;

@@ -1,6 +1,9 @@
 /**
  * Carries out one change of records, from the first read to a definite result.
  *
+ * On a shared store a change may start from a guess: the version that this process wrote last. A
+ * guess counts only if the batch's precondition checks it; otherwise the record is read first.
+ *
  * When the store reports the outcome of a write batch as unknown, the records are read back:
  *
  * - One of them carries the write's id: the whole batch was applied.
@@ -20,6 +23,7 @@ import {
   batchStepsMax,
   type Precondition,
   recordBytesMax,
+  type StoreCapabilities,
   StoreFailure,
   unknownOutcomeText,
   type VersionTag,
@@ -85,7 +89,7 @@ export class Change<Result> implements View {
 
   read<T>(ref: Ref<T>): T | undefined {
     const entry = this.#lock(ref);
-    if (!entry.loaded) throw notYet;
+    if (!entry.loaded && !entry.isGuess) throw notYet;
     if (entry.damage !== undefined) throw entry.damage;
     return ref.kind.afterClockSteps(entry.value, this.#ports.clock);
   }
@@ -125,6 +129,7 @@ export class Change<Result> implements View {
     const entries: CacheEntry<unknown>[] = [];
     try {
       const decision = decide(this);
+      if (this.#hasUncheckedGuess(decision.kind === "keep" ? [] : decision.writes)) throw notYet;
       if (decision.kind === "keep") return decision;
       const { writes } = decision;
       if (writes === undefined || writes.length === 0) return complete(decision);
@@ -133,7 +138,7 @@ export class Change<Result> implements View {
         const { ref, unseen } = write;
         // A new record is not locked: others may find it before this write is acknowledged.
         const entry = unseen === "new" ? ref.kind.entry(ref.name) : this.#lock(ref);
-        if (unseen === undefined && !entry.loaded) throw notYet;
+        if (unseen === undefined && !entry.loaded && !entry.isGuess) throw notYet;
         entries.push(entry);
         steps.push(this.#step(write, entry));
       }
@@ -141,9 +146,16 @@ export class Change<Result> implements View {
       return { writeId: this.writeId, decision, steps, entries };
     } catch (error) {
       forgetNew(entries);
-      if (error !== notYet) throw error;
+      if (error !== notYet && !this.#hasUncheckedGuess()) throw error;
       return undefined;
     }
+  }
+
+  #hasUncheckedGuess(writes: readonly Write[] = []): boolean {
+    return this.#locked.some(
+      ({ isGuess, name }) =>
+        isGuess && !writes.some(({ ref, unseen }) => ref.name === name && unseen === undefined),
+    );
   }
 
   async #loadAndPrepare(decide: Decide<Result>): Promise<Attempt<Result> | Completion<Result>> {
@@ -167,7 +179,7 @@ export class Change<Result> implements View {
       if (result?.kind !== "applied") forgetNew(attempt.entries);
     }
     if (result.kind === "applied") {
-      cacheWrites(attempt, result.tags, this.#ports.store.capabilities.exclusive);
+      cacheWrites(attempt, result.tags, this.#ports.store.capabilities);
       return this.#finish(attempt);
     }
     this.#invalidateLocked();
@@ -275,7 +287,7 @@ export class Change<Result> implements View {
   }
 
   #invalidateLocked(): void {
-    for (const entry of this.#locked) entry.loaded = false;
+    for (const entry of this.#locked) entry.loaded = entry.isGuess = false;
   }
 
   #step({ next, unseen }: Write, entry: CacheEntry<unknown>): BatchStep {
@@ -340,7 +352,7 @@ function complete<Result>(decision: Attempt<Result>["decision"]): Completion<Res
 function cacheWrites(
   { entries, steps, decision, writeId }: Attempt<unknown>,
   tags: readonly (VersionTag | undefined)[],
-  isExclusive: boolean,
+  { exclusive, cheapConflicts }: StoreCapabilities,
 ): void {
   for (let at = 0; at < entries.length; at += 1) {
     const entry = entries[at];
@@ -350,7 +362,8 @@ function cacheWrites(
     const step = steps[at];
     const size = step?.kind === "put" ? step.bytes.length : 0;
     entry.set({ value: write?.next, tag: tags[at], writeId, damage: undefined, size });
-    if (isNew) entry.kind.release(entry, isExclusive);
+    entry.isGuess = cheapConflicts === true && entry.kind.allowsGuesses;
+    if (isNew) entry.kind.release(entry, exclusive);
   }
 }
 

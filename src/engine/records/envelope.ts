@@ -7,6 +7,7 @@
  *
  * An unknown format is refused and never rewritten; a damaged record is named in the error.
  */
+import { Slabs } from "../../platform/bytes/buffers.ts";
 import { crc32 } from "../../platform/bytes/checksums.ts";
 import { refuseUnreadable, StoreFailure } from "../ports/store.ts";
 import type { Codec } from "./record-kind.ts";
@@ -22,9 +23,11 @@ interface Envelope {
   readonly formatMax?: number;
 }
 
-/** Allocates a record's buffer outside Node's shared pool, because stores retain it. */
+const slabs = new Slabs();
+
+/** The buffer may be shared with other records, so a store that keeps it for long copies it. */
 export function newRecord(length: number): Buffer {
-  return Buffer.allocUnsafeSlow(length);
+  return slabs.allocate(length);
 }
 
 /** Writes the header and checksum into the first bytes of an encoded record. */

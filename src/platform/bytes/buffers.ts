@@ -44,6 +44,28 @@ export function ownedBytes(parts: readonly Uint8Array[]): Uint8Array {
   return whole;
 }
 
+const slabBytes = 32 * 1024;
+
+/**
+ * Allocates small buffers from larger ones, which costs a fraction of a buffer of their own. Unlike
+ * in Node's pool, a buffer that is retained keeps only others of its kind alive.
+ */
+export class Slabs {
+  #slab = new ArrayBuffer(0);
+  #used = 0;
+
+  allocate(length: number): Buffer {
+    if (length > slabBytes / 8) return Buffer.allocUnsafeSlow(length);
+    if (this.#used + length > this.#slab.byteLength) {
+      this.#slab = new ArrayBuffer(slabBytes);
+      this.#used = 0;
+    }
+    const bytes = Buffer.from(this.#slab, this.#used, length);
+    this.#used += Math.ceil(length / 8) * 8;
+    return bytes;
+  }
+}
+
 /** Smaller buffers may share Node's pool, and are not worth freeing. */
 const freedBytesMin = 4096;
 

@@ -15,6 +15,7 @@ import {
   type KeyObject,
   timingSafeEqual,
 } from "node:crypto";
+import { Slabs } from "../../platform/bytes/buffers.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { Compression } from "./compression.ts";
 import {
@@ -40,9 +41,6 @@ const blocksPerKeyMax = 2 ** 31;
 
 /** Unwrapped data keys kept for reading; every process that ever wrote has left one. */
 const cachedKeysMax = 256;
-
-/** Small values share a buffer of this size. */
-const slabBytes = 32 * 1024;
 
 /** The two keys that are derived from a data key. */
 interface ValueKey {
@@ -76,9 +74,8 @@ export class ValueCipher {
   readonly #compression: Compression;
   readonly #keyCache = new Map<string, ValueKey>();
   readonly #counter = Buffer.alloc(blockBytes);
+  readonly #slabs = new Slabs();
   #encryptingKey: EncryptingKey | undefined;
-  #slab = new ArrayBuffer(0);
-  #slabUsed = 0;
 
   constructor(keys: StorageKeys, options: { readonly compress?: boolean | undefined } = {}) {
     this.#dataKeys = new DataKeys(keys);
@@ -91,7 +88,7 @@ export class ValueCipher {
     const own = this.#encryptingKey;
     const compressed = this.#compression.compress(plain);
     const content = compressed ?? plain;
-    const bytes = this.#allocate(content.length + valueOverheadBytes);
+    const bytes = this.#slabs.allocate(content.length + valueOverheadBytes);
     bytes.set(own.header);
     if (compressed !== undefined) markCompressed(bytes);
     bytes.writeUInt32BE(own.blocks, headerBytes);
@@ -125,18 +122,6 @@ export class ValueCipher {
     const key = deriveValueKey(dataKey);
     const cipher = createCipheriv("aes-256-ctr", key.cipherKey, Buffer.alloc(blockBytes));
     return { ...key, header, cipher, blocks: 0 };
-  }
-
-  /** Not from Node's pool: a store retains values, and with them whatever shares their buffer. */
-  #allocate(length: number): Buffer {
-    if (length > slabBytes / 8) return Buffer.allocUnsafeSlow(length);
-    if (this.#slabUsed + length > this.#slab.byteLength) {
-      this.#slab = new ArrayBuffer(slabBytes);
-      this.#slabUsed = 0;
-    }
-    const bytes = Buffer.from(this.#slab, this.#slabUsed, length);
-    this.#slabUsed += Math.ceil(length / 8) * 8;
-    return bytes;
   }
 
   #keyOf(context: string, bytes: Buffer): ValueKey {

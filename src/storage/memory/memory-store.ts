@@ -53,7 +53,8 @@ export class MemoryStore extends RecordStore implements Store {
   }
 
   #perform(step: BatchStep): VersionTag | undefined {
-    const bytes = step.kind === "put" ? step.bytes : undefined;
+    // Copied, or one small record would keep all others of its buffer in memory.
+    const bytes = step.kind === "put" ? Uint8Array.prototype.slice.call(step.bytes) : undefined;
     const entry = { name: step.name, bytes, seq: this.#backend.sequence + (bytes ? 1 : 0) };
     this.#backend.write(entry);
     return tagAfter(entry);

@@ -4,6 +4,7 @@ import { put } from "../../../src/engine/records/decision.ts";
 import { decodeJsonRecord, encodeJsonRecord } from "../../../src/engine/records/envelope.ts";
 import { RecordKind, type Ref } from "../../../src/engine/records/record-kind.ts";
 import { Records } from "../../../src/engine/records/records.ts";
+import { MemoryStore } from "../../../src/storage/memory/memory-store.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../../support/test-engine.ts";
@@ -88,9 +89,29 @@ test("cached records share no memory with the buffers they came in", async () =>
   await engine.queues.enqueue({ queue: "q" }, body);
   const { body: state } = await engine.get(lease);
   expect(state).toBeInstanceOf(Uint8Array);
-  for (const bytes of [state as Uint8Array, ...objectsOf(store)]) {
-    expect(bytes.buffer.byteLength).toBe(bytes.length);
+  expect((state as Uint8Array).buffer.byteLength).toBe(body.length);
+  const foreign = [received.buffer, Buffer.allocUnsafe(1).buffer];
+  for (const { buffer } of objectsOf(store)) expect(foreign).not.toContain(buffer);
+});
+
+test("a store in memory keeps no more than a record's own bytes", async () => {
+  const store = new MemoryStore();
+  const bytes = encodeJsonRecord(envelope, "text");
+  await store.apply([{ kind: "put", name: "r", bytes, when: { kind: "any" } }]);
+  expect((await store.get("r"))?.bytes.buffer.byteLength).toBe(bytes.length);
+});
+
+test("a server keeps far fewer large states in memory than would fit its limit", async () => {
+  const { engine, store } = testEngine();
+  for (const key of names(1_000)) {
+    const lease = await engine.acquire({ key, owner: "w", ttlSeconds: 30 });
+    await engine.update({ ...lease, release: "commit" }, Buffer.from(`"${"x".repeat(7_500)}"`));
   }
+  const { gets } = store;
+  await engine.describe({ key: "r999" });
+  expect(store.gets).toBe(gets);
+  await engine.describe({ key: "r0" });
+  expect(store.gets).toBe(gets + 1);
 });
 
 function objectsOf({ objects }: ScriptedStore): readonly Uint8Array[] {

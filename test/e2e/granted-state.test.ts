@@ -1,0 +1,76 @@
+/** `withLease` gets the right state with its grant: served and embedded, encrypted, in transactions. */
+import path from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { createClient, type Lockd, openLockd } from "../../src/index.ts";
+import { Sandbox } from "./sandbox.ts";
+
+/** `TEST_OLD_RELEASE` adds a built checkout of an earlier release as a second server. */
+const releases = [path.join(import.meta.dirname, "../.."), process.env.TEST_OLD_RELEASE ?? []];
+
+/** The two clients take turns, so each one's last write is out of date when it goes on. */
+async function takeTurns(one: Lockd, other: Lockd, key: string): Promise<void> {
+  const countUp = (lockd: Lockd, length: number, txnId?: string) =>
+    lockd.withLease(key, { txnId }, async (lease) => {
+      const { n } = await lease.loadOr({ n: 0 });
+      await lease.save({ n: n + 1, text: "é".repeat(length) });
+      return n;
+    });
+  const seen: number[] = [];
+  for (const length of [1, 4_000, 5_000, 1]) {
+    for (const lockd of [one, one, other]) seen.push(await countUp(lockd, length));
+  }
+  expect(seen).toEqual([...seen.keys()]);
+
+  const inTransaction = (n: number, fails: boolean) =>
+    other.transaction(async (tx) => {
+      await (await tx.acquire(key)).save({ n });
+      await (await tx.acquire(`${key}/second`)).save({ n });
+      if (fails) throw new Error("undone");
+    });
+  await inTransaction(100, false);
+  expect(await countUp(one, 1)).toBe(100);
+  await expect(inTransaction(200, true)).rejects.toThrow("undone");
+  expect(await countUp(one, 1)).toBe(101);
+
+  // A lease that joins a transaction commits it with its release.
+  const first = await other.acquire(`${key}/first`);
+  const txnId = first.txnId.replace(/.{8}$/, "00000000");
+  await first.release();
+  await (await other.acquire(`${key}/second`, { txnId })).save({ n: 300 });
+  expect(await countUp(one, 1, txnId)).toBe(102);
+  expect(await one.withLease(`${key}/second`, (lease) => lease.load())).toEqual({ n: 300 });
+  expect(await countUp(other, 1)).toBe(103);
+}
+
+test.each(releases.flat())(
+  "on an encrypted store, without and with a server of %s",
+  async (release) => {
+    const sandbox = new Sandbox();
+    onTestFinished(() => sandbox.remove());
+    const program = [process.execPath, path.join(release, "bin/lockd.js")];
+    for (const kind of ["ca", "server"])
+      await sandbox.runProgram([...program, "auth", "new", kind]);
+    const bundlePath = path.join(sandbox.directory, "config/server.pem");
+    const store = sandbox.storeUrl;
+    {
+      await using one = await openLockd({ store, bundlePath });
+      await using other = await openLockd({ store, bundlePath });
+      await takeTurns(one, other, "embedded");
+    }
+    await expect(openLockd({ store })).rejects.toMatchObject({ code: "store_encrypted" });
+
+    const flags = ["--store", store, "--listen=127.0.0.1:0", "--disable-mtls", "--drain-grace=0s"];
+    const server = sandbox.startProgram([...program, "serve", "--bundle", bundlePath, ...flags]);
+    onTestFinished(async () => {
+      server.child.kill();
+      await server.ended;
+    });
+    await server.waitForStderr('"network":"unix"');
+    const endpoints = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
+    await using client = createClient({ endpoints });
+    await using overHttp = createClient({ endpoints, wire: "never" });
+    await takeTurns(client, overHttp, "served");
+    await using bySocket = await openLockd({ store, bundlePath });
+    await takeTurns(bySocket, client, "socket");
+  },
+);
