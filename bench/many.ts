@@ -1,21 +1,46 @@
-/** Memory of many held keys and many blocked waiters, and keepalives under that load. */
-import { mkdtempSync, rmSync } from "node:fs";
+/**
+ * Memory of many held keys and many blocked waiters, keepalives under that load, and the peak memory
+ * with many states, plain and encrypted.
+ *
+ * node bench/many.ts [held|waiters|plain|encrypted...] [--keys 100000] [--waiters 10000] [--states 20000]
+ */
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { type Measured, startLockd } from "./support/children.ts";
+import { parseArgs } from "node:util";
+import { clientOf } from "./peers/library-loads.ts";
+import { lockdProgram, type Measured, startLockd } from "./support/children.ts";
 import type { Cycle } from "./support/cycles.ts";
 import { HttpConnection } from "./support/http-connection.ts";
 import { load } from "./support/load.ts";
 
-const keys = Number(process.argv[2] ?? 100_000);
-const waiters = Number(process.argv[3] ?? 10_000);
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    keys: { type: "string", default: "100000" },
+    waiters: { type: "string", default: "10000" },
+    states: { type: "string", default: "20000" },
+  },
+});
+const keys = Number(values.keys);
+const waiters = Number(values.waiters);
+const states = Number(values.states);
+
+/** Just small enough to be kept inside a key's record, and so in the server's caches. */
+const stateBytes = 7_500;
 
 /** Milliseconds after which V8 has given back what the burst of connections left behind. */
 const settleMs = 20_000;
 
-async function withServer(use: (server: Measured) => Promise<void>): Promise<void> {
+async function withServer(use: (server: Measured) => Promise<void>, isEncrypted = false) {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
-  const server = await startLockd(`disk://${directory}`);
+  const env = { ...process.env, LOCKD_CONFIG_DIR: directory };
+  for (const kind of isEncrypted ? ["ca", "server"] : []) {
+    execFileSync(lockdProgram, ["auth", "new", kind], { env });
+  }
+  const flags = ["--bundle", path.join(directory, "server.pem"), "--disable-mtls"];
+  const server = await startLockd(`disk://${directory}/store`, isEncrypted ? flags : []);
   try {
     await use(server);
   } finally {
@@ -56,7 +81,7 @@ function keepalives(lease: string): Cycle {
 const p99Of = async (server: Measured, lease: string): Promise<number> =>
   (await load(server, { connections: 1, seconds: 3, cycle: keepalives(lease) })).p99;
 
-await withServer(async (server) => {
+async function manyHeld(server: Measured): Promise<void> {
   console.log(`idle server: ${server.rssMegabytes().toFixed(0)} MiB`);
   const lease = await hold(server, 1);
   const unloaded = await p99Of(server, lease);
@@ -68,9 +93,9 @@ await withServer(async (server) => {
     `${keys} keys held: ${rss.toFixed(0)} MiB; keepalive p99 ${unloaded.toFixed(2)} ms alone, ` +
       `${loaded.toFixed(2)} ms then: ${(loaded / unloaded).toFixed(2)} x`,
   );
-});
+}
 
-await withServer(async (server) => {
+async function manyWaiters(server: Measured): Promise<void> {
   const lease = await hold(server, 1);
   const unloaded = await p99Of(server, lease);
   const blocked = Array.from({ length: waiters }, () => new HttpConnection(server.url));
@@ -86,4 +111,35 @@ await withServer(async (server) => {
       `${loaded.toFixed(2)} ms then: ${(loaded / unloaded).toFixed(2)} x`,
   );
   for (const connection of blocked) connection.close();
-});
+}
+
+/** Creates each state, replaces it, and queries them all. @returns the server's peak in MiB */
+async function manyStates(server: Measured): Promise<number> {
+  const client = await clientOf(server.url);
+  let next = 0;
+  const lanes = Array.from({ length: 64 }, async () => {
+    while (next < 2 * states) {
+      await client.withLease(`states/${next++ % states}`, async (lease) => {
+        const { n } = await lease.loadOr({ n: 0 });
+        await lease.save({ n: n + 1, text: "x".repeat(stateBytes) });
+      });
+    }
+  });
+  await Promise.all(lanes);
+  const { keys: found } = await client.query({ lql: "/n=2", refresh: "wait_for" });
+  if (found.length === 0) throw new Error("the index has none of the states");
+  await client.close();
+  return (
+    Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${server.pid}/status`, "utf8"))?.[1]) / 1024
+  );
+}
+
+const isWanted = (part: string): boolean => positionals.length === 0 || positionals.includes(part);
+if (isWanted("held")) await withServer(manyHeld);
+if (isWanted("waiters")) await withServer(manyWaiters);
+for (const kind of ["plain", "encrypted"].filter(isWanted)) {
+  await withServer(async (server) => {
+    const peak = await manyStates(server);
+    console.log(`${states} states of ${stateBytes} bytes, ${kind}: ${peak.toFixed(0)} MiB at most`);
+  }, kind === "encrypted");
+}
