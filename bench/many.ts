@@ -1,8 +1,9 @@
 /**
- * Memory of many held keys and many blocked waiters, keepalives under that load, and the peak memory
- * with many states, plain and encrypted.
+ * Memory of many held keys and many blocked waiters, keepalives under that load, and the peak
+ * memory with many states, plain and encrypted.
  *
- * node bench/many.ts [held|waiters|plain|encrypted...] [--keys 100000] [--waiters 10000] [--states 20000]
+ * node bench/many.ts [held|waiters|plain|encrypted...] [--keys 100000] [--waiters 10000]
+ *   [--states 20000]
  */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** `withLease` gets the right state with its grant: served and embedded, encrypted, in transactions. */
+/** `withLease` gets the right state with its grant: embedded, served, and in transactions. */
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient, type Lockd, openLockd } from "../../src/index.ts";
