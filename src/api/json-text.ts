@@ -164,8 +164,10 @@ function holdsText(value: unknown, depth: number): boolean {
   if (typeof value !== "object" || value === null) return false;
   if (value instanceof JsonText) return true;
   if (depth === 0 || ArrayBuffer.isView(value)) return false;
+  if (Array.isArray(value)) return value.some((item) => holdsText(item, depth - 1));
   for (const name in value) {
-    if (holdsText((value as Record<string, unknown>)[name], depth - 1)) return true;
+    const child = (value as Record<string, unknown>)[name];
+    if (typeof child === "object" && holdsText(child, depth - 1)) return true;
   }
   return false;
 }

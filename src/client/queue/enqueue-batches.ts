@@ -97,9 +97,7 @@ export class EnqueueBatches {
     if (batch.length === 1 || this.#isUnsupported) return undefined;
     const [{ request, isKeyed }] = batch;
     const { namespace, queue } = request;
-    const messages = batch.map((one) =>
-      inBatch(one, one.call.correlationId ?? this.newCorrelationId()),
-    );
+    const messages = batch.map((one) => inBatch(one, this.#ownId(one.call, call)));
     const keyed = { ...call, repeatKey: isKeyed === false ? undefined : mintRepeatKey() };
     try {
       return (await this.#lockd.queues.enqueueMany({ namespace, queue, messages }, keyed)).messages;
@@ -130,6 +128,12 @@ export class EnqueueBatches {
     }
   }
 
+  /** Undefined for a message that has the correlation id of its batch's call. */
+  #ownId({ correlationId }: TransportCall, call: TransportCall): string | undefined {
+    if (correlationId === undefined) return this.newCorrelationId();
+    return correlationId === call.correlationId ? undefined : correlationId;
+  }
+
   get #isUnsupported(): boolean {
     return this.#clock.monotonicMs() < this.#unsupportedUntilMs;
   }
@@ -158,7 +162,7 @@ function bytesInBatch({ request, payload, call: { correlationId } }: OutgoingMes
   return isValidCorrelationId(correlationId ?? "-") ? bytes : Number.POSITIVE_INFINITY;
 }
 
-function inBatch({ request, payload }: OutgoingMessage, correlationId: string): BatchMessage {
+function inBatch({ request, payload }: OutgoingMessage, correlationId?: string): BatchMessage {
   const msOf = (seconds: number | undefined) => seconds && msOfSeconds(seconds);
   return {
     payload: payload as Uint8Array,

@@ -36,7 +36,9 @@ export function writeBatches(
 function storedTags(statements: Statements, batches: readonly WriteBatch[]) {
   const names: string[] = [];
   for (const batch of batches) {
-    for (const { name, when } of batch) if (when.kind !== "any") names.push(name);
+    const isAbsent = knownAbsent(statements, batch);
+    for (const { name, when } of batch)
+      if (when.kind !== "any" && !isAbsent(name)) names.push(name);
   }
   const tags = new Map<string, VersionTag | undefined>();
   for (let from = 0; from < names.length; from += statementRowsMax) {
@@ -45,6 +47,27 @@ function storedTags(statements: Statements, batches: readonly WriteBatch[]) {
     for (const [at, seq] of found) tags.set(some[at] as string, tagOf(seq));
   }
   return tags;
+}
+
+const noneKnown = (): boolean => false;
+
+/**
+ * A test for names that surely have no row. The new messages of a batch have adjacent names, so one
+ * look at their range replaces a lookup of each.
+ */
+export function knownAbsent(statements: Statements, batch: WriteBatch): (name: string) => boolean {
+  if (batch.length < statementRowsMax) return noneKnown;
+  let last = "";
+  for (const { name, when } of batch) if (when.kind === "absent" && name > last) last = name;
+  const folder = last.slice(0, last.lastIndexOf("/") + 1);
+  let first = last;
+  for (const { name, when } of batch) {
+    if (when.kind === "absent" && name < first && name > folder) first = name;
+  }
+  // Against ASCII bounds, JavaScript orders names as SQLite does.
+  const isAscii = /^[ -~]+$/.test(first + last);
+  if (!isAscii || statements.anyBetween.get(first, last) !== undefined) return noneKnown;
+  return (name) => name >= first && name <= last;
 }
 
 /** Only the last entry of each name reaches SQLite. */

@@ -166,6 +166,7 @@ const statementTexts = (objects: string) => ({
   getMany: `SELECT wanted.key AS at, bytes, seq FROM json_each(?) AS wanted
     CROSS JOIN ${objects} ON ${objects}.name = wanted.value`,
   seq: `SELECT seq FROM ${objects} WHERE name = ?`,
+  anyBetween: `SELECT 1 FROM ${objects} WHERE name BETWEEN ? AND ? LIMIT 1`,
   delete: `DELETE FROM ${objects} WHERE name = ?`,
   list: `SELECT name FROM ${objects} WHERE name >= @from AND name > @after
     AND name < ${prefixEnd} ORDER BY name LIMIT @limit`,

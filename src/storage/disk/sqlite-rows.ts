@@ -19,7 +19,7 @@ import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
 import { scanPage } from "../common/record-store.ts";
 import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "./file-systems.ts";
 import { openPrivate, refuseReadOnly, sameFileCheck } from "./private-database.ts";
-import { writeBatches, writeRows } from "./row-writes.ts";
+import { knownAbsent, writeBatches, writeRows } from "./row-writes.ts";
 import {
   changeToEncrypted,
   changeToRetired,
@@ -141,6 +141,11 @@ export class SqliteRows {
   tagOf(name: string): VersionTag | undefined {
     const seq = this.#call(() => this.#statements.seq.get(name) as number | undefined);
     return seq === undefined ? undefined : tagOf(seq);
+  }
+
+  /** See {@link knownAbsent}. */
+  knownAbsent(batch: WriteBatch): (name: string) => boolean {
+    return this.#call(() => knownAbsent(this.#statements, batch));
   }
 
   /** Reads all names in one statement: most of a read's cost is per statement. */

@@ -143,7 +143,8 @@ export class JournalWriter {
     if (this.#queuedBytes + bytes > queuedBytesMax) {
       throw new StoreFailure("unavailable", `${this.#layout.directory}: too many waiting writes`);
     }
-    const step = firstFailingStep(batch, (name) => this.#tagOf(name));
+    const hasNoRow = this.#rows.knownAbsent(batch);
+    const step = firstFailingStep(batch, (name) => this.#tagOf(name, hasNoRow));
     if (step === -1) {
       const entries = this.#entriesOf(batch);
       const result = { kind: "applied", tags: entries.map(tagAfter) } as const;
@@ -207,10 +208,10 @@ export class JournalWriter {
   /**
    * The tag that a name will have once all queued batches are durable; undefined if it is absent.
    */
-  #tagOf(name: string): VersionTag | undefined {
+  #tagOf(name: string, hasNoRow: (name: string) => boolean): VersionTag | undefined {
     const known = this.#pending.get(name) ?? this.overlay.get(name);
     if (known !== undefined) return tagAfter(known);
-    return this.overlay.isKnownAbsent(name) ? undefined : this.#rows.tagOf(name);
+    return hasNoRow(name) || this.overlay.isKnownAbsent(name) ? undefined : this.#rows.tagOf(name);
   }
 
   async #writeAll(): Promise<void> {
