@@ -9,6 +9,9 @@ export const batchRecordsMax = 250;
 /** Milliseconds for which a server remembers the key that makes an enqueue repeatable. */
 export const repeatWindowMs = 120_000;
 
+/** The last part of that window, in which clients repeat no more: a request may be under way. */
+export const repeatMarginMs = 30_000;
+
 /** A message takes one record, its group another, and its dedupe key a third. */
 export function recordsOf(message: Pick<BatchMessage, "group" | "dedupeKey">): number {
   return 1 + (message.group ? 1 : 0) + (message.dedupeKey ? 1 : 0);
@@ -16,7 +19,7 @@ export function recordsOf(message: Pick<BatchMessage, "group" | "dedupeKey">): n
 
 /** A payload with the options of `EnqueueRequest`; durations are milliseconds. */
 export interface BatchMessage {
-  /** At most {@link inlinePayloadBytesMax}. */
+  /** At most {@link inlinePayloadBytesMax}. The caller must not change the bytes afterwards. */
   readonly payload: Uint8Array;
   readonly payloadContentType?: string | undefined;
   readonly attributes?: Readonly<Record<string, unknown>> | undefined;

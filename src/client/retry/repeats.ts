@@ -1,6 +1,6 @@
 /** Idempotency keys and dedupe keys that the client adds, so that a request becomes repeatable. */
 import type { AcquireRequest } from "../../api/lockd.ts";
-import { repeatWindowMs } from "../../api/message-batch.ts";
+import { repeatMarginMs, repeatWindowMs } from "../../api/message-batch.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 
 /**
@@ -18,8 +18,8 @@ export function withIdempotencyKey(request: AcquireRequest): AcquireRequest {
   return { ...request, idempotencyKey: mintRepeatKey() };
 }
 
-/** How long an enqueue with such a key is retried. The rest is left for the request to travel. */
-export const repeatMsMax = repeatWindowMs - 30_000;
+/** How long an enqueue with such a key is retried. */
+export const repeatMsMax = repeatWindowMs - repeatMarginMs;
 
 /** Adds the dedupe key that makes an enqueue safe to retry, unless it already has one. */
 export function withRepeatKey(

@@ -8,11 +8,13 @@ import {
   inlinePayloadBytesMax,
   type MessageBatch,
   recordsOf,
+  repeatMarginMs,
 } from "../../api/message-batch.ts";
 import type { EnqueueManyResult } from "../../api/queues.ts";
 import { withDetails } from "../../api/with-details.ts";
+import { ownedBytes } from "../../platform/bytes/buffers.ts";
 import { present } from "../keys/checked-requests.ts";
-import { type EnqueueDependencies, enqueueResultOf, inline, messageOf } from "./enqueue.ts";
+import { type EnqueueDependencies, enqueueResultOf, messageOf } from "./enqueue.ts";
 import type { Message, QueueId } from "./message.ts";
 import { type CheckedEnqueue, checkEnqueueOptions, checkQueue, correlationOf } from "./requests.ts";
 import { writeMessages } from "./write-messages.ts";
@@ -33,17 +35,28 @@ export async function enqueueMany(
   const messagesOf = (callId: string, nowMs: number) =>
     given.map((one, index) => {
       const checked = checkMessage(target, one, index);
-      const { size, location } = inline([one.payload]);
+      // Only the sole writer of a store keeps messages in memory, and so needs a copy.
+      const bytes = deps.store.capabilities.exclusive ? ownedBytes([one.payload]) : one.payload;
+      const location = { kind: "inline", bytes } as const;
       const correlationId = correlationOf(one.correlationId, () => callId);
-      const payload = { size, contentType: checked.contentType, location };
+      const payload = { size: bytes.length, contentType: checked.contentType, location };
       return messageOf(checked, payload, { correlationId, nowMs });
     });
   const correlationId = correlationOf(call.correlationId, () => deps.random.uuid());
   let messages = messagesOf(correlationId, deps.clock.wallMs());
+  const startedMs = deps.clock.monotonicMs();
   const key = present(request.idempotencyKey);
   const { entries, earlier } = await writeMessages(deps, target, messages, {
     ids: messages.map(() => deps.ids.next()),
     batch: key === "" ? undefined : { key, correlationId },
+    // A server that was stalled may find the key expired, although a retry has stored the batch.
+    check() {
+      if (key === "" || deps.clock.monotonicMs() - startedMs <= repeatMarginMs) return;
+      throw failure(
+        "store_unavailable",
+        `the batch was not written within ${repeatMarginMs / 1_000} s`,
+      );
+    },
   });
   if (entries.length !== messages.length) {
     throw failure("invalid_body", "idempotency_key was used for another batch");

@@ -146,7 +146,7 @@ async function storePayload(
 }
 
 /** Copies the bytes: the caller may reuse its buffer. */
-export function inline(chunks: readonly Uint8Array[]): Pick<Payload, "size" | "location"> {
+function inline(chunks: readonly Uint8Array[]): Pick<Payload, "size" | "location"> {
   const bytes = ownedBytes(chunks);
   return { size: bytes.length, location: { kind: "inline", bytes } };
 }

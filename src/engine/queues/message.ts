@@ -230,8 +230,8 @@ export function ownerOf(name: string): MessageLocator {
   return { namespace, queue, messageId } as MessageLocator;
 }
 
-/** Bits of the counter below the milliseconds. */
-const counterBits = 12n;
+/** The counter has 12 bits. */
+const counterMax = 0xfff;
 
 /** A new millisecond starts its counter in the lower half, so that there is room to count. */
 const counterStartMax = 0x800;
@@ -242,8 +242,10 @@ const counterStartMax = 0x800;
  */
 export class MessageIds {
   readonly #ports: { readonly clock: Clock; readonly random: Random };
-  /** The milliseconds and the counter of the last id, as one number. */
-  #last = 0n;
+  /** The milliseconds of the last id, its text up to the counter, and its counter. */
+  #ms = -1;
+  #head = "00000000-0000-";
+  #counter = 0;
 
   constructor(ports: { readonly clock: Clock; readonly random: Random }) {
     this.#ports = ports;
@@ -252,25 +254,28 @@ export class MessageIds {
   /** A new id that also sorts after `other`, which may come from another process's clock. */
   next(other?: string): string {
     const { clock, random } = this.#ports;
-    const seen = other === undefined ? 0n : stampOf(other);
-    if (seen > this.#last) this.#last = seen;
-    const wallMs = BigInt(clock.wallMs());
-    if (wallMs > this.#last >> counterBits) {
-      const start = BigInt(Math.floor(random.fraction() * counterStartMax));
-      this.#last = (wallMs << counterBits) + start;
-    } else {
-      // A counter that is used up borrows the next millisecond.
-      this.#last += 1n;
+    if (other !== undefined && other.slice(0, 18) > this.#stamp) {
+      this.#set(timeOfMessageId(other), Number.parseInt(other.slice(15, 18), 16));
     }
-    const stamp = this.#last.toString(16).padStart(15, "0");
+    const wallMs = clock.wallMs();
+    if (wallMs > this.#ms) this.#set(wallMs, Math.floor(random.fraction() * counterStartMax));
+    else if (this.#counter < counterMax) this.#counter += 1;
+    // A counter that is used up borrows the next millisecond.
+    else this.#set(this.#ms + 1, 0);
     // The variant and the 62 random bits of an ordinary UUIDv7.
-    const tail = random.uuid().slice(19);
-    return `${stamp.slice(0, 8)}-${stamp.slice(8, 12)}-7${stamp.slice(12)}-${tail}`;
+    return this.#stamp + random.uuid().slice(18);
   }
-}
 
-function stampOf(id: string): bigint {
-  return BigInt(`0x${id.slice(0, 8)}${id.slice(9, 13)}${id.slice(15, 18)}`);
+  get #stamp(): string {
+    return this.#head + (0x7000 + this.#counter).toString(16);
+  }
+
+  #set(ms: number, counter: number): void {
+    const hex = ms.toString(16).padStart(12, "0");
+    this.#ms = ms;
+    this.#head = `${hex.slice(0, 8)}-${hex.slice(8)}-`;
+    this.#counter = counter;
+  }
 }
 
 /** The id's timestamp in milliseconds, by the clock of the process that made it. */

@@ -1,4 +1,5 @@
 /** The calls that queue clients make, with the details that the checks need. */
+import type { BatchMessage } from "../../../src/api/message-batch.ts";
 import type {
   DeadLetterSelection,
   DeliveredState,
@@ -17,6 +18,22 @@ export function enqueueCall(
     verb: "enqueue",
     about: { ...request, payload },
     run: (queues, signal) => queues.enqueue(request, bytes, { signal }),
+  };
+}
+
+/** `batch` is the idempotency key. */
+export function batchCall(
+  queue: string,
+  batch: string,
+  parts: readonly (Omit<BatchMessage, "payload"> & { readonly payload: string })[],
+): QueueCall {
+  const messages = parts.map((one) => ({ ...one, payload: Buffer.from(one.payload) }));
+  const request = { queue, messages, idempotencyKey: batch };
+  return {
+    verb: "enqueue",
+    about: {},
+    parts: parts.map((one) => ({ ...one, queue, batch })),
+    run: async (queues, signal) => (await queues.enqueueMany(request, { signal })).messages,
   };
 }
 

@@ -224,7 +224,10 @@ export class QueueChecks {
     const before = this.#history.enqueues.get(earlier)?.[0];
     const after = this.#history.enqueues.get(later)?.[0];
     if (before === undefined || after === undefined) return;
-    if (!(before.returnedAt < after.invokedAt)) return;
+    // The response to a batch may come from a repeat, long after the first call has stored it.
+    const calls = this.#history.enqueueCalls.get(textOf(after, "payload") ?? "");
+    const { invokedAt } = (after.about.batch !== undefined && calls?.[0]) || after;
+    if (!(before.returnedAt < invokedAt)) return;
     for (const { operation } of this.#history.handed.get(later) ?? []) {
       if (this.#evidence.ledger.goneMs(earlier) <= operation.returnedMs) continue;
       const text = `${later} was delivered (op ${operation.id}) before ${earlier} was gone`;

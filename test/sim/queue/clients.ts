@@ -1,5 +1,5 @@
 /** Seeded producers and consumers of queues. */
-import { dequeueCall, enqueueCall } from "./calls.ts";
+import { batchCall, dequeueCall, enqueueCall } from "./calls.ts";
 import type { SeenDelivery } from "./delivery.ts";
 import { isUncertain } from "./queue-network.ts";
 import { type ClientDependencies, callTimeoutMs, Worker } from "./worker.ts";
@@ -59,6 +59,36 @@ export class Producer {
       ...(rng.chance(ttlShare) ? { ttlSeconds: rng.pick([1, 2, 4, 8, 20]) } : {}),
       ...(rng.chance(limitShare) ? { maxDeliveries: rng.pick([1, 2, 3]) } : {}),
     };
+  }
+}
+
+/** Sends batches that share groups and dedupe keys with other producers, and repeats them. */
+export class BatchProducer {
+  readonly #deps: ClientDependencies;
+
+  constructor(deps: ClientDependencies) {
+    this.#deps = deps;
+  }
+
+  async run(): Promise<void> {
+    const { scenario, scheduler, network, rng, name, nodes } = this.#deps;
+    for (let batch = 0; batch < 5; batch += 1) {
+      await scheduler.sleep(rng.between(0, scenario.pauseMs * 6));
+      const parts = Array.from({ length: 2 + rng.below(3) }, (_, at) => ({
+        payload: `${name}.${batch}.${at}`,
+        group:
+          scenario.groups > 0 && rng.chance(0.6)
+            ? groupNames[rng.below(scenario.groups)]
+            : undefined,
+        dedupeKey: rng.chance(scenario.dedupeShare) ? `k${rng.below(4)}` : undefined,
+        dedupeWindowMs: 7 * 24 * 3_600_000,
+        maxAttempts: rng.pick([1, 3, 5]),
+      }));
+      const call = batchCall(`q${rng.below(scenario.queues)}`, `${name}.${batch}`, parts);
+      for (let attempt = 0; attempt < 4; attempt += 1) {
+        if (!isUncertain(await network.call(rng.pick(nodes), call, callTimeoutMs))) break;
+      }
+    }
   }
 }
 

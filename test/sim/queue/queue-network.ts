@@ -39,6 +39,8 @@ export interface QueueCall {
   readonly verb: QueueVerb;
   /** The request's details that the checks need. */
   readonly about: Readonly<Record<string, unknown>>;
+  /** For a batch: the details of each message, which is recorded as an enqueue of its own. */
+  readonly parts?: readonly QueueCall["about"][];
   readonly run: (queues: ServedQueues, signal: AbortSignal, lockd: ServedLockd) => Promise<unknown>;
 }
 
@@ -100,10 +102,17 @@ export class QueueNetwork {
     // A subscriber has found its node already.
     const node = call.verb === "subscribe" ? target : target.route();
     const execute = (signal: AbortSignal) => {
-      const operation = this.begin(node.name, call);
+      const { verb, about, parts } = call;
+      const begun = (parts ?? [about]).map((one) => this.begin(node.name, { verb, about: one }));
       return {
         outcome: perform(node.lockd, call, signal),
-        answered: (outcome: QueueOutcome) => this.end(operation, outcome),
+        answered: (outcome: QueueOutcome) => {
+          for (const [at, operation] of begun.entries()) {
+            const isSplit = parts !== undefined && outcome.kind === "ok";
+            const response = isSplit ? (outcome.response as unknown[])[at] : undefined;
+            this.end(operation, isSplit ? { kind: "ok", response } : outcome);
+          }
+        },
       };
     };
     return this.links.call(node, execute, timeoutMs);

@@ -24,6 +24,7 @@ mutantTests({
   first,
   budget,
   hints: {
+    "batch without its key": 40_004,
     "priority is forgotten": 40_070,
     "lives too long": 40_083,
     "folded without a trace": 40_018,

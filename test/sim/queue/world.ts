@@ -8,7 +8,7 @@ import { Scheduler } from "../scheduler.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
 import { type FinalState, QueueChecks } from "./checks.ts";
-import { Consumer, Producer } from "./clients.ts";
+import { BatchProducer, Consumer, Producer } from "./clients.ts";
 import { Controller } from "./controller.ts";
 import { Convergence } from "./convergence.ts";
 import { QueueHistory } from "./history.ts";
@@ -82,6 +82,7 @@ export class QueueWorld {
     await cluster.runAll(
       [
         ...this.#started("p", producers, (deps) => new Producer(deps)),
+        ...this.#started("b", extras.batchProducers, (deps) => new BatchProducer(deps)),
         ...this.#started("c", consumers, (deps) => new Consumer(deps)),
         ...this.#started("s", extras.subscribers, (deps) => new Subscriber({ ...deps, closed })),
         ...this.#started("k", extras.operators, (deps) => new Operator(deps)),
