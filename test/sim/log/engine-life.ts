@@ -38,7 +38,14 @@ interface Session {
 
 type Methods = Record<string, (...args: unknown[]) => unknown>;
 
-const groups = new Set(["observation", "schedules", "attachments", "queues", "transactions"]);
+const groups = new Set([
+  "observation",
+  "schedules",
+  "attachments",
+  "queues",
+  "queries",
+  "transactions",
+]);
 const beforeCreate = async (): Promise<undefined> => undefined;
 
 export class EngineLife {
