@@ -34,6 +34,8 @@ the name of a group | engine/queues/requests groupBytesMax
 a dedupe key | engine/queues/requests dedupeKeyBytesMax
 a dedupe window | engine/queues/requests dedupeWindowSecondsMax
 a priority | engine/queues/requests priorityMax
+messages, groups and dedupe keys | api/message-batch batchRecordsMax
+a payload in a batch | api/message-batch inlinePayloadBytesMax
 a message's last error | api/last-error lastErrorBytesMax
 messages in one dequeue | engine/queues/requests deliveryPageMax
 rows in a list of queues | engine/queues/requests queueRowsMax

@@ -213,6 +213,8 @@ export class RetryInterpreter {
     await once(this.#socket.close(), "close");
     if (!isThere) return;
     await once(this.#socket.listen(join(this.#storeDirectory, "lockd.sock")), "listening");
+    // A client looks for the socket once in each iteration of the event loop.
+    await settled();
   }
 
   #scriptedEngine(): unknown {
