@@ -89,6 +89,10 @@ export const slowFiles = [
 /** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
 export const longFiles = [
   "test/e2e/bench.test.ts",
+  "test/e2e/dry-run.test.ts",
+  "test/e2e/work-transaction.test.ts",
+  "test/installation/packed.test.ts",
+  "test/conformance/shared/minio-aws-set-ups.test.ts",
   "test/e2e/queue-operating.test.ts",
   "test/e2e/queue-purge-million.test.ts",
   "test/client/queue/blocked-loop.test.ts",

@@ -1,4 +1,3 @@
 import { describeLocalStore } from "./shared-store-suite.ts";
 
 await describeLocalStore("MinIO as s3://", "over HTTP");
-await describeLocalStore("MinIO as aws://", "inline");
