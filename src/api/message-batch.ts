@@ -1,4 +1,4 @@
-/** The messages of `Queues.enqueueMany`, and the limits of one call. */
+/** The requests of `Queues.enqueueMany` and `Queues.ackMany`, and the limits of one call. */
 
 /** Bytes. Payloads up to this size live inside the message record: one write, no second object. */
 export const inlinePayloadBytesMax = 8 * 1024;
@@ -42,4 +42,26 @@ export interface MessageBatch {
   readonly messages: readonly BatchMessage[];
   /** For {@link repeatWindowMs}, a repeat with this key adds nothing and gets the same response. */
   readonly idempotencyKey?: string | undefined;
+}
+
+/** The acks of one batch. With their states and their next messages, they fit into one write. */
+export const ackBatchMax = 64;
+
+/** Bytes of payloads in the response to a batch of acks. */
+export const nextPayloadBytesMax = 64 * 1024;
+
+/** A delivery outside a transaction, by the values that it came with. */
+export interface BatchAck {
+  readonly messageId: string;
+  readonly leaseId: string;
+  readonly fencingToken: number;
+  /**
+   * Asks for the next delivery of the same subscription in the response, in place of its stream.
+   * Only a subscription with a page size of 1, without state, at this server can get one.
+   */
+  readonly next?: boolean | undefined;
+}
+
+export interface AckBatch extends Pick<MessageBatch, "namespace" | "queue"> {
+  readonly messages: readonly BatchAck[];
 }

@@ -5,7 +5,7 @@ import type { Meter } from "./ports/metrics.ts";
 import type { IslandOptions } from "./ports/peers.ts";
 import type { WaitBoard } from "./ports/wait-board.ts";
 import type { NamespaceIndex } from "./query/candidates.ts";
-import type { QueueSettings } from "./queues/live-queue.ts";
+import type { QueueSettings } from "./queues/queue-settings.ts";
 import type { RevokingServer } from "./revocations/revoked-serials.ts";
 import type { TxnOptions } from "./transactions/dependencies.ts";
 

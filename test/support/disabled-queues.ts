@@ -11,6 +11,7 @@ export const disabledQueues: ServedQueues = {
   dequeue: disabled,
   subscribe: disabled,
   ack: disabled,
+  ackMany: disabled,
   nack: disabled,
   extend: disabled,
   stats: disabled,

@@ -10,7 +10,7 @@ import { keyCalls, mutateCounters } from "../operations/keys.ts";
 import { observationCalls } from "../operations/observation.ts";
 import type { AnyOperation } from "../operations/operation.ts";
 import { queryCalls } from "../operations/queries.ts";
-import { deliveredState, queueCalls } from "../operations/queues.ts";
+import { jsonDelivery, queueCalls } from "../operations/queues.ts";
 import { txnCalls } from "../operations/transactions.ts";
 
 export interface PacketForm {
@@ -41,14 +41,7 @@ const state: is.Fields<api.StateResult> = {
   fencingToken: is.optionalInteger,
 };
 
-/** A message as `dequeue` and `subscribe` deliver it. */
-export const packetDelivery = {
-  ...queueCalls.dequeue.response,
-  state: is.optionalObjectOf(deliveredState),
-  payload: body,
-};
-
-const page = { deliveries: is.listOf(packetDelivery) };
+const page = { deliveries: is.listOf(jsonDelivery) };
 
 const { acquire, get, mutate } = keyCalls;
 const { changes } = observationCalls;
@@ -60,8 +53,8 @@ const differences = new Map<AnyOperation, Difference>([
   [attachmentCalls.retrieve, { response: { attachment: is.objectOf(attachmentInfo), body } }],
   [queueCalls.dequeue, { response: page }],
   [queueCalls.dequeueWithState, { response: page }],
-  [queueCalls.subscribe, { response: packetDelivery, streams: true }],
-  [queueCalls.subscribeWithState, { response: packetDelivery, streams: true }],
+  [queueCalls.subscribe, { response: jsonDelivery, streams: true }],
+  [queueCalls.subscribeWithState, { response: jsonDelivery, streams: true }],
   [queueCalls.watch, { streams: true }],
   [changes, { response: { id: is.text, ...changes.response }, streams: true }],
 ]);

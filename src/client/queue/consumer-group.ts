@@ -15,7 +15,8 @@ import type {
   ConsumerGroup,
   RestartPolicy,
 } from "./consumer-types.ts";
-import type { Message } from "./message.ts";
+import { GatheredAcks } from "./gathered-acks.ts";
+import { type Message, receivedMessage } from "./message.ts";
 import type { SubscribeOptions } from "./queue-types.ts";
 import { isFatal, restartPauseMs, restartPolicy } from "./retry-pauses.ts";
 import {
@@ -57,12 +58,13 @@ function startGroup(
 ): ConsumerGroup {
   const { signal } = callOptions(o);
   const abort = new AbortController();
-  const consumers = checkConfigs(configs).flatMap((config) =>
-    Array.from(
+  const consumers = checkConfigs(configs).flatMap((config) => {
+    const acks = new GatheredAcks(inside, abort.signal);
+    return Array.from(
       { length: config.workers ?? 1 },
-      () => new ConfiguredConsumer(inside, config, abort.signal),
-    ),
-  );
+      () => new ConfiguredConsumer(inside, config, abort.signal, acks),
+    );
+  });
   const halt = (): void => abort.abort(signal?.reason ?? new Error("consumers stopped"));
   if (signal?.aborted === true) halt();
   signal?.addEventListener("abort", halt, { once: true });
@@ -155,11 +157,20 @@ class ConfiguredConsumer {
   readonly #policy: RestartPolicy;
   /** Set for a consumer with a database. */
   readonly #transactions: MessageTransactions<unknown> | undefined;
+  readonly #acks: GatheredAcks;
+  /** True if the subscription may be waiting for the ack of a message that never arrived. */
+  #mustResubscribe = false;
   /** Subscriptions so far. */
   #attempt = 0;
 
   /** @throws LockdConfigError */
-  constructor(client: InternalClient, config: ConsumerConfig, signal: AbortSignal) {
+  constructor(
+    client: InternalClient,
+    config: ConsumerConfig,
+    signal: AbortSignal,
+    acks: GatheredAcks,
+  ) {
+    this.#acks = acks;
     this.#client = client;
     this.#config = config;
     // A signal of its own, because adding a listener gets slower with each one that a signal has.
@@ -181,7 +192,7 @@ class ConfiguredConsumer {
       clock: this.#client.options.clock,
       signal: this.#signal,
       messages: (waiting) => this.#subscribe(waiting),
-      work: (message) => this.#handle(message),
+      work: (message) => this.#work(message),
       failed: (error, failures) => this.#recover(error, failures),
     });
     return consumer.run();
@@ -193,7 +204,7 @@ class ConfiguredConsumer {
     let failed = false;
     try {
       yield* this.#transactions?.messages(this.#config.queue, this.#subscribeOptions, signal) ??
-        messages(this.#client, { ...this.#options, call: { signal } });
+        this.#messages(signal);
     } catch (error) {
       failed = !signal.aborted;
       if (failed) throw error;
@@ -202,9 +213,44 @@ class ConfiguredConsumer {
     }
   }
 
-  async #handle(message: Message): Promise<void> {
+  async *#messages(signal: AbortSignal): AsyncGenerator<Message> {
+    do {
+      this.#mustResubscribe = false;
+      for await (const message of messages(this.#client, { ...this.#options, call: { signal } })) {
+        yield message;
+        if (this.#mustResubscribe) break;
+      }
+    } while (this.#mustResubscribe);
+  }
+
+  /** Handles a message of the subscription, and then those that the acks bring. */
+  async #work(first: Message): Promise<void> {
+    let message = await this.#handle(first);
+    while (message !== undefined && !this.#signal.aborted) message = await this.#handle(message);
+    await message?.giveBack({ failed: false });
+  }
+
+  /** @returns the next message, if the ack has brought it */
+  async #ack(message: Message): Promise<Message | undefined> {
+    const { request, onCloseDelayMs } = this.#options;
+    if (!this.#signal.aborted && !request.withState && this.#acks.isAvailable) {
+      try {
+        const delivery = await message.ackThrough(this.#acks.ack);
+        const info = delivery && { delivery, endpoint: message.endpoint, onCloseDelayMs };
+        return info && receivedMessage(this.#client, info, request);
+      } catch {
+        // An ack of its own finds out what has become of this message.
+        this.#mustResubscribe = message.mayBeAcked;
+      }
+    }
+    await message.ackSurely(this.#signal.aborted ? this.#client.options.closeTimeoutMs : undefined);
+    return undefined;
+  }
+
+  /** @returns as `#ack` */
+  async #handle(message: Message): Promise<Message | undefined> {
     const client = this.#client;
-    const { closeTimeoutMs, logger } = client.options;
+    const { logger } = client.options;
     const { handler, settle } = this.#config;
     const manual = settle === "manual";
     const { state, attempts: attempt } = message;
@@ -231,12 +277,13 @@ class ConfiguredConsumer {
     });
     let failure = handled.kind === "done" ? undefined : { error: handled.error };
     const failed = handled.kind !== "stopped" && !this.#signal.aborted;
+    let next: Message | undefined;
     try {
       if (transactions !== undefined) {
         await transactions.settle(message, failure && { failed, ...failure });
       } else {
         if (handled.kind === "done" && !manual && !message.settled) {
-          await message.ackSurely(this.#signal.aborted ? closeTimeoutMs : undefined);
+          next = await this.#ack(message);
         }
         await message.giveBack({ failed, ...failure });
       }
@@ -246,11 +293,12 @@ class ConfiguredConsumer {
       logger.warn("client.consumer.settle_failed", fields);
       failure ??= { error };
     }
-    if (failure === undefined || failure.error === this.#signal.reason) return;
+    if (failure === undefined || failure.error === this.#signal.reason) return next;
     if (manual && handled.kind === "failed") throw failure.error;
     if (transactions?.mustPause === true) throw failure.error;
     // A handler's failure concerns its own message only: the stream goes on.
     await this.#report(0, failure.error, 0);
+    return next;
   }
 
   /** Returns the pause before the next subscription. @throws to give up */

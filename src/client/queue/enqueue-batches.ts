@@ -27,7 +27,7 @@ const batchBytesMax = 112 * 1024;
 const optionBytes = 80;
 
 /** Milliseconds for which no batch is sent after a server has not known the call. */
-const unsupportedMs = 600_000;
+export const unsupportedMs = 600_000;
 
 export interface OutgoingMessage {
   readonly request: EnqueueRequest;

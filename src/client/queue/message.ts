@@ -149,6 +149,11 @@ export class Message implements QueueMessage {
     return this.leaseExpiresAt;
   }
 
+  /** The server that has delivered it. */
+  get endpoint(): string {
+    return this.#info.endpoint;
+  }
+
   get settled(): boolean {
     return this.#settled !== undefined;
   }
@@ -181,6 +186,15 @@ export class Message implements QueueMessage {
         if (!(await this.#isAckedDespite(error, call))) throw error;
       }
     });
+  }
+
+  /** As `ack`, but `send` makes the call. Undefined if the message was acked already. */
+  async ackThrough<Result>(send: (message: Message) => Promise<Result>) {
+    let result: Result | undefined;
+    await this.#settle("ack", undefined, async () => {
+      result = await send(this);
+    });
+    return result;
   }
 
   /**

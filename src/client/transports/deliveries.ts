@@ -1,8 +1,7 @@
 /** The deliveries of a subscription, over HTTP and over the WebSocket. */
 import { LockdApiError, LockdProtocolError, LockdTransportError } from "../../api/errors.ts";
-import { deliveredState, queueCalls } from "../../api/operations/queues.ts";
+import { deliveredState, jsonDelivery, queueCalls } from "../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream } from "../../api/queues.ts";
-import { packetDelivery } from "../../api/websocket/packet-forms.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import type { PairReader } from "./http/pair-reader.ts";
@@ -169,7 +168,7 @@ export function withStateField(delivery: Delivery): Delivery {
 }
 
 export function deliveryIn(item: Readonly<Record<string, unknown>>): Delivery {
-  return withStateField(readFields(packetDelivery, item));
+  return withStateField(readFields(jsonDelivery, item));
 }
 
 /** The code of the error with which the server has ended a stream. */

@@ -26,8 +26,14 @@ import type { EnginePorts } from "../ports/engine-ports.ts";
 import { also, type Decision, type View, type Write } from "../records/decision.ts";
 import { openUnlessLost } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
-import { candidateRetryMs } from "./live-queue.ts";
-import { describeMessage, isLeaseOver, type MessageLocator, stateLeaseEnd } from "./message.ts";
+import { candidateRetryMs, type LiveQueue } from "./live-queue.ts";
+import {
+  describeMessage,
+  isLeaseOver,
+  type MessageLocator,
+  type StoredMessage,
+  stateLeaseEnd,
+} from "./message.ts";
 import type { MessageTransactions } from "./message-transactions.ts";
 import type { LiveConfig } from "./queue-config.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
@@ -69,6 +75,8 @@ const candidateAttemptsMax = 64;
 /** Milliseconds for which a message is set aside while its transaction's outcome is not known. */
 const inDoubtRetryMs = 1_000;
 
+const noBytes = new Uint8Array(0);
+
 /**
  * The delivery, or the reason why there is none.
  * @throws txn_conflict when the request's transaction is already decided, store errors
@@ -80,16 +88,15 @@ export async function deliverTo(
   config: LiveConfig,
 ): Promise<Delivery | Obstacle> {
   if (config.isStale) await config.refresh();
-  const { random, clock, defaultTtlMs, maxTtlMs } = deps;
-  const { owner, txnId = deps.mintTxnId(), visibility, txnBound, shared, caller } = request;
+  const { random, clock } = deps;
+  const { txnId = deps.mintTxnId(), caller } = request;
   const explicit = request.txnId !== undefined;
   let state: DeliveryOptions["state"];
   if (request.withState) {
     const tokenFloor = deps.tokenFloor.known ?? (await deps.tokenFloor.read());
     state = { leaseId: random.secretXid(), etag: random.xid(), tokenFloor };
   }
-  const lease = { id: random.secretXid(), owner, txnId, explicit };
-  const options = { lease, state, visibility, txnBound, shared, defaultTtlMs, maxTtlMs };
+  const options = optionsOf(deps, request, txnId, state);
   const lookups: Lookups = { txnId };
   let delivery: Delivery | undefined;
   try {
@@ -104,7 +111,7 @@ export async function deliverTo(
     const { message } = result;
     // If the lease expired while it was being written, there is nothing to deliver.
     if (!isLeaseOver(message, clock.wallMs())) {
-      delivery = deliveryOf(at, result, lookups, request);
+      delivery = deliveryOf(at, result, request, lookups.payload);
       return delivery;
     }
     if (!explicit) return { kind: "later", untilMs: message.notVisibleUntilMs };
@@ -117,6 +124,36 @@ export async function deliverTo(
       await lookups.payload.body.close().catch(() => undefined);
     }
   }
+}
+
+function optionsOf(
+  { random, defaultTtlMs, maxTtlMs }: DeliveryDependencies,
+  request: CheckedDequeue,
+  txnId: string,
+  state?: DeliveryOptions["state"],
+): DeliveryOptions {
+  const { owner, visibility, txnBound, shared } = request;
+  const lease = { id: random.secretXid(), owner, txnId, explicit: request.txnId !== undefined };
+  return { lease, state, visibility, txnBound, shared, defaultTtlMs, maxTtlMs };
+}
+
+/**
+ * Leases a message to a consumer without state or transaction, for the write of an ack or an
+ * enqueue. Undefined unless that takes nothing but the message's own record.
+ */
+export function deliverAlong(
+  deps: DeliveryDependencies,
+  view: View,
+  { queue, request }: { readonly queue: LiveQueue; readonly request: CheckedDequeue },
+  current: StoredMessage | undefined,
+): NewDelivery | undefined {
+  if (current === undefined || queue.config.isRestricted) return undefined;
+  const { nextOf, previous } = current.message;
+  if (nextOf !== undefined) return undefined;
+  const gonePredecessor = previous !== undefined && queue.isGone(previous) ? previous : undefined;
+  const options = optionsOf(deps, request, deps.mintTxnId());
+  const { result } = deliver(current, options, { gonePredecessor }, view);
+  return result.kind === "delivered" ? result : undefined;
 }
 
 /** Deletes or dead-letters an expired or exhausted message, once it is first in its group. */
@@ -195,9 +232,7 @@ async function lookUp(
   }
   if (what === "predecessor") {
     const messageId = message.previous ?? "";
-    const queue = deps.directory.peek(at);
-    // If memory holds the whole queue, no read is needed to see that the previous one is gone.
-    const isKnownGone = queue?.isComplete === true && !queue.known.has(messageId);
+    const isKnownGone = deps.directory.peek(at)?.isGone(messageId) === true;
     const isGone = isKnownGone || (await deps.records.isGone({ ...at, messageId }));
     if (!isGone) return { kind: "behind", messageId };
     lookups.gonePredecessor = messageId;
@@ -293,17 +328,19 @@ function leaseState(
   };
 }
 
-function deliveryOf(
+export function deliveryOf(
   at: MessageLocator,
   { message, lease, etag, stateLease }: NewDelivery,
-  { payload: opened }: Lookups,
   { visibility }: CheckedDequeue,
+  opened?: Lookups["payload"],
 ): Delivery {
   const { payload } = message;
-  const body = typeof opened === "object" ? opened.body : new Uint8Array(0);
+  const body = typeof opened === "object" ? opened.body : noBytes;
   const endUnix = toSeconds(message.notVisibleUntilMs);
   return {
-    ...at,
+    namespace: at.namespace,
+    queue: at.queue,
+    messageId: at.messageId,
     attempts: message.attempts,
     maxAttempts: message.maxAttempts,
     failureAttempts: message.failureAttempts,

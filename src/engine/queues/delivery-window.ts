@@ -1,8 +1,10 @@
 /** The deliveries of one subscription that are not settled yet. */
+import type { Caller } from "../../api/access.ts";
 import type { Delivery } from "../../api/queues.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Message } from "./message.ts";
+import { type CheckedDequeue, type DeliveryClaim, isPlainConsumer } from "./requests.ts";
 
 interface UnsettledDelivery {
   readonly window: DeliveryWindow;
@@ -27,6 +29,11 @@ export class DeliveryWindows {
     else this.#unsettled.set(one.messageId, others);
   }
 
+  /** The window that has this delivery. */
+  of({ messageId, leaseId }: DeliveryClaim): DeliveryWindow | undefined {
+    return this.#unsettled.get(messageId)?.find((one) => one.leaseId === leaseId)?.window;
+  }
+
   /** A message was written, or (undefined) is gone: its delivery may be settled or extended. */
   changed(messageId: string, message: Message | undefined): void {
     for (const one of this.#unsettled.get(messageId) ?? []) {
@@ -40,18 +47,42 @@ export class DeliveryWindows {
 }
 
 export class DeliveryWindow {
+  /** True once its subscription takes no more messages. */
+  isClosed = false;
+  readonly #request: CheckedDequeue;
+  #isReserved = false;
   readonly #all: DeliveryWindows;
   readonly #clock: Clock;
   readonly #unsettled = new BusyMap<string, UnsettledDelivery>();
   #wake: (() => void) | undefined;
 
-  constructor(all: DeliveryWindows, clock: Clock) {
+  constructor(all: DeliveryWindows, clock: Clock, request: CheckedDequeue) {
+    this.#request = request;
     this.#all = all;
     this.#clock = clock;
   }
 
   get size(): number {
-    return this.#unsettled.size;
+    return this.#unsettled.size + (this.#isReserved ? 1 : 0);
+  }
+
+  /**
+   * Keeps the stream from taking the next message, which an ack is going to take. Returns the
+   * subscription's request, or undefined if only the stream may deliver. With a wider window, the
+   * response to the ack would overtake deliveries that are on their way.
+   */
+  reserve(caller: Caller | undefined): CheckedDequeue | undefined {
+    const request = this.#request;
+    if (this.#isReserved || request.pageSize > 1 || !isPlainConsumer(request)) return undefined;
+    if (caller?.identity !== request.caller?.identity) return undefined;
+    this.#isReserved = true;
+    return request;
+  }
+
+  endReservation(delivery: Delivery | undefined): void {
+    this.#isReserved = false;
+    if (delivery !== undefined && !this.isClosed) this.add(delivery);
+    this.wake();
   }
 
   get deliveries(): readonly UnsettledDelivery[] {

@@ -43,7 +43,7 @@ const fillMsMax = 40;
 const joinRefusals = new Set<unknown>(["txn_conflict", "txn_prepared", "namespace_forbidden"]);
 
 /** Returns a candidate to its position in the queue. */
-const untouched: Obstacle = { kind: "later", untilMs: 0 };
+export const untouched: Obstacle = { kind: "later", untilMs: 0 };
 
 export interface Consumer {
   readonly deps: ConsumerDependencies;
@@ -232,8 +232,8 @@ async function nextCandidate(
 }
 
 /** The delivery; undefined if the candidate was undeliverable; "failed" on a store error. */
-async function tryCandidate(
-  { deps, queue, request }: Consumer,
+export async function tryCandidate(
+  { deps, queue, request }: Pick<Consumer, "deps" | "queue" | "request">,
   messageId: string,
 ): Promise<Delivery | undefined | "failed"> {
   try {

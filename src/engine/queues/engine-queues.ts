@@ -8,6 +8,7 @@
  *     dequeue.ts        gives candidates to consumers, which may wait (waiting-consumers.ts)
  *     deliver.ts        turns a candidate into a delivery: a lease on the message
  *     settle.ts         ends the delivery: ack, nack, extend
+ *     ack-many.ts       ends many deliveries and begins the next ones, in one write
  *     dead-letters.ts   keeps messages that failed too often, until redrive or purge
  *     cancel.ts         removes messages at an operator's request
  *     queue-config.ts   holds deliveries back: pause and rate
@@ -17,10 +18,11 @@
  * batch, together with the records of groups and dedupe keys (groups-and-dedupe.ts).
  */
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
-import type { MessageBatch } from "../../api/message-batch.ts";
+import type { AckBatch, MessageBatch } from "../../api/message-batch.ts";
 import type * as api from "../../api/queues.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
 import type { Orphans } from "../sweep/orphans.ts";
+import { ackMany } from "./ack-many.ts";
 import { cancelMessage, purgeMessages } from "./cancel.ts";
 import { listLetters, purgeLetters, redriveLetters, showLetter } from "./dead-letters.ts";
 import { remove } from "./deliver.ts";
@@ -28,11 +30,11 @@ import { type ConsumerDependencies, dequeue } from "./dequeue.ts";
 import { type EnqueueDependencies, enqueue } from "./enqueue.ts";
 import { enqueueMany } from "./enqueue-many.ts";
 import { listQueues, queueStats, watchQueue } from "./inspect.ts";
-import { type QueueSettings, queueSettings } from "./live-queue.ts";
 import { MessageIds } from "./message.ts";
 import { MessageParticipants } from "./message-participants.ts";
 import { QueueDirectory } from "./queue-directory.ts";
 import { QueueRecords } from "./queue-records.ts";
+import { type QueueSettings, queueSettings } from "./queue-settings.ts";
 import { checkQueue } from "./requests.ts";
 import { EngineSchedules } from "./schedules.ts";
 import { ackMessage, extendDelivery, nackMessage } from "./settle.ts";
@@ -100,6 +102,10 @@ export class EngineQueues implements api.ServedQueues {
 
   ack(request: api.AckRequest, call = noCall): Promise<api.AckResult> {
     return ackMessage(this.#deps, request, call);
+  }
+
+  ackMany(request: AckBatch, call = noCall): Promise<api.AckManyResult> {
+    return ackMany(this.#deps, request, call);
   }
 
   nack(request: api.NackRequest, call = noCall): Promise<api.NackResult> {

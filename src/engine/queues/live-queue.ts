@@ -21,6 +21,7 @@ import {
 } from "./message.ts";
 import { readSchedule } from "./message-codec.ts";
 import { LiveConfig } from "./queue-config.ts";
+import type { QueueSettings } from "./queue-settings.ts";
 import { type ReadyCounts, ReadySet } from "./ready-set.ts";
 import type { Obstacle } from "./transitions.ts";
 import { WaitingConsumers } from "./waiting-consumers.ts";
@@ -46,27 +47,6 @@ const watchPollMs = 750;
 /** Longest timer delay in milliseconds, because the wall clock may be changed meanwhile. */
 const timerMsMax = 60_000;
 
-/** Defaults of the settings that users can change. */
-const queueDefaults = {
-  /** Requests waiting for messages at once, over all queues. */
-  consumersMax: 10_000,
-  /** Milliseconds between polls of a queue that others may write to, and the maximum jitter. */
-  pollMs: 3_000,
-  pollJitterMs: 500,
-  /** In place of `pollMs` while the store reports changes. */
-  safetyPollMs: 5 * 60_000,
-  /** Records per page of a scan. */
-  pageSize: 128,
-  /** False: poll although the store could report changes. */
-  usesWatch: true,
-};
-
-export type QueueSettings = Readonly<typeof queueDefaults>;
-
-export function queueSettings(overrides?: Partial<QueueSettings>): QueueSettings {
-  return { ...queueDefaults, ...overrides };
-}
-
 export interface LiveQueuePorts extends EnginePorts {
   readonly settings: QueueSettings;
   /** Removes an expired or exhausted message; the result is "gone", or why it must stay. */
@@ -90,7 +70,11 @@ export class LiveQueue {
   isComplete = false;
   /** The last scan reached the end of the queue. */
   #sawEnd = false;
+  /** The last name of a scan that stopped before the end. */
+  #scannedTo: string | undefined;
   #scanning: Promise<void> | undefined;
+  /** Calls that wait to scan from the head, and so must not join a scan that reads ahead. */
+  #scansWanted = 0;
   #scanNumber = 1;
   /** Ids of the messages this process has written during the current scan. */
   #touched: Set<string> | undefined;
@@ -125,6 +109,11 @@ export class LiveQueue {
   counts(): ReadyCounts {
     this.known.advance(this.#ports.clock.wallMs());
     return this.known.counts();
+  }
+
+  /** True if memory holds the whole queue, and so shows without a read that a message is gone. */
+  isGone(messageId: string): boolean {
+    return this.isComplete && !this.known.has(messageId);
   }
 
   /** Records that this process wrote a message, or (undefined) that the message is gone. */
@@ -222,8 +211,17 @@ export class LiveQueue {
   async scan(): Promise<void> {
     if (this.#ports.store.capabilities.exclusive) return this.load();
     // A scan in progress may have missed writes made since it began.
+    this.#scansWanted += 1;
     if (this.#scanning !== undefined) await this.#scanning.catch(() => undefined);
+    this.#scansWanted -= 1;
     return this.#joinScan();
+  }
+
+  /** Continues the last scan in the background, before the known ready messages run out. */
+  readAhead(): void {
+    if (this.#scansWanted > 0 || this.#scanning || this.#scannedTo === undefined) return;
+    if (this.known.counts().ready >= this.#ports.settings.pageSize) return;
+    this.#joinScan(this.#scannedTo).catch((error: unknown) => this.#warn(error));
   }
 
   close(): void {
@@ -233,21 +231,21 @@ export class LiveQueue {
     this.#watchers.clear();
   }
 
-  #joinScan(): Promise<void> {
-    this.#scanning ??= this.#scan().finally(() => {
+  #joinScan(from?: string): Promise<void> {
+    this.#scanning ??= this.#scan(from).finally(() => {
       this.#scanning = undefined;
     });
     return this.#scanning;
   }
 
-  async #scan(): Promise<void> {
+  async #scan(from: string | undefined): Promise<void> {
     const { store, clock, settings } = this.#ports;
     const { exclusive } = store.capabilities;
     this.#scanNumber += 1;
     this.#touched = new Set();
     const prefix = nameOf(messagePrefix, this.target);
     const limit = exclusive ? loadPageSize : settings.pageSize;
-    let after: string | undefined;
+    let after = from;
     this.#sawEnd = false;
     try {
       for (let pages = 1; !this.#sawEnd; pages += 1) {
@@ -267,10 +265,9 @@ export class LiveQueue {
       this.#touched = undefined;
     }
     this.isComplete = exclusive;
-    this.known.forgetUnseen(
-      this.#scanNumber,
-      this.#sawEnd ? undefined : after?.slice(prefix.length),
-    );
+    this.#scannedTo = this.#sawEnd ? undefined : after;
+    const lastId = this.#scannedTo?.slice(prefix.length);
+    if (from === undefined) this.known.forgetUnseen(this.#scanNumber, lastId);
     this.#notify();
     this.serve();
   }

@@ -106,6 +106,11 @@ export class LiveConfig {
     return this.#copy.rate !== undefined;
   }
 
+  /** True under a pause or a rate. */
+  get isRestricted(): boolean {
+    return this.hasRate || this.#copy.paused === true;
+  }
+
   /** No message is delivered before this time; infinite during a pause. */
   get nextDeliveryMs(): number {
     return nextDeliveryMs(this.#copy);

@@ -67,6 +67,10 @@ export class ReadySet {
     return this.#rows.at[this.#rows.find(id)] === rowState.taken;
   }
 
+  hasGroup(id: string): boolean {
+    return this.#groupOf.size > 0 && this.#groupOf.has(this.#rows.find(id));
+  }
+
   payloadBytes(id: string): number {
     return this.#rows.payloadBytes[this.#rows.find(id)] ?? 0;
   }

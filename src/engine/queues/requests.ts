@@ -10,6 +10,7 @@ import { type Exact, msOfSeconds } from "../../api/exact-seconds.ts";
 import { acceptedCorrelationId } from "../../api/header-value.ts";
 import { printJson } from "../../api/json-text.ts";
 import { lastErrorOf } from "../../api/last-error.ts";
+import type { BatchAck } from "../../api/message-batch.ts";
 import { type Key, normalizeNamespace, normalizeQueue, stateKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
 import { checkOwner, chosenTxnId, declaresDistributed, present } from "../keys/checked-requests.ts";
@@ -124,6 +125,11 @@ export function checkDequeue(
   };
 }
 
+/** True if a delivery to this consumer changes no state and no transaction. */
+export function isPlainConsumer({ txnId, withState }: CheckedDequeue): boolean {
+  return txnId === undefined && !withState;
+}
+
 /**
  * The ids that a consumer presents to prove that it holds a delivery. An absent fencing token
  * becomes 0, which matches no lease.
@@ -192,6 +198,16 @@ export function checkAck(request: api.AckRequest, defaultNamespace: string): Che
   const settle = checkSettle(request, defaultNamespace, false);
   requireKnown(settle.claim);
   return settle;
+}
+
+/** @throws invalid_queue_key, queue_message_lease_mismatch */
+export function checkBatchAck({ namespace, queue }: QueueId, ack: BatchAck): DeliveryClaim {
+  const { messageId, leaseId, fencingToken } = ack;
+  if (!isMessageId(messageId)) {
+    const detail = `${namespace}/${queue} has no message ${checkMessageId(messageId).slice(0, 60)}`;
+    throw failure("queue_message_lease_mismatch", detail);
+  }
+  return { namespace, queue, messageId, leaseId, fencingToken, txnId: undefined };
 }
 
 export type CheckedNack = ReturnType<typeof checkNack>;

@@ -46,6 +46,7 @@ class Subscription implements DeliveryStream {
   /** No more deliveries: the stream ends cleanly, also while its window is full. */
   readonly #stop = (): void => {
     this.#stopped.abort();
+    this.#window.isClosed = true;
     this.#window.wake();
   };
 
@@ -60,7 +61,7 @@ class Subscription implements DeliveryStream {
     this.#ahead = [first];
     this.#leaveQueue = queue.watch();
     this.#leavePool = leavePool;
-    this.#window = new DeliveryWindow(queue.windows, deps.clock);
+    this.#window = new DeliveryWindow(queue.windows, deps.clock, consumer.request);
     this.#window.add(first);
     this.#signals = signal === undefined ? [deps.drained] : [deps.drained, signal];
     for (const one of this.#signals) one.addEventListener("abort", this.#stop, { once: true });
@@ -154,7 +155,8 @@ class Subscription implements DeliveryStream {
     const { exclusive } = deps.store.capabilities;
     const ends = this.#window.deliveries.map(({ endsAtMs }) => endsAtMs);
     // Other processes settle without notifying this one; a sole writer only waits for expiry.
-    const waitMs = exclusive ? Math.max(1, Math.min(...ends) - this.#nowMs()) : recheckMs;
+    const waitMs =
+      exclusive && ends.length > 0 ? Math.max(1, Math.min(...ends) - this.#nowMs()) : recheckMs;
     await this.#window.room(waitMs);
     const isFull = this.#window.size >= request.pageSize;
     if (isFull && !exclusive && !this.#stopped.signal.aborted) await this.#recheck();

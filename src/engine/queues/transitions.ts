@@ -221,7 +221,7 @@ export function visibilityFields(message: Message, requested: Ttl | undefined) {
  */
 export function ack(
   current: StoredMessage | undefined,
-  { claim, stateEtag }: CheckedSettle,
+  { claim, stateEtag }: Pick<CheckedSettle, "claim" | "stateEtag">,
   nowMs: number,
 ): MessageDecision<HeldMessage> {
   const held = heldMessage(current, claim, nowMs);

@@ -245,12 +245,13 @@ export class Change<Result> implements View {
   /** Locks the record for this change. @throws notYet if another change has locked it */
   #lock<T>({ kind, name }: Ref<T>): CacheEntry<T> {
     const entry = kind.entry(name);
-    if (this.#locked.includes(entry)) return entry;
+    if (entry.holder === this) return entry;
     if (entry.isLocked) {
       this.#blockedOn = entry;
       throw notYet;
     }
     entry.isLocked = true;
+    entry.holder = this;
     this.#locked.push(entry);
     return entry;
   }
@@ -265,6 +266,7 @@ export class Change<Result> implements View {
     for (const { kind, name } of wanted) {
       const entry = kind.entry(name);
       await entry.lock();
+      entry.holder = this;
       this.#locked.push(entry);
     }
   }

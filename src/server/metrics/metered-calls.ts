@@ -8,8 +8,10 @@ import type {
 import { errorRegistry } from "../../api/error-registry.ts";
 import { LockdApiError } from "../../api/errors.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
+import type { AckBatch } from "../../api/message-batch.ts";
 import { isQueueStateKey, type Key } from "../../api/names.ts";
 import type {
+  AckManyResult,
   Delivery,
   DeliveryStream,
   EnqueueManyResult,
@@ -88,7 +90,15 @@ function queueMeters(metrics: LockdMetrics): Readonly<Record<string, Meter>> {
   // nack as a release.
   const release = leaseMeter(metrics, "release", "queue_message");
   const extend = leaseMeter(metrics, "keepalive", "queue_message");
-  return { enqueue, enqueueMany, dequeue, ack: release, nack: release, extend };
+  const ackMany: Meter = (request, response, ms) => {
+    // After a failure, a client sends each ack alone, and it is counted then.
+    if (response === undefined) return;
+    for (const _ack of (request as AckBatch).messages) release(request, response, ms);
+    for (const { delivery } of (response as AckManyResult).next) {
+      countDelivery(metrics, request as QueueAddress, delivery);
+    }
+  };
+  return { enqueue, enqueueMany, dequeue, ack: release, ackMany, nack: release, extend };
 }
 
 function deliveryLabels(metrics: LockdMetrics, at: QueueAddress, delivery: Delivery | undefined) {

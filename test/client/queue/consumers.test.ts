@@ -26,7 +26,7 @@ describe("handlers", () => {
         onError: (event) => void errors.push(event),
       },
     ]);
-    await advanceUntil(fixture, () => runs === 2 && fixture.requests("ack").length === 1);
+    await advanceUntil(fixture, () => runs === 2 && fixture.requests("ackMany").length === 1);
     expect(fixture.requests("nack")).toMatchObject([{ lastError: { message: "first time" } }]);
     expect(fixture.requests("subscribe")).toHaveLength(1);
     expect(errors).toMatchObject([{ name: "q", queue: "q", attempt: 0, restartInMs: 0 }]);
@@ -46,14 +46,14 @@ describe("handlers", () => {
         },
       },
     ]);
-    await advanceUntil(fixture, () => fixture.requests("ack").length === 1, 500);
+    await advanceUntil(fixture, () => fixture.requests("ackMany").length === 1, 500);
     expect(runs).toBe(1);
     const extended = fixture.requests("extend");
     expect(extended.length).toBeGreaterThanOrEqual(5);
     const verbs = fixture.verbs().split(" ");
-    expect(verbs.lastIndexOf("extend")).toBeLessThan(verbs.indexOf("ack"));
-    // Each call carries the etag from the previous response; the ack carries none that is older.
-    const tags = [...extended, ...fixture.requests("ack")].map(({ metaEtag }) => metaEtag);
+    expect(verbs.lastIndexOf("extend")).toBeLessThan(verbs.indexOf("ackMany"));
+    // Each call carries the etag from the previous response.
+    const tags = extended.map(({ metaEtag }) => metaEtag);
     expect(new Set(tags).size).toBe(tags.length);
     expect(await peek(fixture.client, "q")).toBeNull();
   });
@@ -76,7 +76,7 @@ describe("handlers", () => {
         onError: ({ error }) => void errors.push(error),
       },
     ]);
-    await advanceUntil(fixture, () => fixture.requests("ack").length === 1, 500);
+    await advanceUntil(fixture, () => fixture.requests("ackMany").length === 1, 500);
     expect(reason).toBe(gone);
     expect(errors).toEqual([gone]);
     expect(fixture.requests("subscribe")).toHaveLength(1);
@@ -150,7 +150,7 @@ describe("restarts", () => {
     expect(errors.map(({ restartInMs }) => restartInMs)).toEqual([0, 0, 0, 250, 500]);
     expect(errors.map(({ attempt }) => attempt)).toEqual([1, 2, 3, 4, 5]);
     await fixture.client.enqueue("q", "a");
-    await advanceUntil(fixture, () => fixture.requests("ack").length === 1);
+    await advanceUntil(fixture, () => fixture.requests("ackMany").length === 1);
     abort.abort(new Error("enough"));
     await group.done;
     expect(fixture.requests("subscribe")).toHaveLength(6);

@@ -10,6 +10,7 @@ test("a brief outage of the server does not lose a message", async () => {
   await fixture.client.enqueue("q", "a");
   const away = new LockdTransportError("transport", "no route");
   fixture.fail("extend", away, 5);
+  fixture.fail("ackMany", away);
   fixture.fail("ack", away, 5);
   const errors: unknown[] = [];
   let runs = 0;
@@ -46,7 +47,7 @@ test("a bundle without the thread that extends leases says so at once", async ()
   Object.assign((fixture.client as InternalClient).shared, { extending });
   await fixture.client.enqueue("q", "a");
   await using _group = startConsumers(fixture.client, [{ queue: "q", handler: () => {} }]);
-  await advanceUntil(fixture, () => fixture.requests("ack").length === 1);
+  await advanceUntil(fixture, () => fixture.requests("ackMany").length === 1);
   expect(warnings).toEqual(["consumer.thread_missing"]);
 });
 
@@ -67,7 +68,7 @@ test("an extension whose response is lost does not lose the message", async () =
       onError: ({ error }) => void errors.push(error),
     },
   ]);
-  await advanceUntil(fixture, () => fixture.requests("ack").length === 1, 100);
+  await advanceUntil(fixture, () => fixture.requests("ackMany").length === 1, 100);
   expect(await all(fixture.client.queues.list())).toEqual([]);
   expect([runs, errors]).toEqual([1, []]);
 });

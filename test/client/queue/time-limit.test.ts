@@ -29,7 +29,7 @@ test.for<[string, ConsumerConfig["handler"]]>([
   await clock.advance(1);
   const lastError = { message: expect.stringContaining("took more than 60000 ms") };
   expect(requests("nack")).toMatchObject([{ lastError }]);
-  expect([requests("ack"), errors]).toEqual([[], [expect.any(LockdTimeoutError)]]);
+  expect([requests("ackMany"), errors]).toEqual([[], [expect.any(LockdTimeoutError)]]);
 });
 
 test("a handler that ignores its signal is abandoned, and the worker goes on", async () => {
@@ -47,7 +47,7 @@ test("a handler that ignores its signal is abandoned, and the worker goes on", a
   await clock.advance(64_999);
   expect([requests("nack"), await peek(client, "q")]).toMatchObject([[], { text: "quick" }]);
   await clock.advance(1);
-  expect(requests("ack")).toHaveLength(1);
+  expect(requests("ackMany")).toHaveLength(1);
   late.resolve();
   await expect(lateAck).rejects.toMatchObject({ code: "message_settled" });
   await group.stop();
@@ -61,7 +61,7 @@ test("each message has the whole limit", async () => {
   });
   await client.enqueue("q", "second");
   await clock.advance(120_000);
-  expect([requests("ack").length, requests("nack")]).toEqual([2, []]);
+  expect([requests("ackMany").length, requests("nack")]).toEqual([2, []]);
 });
 
 test("a stop before the limit counts no failure", async () => {

@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import type { Delivery } from "../../../src/api/queues.ts";
 import { DeliveryWindow, DeliveryWindows } from "../../../src/engine/queues/delivery-window.ts";
 import type { Message } from "../../../src/engine/queues/message.ts";
+import { checkDequeue } from "../../../src/engine/queues/requests.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 function twoWindows() {
@@ -12,7 +13,9 @@ function twoWindows() {
     const lease = { leaseId: `l${fencingToken}`, leaseExpiresAtMs: clock.wallMs() + 1_000 };
     return { messageId, fencingToken, ...lease } as Delivery;
   };
-  const [one, other] = [new DeliveryWindow(all, clock), new DeliveryWindow(all, clock)];
+  const request = checkDequeue({ queue: "jobs", owner: "me" }, "default");
+  const one = new DeliveryWindow(all, clock, request);
+  const other = new DeliveryWindow(all, clock, request);
   return { clock, all, one, other, delivery };
 }
 

@@ -44,7 +44,7 @@ function worker(
     if (refusals.length > 0) throw refusals.shift();
     return engine.queues.dequeue(request, call);
   };
-  const queues = new Proxy<Queues>(engine.queues, {
+  const queues = new Proxy<Required<Queues>>(engine.queues, {
     get(target, name: keyof Queues) {
       return name === "dequeue" ? dequeue : target[name].bind(target);
     },

@@ -1,0 +1,197 @@
+/**
+ * Acknowledges many messages in one write, which also leases the next message to each subscription
+ * that asks for it. Busy workers then cost one call and one write for all of them, and yet none
+ * holds a message before it is free to work on it (docs/decisions/0038-batches-for-consumers.md).
+ */
+import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import {
+  type AckBatch,
+  ackBatchMax,
+  inlinePayloadBytesMax,
+  nextPayloadBytesMax,
+} from "../../api/message-batch.ts";
+import type { AckManyResult, Delivery } from "../../api/queues.ts";
+import { type View, type Write, writesOf } from "../records/decision.ts";
+import { unlessDamaged } from "../store-failure.ts";
+import { deliverAlong, deliveryOf } from "./deliver.ts";
+import { type DeliveryWindow, endMsOf } from "./delivery-window.ts";
+import { type ConsumerDependencies, tryCandidate, untouched } from "./dequeue.ts";
+import type { LiveQueue } from "./live-queue.ts";
+import {
+  describeMessage,
+  type MessageLocator,
+  type QueueId,
+  type StoredMessage,
+} from "./message.ts";
+import { type CheckedDequeue, checkBatchAck, checkQueue, type DeliveryClaim } from "./requests.ts";
+import { ack } from "./transitions.ts";
+
+/** A subscription that gets its next message in the response. */
+interface Recipient {
+  /** The position of its ack in the request. */
+  readonly index: number;
+  readonly window: DeliveryWindow;
+  readonly request: CheckedDequeue;
+  delivery: Delivery | undefined;
+}
+
+/** A candidate that was taken for a recipient. */
+interface Candidate extends MessageLocator {
+  readonly recipient: Recipient;
+}
+
+/** @throws queue_message_lease_mismatch, lease_expired, validation errors, store errors */
+export async function ackMany(
+  deps: ConsumerDependencies,
+  request: AckBatch,
+  call: LockdCall,
+): Promise<AckManyResult> {
+  const target = checkQueue(request, deps.defaultNamespace);
+  const claims = checkClaims(target, request);
+  return await deps.directory.with(target, async (queue) => {
+    const recipients: Recipient[] = [];
+    for (const [index, claim] of claims.entries()) {
+      const window = request.messages[index]?.next === true ? queue.windows.of(claim) : undefined;
+      const subscribed = window?.reserve(call.caller);
+      if (window && subscribed) {
+        recipients.push({ index, window, request: subscribed, delivery: undefined });
+      }
+    }
+    const next: AckManyResult["next"][number][] = [];
+    try {
+      await new AckWriter(deps, queue).run(claims, recipients);
+    } finally {
+      const nowMs = deps.clock.wallMs();
+      for (const { index, window, delivery } of recipients) {
+        // A lease may have expired while it was being written.
+        const held = delivery && endMsOf(delivery) > nowMs ? delivery : undefined;
+        window.endReservation(held);
+        if (held !== undefined) next.push({ index, delivery: held });
+      }
+    }
+    if (next.length === 0 || call.signal?.aborted !== true) return { next };
+    await Promise.allSettled(next.map(({ delivery }) => deps.records.giveBack(delivery)));
+    return { next: [] };
+  });
+}
+
+function checkClaims(target: QueueId, { messages }: AckBatch): readonly DeliveryClaim[] {
+  if (messages === undefined) throw failure("missing_fields", "missing: messages");
+  if (messages.length > ackBatchMax) {
+    throw failure("invalid_body", `a batch may acknowledge at most ${ackBatchMax} messages`);
+  }
+  const claims = messages.map((one) => checkBatchAck(target, one));
+  if (new Set(claims.map(({ messageId }) => messageId)).size === claims.length) return claims;
+  throw failure("invalid_body", "a batch may name each message only once");
+}
+
+class AckWriter {
+  readonly #deps: ConsumerDependencies;
+  readonly #queue: LiveQueue;
+  #bytesLeft = nextPayloadBytesMax;
+
+  constructor(deps: ConsumerDependencies, queue: LiveQueue) {
+    this.#deps = deps;
+    this.#queue = queue;
+  }
+
+  /** Writes the acks, and sets the `delivery` of each recipient for which a message is ready. */
+  async run(claims: readonly DeliveryClaim[], recipients: readonly Recipient[]): Promise<void> {
+    const { config, known } = this.#queue;
+    if (recipients.length > 0 && config.isStale) await config.refresh();
+    // An ack in a group frees the group's next message, which may be the first in the queue.
+    const early = recipients.filter(({ index }) => !known.hasGroup(claims[index]?.messageId ?? ""));
+    await this.#write(claims, this.#take(early));
+    const late = this.#take(recipients.filter(({ delivery }) => delivery === undefined));
+    if (late.length === 0) return;
+    // The acks stand, whatever becomes of these deliveries.
+    await this.#write([], late).catch((error: unknown) => {
+      if (!(error instanceof LockdError)) throw error;
+    });
+  }
+
+  /** Takes a candidate for each recipient, up to the first one that the response cannot carry. */
+  #take(recipients: readonly Recipient[]): readonly Candidate[] {
+    const queue = this.#queue;
+    const { namespace, queue: name } = queue.target;
+    const candidates: Candidate[] = [];
+    for (const recipient of recipients) {
+      if (recipient.window.isClosed) continue;
+      const messageId = queue.next();
+      if (messageId === undefined) break;
+      const bytes = queue.known.payloadBytes(messageId);
+      if (bytes > Math.min(inlinePayloadBytesMax, this.#bytesLeft)) {
+        queue.setAside(messageId, untouched);
+        break;
+      }
+      this.#bytesLeft -= bytes;
+      candidates.push({ namespace, queue: name, messageId, recipient });
+    }
+    if (candidates.length > 0) queue.readAhead();
+    return candidates;
+  }
+
+  async #write(claims: readonly DeliveryClaim[], candidates: readonly Candidate[]): Promise<void> {
+    const [deps, queue] = [this.#deps, this.#queue];
+    const all = [...claims, ...candidates];
+    const deliveries = await deps.records
+      .change((view) => {
+        const read = unlessDamaged(() => deps.records.readAllIn(view, all));
+        // A damaged candidate must not fail the acks.
+        const seen = "value" in read ? read.value : deps.records.readAllIn(view, claims);
+        const writes: Write[] = [];
+        for (const [at, claim] of claims.entries()) {
+          writes.push(...this.#ackWrites(view, claim, seen[at]?.current));
+        }
+        const result = candidates.map((at, index) => {
+          const current = seen[claims.length + index]?.current;
+          const leased = deliverAlong(
+            deps,
+            view,
+            { queue, request: at.recipient.request },
+            current,
+          );
+          if (leased === undefined) return undefined;
+          const decision = { kind: "put", next: leased.message, result: undefined } as const;
+          writes.push(...writesOf(deps.records.toWrites(view, { at, current }, decision)));
+          return deliveryOf(at, leased, at.recipient.request);
+        });
+        return { kind: "write", writes, result };
+      })
+      .catch((error: unknown) => {
+        for (const { messageId } of candidates) queue.setAside(messageId, untouched);
+        throw error;
+      });
+    const others: Promise<void>[] = [];
+    for (const [at, candidate] of candidates.entries()) {
+      candidate.recipient.delivery = deliveries[at];
+      if (deliveries[at] === undefined) others.push(this.#deliverAlone(candidate));
+    }
+    await Promise.all(others);
+  }
+
+  #ackWrites(view: View, claim: DeliveryClaim, current: StoredMessage | undefined) {
+    try {
+      const decision = ack(current, { claim, stateEtag: "" }, view.nowMs);
+      if (decision.kind === "keep") {
+        const detail = `${describeMessage(claim)} is in a transaction, and needs an ack of its own`;
+        throw failure("invalid_body", detail);
+      }
+      return writesOf(this.#deps.records.toWrites(view, { at: claim, current }, decision));
+    } catch (error) {
+      // The status 404 tells a client that the server does not know this call.
+      if (!(error instanceof LockdApiError) || error.code !== "not_found") throw error;
+      throw failure("queue_message_lease_mismatch", error.detail);
+    }
+  }
+
+  /** For a candidate that needs a lookup or further records, or that cannot be delivered. */
+  async #deliverAlone({ messageId, recipient }: Candidate): Promise<void> {
+    const consumer = { deps: this.#deps, queue: this.#queue, request: recipient.request };
+    const delivery = await tryCandidate(consumer, messageId);
+    if (delivery === "failed" || delivery === undefined) return;
+    if (delivery.payload instanceof Uint8Array) recipient.delivery = delivery;
+    else await Promise.allSettled([this.#deps.records.giveBack(delivery)]);
+  }
+}
