@@ -11,7 +11,7 @@ import { type DeliveryDependencies, deliverTo } from "./deliver.ts";
 import { candidateRetryMs, type LiveQueue } from "./live-queue.ts";
 import { type CheckedDequeue, checkDequeue } from "./requests.ts";
 import type { Obstacle } from "./transitions.ts";
-import type { WaitOptions } from "./waiting-consumers.ts";
+import type { Offer, WaitOptions } from "./waiting-consumers.ts";
 
 export interface ConsumerDependencies extends DeliveryDependencies {
   readonly defaultNamespace: string;
@@ -129,13 +129,14 @@ export async function take(consumer: Consumer, wait: WaitOptions): Promise<Deliv
     const leftMs = until - clock.monotonicMs();
     if (leftMs < -overtimeMsMax) return undefined;
     const waitMs = wait.waitMs === undefined ? undefined : Math.max(0, leftMs);
-    const candidate = await nextCandidate(consumer, position, { signal, waitMs });
-    if (candidate === undefined) return undefined;
-    if (hasLeft() || queue.known.payloadBytes(candidate) > consumer.payloadBytesMax) {
-      queue.setAside(candidate, untouched);
+    const offer = await nextOffer(consumer, position, { signal, waitMs });
+    if (offer === undefined) return undefined;
+    const isCandidate = typeof offer === "string";
+    if (isCandidate && (hasLeft() || queue.known.payloadBytes(offer) > consumer.payloadBytesMax)) {
+      queue.setAside(offer, untouched);
       throw hasLeft() ? signal?.reason : tooLong();
     }
-    const delivery = await tryCandidate(consumer, candidate);
+    const delivery = await (isCandidate ? tryCandidate(consumer, offer) : offer.delivery);
     if (delivery === "failed") failures += 1;
     else if (delivery !== undefined) {
       if (!hasLeft()) return delivery;
@@ -203,11 +204,12 @@ async function fill(
   }
 }
 
-async function nextCandidate(
-  { deps, queue, caller }: Consumer,
+async function nextOffer(
+  consumer: Consumer,
   position: { readonly ticket: number; hasScanned: boolean },
   wait: WaitOptions,
-): Promise<string | undefined> {
+): Promise<Offer | undefined> {
+  const { deps, queue, caller } = consumer;
   if (!queue.isComplete) await queue.load();
   const known = queue.next();
   if (known !== undefined) return known;
@@ -223,7 +225,7 @@ async function nextCandidate(
   // Only the wait takes a permit, so a ready message is delivered however many others wait.
   const leave = deps.directory.waits.take({ caller });
   try {
-    const waiting = queue.consumers.wait(position.ticket, wait);
+    const waiting = queue.consumers.wait(position.ticket, wait, consumer);
     queue.serve();
     return await waiting;
   } finally {

@@ -3,7 +3,8 @@
  *
  *     enqueue.ts        reads the payload and makes the message durable; in a transaction it is
  *                       staged: invisible until the commit
- *     write-messages.ts writes that message, or the batch of enqueue-many.ts
+ *     write-messages.ts writes that message, or the batch of enqueue-many.ts; for a waiting
+ *                       consumer, together with its lease (direct-delivery.ts)
  *     live-queue.ts     knows what is ready, and in what order (ready-set.ts)
  *     dequeue.ts        gives candidates to consumers, which may wait (waiting-consumers.ts)
  *     deliver.ts        turns a candidate into a delivery: a lease on the message

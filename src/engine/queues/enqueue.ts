@@ -8,9 +8,7 @@ import { inlinePayloadBytesMax } from "../../api/message-batch.ts";
 import { messageKeyOf } from "../../api/names.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
 import { ownedBytes } from "../../platform/bytes/buffers.ts";
-import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
 import type { Decide } from "../records/decision.ts";
 import { type Discard, writeOrDiscard } from "../records/garbage.ts";
@@ -30,17 +28,13 @@ import {
   payloadPrefix,
   type QueueId,
 } from "./message.ts";
-import type { JoinOptions, MessageTransactions } from "./message-transactions.ts";
+import type { JoinOptions } from "./message-transactions.ts";
 import type { QueueRecords } from "./queue-records.ts";
 import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts";
 import { type WriteDependencies, writeMessages } from "./write-messages.ts";
 
-export interface EnqueueDependencies
-  extends WriteDependencies,
-    Pick<EnginePorts, "store" | "random">,
-    Pick<TtlLimits, "defaultTtlMs"> {
+export interface EnqueueDependencies extends WriteDependencies {
   readonly defaultNamespace: string;
-  readonly transactions: () => MessageTransactions;
   readonly discard: Discard;
   /** Awaited before a certificate joins a transaction, whose leases may predate this process. */
   readonly loadLeases: () => Promise<void> | undefined;

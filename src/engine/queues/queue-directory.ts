@@ -1,4 +1,5 @@
 /** The queues this process has in memory, with counts of their consumers and deliveries. */
+import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import { Pool } from "../pool.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
 import { LiveQueue, type LiveQueuePorts } from "./live-queue.ts";
@@ -21,6 +22,8 @@ export class QueueDirectory {
   readonly #queues = new Map<string, LiveQueue>();
   /** When each of this process's deliveries expires, by message id. */
   readonly #held = new Map<string, number>();
+  /** For each queue, the enqueues being written whose messages no consumer is reserved for. */
+  readonly #enqueues = new BusyMap<string, number>();
   /** Consumers that wait for a message, over all queues. */
   readonly waits: Pool;
   /** Subscriptions and watches. */
@@ -66,6 +69,17 @@ export class QueueDirectory {
 
   peek(target: QueueId): LiveQueue | undefined {
     return this.#queues.get(keyOf(target));
+  }
+
+  countEnqueue(target: QueueId, change: 1 | -1): void {
+    const key = keyOf(target);
+    const count = (this.#enqueues.get(key) ?? 0) + change;
+    if (count === 0) this.#enqueues.delete(key);
+    else this.#enqueues.set(key, count);
+  }
+
+  isEnqueuing(target: QueueId): boolean {
+    return this.#enqueues.get(keyOf(target)) !== undefined;
   }
 
   /** This process wrote a message; undefined: it is gone. */

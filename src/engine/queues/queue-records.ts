@@ -4,13 +4,12 @@
  */
 
 import { stateKeyOf } from "../../api/names.ts";
-import type { ChangeKind } from "../../api/observation.ts";
 import type { Delivery } from "../../api/queues.ts";
-import { leaseEventFields, recordName } from "../keys/key-record.ts";
+import { recordName } from "../keys/key-record.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import { withdrawGrant } from "../keys/leases/grant.ts";
 import type { Transition } from "../keys/transition.ts";
-import type { ChangeDraft, EnginePorts, Publish } from "../ports/engine-ports.ts";
+import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
 import {
   also,
   create,
@@ -23,7 +22,6 @@ import {
 } from "../records/decision.ts";
 import type { Discard } from "../records/garbage.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
-import { toSeconds } from "../time/seconds.ts";
 import {
   type DedupeRecord,
   dedupeCodec,
@@ -36,11 +34,9 @@ import {
 } from "./groups-and-dedupe.ts";
 import {
   deadLetterPrefix,
-  isCancelled,
   isLeased,
   isStagedBy,
   type Message,
-  type MessageLease,
   type MessageLocator,
   makeVisible,
   messagePrefix,
@@ -50,6 +46,7 @@ import {
   type StoredMessage,
 } from "./message.ts";
 import { messageCodec } from "./message-codec.ts";
+import { messageChange } from "./message-events.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
 import { giveBack, type MessageDecision, type NackEffect } from "./transitions.ts";
 
@@ -202,13 +199,21 @@ export class QueueRecords {
     return writesOf(this.#deps.keys.decide(view, stateName(at), step));
   }
 
-  /** Creates a message, appends it to its group and takes its dedupe key, if it has them. */
-  enqueue(view: View, at: MessageLocator, message: Message): Decision<EnqueueOutcome> {
+  /**
+   * Creates a message, appends it to its group and takes its dedupe key, if it has them.
+   * @param leased is stored in its place, for a direct delivery
+   */
+  enqueue(
+    view: View,
+    at: MessageLocator,
+    message: Message,
+    leased?: Message,
+  ): Decision<EnqueueOutcome> {
     const ref = message.dedupe && this.#key(at, message.dedupe.key);
     const key = ref && view.read(ref);
     if (isTaken(key, view.nowMs)) return { kind: "keep", result: { kind: "duplicate", of: key } };
     const next = this.#linkToTail(view, at, message);
-    const writes = [this.created(view, at, next)];
+    const writes = [this.created(view, at, leased ?? next)];
     if (ref !== undefined) writes.push(put(ref, dedupeRecordOf(at, next, view.nowMs)));
     if (next.group !== undefined) writes.push(this.#tailWrite(at, next.group));
     return { kind: "write", writes, result: { kind: "new", message: next } };
@@ -314,55 +319,4 @@ export class QueueRecords {
   #key(at: QueueId, key: string): Ref<DedupeRecord> {
     return { kind: this.#dedupeKeys, name: dedupeName(at, key) };
   }
-}
-
-/** A change of a message's record that became durable. */
-interface MessageStep {
-  readonly kind: "put" | "delete" | "dead letter";
-  readonly before: Message;
-  /** undefined when the record is gone. */
-  readonly after: Message | undefined;
-  readonly isCancel: boolean;
-}
-
-/**
- * The change event between two versions of a message. There is none for an extension, a group link,
- * or a change to a staged message: that is reported as enqueued when its transaction commits.
- */
-function messageChange(
-  at: MessageLocator,
-  { kind, before, after, isCancel }: MessageStep,
-  nowMs: number,
-): ChangeDraft | undefined {
-  const { staged, lease: held } = before;
-  if (staged !== undefined) {
-    if (after === undefined || after.staged !== undefined) return undefined;
-    return { ...messageEvent(at, "queue_enqueued", nowMs), txnId: staged.txnId };
-  }
-  if (isCancelled(before)) return undefined;
-  if (isCancel || (after !== undefined && isCancelled(after))) {
-    return { ...messageEvent(at, "queue_settled", nowMs, held), outcome: "cancelled" };
-  }
-  if (kind === "dead letter") return messageEvent(at, "queue_dead", nowMs, held);
-  if (after?.lease !== undefined) {
-    const { lease } = after;
-    if (lease.id === held?.id) return undefined;
-    const expiresAtUnix = toSeconds(after.notVisibleUntilMs);
-    return { ...messageEvent(at, "queue_delivered", nowMs, lease), expiresAtUnix };
-  }
-  let outcome = held === undefined ? "expired" : "ack";
-  if (after !== undefined) {
-    if (held === undefined) return undefined;
-    outcome = after.failureAttempts > before.failureAttempts ? "nack" : "defer";
-  }
-  return { ...messageEvent(at, "queue_settled", nowMs, held), outcome };
-}
-
-export function messageEvent(
-  { namespace, queue, messageId }: MessageLocator,
-  kind: ChangeKind,
-  atUnixMs: number,
-  lease?: MessageLease,
-): ChangeDraft {
-  return { kind, atUnixMs, namespace, queue, messageId, ...leaseEventFields(lease) };
 }

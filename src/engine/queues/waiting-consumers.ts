@@ -1,5 +1,7 @@
 /** The consumers that wait for one queue, first come first served. */
+import type { Delivery } from "../../api/queues.ts";
 import type { Clock, ScheduledCall } from "../ports/clock.ts";
+import { type CheckedDequeue, isPlainConsumer } from "./requests.ts";
 
 /** How long a consumer waits for a message, and the signal that cancels the wait. */
 export interface WaitOptions {
@@ -8,11 +10,27 @@ export interface WaitOptions {
   readonly signal: AbortSignal | undefined;
 }
 
+/** What ends a wait: the id of a candidate, or a delivery that an enqueue is about to write. */
+export type Offer = string | { readonly delivery: Promise<Delivery | undefined> };
+
+/** What a consumer accepts. */
+interface Demand {
+  readonly request: CheckedDequeue;
+  readonly payloadBytesMax: number;
+}
+
+/** A consumer that waits for the write of one enqueue. */
+export interface ReservedConsumer extends Pick<Demand, "request"> {
+  /** Must be called. With undefined, the consumer goes on waiting in its old position. */
+  deliver(delivery: Delivery | undefined): void;
+}
+
 interface Waiter {
+  readonly demand: Demand;
   /** The lowest is served first. A consumer whose candidate was undeliverable keeps its ticket. */
   readonly ticket: number;
-  /** Ends the wait with a candidate, or with undefined on timeout. */
-  serve(messageId: string | undefined): void;
+  /** Ends the wait with an offer, or with undefined on timeout. */
+  serve(offer: Offer | undefined): void;
   fail(error: unknown): void;
 }
 
@@ -38,10 +56,14 @@ export class WaitingConsumers {
   }
 
   /**
-   * Waits for a candidate message; undefined on timeout.
+   * Waits for an offer; undefined on timeout.
    * @throws the reason of an aborted signal, the error given to `failAll`
    */
-  wait(ticket: number, { waitMs, signal }: WaitOptions): Promise<string | undefined> {
+  wait(
+    ticket: number,
+    { waitMs, signal }: WaitOptions,
+    demand: Demand,
+  ): Promise<Offer | undefined> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
       let deadline: ScheduledCall | undefined;
@@ -54,9 +76,10 @@ export class WaitingConsumers {
       };
       const waiter: Waiter = {
         ticket,
-        serve(messageId) {
+        demand,
+        serve(offer) {
           leave();
-          resolve(messageId);
+          resolve(offer);
         },
         fail(error) {
           leave();
@@ -76,6 +99,17 @@ export class WaitingConsumers {
   /** Hands a candidate to the first waiting consumer, which must exist. */
   serve(messageId: string): void {
     this.#waiters[0]?.serve(messageId);
+  }
+
+  /** Reserves the first waiting consumer, if an enqueue can deliver such a payload to it. */
+  reserve(payloadBytes: number): ReservedConsumer | undefined {
+    const [waiter] = this.#waiters;
+    if (waiter === undefined) return undefined;
+    const { request, payloadBytesMax } = waiter.demand;
+    if (!isPlainConsumer(request) || payloadBytes > payloadBytesMax) return undefined;
+    const { promise: delivery, resolve: deliver } = Promise.withResolvers<Delivery | undefined>();
+    waiter.serve({ delivery });
+    return { request, deliver };
   }
 
   failAll(error: () => unknown): void {

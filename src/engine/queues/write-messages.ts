@@ -4,8 +4,10 @@
  */
 
 import { repeatWindowMs } from "../../api/message-batch.ts";
-import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
-import { BatchBuilder, type Decide, put, writesOf } from "../records/decision.ts";
+import type { Publish } from "../ports/engine-ports.ts";
+import { BatchBuilder, type Decide, put, type Write, writesOf } from "../records/decision.ts";
+import type { DeliveryDependencies } from "./deliver.ts";
+import { DirectDelivery } from "./direct-delivery.ts";
 import {
   type BatchEntry,
   type DedupeRecord,
@@ -13,10 +15,9 @@ import {
   isTaken,
 } from "./groups-and-dedupe.ts";
 import type { Message, MessageIds, QueueId } from "./message.ts";
-import { messageEvent, type QueueRecords } from "./queue-records.ts";
+import { deliveryEvent, messageEvent } from "./message-events.ts";
 
-export interface WriteDependencies extends Pick<EnginePorts, "clock"> {
-  readonly records: QueueRecords;
+export interface WriteDependencies extends DeliveryDependencies {
   readonly ids: MessageIds;
   readonly publish: Publish;
 }
@@ -34,58 +35,89 @@ interface Written {
   readonly entries: readonly BatchEntry[];
   /** The record of the idempotency key, if an earlier call has written this batch. */
   readonly earlier?: DedupeRecord;
+  /** By position, the messages that were stored with a lease. */
+  readonly leased?: readonly ReturnType<DirectDelivery["lease"]>[];
 }
 
 /** @throws store errors */
 export async function writeMessages(
   deps: WriteDependencies,
+  target: QueueId,
+  messages: readonly Message[],
+  options: WriteOptions,
+): Promise<Written> {
+  const { records, publish, clock } = deps;
+  const direct = new DirectDelivery(deps, target, messages);
+  let written: Written | undefined;
+  try {
+    const preparing = direct.prepare();
+    if (preparing !== undefined) await preparing;
+    written = await records.change(storing(deps, target, messages, { ...options, direct }));
+  } finally {
+    direct.end(written?.leased?.map((one) => one?.delivery));
+  }
+  if (written.earlier !== undefined) return written;
+  for (const [index, messageId] of written.entries.entries()) {
+    if (typeof messageId !== "string") continue;
+    const leased = written.leased?.[index]?.message;
+    publish(() => messageEvent({ ...target, messageId }, "queue_enqueued", clock.wallMs()));
+    if (leased) publish(() => deliveryEvent({ ...target, messageId }, leased, clock.wallMs()));
+  }
+  return written;
+}
+
+function storing(
+  deps: WriteDependencies,
   { namespace, queue }: QueueId,
   messages: readonly Message[],
-  { ids, batch, check }: WriteOptions,
-): Promise<Written> {
+  { ids, batch, check, direct }: WriteOptions & { readonly direct: DirectDelivery },
+): Decide<Written> {
   const { records } = deps;
   const keyRef = batch && records.batchKey({ namespace, queue }, batch.key);
   const needed = records.readByEnqueue({ namespace, queue }, messages);
   if (keyRef !== undefined) needed.push(keyRef);
   let attempts = 0;
-  const decide: Decide<Written> = (view) => {
+  return (view) => {
     check?.();
     view.readAll(needed);
     const earlier = keyRef && view.read(keyRef);
     if (isTaken(earlier, view.nowMs)) {
       return { kind: "keep", result: { entries: earlier.batch ?? [], earlier } };
     }
-    // Attempts may find different duplicates. With ids of its own for each attempt, a message that
-    // is found after an unknown outcome shows which of them was applied.
-    const own = attempts++ > 0 && messages.length > 1 ? [] : ids;
+    // Attempts may differ in their duplicates and leases. With ids of its own for each attempt, a
+    // message that is found after an unknown outcome shows which of them was applied.
+    const own = attempts++ > 0 && (messages.length > 1 || direct.hasConsumers) ? [] : ids;
     const builder = new BatchBuilder(view);
+    const writes: Write[] = [];
+    const leased: ReturnType<DirectDelivery["lease"]>[] = [];
     const entries = messages.map((message, index): BatchEntry => {
       const at = { namespace, queue, messageId: own[index] ?? deps.ids.next() };
-      const decision = records.enqueue(builder, at, message);
+      const lease = direct.lease(view, at, message, index);
+      const decision = records.enqueue(builder, at, message, lease?.message);
       if (decision.kind === "keep" && decision.result.kind === "duplicate") {
         return decision.result.of;
       }
-      builder.add(writesOf(decision));
+      if (lease !== undefined) leased[index] = lease;
+      // Only groups and dedupe keys can be written twice.
+      for (const write of writesOf(decision)) {
+        if (write.unseen === "new") writes.push(write);
+        else builder.add([write]);
+      }
       return at.messageId;
     });
     const [first] = messages;
     const messageId = entries.find((entry) => typeof entry === "string");
     if (first === undefined || messageId === undefined)
       return { kind: "keep", result: { entries } };
-    if (!batch || !keyRef) return { kind: "write", writes: builder.writes, result: { entries } };
-    const key = {
-      ...dedupeRecordOf({ messageId }, first, first.enqueuedAtMs),
-      untilMs: view.nowMs + repeatWindowMs,
-      correlationId: batch.correlationId,
-      batch: entries,
-    };
-    return { kind: "write", writes: [put(keyRef, key), ...builder.writes], result: { entries } };
+    if (batch && keyRef) {
+      const key = {
+        ...dedupeRecordOf({ messageId }, first, first.enqueuedAtMs),
+        untilMs: view.nowMs + repeatWindowMs,
+        correlationId: batch.correlationId,
+        batch: entries,
+      };
+      writes.unshift(put(keyRef, key));
+    }
+    return { kind: "write", writes: [...writes, ...builder.writes], result: { entries, leased } };
   };
-  const written = await records.change(decide);
-  for (const messageId of written.earlier === undefined ? written.entries : []) {
-    if (typeof messageId !== "string") continue;
-    const at = { namespace, queue, messageId };
-    deps.publish(() => messageEvent(at, "queue_enqueued", deps.clock.wallMs()));
-  }
-  return written;
 }

@@ -1,0 +1,77 @@
+/**
+ * Stores a new message already leased to a consumer that waits for it, which saves the delivery its
+ * own write. Only a message that the consumer would have got next anyway is delivered this way.
+ */
+import type { Delivery } from "../../api/queues.ts";
+import type { View } from "../records/decision.ts";
+import { type DeliveryDependencies, deliverAlong, deliveryOf } from "./deliver.ts";
+import { endMsOf } from "./delivery-window.ts";
+import type { LiveQueue } from "./live-queue.ts";
+import type { Message, MessageLocator, QueueId } from "./message.ts";
+import type { ReservedConsumer } from "./waiting-consumers.ts";
+
+/** The waiting consumers of one enqueue, from before its write until `end`. */
+export class DirectDelivery {
+  readonly #deps: DeliveryDependencies;
+  readonly #target: QueueId;
+  readonly #queue: LiveQueue | undefined;
+  /** Each is reserved for the message at its own position. */
+  readonly #consumers: ReservedConsumer[] = [];
+  readonly #leavesMessages: boolean;
+
+  constructor(deps: DeliveryDependencies, target: QueueId, messages: readonly Message[]) {
+    const queue = deps.directory.peek(target);
+    this.#deps = deps;
+    this.#target = target;
+    this.#queue = queue;
+    if (queue !== undefined && queue.consumers.length > 0) this.#reserve(queue, messages);
+    this.#leavesMessages = this.#consumers.length < messages.length;
+    if (this.#leavesMessages) deps.directory.countEnqueue(target, 1);
+  }
+
+  #reserve(queue: LiveQueue, messages: readonly Message[]): void {
+    const { config } = queue;
+    // The messages of an earlier enqueue come first, even while they are being written.
+    if (config.isRestricted || this.#deps.directory.isEnqueuing(queue.target)) return;
+    if (queue.head() !== undefined) return;
+    // While `prepare` waits, a later enqueue could get ahead in a group or take a dedupe key.
+    if (config.isStale && messages.some(({ group, dedupe }) => group ?? dedupe)) return;
+    const highest = Math.max(...messages.map(({ priority }) => priority));
+    for (const { priority, group, payload, notVisibleUntilMs, enqueuedAtMs } of messages) {
+      const isNext = priority === highest && !group && notVisibleUntilMs <= enqueuedAtMs;
+      if (!isNext || payload.location.kind !== "inline") return;
+      const consumer = queue.consumers.reserve(payload.size);
+      if (consumer === undefined) return;
+      this.#consumers.push(consumer);
+    }
+  }
+
+  get hasConsumers(): boolean {
+    return this.#consumers.length > 0;
+  }
+
+  /** Reads the queue's pause and rate, if another process may have set them. */
+  prepare(): Promise<void> | undefined {
+    const config = this.#queue?.config;
+    return this.hasConsumers && config?.isStale === true ? config.refresh() : undefined;
+  }
+
+  /** The message at `index` with its lease; undefined if it is to be stored as it is. */
+  lease(view: View, at: MessageLocator, message: Message, index: number) {
+    const [queue, request] = [this.#queue, this.#consumers[index]?.request];
+    if (queue === undefined || request === undefined) return undefined;
+    const leased = deliverAlong(this.#deps, view, { queue, request }, { message, etag: "" });
+    return leased && { message: leased.message, delivery: deliveryOf(at, leased, request) };
+  }
+
+  /** Hands out the durable deliveries, by position. The other consumers wait again. */
+  end(deliveries: readonly (Delivery | undefined)[] = []): void {
+    const { directory, clock } = this.#deps;
+    if (this.#leavesMessages) directory.countEnqueue(this.#target, -1);
+    for (const [index, { deliver }] of this.#consumers.entries()) {
+      const delivery = deliveries[index];
+      // A lease may have expired while it was being written.
+      deliver(delivery && endMsOf(delivery) > clock.wallMs() ? delivery : undefined);
+    }
+  }
+}
