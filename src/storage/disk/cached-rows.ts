@@ -3,7 +3,12 @@
  * so the cache is used only inside a transaction, after `validate` has asked SQLite whether they
  * did. Preconditions are never checked against it.
  */
-import type { ApplyResult, StoredObject, WriteBatch } from "../../engine/ports/store.ts";
+import type {
+  ApplyResult,
+  ObjectPage,
+  StoredObject,
+  WriteBatch,
+} from "../../engine/ports/store.ts";
 import type { ReadRows } from "./journal/overlay.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
 
@@ -15,6 +20,9 @@ const entryBytes = 512;
 
 /** Larger records would soon displace all others. */
 const recordBytesMax = 64 * 1024;
+
+/** Longer pages are those of queries and sweeps, which read each record once. */
+const cachedPageMax = 128;
 
 export class CachedRows implements ReadRows {
   readonly rows: SqliteRows;
@@ -47,8 +55,14 @@ export class CachedRows implements ReadRows {
     return names.map((name) => (this.#entries.has(name) ? this.get(name) : missed.next().value));
   }
 
+  /** Remembers the records of a short page: a queue's consumers read them next. */
+  scan(prefix: string, after: string | undefined, limit: number): ObjectPage {
+    const page = this.rows.scan(prefix, after, limit);
+    if (limit <= cachedPageMax) for (const one of page.objects) this.#remember(one.name, one);
+    return page;
+  }
+
   readonly list: ReadRows["list"] = (...page) => this.rows.list(...page);
-  readonly scan: ReadRows["scan"] = (...page) => this.rows.scan(...page);
   readonly changes: ReadRows["changes"] = (...page) => this.rows.changes(...page);
   readonly lastSeq = (): number => this.rows.lastSeq();
 

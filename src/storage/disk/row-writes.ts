@@ -59,6 +59,7 @@ export function knownAbsent(statements: Statements, batch: WriteBatch): (name: s
   if (batch.length < statementRowsMax) return noneKnown;
   let last = "";
   for (const { name, when } of batch) if (when.kind === "absent" && name > last) last = name;
+  if (last === "") return noneKnown;
   const folder = last.slice(0, last.lastIndexOf("/") + 1);
   let first = last;
   for (const { name, when } of batch) {

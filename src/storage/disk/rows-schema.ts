@@ -199,6 +199,8 @@ export function prepareStatements(db: Database.Database, format: Format): Statem
   const all = Object.entries(statementTexts(objects));
   const prepared = all.map(([name, text]) => [name, db.prepare(text)]);
   const statements = Object.fromEntries(prepared) as Statements;
+  // Rows as arrays cost less than objects.
+  for (const name of ["getMany", "scan", "changes"] as const) statements[name].raw();
   statements.seq.pluck();
   statements.dataVersion.pluck();
   const puts: Database.Statement[] = [];

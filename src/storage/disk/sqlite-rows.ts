@@ -153,7 +153,7 @@ export class SqliteRows {
     const found = new Array<StoredObject | undefined>(names.length).fill(undefined);
     if (names.length === 0) return found;
     const rows = this.#call(() => this.#statements.getMany.all(JSON.stringify(names)));
-    for (const { at, bytes, seq } of rows as (ObjectRow & { readonly at: number })[]) {
+    for (const [at, bytes, seq] of rows as [number, Buffer, number][]) {
       found[at] = { bytes, tag: tagOf(seq) };
     }
     return found;
@@ -376,7 +376,7 @@ export class CommitOutcomeUnknown extends Error {
 
 function* objectsOf(rows: Iterable<unknown>): Generator<NamedObject> {
   for (const found of rows) {
-    const { name, bytes, seq } = found as ObjectRow & { readonly name: string };
+    const [name, seq, bytes] = found as [string, number, Buffer];
     yield { name, bytes, tag: tagOf(seq) };
   }
 }

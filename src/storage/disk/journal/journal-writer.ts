@@ -211,7 +211,8 @@ export class JournalWriter {
   #tagOf(name: string, hasNoRow: (name: string) => boolean): VersionTag | undefined {
     const known = this.#pending.get(name) ?? this.overlay.get(name);
     if (known !== undefined) return tagAfter(known);
-    return hasNoRow(name) || this.overlay.isKnownAbsent(name) ? undefined : this.#rows.tagOf(name);
+    const read = hasNoRow(name) ? null : this.overlay.readTag(name);
+    return read === undefined ? this.#rows.tagOf(name) : (read ?? undefined);
   }
 
   async #writeAll(): Promise<void> {

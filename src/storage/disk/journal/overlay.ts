@@ -8,15 +8,16 @@ import {
   type ObjectPage,
   type PageOptions,
   type StoredObject,
+  type VersionTag,
 } from "../../../engine/ports/store.ts";
 import { byBytes, isAfterInBytes } from "../../../platform/bytes/buffers.ts";
-import { BusySet } from "../../../platform/bytes/busy-map.ts";
+import { BusyMap } from "../../../platform/bytes/busy-map.ts";
 import { type JournalEntry, tagOf } from "../../common/entry-frame.ts";
 import { changePage, scanPage, sequenceOf } from "../../common/record-store.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
 
-/** Names that are remembered as absent; most are written within a moment, or never. */
-const absentNamesMax = 1024;
+/** Rows whose tags are remembered after a read; most are written within a moment, or never. */
+const readTagsMax = 1024;
 
 /**
  * The writes that only the journal has: the newest one of each name, until its segment is
@@ -26,7 +27,7 @@ export class Overlay {
   readonly #entries = new Map<string, JournalEntry>();
   /** The entries under `changesPrefix`. */
   readonly #tracked = new Map<string, JournalEntry>();
-  readonly #absent = new BusySet<string>();
+  readonly #readTags = new BusyMap<string, VersionTag | null>();
   #lastSeq: number;
 
   /** @param lastSeq the last sequence that SQLite has */
@@ -43,22 +44,21 @@ export class Overlay {
     return this.#entries.get(name);
   }
 
-  /**
-   * Remembers that a name does not exist, which saves the write that creates it a second lookup.
-   */
-  noteAbsent(name: string): void {
-    if (this.#absent.size >= absentNamesMax) this.#absent.clear();
-    this.#absent.add(name);
+  /** Remembers what a read has found in SQLite, which saves the next write a second lookup. */
+  noteRead(name: string, row: StoredObject | undefined): void {
+    if (this.#readTags.size >= readTagsMax) this.#readTags.clear();
+    this.#readTags.set(name, row?.tag ?? null);
   }
 
-  isKnownAbsent(name: string): boolean {
-    return this.#absent.has(name);
+  /** The tag of a row that was read and not written since; null if it is absent. */
+  readTag(name: string): VersionTag | null | undefined {
+    return this.#readTags.get(name);
   }
 
   /** Entries come in the order of their sequences. */
   add(entry: JournalEntry): void {
     this.#lastSeq = entry.seq;
-    this.#absent.delete(entry.name);
+    this.#readTags.delete(entry.name);
     this.#entries.set(entry.name, entry);
     if (entry.name.startsWith(changesPrefix)) this.#tracked.set(entry.name, entry);
   }
@@ -135,14 +135,14 @@ export class OverlaidRows {
     const overlaid = this.#overlay.get(name);
     if (overlaid !== undefined) return objectOf(overlaid);
     const row = this.#rows.get(name);
-    if (row === undefined) this.#overlay.noteAbsent(name);
+    this.#overlay.noteRead(name, row);
     return row;
   }
 
   getMany(names: readonly string[]): readonly (StoredObject | undefined)[] {
-    const fromRows = this.#rows.getMany(
-      names.filter((name) => this.#overlay.get(name) === undefined),
-    );
+    const inRows = names.filter((name) => this.#overlay.get(name) === undefined);
+    const fromRows = this.#rows.getMany(inRows);
+    for (const [at, name] of inRows.entries()) this.#overlay.noteRead(name, fromRows[at]);
     if (fromRows.length === names.length) return fromRows;
     const rest = fromRows.values();
     return names.map((name) => {
