@@ -18,12 +18,8 @@ import { deliverAlong, deliveryOf } from "./deliver.ts";
 import { type DeliveryWindow, endMsOf } from "./delivery-window.ts";
 import { type ConsumerDependencies, tryCandidate, untouched } from "./dequeue.ts";
 import type { LiveQueue } from "./live-queue.ts";
-import {
-  describeMessage,
-  type MessageLocator,
-  type QueueId,
-  type StoredMessage,
-} from "./message.ts";
+import { describeMessage, type MessageLocator, type QueueId } from "./message.ts";
+import type { MessageRead } from "./queue-records.ts";
 import { type CheckedDequeue, checkBatchAck, checkQueue, type DeliveryClaim } from "./requests.ts";
 import { ack } from "./transitions.ts";
 
@@ -134,27 +130,28 @@ class AckWriter {
 
   async #write(claims: readonly DeliveryClaim[], candidates: readonly Candidate[]): Promise<void> {
     const [deps, queue] = [this.#deps, this.#queue];
-    const all = [...claims, ...candidates];
+    const readAll = deps.records.readerOf([...claims, ...candidates]);
     const deliveries = await deps.records
       .change((view) => {
-        const read = unlessDamaged(() => deps.records.readAllIn(view, all));
+        const read = unlessDamaged(() => readAll(view));
         // A damaged candidate must not fail the acks.
         const seen = "value" in read ? read.value : deps.records.readAllIn(view, claims);
         const writes: Write[] = [];
         for (const [at, claim] of claims.entries()) {
-          writes.push(...this.#ackWrites(view, claim, seen[at]?.current));
+          writes.push(...this.#ackWrites(view, claim, seen[at] as MessageRead));
         }
         const result = candidates.map((at, index) => {
-          const current = seen[claims.length + index]?.current;
+          const found = seen[claims.length + index];
+          const current = found?.current;
           const leased = deliverAlong(
             deps,
             view,
             { queue, request: at.recipient.request },
             current,
           );
-          if (leased === undefined) return undefined;
+          if (found === undefined || leased === undefined) return undefined;
           const decision = { kind: "put", next: leased.message, result: undefined } as const;
-          writes.push(...writesOf(deps.records.toWrites(view, { at, current }, decision)));
+          writes.push(...writesOf(deps.records.toWrites(view, found, decision)));
           return deliveryOf(at, leased, at.recipient.request);
         });
         return { kind: "write", writes, result };
@@ -171,14 +168,14 @@ class AckWriter {
     await Promise.all(others);
   }
 
-  #ackWrites(view: View, claim: DeliveryClaim, current: StoredMessage | undefined) {
+  #ackWrites(view: View, claim: DeliveryClaim, seen: MessageRead) {
     try {
-      const decision = ack(current, { claim, stateEtag: "" }, view.nowMs);
+      const decision = ack(seen.current, { claim, stateEtag: "" }, view.nowMs);
       if (decision.kind === "keep") {
         const detail = `${describeMessage(claim)} is in a transaction, and needs an ack of its own`;
         throw failure("invalid_body", detail);
       }
-      return writesOf(this.#deps.records.toWrites(view, { at: claim, current }, decision));
+      return writesOf(this.#deps.records.toWrites(view, seen, decision));
     } catch (error) {
       // The status 404 tells a client that the server does not know this call.
       if (!(error instanceof LockdApiError) || error.code !== "not_found") throw error;

@@ -28,15 +28,18 @@ export async function enqueueMany(
   const target = checkQueue(request, deps.defaultNamespace);
   const { messages: given } = request;
   if (given === undefined) throw failure("missing_fields", "missing: messages");
-  if (given.reduce((sum, one) => sum + recordsOf(one), 0) > batchRecordsMax) {
+  const records = given.reduce((sum, one) => sum + recordsOf(one), 0);
+  if (records > batchRecordsMax) {
     const limit = `${batchRecordsMax} messages, groups and dedupe keys together`;
     throw failure("invalid_body", `a batch may have at most ${limit}`);
   }
+  // A cached message needs a copy of its payload, which does not pay in a queue without consumers.
+  const isBacklog = records === given.length && deps.directory.peek(target)?.isIdle !== false;
+  const isUncached = isBacklog || !deps.store.capabilities.exclusive;
   const messagesOf = (callId: string, nowMs: number) =>
     given.map((one, index) => {
       const checked = checkMessage(target, one, index);
-      // Only the sole writer of a store keeps messages in memory, and so needs a copy.
-      const bytes = deps.store.capabilities.exclusive ? ownedBytes([one.payload]) : one.payload;
+      const bytes = isUncached ? one.payload : ownedBytes([one.payload]);
       const location = { kind: "inline", bytes } as const;
       const correlationId = correlationOf(one.correlationId, () => callId);
       const payload = { size: bytes.length, contentType: checked.contentType, location };
@@ -48,6 +51,7 @@ export async function enqueueMany(
   const key = present(request.idempotencyKey);
   const { entries, earlier } = await writeMessages(deps, target, messages, {
     ids: messages.map(() => deps.ids.next()),
+    isUncached,
     batch: key === "" ? undefined : { key, correlationId },
     // A server that was stalled may find the key expired, although a retry has stored the batch.
     check() {

@@ -120,12 +120,13 @@ export class LiveQueue {
   changed(messageId: string, message: Message | undefined): void {
     if (message?.staged !== undefined) return;
     this.#touched?.add(messageId);
-    this.known.advance(this.#ports.clock.wallMs());
+    const nowMs = this.#ports.clock.wallMs();
+    this.known.advance(nowMs);
     if (message === undefined) this.known.remove(messageId);
     else this.known.set(messageId, scheduleOf(message), this.#scanNumber);
     this.windows.changed(messageId, message);
     this.#notify();
-    this.serve();
+    this.serve(nowMs);
   }
 
   /** Called when another process may have written. */
@@ -180,13 +181,13 @@ export class LiveQueue {
   }
 
   /** Hands candidates to waiting consumers and re-arms the timer. */
-  serve(): void {
+  serve(nowMs?: number): void {
     while (this.consumers.length > 0) {
       const candidate = this.next();
       if (candidate === undefined) break;
       this.consumers.serve(candidate);
     }
-    this.#arm();
+    this.#arm(nowMs);
   }
 
   /** Keeps the queue in memory and up to date until the returned function is called. */
@@ -255,7 +256,7 @@ export class LiveQueue {
           after === undefined && this.config.refresh(),
         ]);
         this.known.advance(clock.wallMs());
-        for (const { name, bytes } of objects) this.#seen(name, bytes);
+        for (const { name, bytes } of objects) this.#seen(name, prefix, bytes);
         after = objects.at(-1)?.name ?? after;
         this.#sawEnd = !more;
         // Only a sole writer loads the whole queue; others stop at one page of ready messages.
@@ -272,8 +273,8 @@ export class LiveQueue {
     this.serve();
   }
 
-  #seen(name: string, bytes: Uint8Array): void {
-    const messageId = name.slice(nameOf(messagePrefix, this.target).length);
+  #seen(name: string, prefix: string, bytes: Uint8Array): void {
+    const messageId = name.slice(prefix.length);
     if (!isMessageId(messageId)) return;
     if (this.#touched?.has(messageId) === true || this.known.isReserved(messageId)) {
       this.known.markSeen(messageId, this.#scanNumber);
@@ -333,14 +334,14 @@ export class LiveQueue {
   }
 
   /** Sets the timer for the next due message or poll, only while a consumer or watcher waits. */
-  #arm(): void {
+  #arm(knownMs?: number): void {
     if (this.#closed || !this.#isWatched()) {
       this.#timer?.cancel();
       this.#timer = undefined;
       return;
     }
     const { clock } = this.#ports;
-    const nowMs = clock.wallMs();
+    const nowMs = knownMs ?? clock.wallMs();
     if (!this.isComplete && this.#pollAt <= nowMs) this.#pollAt = nowMs + this.#pollMs();
     // No advance here: a message that fell due since the last one would be ready, yet not served.
     const dueMs = this.known.nextChangeMs() ?? Number.POSITIVE_INFINITY;

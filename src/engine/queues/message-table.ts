@@ -38,8 +38,9 @@ export class MessageTable {
   #ids = new Uint32Array(firstCapacity * wordsPerId);
   /** Scratch buffer for `idOf`; the dashes are never overwritten. */
   readonly #text = Buffer.from("00000000-0000-0000-0000-000000000000", "latin1");
-  /** The words of the id being looked for. */
+  /** The words of the id that was used last: the next lookup is often for the same. */
   readonly #probe = new Uint32Array(wordsPerId);
+  #probeId = "";
   /** Open addressing: row, or `empty`. At most half full. */
   #table = new Int32Array(firstCapacity * 2).fill(empty);
   #freed: number[] = [];
@@ -57,7 +58,7 @@ export class MessageTable {
 
   /** The row of an id, or -1, which reads as undefined in every array. */
   find(id: string): number {
-    const words = wordsOf(id, this.#probe);
+    const words = this.#parse(id);
     const mask = this.#table.length - 1;
     for (let at = hashOf(words) & mask; ; at = (at + 1) & mask) {
       const row = this.#table[at] ?? empty;
@@ -69,7 +70,7 @@ export class MessageTable {
   add(id: string): number {
     const row = this.#freed.pop() ?? this.#used++;
     if (row >= this.due.length) this.#grow();
-    const words = wordsOf(id, this.#probe);
+    const words = this.#parse(id);
     this.#ids.set(words, row * wordsPerId);
     this.#count += 1;
     if (this.#count * 2 > this.#table.length) this.#rehash();
@@ -79,13 +80,13 @@ export class MessageTable {
 
   remove(row: number): void {
     const mask = this.#table.length - 1;
-    let hole = hashOf(this.#words(row)) & mask;
+    let hole = hashOf(this.#ids, row * wordsPerId) & mask;
     while (this.#table[hole] !== row) hole = (hole + 1) & mask;
     // Backward-shift deletion: move up the entries whose probe sequence crosses the hole.
     for (let at = (hole + 1) & mask; ; at = (at + 1) & mask) {
       const other = this.#table[at] ?? empty;
       if (other === empty) break;
-      const home = hashOf(this.#words(other)) & mask;
+      const home = hashOf(this.#ids, other * wordsPerId) & mask;
       if (((at - home) & mask) >= ((at - hole) & mask)) {
         this.#table[hole] = other;
         hole = at;
@@ -99,7 +100,9 @@ export class MessageTable {
 
   idOf(row: number): string {
     let at = 0;
-    for (const word of this.#words(row)) {
+    for (let index = 0; index < wordsPerId; index += 1) {
+      const word = this.#ids[row * wordsPerId + index] ?? 0;
+      this.#probe[index] = word;
       for (let shift = 28; shift >= 0; shift -= 4) {
         if (this.#text[at] === dash) at += 1;
         const digit = (word >>> shift) & 0xf;
@@ -107,7 +110,8 @@ export class MessageTable {
         at += 1;
       }
     }
-    return this.#text.toString("latin1");
+    this.#probeId = this.#text.toString("latin1");
+    return this.#probeId;
   }
 
   /** True when the id of `one` comes before that of `other` in byte order. */
@@ -118,6 +122,12 @@ export class MessageTable {
       if (left !== right) return left < right;
     }
     return false;
+  }
+
+  #parse(id: string): Uint32Array {
+    if (id !== this.#probeId) wordsOf(id, this.#probe);
+    this.#probeId = id;
+    return this.#probe;
   }
 
   #words(row: number): Uint32Array {
@@ -258,10 +268,10 @@ function wordsOf(id: string, words: Uint32Array): Uint32Array {
   return words;
 }
 
-function hashOf(words: Uint32Array): number {
-  let hash = words[3] ?? 0;
-  hash = Math.imul(hash ^ (words[2] ?? 0), 0x9e3779b1);
-  hash = Math.imul(hash ^ (words[1] ?? 0), 0x85ebca6b);
-  hash = Math.imul(hash ^ (words[0] ?? 0), 0xc2b2ae35);
+function hashOf(words: Uint32Array, at = 0): number {
+  let hash = words[at + 3] ?? 0;
+  hash = Math.imul(hash ^ (words[at + 2] ?? 0), 0x9e3779b1);
+  hash = Math.imul(hash ^ (words[at + 1] ?? 0), 0x85ebca6b);
+  hash = Math.imul(hash ^ (words[at] ?? 0), 0xc2b2ae35);
   return (hash ^ (hash >>> 15)) >>> 0;
 }

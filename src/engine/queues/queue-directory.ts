@@ -20,6 +20,8 @@ export class QueueDirectory {
   readonly #ports: LiveQueuePorts;
   /** Least recently used first, so that the first idle one is the one to evict. */
   readonly #queues = new Map<string, LiveQueue>();
+  /** The queue that was opened last, which a batch looks up for each of its messages. */
+  #last: LiveQueue | undefined;
   /** When each of this process's deliveries expires, by message id. */
   readonly #held = new Map<string, number>();
   /** For each queue, the enqueues being written whose messages no consumer is reserved for. */
@@ -68,6 +70,10 @@ export class QueueDirectory {
   }
 
   peek(target: QueueId): LiveQueue | undefined {
+    const last = this.#last;
+    if (last?.target.queue === target.queue && last.target.namespace === target.namespace) {
+      return last;
+    }
     return this.#queues.get(keyOf(target));
   }
 
@@ -110,6 +116,7 @@ export class QueueDirectory {
     const queue = known ?? new LiveQueue(target, this.#ports);
     this.#queues.delete(key);
     this.#queues.set(key, queue);
+    this.#last = queue;
     return queue;
   }
 

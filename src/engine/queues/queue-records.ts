@@ -12,7 +12,6 @@ import type { Transition } from "../keys/transition.ts";
 import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
 import {
   also,
-  create,
   type Decision,
   overwrite,
   put,
@@ -61,6 +60,7 @@ const cachedBytesMax = 16 * 1024 * 1024;
 
 export interface MessageRead {
   readonly at: MessageLocator;
+  readonly ref: Ref<StoredMessage>;
   readonly current: StoredMessage | undefined;
 }
 
@@ -109,13 +109,23 @@ export class QueueRecords {
   }
 
   readIn(view: View, at: MessageLocator): MessageRead {
-    return { at, current: view.read(this.#message(at)) };
+    const ref = this.#message(at);
+    return { at, ref, current: view.read(ref) };
   }
 
   /** As `readIn`, with one read of the store for all of them. */
   readAllIn(view: View, messages: readonly MessageLocator[]): readonly MessageRead[] {
-    const found = view.readAll(messages.map((at) => this.#message(at)));
-    return messages.map((at, index) => ({ at, current: found[index] }));
+    return this.readerOf(messages)(view);
+  }
+
+  /** `readAllIn` for a change that runs several times: the names are built once. */
+  readerOf(messages: readonly MessageLocator[]): (view: View) => readonly MessageRead[] {
+    const wanted = messages.map((at) => ({ at, ref: this.#message(at) }));
+    const refs = wanted.map(({ ref }) => ref);
+    return (view) => {
+      const found = view.readAll(refs);
+      return wanted.map(({ at, ref }, index) => ({ at, ref, current: found[index] }));
+    };
   }
 
   /** @throws the error of a refusal, cas_mismatch, store errors */
@@ -160,12 +170,11 @@ export class QueueRecords {
   /** Turns the effect of a message's transition into writes. */
   toWrites<Result>(
     view: View,
-    { at, current }: MessageRead,
+    { at, ref, current }: MessageRead,
     decision: MessageDecision<Result>,
   ): Decision<Result> {
     if (decision.kind === "keep") return decision;
     const { result } = decision;
-    const ref = this.#message(at);
     const before = current?.message;
     const etag = view.writeId;
     const done = (): void => this.#written(at, before, decision);
@@ -235,12 +244,15 @@ export class QueueRecords {
   }
 
   /** The write that creates a message, without group or dedupe records. */
-  created(view: View, at: MessageLocator, message: Message): Write {
-    const write = create(this.#message(at), { message, etag: view.writeId });
-    return this.#reloadIfUnknown(at, {
-      ...write,
+  created(view: View, at: MessageLocator, message: Message, isUncached = false): Write {
+    return {
+      ref: this.#message(at),
+      next: { message, etag: view.writeId },
+      unseen: "new",
+      isUncached,
       done: () => this.#directory.changed(at, message),
-    });
+      unsure: () => this.#directory.peek(at)?.markIncomplete(),
+    };
   }
 
   /**

@@ -27,6 +27,8 @@ interface WriteOptions {
   readonly ids: readonly string[];
   /** The idempotency key of a batch, and the correlation id of its call. */
   readonly batch?: { readonly key: string; readonly correlationId: string } | undefined;
+  /** For messages without groups and dedupe keys: see `Write`. */
+  readonly isUncached?: boolean;
   /** Runs before each attempt, and may throw. */
   readonly check?: () => void;
 }
@@ -70,11 +72,12 @@ function storing(
   deps: WriteDependencies,
   { namespace, queue }: QueueId,
   messages: readonly Message[],
-  { ids, batch, check, direct }: WriteOptions & { readonly direct: DirectDelivery },
+  { ids, batch, check, direct, isUncached }: WriteOptions & { readonly direct: DirectDelivery },
 ): Decide<Written> {
   const { records } = deps;
   const keyRef = batch && records.batchKey({ namespace, queue }, batch.key);
   const needed = records.readByEnqueue({ namespace, queue }, messages);
+  const isPlain = needed.length === 0;
   if (keyRef !== undefined) needed.push(keyRef);
   let attempts = 0;
   return (view) => {
@@ -93,16 +96,16 @@ function storing(
     const entries = messages.map((message, index): BatchEntry => {
       const at = { namespace, queue, messageId: own[index] ?? deps.ids.next() };
       const lease = direct.lease(view, at, message, index);
-      const decision = records.enqueue(builder, at, message, lease?.message);
-      if (decision.kind === "keep" && decision.result.kind === "duplicate") {
-        return decision.result.of;
+      if (isPlain) {
+        writes.push(records.created(view, at, lease?.message ?? message, isUncached));
+      } else {
+        const decision = records.enqueue(builder, at, message, lease?.message);
+        if (decision.kind === "keep" && decision.result.kind === "duplicate") {
+          return decision.result.of;
+        }
+        builder.add(writesOf(decision));
       }
       if (lease !== undefined) leased[index] = lease;
-      // Only groups and dedupe keys can be written twice.
-      for (const write of writesOf(decision)) {
-        if (write.unseen === "new") writes.push(write);
-        else builder.add([write]);
-      }
       return at.messageId;
     });
     const [first] = messages;

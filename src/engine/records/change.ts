@@ -32,7 +32,7 @@ import { engineErrorOf } from "../store-failure.ts";
 import { BatchTooLarge, type Decide, type Decision, type View, type Write } from "./decision.ts";
 import {
   backOff,
-  type CacheEntry,
+  CacheEntry,
   type Ref,
   readAttemptsMax,
   readRecord,
@@ -137,7 +137,7 @@ export class Change<Result> implements View {
       for (const write of writes) {
         const { ref, unseen } = write;
         // A new record is not locked: others may find it before this write is acknowledged.
-        const entry = unseen === "new" ? ref.kind.entry(ref.name) : this.#lock(ref);
+        const entry = unseen === "new" ? newEntry(write) : this.#lock(ref);
         if (unseen === undefined && !entry.loaded && !entry.isGuess) throw notYet;
         entries.push(entry);
         steps.push(this.#step(write, entry));
@@ -340,6 +340,10 @@ function isWithinBounds(steps: readonly BatchStep[]): boolean {
   return (
     steps.length <= batchStepsMax && bytes <= (steps.length > 1 ? batchBytesMax : recordBytesMax)
   );
+}
+
+function newEntry({ ref: { kind, name }, isUncached }: Write): CacheEntry<unknown> {
+  return isUncached === true ? new CacheEntry(kind, name) : kind.entry(name);
 }
 
 function hasResult({ decision }: Attempt<unknown>): boolean {
