@@ -29,6 +29,7 @@ export class GatheredAcks {
     this.#client = client;
     this.#stopped = stopped;
     this.#gatherer = new Gatherer(client.options.clock, (group) => {
+      client.shared.gatheredEnqueues.preceding.delete(this.#gatherer);
       for (const members of Map.groupBy(group, ({ request }) => request.endpoint).values()) {
         while (members.length > 0) void this.#send(members.splice(0, ackBatchMax));
       }
@@ -44,7 +45,11 @@ export class GatheredAcks {
   }
 
   /** Resolves with the next delivery of the message's subscription, if any. */
-  readonly ack = (message: Message): Promise<Delivery | undefined> => this.#gatherer.add(message);
+  readonly ack = (message: Message): Promise<Delivery | undefined> => {
+    // The server then knows that these workers are free when it stores this turn's messages.
+    this.#client.shared.gatheredEnqueues.preceding.add(this.#gatherer);
+    return this.#gatherer.add(message);
+  };
 
   async #send(members: readonly Member[]): Promise<void> {
     const { clock, closeTimeoutMs: timeoutMs } = this.#client.options;
@@ -55,7 +60,12 @@ export class GatheredAcks {
       for (const { index, delivery } of await untilAborted(response, limit.signal)) {
         deliveries[index] = delivery;
       }
-      for (const [at, { resolve }] of members.entries()) resolve(deliveries[at]);
+      const isRemote = members[0]?.request.endpoint !== "";
+      for (const [at, { resolve }] of members.entries()) {
+        // The first half's acks leave early, so that the server works while the second half does.
+        if (isRemote && at === ackBatchMax / 2) await this.#gatherer.afterNextGroup();
+        resolve(deliveries[at]);
+      }
     } catch (error) {
       if (error instanceof LockdApiError && error.status === 404) {
         this.#unsupportedUntilMs = clock.monotonicMs() + unsupportedMs;

@@ -12,6 +12,8 @@ export interface Gathered<Request, Result> {
 }
 
 export class Gatherer<Request, Result> {
+  /** Gatherers whose groups are served just before a group of this one. */
+  readonly preceding = new Set<{ flush(): void }>();
   readonly #clock: ClientClock;
   readonly #serve: (group: readonly Gathered<Request, Result>[]) => void;
   #group: Gathered<Request, Result>[] = [];
@@ -28,11 +30,22 @@ export class Gatherer<Request, Result> {
 
   /** Also for a member that an earlier group has left unsettled. */
   join(member: Gathered<Request, Result>): void {
-    if (this.#group.push(member) > 1) return;
-    // A manual clock lets only a few turns pass before it advances.
-    if (this.#clock.isManual === true) void Promise.resolve().then(this.flush);
-    else nextTurn(this.flush);
+    if (this.#group.push(member) === 1) this.#atEndOfTurn(this.flush);
   }
 
-  readonly flush = (): void => this.#serve(this.#group.splice(0));
+  /** Resolves when the requests that are made in the rest of this turn have been served. */
+  afterNextGroup(): Promise<void> {
+    return new Promise((resolve) => this.#atEndOfTurn(() => this.#atEndOfTurn(resolve)));
+  }
+
+  #atEndOfTurn(run: () => void): void {
+    // A manual clock lets only a few turns pass before it advances.
+    if (this.#clock.isManual === true) void Promise.resolve().then(run);
+    else nextTurn(run);
+  }
+
+  readonly flush = (): void => {
+    for (const other of this.preceding) other.flush();
+    this.#serve(this.#group.splice(0));
+  };
 }

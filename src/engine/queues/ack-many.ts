@@ -22,6 +22,7 @@ import { describeMessage, type MessageLocator, type QueueId } from "./message.ts
 import type { MessageRead } from "./queue-records.ts";
 import { type CheckedDequeue, checkBatchAck, checkQueue, type DeliveryClaim } from "./requests.ts";
 import { ack } from "./transitions.ts";
+import type { Offer } from "./waiting-consumers.ts";
 
 /** A subscription that gets its next message in the response. */
 interface Recipient {
@@ -54,22 +55,32 @@ export async function ackMany(
         recipients.push({ index, window, request: subscribed, delivery: undefined });
       }
     }
-    const next: AckManyResult["next"][number][] = [];
+    let next: AckManyResult["next"] = [];
     try {
       await new AckWriter(deps, queue).run(claims, recipients);
+      if (call.signal?.aborted !== true) next = deliveriesOf(recipients, deps.clock.wallMs());
+      return { next };
     } finally {
-      const nowMs = deps.clock.wallMs();
-      for (const { index, window, delivery } of recipients) {
-        // A lease may have expired while it was being written.
-        const held = delivery && endMsOf(delivery) > nowMs ? delivery : undefined;
-        window.endReservation(held);
-        if (held !== undefined) next.push({ index, delivery: held });
+      for (const { window, delivery } of recipients) {
+        window.endReservation(next.length > 0 ? delivery : undefined);
       }
+      const unsent = next.length > 0 ? [] : deliveriesOf(recipients, deps.clock.wallMs());
+      await Promise.allSettled(unsent.map(({ delivery }) => deps.records.giveBack(delivery)));
     }
-    if (next.length === 0 || call.signal?.aborted !== true) return { next };
-    await Promise.allSettled(next.map(({ delivery }) => deps.records.giveBack(delivery)));
-    return { next: [] };
   });
+}
+
+/** Leaves out a delivery whose lease expired while it was being written. */
+function deliveriesOf(recipients: readonly Recipient[], nowMs: number): AckManyResult["next"] {
+  const next = [];
+  for (const { index, delivery } of recipients) {
+    if (delivery !== undefined && endMsOf(delivery) > nowMs) next.push({ index, delivery });
+  }
+  return next;
+}
+
+function isWaiting({ delivery, window }: Recipient): boolean {
+  return delivery === undefined && !window.isClosed;
 }
 
 function checkClaims(target: QueueId, { messages }: AckBatch): readonly DeliveryClaim[] {
@@ -97,14 +108,44 @@ class AckWriter {
     const { config, known } = this.#queue;
     if (recipients.length > 0 && config.isStale) await config.refresh();
     // An ack in a group frees the group's next message, which may be the first in the queue.
-    const early = recipients.filter(({ index }) => !known.hasGroup(claims[index]?.messageId ?? ""));
-    await this.#write(claims, this.#take(early));
-    const late = this.#take(recipients.filter(({ delivery }) => delivery === undefined));
+    const early = recipients
+      .filter(isWaiting)
+      .filter(({ index }) => !known.hasGroup(claims[index]?.messageId ?? ""));
+    const candidates = this.#take(early);
+    const endWait = this.#waitForEnqueues(early.slice(candidates.length));
+    await this.#write(claims, candidates).finally(endWait);
+    const late = this.#take(recipients.filter(isWaiting));
     if (late.length === 0) return;
     // The acks stand, whatever becomes of these deliveries.
     await this.#write([], late).catch((error: unknown) => {
       if (!(error instanceof LockdError)) throw error;
     });
+  }
+
+  /**
+   * In an empty queue, the recipients wait like other consumers while the acks are written, so that
+   * an enqueue can deliver to them in its own write. @returns a function that ends the wait
+   */
+  #waitForEnqueues(idle: readonly Recipient[]): () => Promise<void> {
+    const queue = this.#queue;
+    if (idle.length === 0 || queue.head() !== undefined) return async () => {};
+    const payloadBytesMax = this.#bytesLeft / idle.length;
+    const offers = new Map<Recipient, Offer | undefined>();
+    const leaves = idle.map((recipient) => {
+      const demand = { request: recipient.request, payloadBytesMax };
+      return queue.consumers.join(demand, (offer) => offers.set(recipient, offer));
+    });
+    return async () => {
+      for (const leave of leaves) leave();
+      // Candidates return to the queue, whose first ones are taken next.
+      for (const offer of offers.values()) {
+        if (typeof offer === "string") queue.setAside(offer, untouched);
+      }
+      for (const [recipient, offer] of offers) {
+        if (typeof offer === "object") recipient.delivery = await offer.delivery;
+        this.#bytesLeft -= recipient.delivery?.payloadBytes ?? 0;
+      }
+    };
   }
 
   /** Takes a candidate for each recipient, up to the first one that the response cannot carry. */
@@ -113,7 +154,6 @@ class AckWriter {
     const { namespace, queue: name } = queue.target;
     const candidates: Candidate[] = [];
     for (const recipient of recipients) {
-      if (recipient.window.isClosed) continue;
       const messageId = queue.next();
       if (messageId === undefined) break;
       const bytes = queue.known.payloadBytes(messageId);

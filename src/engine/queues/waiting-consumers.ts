@@ -70,8 +70,7 @@ export class WaitingConsumers {
       const leave = (): void => {
         deadline?.cancel();
         signal?.removeEventListener("abort", onAbort);
-        const at = this.#waiters.indexOf(waiter);
-        if (at !== -1) this.#waiters.splice(at, 1);
+        this.#remove(waiter);
         this.#onLeave();
       };
       const waiter: Waiter = {
@@ -91,9 +90,33 @@ export class WaitingConsumers {
       if (waitMs !== undefined) {
         deadline = this.#clock.schedule(waitMs, () => waiter.serve(undefined));
       }
-      const behind = this.#waiters.findIndex((other) => other.ticket > ticket);
-      this.#waiters.splice(behind === -1 ? this.#waiters.length : behind, 0, waiter);
+      this.#insert(waiter);
     });
+  }
+
+  /**
+   * Lets a consumer wait without a timer or a signal, until it is served or the returned function
+   * is called. It is for short waits: the queue's timer does not learn of it.
+   */
+  join(demand: Demand, served: (offer: Offer | undefined) => void): () => void {
+    const leave = (): void => this.#remove(waiter);
+    const serve = (offer: Offer | undefined): void => {
+      leave();
+      served(offer);
+    };
+    const waiter: Waiter = { ticket: this.ticket(), demand, serve, fail: leave };
+    this.#insert(waiter);
+    return leave;
+  }
+
+  #insert(waiter: Waiter): void {
+    const ahead = this.#waiters.findLastIndex(({ ticket }) => ticket <= waiter.ticket);
+    this.#waiters.splice(ahead + 1, 0, waiter);
+  }
+
+  #remove(waiter: Waiter): void {
+    const at = this.#waiters.indexOf(waiter);
+    if (at !== -1) this.#waiters.splice(at, 1);
   }
 
   /** Hands a candidate to the first waiting consumer, which must exist. */
