@@ -160,6 +160,11 @@ export function printJson(value: unknown): string {
     : text;
 }
 
+/** `JSON.stringify` for a short text, which mostly needs no escapes: looking for them is faster. */
+export function jsonString(text: string): string {
+  return /^[ !#-[\]-~]*$/.test(text) ? `"${text}"` : JSON.stringify(text);
+}
+
 function holdsText(value: unknown, depth: number): boolean {
   if (typeof value !== "object" || value === null) return false;
   if (value instanceof JsonText) return true;

@@ -44,17 +44,18 @@ export async function withinGrace<T>(
   signal: AbortSignal,
   graceMs: number,
 ): Promise<T | undefined> {
-  const late = Promise.withResolvers<undefined>();
+  const first = Promise.withResolvers<T | undefined>();
   let grace: AbortController | undefined;
   const begin = (): void => {
     grace = new AbortController();
-    const over = (): void => late.resolve(undefined);
+    const over = (): void => first.resolve(undefined);
     pause(clock, graceMs, grace.signal).then(over, over);
   };
   if (signal.aborted) begin();
   else signal.addEventListener("abort", begin, { once: true });
   try {
-    return await Promise.race([work, late.promise]);
+    work.then(first.resolve, first.reject);
+    return await first.promise;
   } finally {
     grace?.abort();
     signal.removeEventListener("abort", begin);

@@ -1,4 +1,5 @@
 /** `startConsumers` and `runConsumers`: subscriptions with handlers, restarted after failures. */
+import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { anySignal, callOptions } from "../call-options.ts";
 import type { Call } from "../call-types.ts";
@@ -58,11 +59,18 @@ function startGroup(
 ): ConsumerGroup {
   const { signal } = callOptions(o);
   const abort = new AbortController();
+  // Each message adds a listener, which is slow on a shared signal and on one of `AbortSignal.any`.
+  setMaxListeners(0, abort.signal);
+  const workerSignal = (): AbortSignal => {
+    const own = new AbortController();
+    abort.signal.addEventListener("abort", () => own.abort(abort.signal.reason));
+    return own.signal;
+  };
   const consumers = checkConfigs(configs).flatMap((config) => {
     const acks = new GatheredAcks(inside, abort.signal);
     return Array.from(
       { length: config.workers ?? 1 },
-      () => new ConfiguredConsumer(inside, config, abort.signal, acks),
+      () => new ConfiguredConsumer(inside, config, workerSignal(), acks),
     );
   });
   const halt = (): void => abort.abort(signal?.reason ?? new Error("consumers stopped"));
@@ -173,8 +181,7 @@ class ConfiguredConsumer {
     this.#acks = acks;
     this.#client = client;
     this.#config = config;
-    // A signal of its own, because adding a listener gets slower with each one that a signal has.
-    this.#signal = AbortSignal.any([signal]);
+    this.#signal = signal;
     this.#policy = restartPolicy(config.restart);
     const { namespace, withState, limitMs } = config;
     const owner = config.subscribe?.owner ?? this.#owner();

@@ -188,13 +188,9 @@ export class Message implements QueueMessage {
     });
   }
 
-  /** As `ack`, but `send` makes the call. Undefined if the message was acked already. */
-  async ackThrough<Result>(send: (message: Message) => Promise<Result>) {
-    let result: Result | undefined;
-    await this.#settle("ack", undefined, async () => {
-      result = await send(this);
-    });
-    return result;
+  /** As `ack` once the extender has stopped, but `send` makes the call. */
+  ackThrough<Result>(send: (message: Message) => Promise<Result>) {
+    return this.#calls.run(() => this.#settleNow("ack", () => send(this)), undefined);
   }
 
   /**
@@ -343,23 +339,26 @@ export class Message implements QueueMessage {
     o: Call<object> | undefined,
     work: (call: TransportCall) => Promise<void>,
   ): Promise<void> {
-    await this.#withoutExtender(() =>
-      this.#calls.run(async () => {
-        if (this.#settled === how) return;
-        this.#assertUnsettled(how);
-        try {
-          await work(this.#carrierCall(o));
-        } catch (error) {
-          const wasUnconfirmed = this.#unconfirmed.includes(how);
-          const isOpen = how === "ack" ? mayHaveTakenEffect(error) : isOutcomeUnknown(error);
-          if (!wasUnconfirmed && !isOpen) throw error;
-          if (!wasUnconfirmed) this.#unconfirmed = [...this.#unconfirmed, how];
-          throw asUnknown(error);
-        }
-        this.#settled = how;
-        this.state?.lease.end();
-      }, callOptions(o).signal),
-    );
+    const settle = () => this.#settleNow(how, () => work(this.#carrierCall(o)));
+    await this.#withoutExtender(() => this.#calls.run(settle, callOptions(o).signal));
+  }
+
+  /** Undefined if the message was settled in this way before. */
+  async #settleNow<T>(how: Settlement, work: () => Promise<T>): Promise<T | undefined> {
+    if (this.#settled === how) return undefined;
+    this.#assertUnsettled(how);
+    try {
+      const result = await work();
+      this.#settled = how;
+      this.state?.lease.end();
+      return result;
+    } catch (error) {
+      const wasUnconfirmed = this.#unconfirmed.includes(how);
+      const isOpen = how === "ack" ? mayHaveTakenEffect(error) : isOutcomeUnknown(error);
+      if (!wasUnconfirmed && !isOpen) throw error;
+      if (!wasUnconfirmed) this.#unconfirmed = [...this.#unconfirmed, how];
+      throw asUnknown(error);
+    }
   }
 
   /** Stops the extender during `work`, and restarts it if the message is still unsettled. */

@@ -69,7 +69,7 @@ export class KeyRepository {
   readonly #keys = new RecordKind(keyCodec, {
     bytesMax: cachedBytesMax,
     isPermanent: true,
-    allowsGuesses: true,
+    keepsGuess: () => true,
     chargeOf,
   });
 
@@ -86,7 +86,7 @@ export class KeyRepository {
   }
 
   ref(name: string): Ref<KeyRecord> {
-    return { kind: this.#keys, name };
+    return { kind: this.#keys, name, acceptsGuess: true };
   }
 
   /**

@@ -170,7 +170,7 @@ class AckWriter {
 
   async #write(claims: readonly DeliveryClaim[], candidates: readonly Candidate[]): Promise<void> {
     const [deps, queue] = [this.#deps, this.#queue];
-    const readAll = deps.records.readerOf([...claims, ...candidates]);
+    const readAll = deps.records.readerOf([...claims, ...candidates], claims.length);
     const deliveries = await deps.records
       .change((view) => {
         const read = unlessDamaged(() => readAll(view));

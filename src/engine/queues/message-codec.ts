@@ -13,7 +13,7 @@
  * refuse that message, which they would deliver without creating its successor.
  */
 
-import { JsonText, parseJson, printJson } from "../../api/json-text.ts";
+import { JsonText, jsonString, parseJson, printJson } from "../../api/json-text.ts";
 import { StoreFailure } from "../ports/store.ts";
 import { checkEnvelope, newRecord, writeEnvelope } from "../records/envelope.ts";
 import type { Codec } from "../records/record-kind.ts";
@@ -81,16 +81,16 @@ interface Header {
 function headerText(message: Message, etag: string): string {
   const { payload, lease } = message;
   let text =
-    `{"w":"${etag}","i":${JSON.stringify(message.correlationId)},` +
+    `{"w":"${etag}","i":${jsonString(message.correlationId)},` +
     `"n":[${message.enqueuedAtMs},${message.maxAttempts},${message.maxDeliveries},` +
     `${toSeconds(message.defaultVisibilityMs ?? 0)}],` +
     `"c":[${message.attempts},${message.failureAttempts},${message.fencingToken},` +
     `${toSeconds(message.visibilityMs)}],` +
-    `"p":[${payload.size},${JSON.stringify(payload.contentType)},` +
+    `"p":[${payload.size},${jsonString(payload.contentType)},` +
     `${payload.location.kind === "object" ? JSON.stringify(payload.location.name) : 0}]`;
   if (lease !== undefined) {
     text +=
-      `,"l":["${lease.id}",${JSON.stringify(lease.owner)},"${lease.txnId}",` +
+      `,"l":["${lease.id}",${jsonString(lease.owner)},"${lease.txnId}",` +
       `${lease.explicit ? 1 : 0},${lease.fencingToken},${toSecondsUp(message.notVisibleUntilMs)}]`;
   }
   return `${text}${rareText(message)}}`;

@@ -84,6 +84,7 @@ export class QueueRecords {
   readonly #messages = new RecordKind(messageCodec, {
     bytesMax: cachedBytesMax,
     isPermanent: false,
+    keepsGuess: (stored) => stored?.message.lease !== undefined,
   });
   readonly #letters = new RecordKind(messageCodec, { bytesMax: 0, isPermanent: false });
   readonly #groups = new RecordKind(groupCodec, { bytesMax: 0, isPermanent: true });
@@ -118,9 +119,12 @@ export class QueueRecords {
     return this.readerOf(messages)(view);
   }
 
-  /** `readAllIn` for a change that runs several times: the names are built once. */
-  readerOf(messages: readonly MessageLocator[]): (view: View) => readonly MessageRead[] {
-    const wanted = messages.map((at) => ({ at, ref: this.#message(at) }));
+  /**
+   * `readAllIn` for a change that runs several times: the names are built once. The first `acks`
+   * messages will only be deleted, so they may be guesses, whose payloads a program has had.
+   */
+  readerOf(messages: readonly MessageLocator[], acks = 0): (view: View) => readonly MessageRead[] {
+    const wanted = messages.map((at, index) => ({ at, ref: this.#message(at, index < acks) }));
     const refs = wanted.map(({ ref }) => ref);
     return (view) => {
       const found = view.readAll(refs);
@@ -320,8 +324,8 @@ export class QueueRecords {
     return put(this.#group(at, group), { writeId: "", tail: at.messageId });
   }
 
-  #message(at: MessageLocator): Ref<StoredMessage> {
-    return { kind: this.#messages, name: nameOf(messagePrefix, at, at.messageId) };
+  #message(at: MessageLocator, acceptsGuess = false): Ref<StoredMessage> {
+    return { kind: this.#messages, name: nameOf(messagePrefix, at, at.messageId), acceptsGuess };
   }
 
   #group(at: QueueId, group: string) {

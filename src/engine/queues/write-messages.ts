@@ -97,7 +97,7 @@ function storing(
       const at = { namespace, queue, messageId: own[index] ?? deps.ids.next() };
       const lease = direct.lease(view, at, message, index);
       if (isPlain) {
-        writes.push(records.created(view, at, lease?.message ?? message, isUncached));
+        writes.push(records.created(view, at, lease?.message ?? message, isUncached && !lease));
       } else {
         const decision = records.enqueue(builder, at, message, lease?.message);
         if (decision.kind === "keep" && decision.result.kind === "duplicate") {

@@ -152,10 +152,9 @@ export class Change<Result> implements View {
   }
 
   #hasUncheckedGuess(writes: readonly Write[] = []): boolean {
-    return this.#locked.some(
-      ({ isGuess, name }) =>
-        isGuess && !writes.some(({ ref, unseen }) => ref.name === name && unseen === undefined),
-    );
+    if (!this.#locked.some(({ isGuess }) => isGuess)) return false;
+    const checked = new Set(writes.map(({ ref, unseen }) => unseen === undefined && ref.name));
+    return this.#locked.some(({ isGuess, name }) => isGuess && !checked.has(name));
   }
 
   async #loadAndPrepare(decide: Decide<Result>): Promise<Attempt<Result> | Completion<Result>> {
@@ -243,13 +242,14 @@ export class Change<Result> implements View {
   }
 
   /** Locks the record for this change. @throws notYet if another change has locked it */
-  #lock<T>({ kind, name }: Ref<T>): CacheEntry<T> {
+  #lock<T>({ kind, name, acceptsGuess }: Ref<T>): CacheEntry<T> {
     const entry = kind.entry(name);
-    if (entry.holder === this) return entry;
-    if (entry.isLocked) {
+    if (entry.isLocked && entry.holder !== this) {
       this.#blockedOn = entry;
       throw notYet;
     }
+    if (acceptsGuess !== true) entry.isGuess = false;
+    if (entry.isLocked) return entry;
     entry.isLocked = true;
     entry.holder = this;
     this.#locked.push(entry);
@@ -278,7 +278,9 @@ export class Change<Result> implements View {
   }
 
   async #load(): Promise<void> {
-    const entries = this.#locked.filter(({ loaded }) => !loaded);
+    const unloaded = this.#locked.filter(({ loaded }) => !loaded);
+    const missing = unloaded.filter(({ isGuess }) => !isGuess);
+    const entries = missing.length > 0 ? missing : unloaded;
     const [only] = entries;
     if (only !== undefined && entries.length === 1) {
       only.set(await readRecord(this.#ports, only));
@@ -368,7 +370,7 @@ function cacheWrites(
     const step = steps[at];
     const size = step?.kind === "put" ? step.bytes.length : 0;
     entry.set({ value: write?.next, tag: tags[at], writeId, damage: undefined, size });
-    entry.isGuess = cheapConflicts === true && entry.kind.allowsGuesses;
+    entry.isGuess = cheapConflicts === true && entry.kind.keepsGuess(write?.next);
     if (isNew) entry.kind.release(entry, exclusive);
   }
 }

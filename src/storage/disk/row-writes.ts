@@ -82,10 +82,14 @@ export function writeRows(
   for (const entry of entries) last.set(entry.name, entry);
   const values: unknown[] = [];
   const put = () => statements.putMany(values.length / 3).run(values.splice(0));
+  const deleted: string[] = [];
+  const remove = () => statements.deleteMany(deleted.length).run(deleted.splice(0));
   for (const { name, seq, bytes } of last.values()) {
-    if (bytes === undefined) statements.delete.run(name);
-    else if (values.push(name, seq, bytes) === 3 * statementRowsMax) put();
+    if (bytes === undefined) {
+      if (deleted.push(name) === statementRowsMax) remove();
+    } else if (values.push(name, seq, bytes) === 3 * statementRowsMax) put();
   }
+  if (deleted.length > 0) remove();
   if (values.length > 0) put();
   statements.setMeta.run("seq", lastSeq);
 }

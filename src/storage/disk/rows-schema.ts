@@ -167,7 +167,6 @@ const statementTexts = (objects: string) => ({
     CROSS JOIN ${objects} ON ${objects}.name = wanted.value`,
   seq: `SELECT seq FROM ${objects} WHERE name = ?`,
   anyBetween: `SELECT 1 FROM ${objects} WHERE name BETWEEN ? AND ? LIMIT 1`,
-  delete: `DELETE FROM ${objects} WHERE name = ?`,
   list: `SELECT name FROM ${objects} WHERE name >= @from AND name > @after
     AND name < ${prefixEnd} ORDER BY name LIMIT @limit`,
   scan: `SELECT name, seq, bytes FROM ${objects} WHERE name >= @from AND name > @after
@@ -190,6 +189,8 @@ export type Statements = Readonly<
 > & {
   /** Takes name, sequence and bytes of `count` rows. */
   putMany(count: number): Database.Statement;
+  /** Takes `count` names. */
+  deleteMany(count: number): Database.Statement;
   /** Takes `count` names, and returns the position and sequence of those that exist. */
   seqOfMany(count: number): Database.Statement;
 };
@@ -204,12 +205,17 @@ export function prepareStatements(db: Database.Database, format: Format): Statem
   statements.seq.pluck();
   statements.dataVersion.pluck();
   const puts: Database.Statement[] = [];
+  const deletes: Database.Statement[] = [];
   const seqs: Database.Statement[] = [];
   return {
     ...statements,
     putMany: (count) =>
       (puts[count] ??= db.prepare(`${insertText(objects, count)}
         ON CONFLICT(name) DO UPDATE SET seq = excluded.seq, bytes = excluded.bytes`)),
+    deleteMany: (count) =>
+      (deletes[count] ??= db.prepare(
+        `DELETE FROM ${objects} WHERE name IN (${Array(count).fill("?").join()})`,
+      )),
     seqOfMany: (count) =>
       (seqs[count] ??= db
         .prepare(`SELECT column1, seq

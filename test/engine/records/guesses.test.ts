@@ -14,11 +14,11 @@ function twoProcesses(cheapConflicts = true) {
   const store = new ScriptedStore({ exclusive: false, cheapConflicts });
   const records = new Records({ store, clock: new ManualClock(), random: countingRandom() });
   const start = () => {
-    const options = { bytesMax: 10_000, isPermanent: true, allowsGuesses: true };
+    const options = { bytesMax: 10_000, isPermanent: true, keepsGuess: () => true };
     const kind = new RecordKind(codec, options);
     const [ref, other] = [
-      { kind, name: "r" },
-      { kind, name: "other" },
+      { kind, name: "r", acceptsGuess: true },
+      { kind, name: "other", acceptsGuess: true },
     ];
     const change = (decide: (count: number) => Decision<number>) =>
       records.change((view) => decide(view.read(ref) ?? 0));
