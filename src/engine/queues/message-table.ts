@@ -5,6 +5,7 @@
 const wordsPerId = 4;
 const firstCapacity = 64;
 const empty = -1;
+const highestId = new Uint32Array(wordsPerId).fill(0xffff_ffff);
 
 /** Character codes in ids. */
 const dash = 0x2d;
@@ -49,11 +50,6 @@ export class MessageTable {
 
   get count(): number {
     return this.#count;
-  }
-
-  /** One more than the highest row ever used. */
-  get end(): number {
-    return this.#used;
   }
 
   /** The row of an id, or -1, which reads as undefined in every array. */
@@ -112,6 +108,20 @@ export class MessageTable {
     }
     this.#probeId = this.#text.toString("latin1");
     return this.#probeId;
+  }
+
+  /** The rows in use whose ids are at most `lastId`; without it, all. */
+  rowsUpTo(lastId: string | undefined): readonly number[] {
+    const last = lastId === undefined ? highestId : this.#parse(lastId);
+    const [ids, at, end] = [this.#ids, this.at, this.#used];
+    const rows: number[] = [];
+    for (let row = 0; row < end; row += 1) {
+      if (at[row] === rowState.free) continue;
+      let word = 0;
+      while (word < wordsPerId - 1 && ids[row * wordsPerId + word] === last[word]) word += 1;
+      if ((ids[row * wordsPerId + word] ?? 0) <= (last[word] ?? 0)) rows.push(row);
+    }
+    return rows;
   }
 
   /** True when the id of `one` comes before that of `other` in byte order. */

@@ -110,11 +110,8 @@ export class ReadySet {
    */
   forgetUnseen(seen: number, lastId: string | undefined): void {
     const rows = this.#rows;
-    for (let row = 0; row < rows.end; row += 1) {
-      const where = rows.at[row];
-      if (where === rowState.free || where === rowState.taken) continue;
-      if ((rows.seen[row] ?? 0) >= seen) continue;
-      if (lastId === undefined || rows.idOf(row) <= lastId) this.#remove(row);
+    for (const row of rows.rowsUpTo(lastId)) {
+      if (rows.at[row] !== rowState.taken && (rows.seen[row] ?? 0) < seen) this.#remove(row);
     }
   }
 
