@@ -1,5 +1,6 @@
 /** The four things that programs do most, with lockd and with other libraries. */
 import assert from "node:assert/strict";
+import type { LockdClient } from "lockd";
 import { pad } from "../support/cycles.ts";
 import type { Backlog, Workload } from "../support/load.ts";
 import {
@@ -14,16 +15,18 @@ import { peerPackage } from "./packages.ts";
 
 const batchSize = 1_000;
 
+export function countUp(client: LockdClient, lane: number, round: number): Promise<void> {
+  return client.withLease(`bench/${process.pid}/${lane}`, async (lease) => {
+    const { n } = await lease.loadOr({ n: 0, pad });
+    assert.equal(n, round);
+    await lease.save({ n: n + 1, pad });
+  });
+}
+
 const withLease: Workload = async (url, lanes) => {
   const client = await clientOf(url);
   return {
-    cycles: Array.from({ length: lanes }, (_, lane) => (round) => {
-      return client.withLease(`bench/${process.pid}/${lane}`, async (lease) => {
-        const { n } = await lease.loadOr({ n: 0, pad });
-        assert.equal(n, round);
-        await lease.save({ n: n + 1, pad });
-      });
-    }),
+    cycles: Array.from({ length: lanes }, (_, lane) => (round) => countUp(client, lane, round)),
     finish: () => client.close(),
   };
 };
@@ -55,23 +58,28 @@ const redlock: Workload = (url, lanes) => {
   };
 };
 
-/** Each lane adds a job, and goes on when a handler has got it. */
+/** Starts the workers. A cycle adds a job, and ends when a handler has got it. */
+export async function oneJobCycle(queue: JobQueue) {
+  const waiting = new Map<number, () => void>();
+  const stop = await queue.work(({ n }) => {
+    const handled = waiting.get(n);
+    assert(handled !== undefined && waiting.delete(n), "a job came twice");
+    handled();
+  });
+  let sent = 0;
+  const cycle = async (): Promise<void> => {
+    sent += 1;
+    const handled = new Promise<void>((resolve) => waiting.set(sent, resolve));
+    await queue.add({ n: sent, pad });
+    await handled;
+  };
+  return { cycle, stop };
+}
+
 function oneJob(open: OpenQueue): Workload {
   return async (url, lanes) => {
     const queue = await open(url, `bench-${process.pid}`, lanes);
-    const waiting = new Map<number, () => void>();
-    const stop = await queue.work(({ n }) => {
-      const handled = waiting.get(n);
-      assert(handled !== undefined && waiting.delete(n), "a job came twice");
-      handled();
-    });
-    let sent = 0;
-    const cycle = async (): Promise<void> => {
-      sent += 1;
-      const handled = new Promise<void>((resolve) => waiting.set(sent, resolve));
-      await queue.add({ n: sent, pad });
-      await handled;
-    };
+    const { cycle, stop } = await oneJobCycle(queue);
     return {
       cycles: Array.from({ length: lanes }, () => cycle),
       finish: async () => {
@@ -87,10 +95,10 @@ async function closeWith(queue: JobQueue, count: number): Promise<void> {
   await queue.close();
 }
 
-async function fill(queue: JobQueue, count: number): Promise<void> {
+export async function fill(queue: JobQueue, count: number, from = 0): Promise<void> {
   for (let first = 0; first < count; first += batchSize) {
     const length = Math.min(batchSize, count - first);
-    await queue.addMany(Array.from({ length }, (_, at) => ({ n: first + at, pad })));
+    await queue.addMany(Array.from({ length }, (_, at) => ({ n: from + first + at, pad })));
   }
 }
 
@@ -102,22 +110,23 @@ function addJobs(open: OpenQueue): Backlog {
 }
 
 /** From the start of the workers until they have stopped, with every ack confirmed. */
+export async function workOffSome(queue: JobQueue, count: number): Promise<void> {
+  const seen = new Set<number>();
+  const all = Promise.withResolvers<void>();
+  const stop = await queue.work(({ n }) => {
+    assert(!seen.has(n), "a job came twice");
+    if (seen.add(n).size === count) all.resolve();
+  });
+  await all.promise;
+  await stop();
+}
+
 function workOff(open: OpenQueue): Backlog {
   return async (url, { name, lanes, count }) => {
     const queue = await open(url, name, lanes);
     await fill(queue, count);
     assert.equal(await queue.count(), count);
-    const run = async (): Promise<void> => {
-      const seen = new Set<number>();
-      const all = Promise.withResolvers<void>();
-      const stop = await queue.work(({ n }) => {
-        assert(!seen.has(n), "a job came twice");
-        if (seen.add(n).size === count) all.resolve();
-      });
-      await all.promise;
-      await stop();
-    };
-    return { run, finish: () => closeWith(queue, 0) };
+    return { run: () => workOffSome(queue, count), finish: () => closeWith(queue, 0) };
   };
 }
 

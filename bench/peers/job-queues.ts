@@ -1,5 +1,6 @@
 /** lockd, BullMQ and graphile-worker behind one interface, each used as its README shows. */
 import assert from "node:assert/strict";
+import type { LockdClient } from "lockd";
 import { clientOf, fail } from "./library-loads.ts";
 import { peerPackage } from "./packages.ts";
 
@@ -20,9 +21,10 @@ export interface JobQueue {
 
 export type OpenQueue = (url: string, queue: string, workers: number) => Promise<JobQueue>;
 
-export const lockdQueue: OpenQueue = async (url, queue, workers) => {
-  const { startConsumers } = await import("lockd");
-  const client = await clientOf(url);
+export const lockdQueue: OpenQueue = async (url, queue, workers) =>
+  queueOf(await clientOf(url), queue, workers);
+
+export function queueOf(client: LockdClient, queue: string, workers: number): JobQueue {
   return {
     add: (job) => client.enqueue(queue, job),
     addMany: (jobs) =>
@@ -31,6 +33,7 @@ export const lockdQueue: OpenQueue = async (url, queue, workers) => {
         jobs.map((payload) => ({ payload })),
       ),
     work: async (handler) => {
+      const { startConsumers } = await import("lockd");
       const group = startConsumers(client, [
         {
           queue,
@@ -51,7 +54,7 @@ export const lockdQueue: OpenQueue = async (url, queue, workers) => {
     },
     close: () => client.close(),
   };
-};
+}
 
 interface BullMq {
   Queue: new (
