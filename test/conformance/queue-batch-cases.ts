@@ -80,3 +80,37 @@ export function batchCases(fixture: LockdFixture): void {
     expect((await send(full)).messages).toHaveLength(125);
   });
 }
+
+export function ackBatchCases(fixture: LockdFixture): void {
+  test("a batch of acks removes all of its messages, or none", async () => {
+    const q = new QueueFixture(fixture);
+    for (const text of "ab") await q.put(text);
+    const [one, other] = [await q.take(), await q.take()];
+    const ack = async (...messages: (typeof one)[]) =>
+      q.queues.ackMany?.({ queue: q.queue, messages });
+    const mismatch = "queue_message_lease_mismatch";
+    expect(await refusal(ack(one, { ...other, fencingToken: 9 }))).toBe(mismatch);
+    expect(await ack(one, other)).toEqual({ next: [] });
+    expect([await refusal(ack(one)), await refusal(q.ack(other))]).toEqual([mismatch, "not_found"]);
+  });
+
+  test("an ack brings the next message of its subscription, unchanged", async () => {
+    const q = new QueueFixture(fixture);
+    const payload = Buffer.from([0, 255]);
+    const attributes = new JsonText('{"id":12345678901234567890}') as never;
+    const given = [message("first"), message("", { payload, attributes })];
+    await q.queues.enqueueMany({ queue: q.queue, messages: given });
+    const next = [];
+    for await (const first of await q.queues.subscribe({ queue: q.queue, owner: "w" })) {
+      const messages = [{ ...first, next: true }];
+      next.push(...((await q.queues.ackMany?.({ queue: q.queue, messages }))?.next ?? []));
+      break;
+    }
+    expect(next).toMatchObject([{ index: 0 }]);
+    for (const { delivery } of next) {
+      expect(await bytesOf(delivery.payload)).toEqual(payload);
+      expect(printJson(delivery.attributes)).toBe('{"id":12345678901234567890}');
+      await q.ack(delivery);
+    }
+  });
+}

@@ -47,6 +47,7 @@ export const rules: readonly [route: string, needs: string, asking?: Call & { se
     ["POST /v1/queue/extend", "read in n"],
     ["POST /v1/queue/stats", "read in n"],
     ["POST /v1/x/queue/enqueue-many", "write in n"],
+    ["POST /v1/x/queue/ack-many", "read in n"],
     ["POST /v1/x/queue/list", "read in n"],
     ["POST /v1/x/queue/configure", "read and write in n"],
     ["POST /v1/x/queue/cancel", "read and write in n"],

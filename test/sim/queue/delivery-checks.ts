@@ -63,6 +63,8 @@ function checkHolder({ history }: Evidence, messageId: string, report: Report): 
     const { outcome, about } = ack;
     if (ack.verb !== "ack" || outcome?.kind !== "failed" || isUncertain(outcome)) continue;
     if (!/lease|not_found/.test(outcome.code)) continue;
+    // A batch also fails for the lease of another message.
+    if ((numberOf(ack, "acks") ?? 1) > 1) continue;
     if (settles.some((other) => other !== ack && other.about.leaseId === about.leaseId)) continue;
     const held = history.handed.get(messageId)?.find(({ leaseId }) => leaseId === about.leaseId);
     if (held === undefined || !isLive(held, ack.returnedMs)) continue;

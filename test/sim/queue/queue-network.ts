@@ -39,7 +39,7 @@ export interface QueueCall {
   readonly verb: QueueVerb;
   /** The request's details that the checks need. */
   readonly about: Readonly<Record<string, unknown>>;
-  /** For a batch: the details of each message, which is recorded as an enqueue of its own. */
+  /** For a batch: the details of each message, which is recorded as an operation of its own. */
   readonly parts?: readonly QueueCall["about"][];
   readonly run: (queues: ServedQueues, signal: AbortSignal, lockd: ServedLockd) => Promise<unknown>;
 }

@@ -4,9 +4,10 @@
  */
 import type { DeliveryStream, ServedQueues } from "../../../src/api/queues.ts";
 import type { SimNode } from "../node.ts";
+import { settleCall } from "./calls.ts";
 import { type SeenDelivery, seen } from "./delivery.ts";
 import type { QueueCall } from "./queue-network.ts";
-import { type ClientDependencies, Worker } from "./worker.ts";
+import { type ClientDependencies, callTimeoutMs, Worker } from "./worker.ts";
 
 /** A stream as the node that serves it knows it, once it is closed there. */
 export interface ClosedStream {
@@ -32,6 +33,8 @@ interface Session {
     readonly visibilityTimeoutSeconds: number;
   };
   readonly arrived: SeenDelivery[];
+  /** Set once the stream is open at its node. */
+  opened?: Pick<ClosedStream, "owner"> & { readonly handed: Set<string> };
 }
 
 /** Milliseconds between polls for new deliveries. */
@@ -61,18 +64,75 @@ export class Subscriber {
     }
   }
 
-  async #session(session: Session): Promise<void> {
-    const { rng, scheduler } = this.#deps;
-    let isOver = false;
+  /** Three workers with a stream each, who ack together and so get their next messages. */
+  async runInBatches(): Promise<void> {
+    const { scenario, scheduler, rng, nodes } = this.#deps;
+    while (this.#worker.calls < scenario.callsEach) {
+      const ask = { pageSize: 1, waitSeconds: 0, visibilityTimeoutSeconds: rng.pick([3, 10]) };
+      const common = {
+        node: rng.pick(nodes).route(),
+        queue: `q${rng.below(scenario.queues)}`,
+        ask,
+      };
+      const sessions = [0, 1, 2].map((): Session => ({ ...common, arrived: [] }));
+      let open = sessions.length;
+      for (const session of sessions) void this.#open(session).then(() => open--);
+      while (open > 0) {
+        await scheduler.sleep(rng.between(1, rng.chance(0.03) ? 5_000 : 300));
+        const busy = sessions.filter(({ arrived }) => arrived.length > 0);
+        const node = rng.chance(0.9) ? common.node : rng.pick(nodes);
+        if (busy.length > 0) await this.#ackTogether(node, common.queue, busy);
+      }
+    }
+  }
+
+  /** Each ack is recorded as an operation of its own, and so is each delivery. */
+  async #ackTogether(node: SimNode, queue: string, busy: readonly Session[]): Promise<void> {
+    const { network } = this.#deps;
+    const held = busy.flatMap(({ arrived }) => arrived.splice(0, 1));
+    const run: QueueCall["run"] = async (queues, signal) => {
+      const takes = busy.map(({ opened }) => {
+        const about = { queue, owner: opened?.owner, window: 1 };
+        return network.begin(node.name, { verb: "dequeue", about });
+      });
+      const messages = held.map((one) => ({ ...one, next: true }));
+      const { next } = await queues.ackMany({ queue, messages }, { signal });
+      const results: SeenDelivery[][] = busy.map(() => []);
+      for (const { index, delivery } of next) {
+        busy[index]?.opened?.handed.add(delivery.leaseId);
+        results[index]?.push(await seen(delivery));
+      }
+      for (const [at, take] of takes.entries()) {
+        network.end(take, { kind: "ok", response: results[at] });
+      }
+      return results;
+    };
+    const parts = held.map((one) => ({ ...settleCall("ack", one, {}).about, acks: held.length }));
+    const call = { verb: "ack", about: {}, parts, run } as const;
+    const outcome = await this.#worker.call(node, call, callTimeoutMs);
+    if (outcome.kind !== "ok") await Promise.all(held.map((one) => this.#worker.work(one)));
+    else {
+      const results = outcome.response as SeenDelivery[][];
+      for (const [at, page] of results.entries()) busy[at]?.arrived.push(...page);
+    }
+  }
+
+  /** Resolves when the stream is over. */
+  #open(session: Session): Promise<unknown> {
+    const { rng } = this.#deps;
     // A stream has no end of its own: this is when its client goes away.
     const disconnectAfterMs = rng.between(500, 20_000);
     const about = { queue: session.queue, ...session.ask };
     const run: QueueCall["run"] = (queues, signal) => this.#serve(session, queues, signal);
-    void this.#worker
-      .call(session.node, { verb: "subscribe", about, run }, disconnectAfterMs)
-      .then(() => {
-        isOver = true;
-      });
+    return this.#worker.call(session.node, { verb: "subscribe", about, run }, disconnectAfterMs);
+  }
+
+  async #session(session: Session): Promise<void> {
+    const { rng, scheduler } = this.#deps;
+    let isOver = false;
+    void this.#open(session).then(() => {
+      isOver = true;
+    });
     const leavesRest = rng.chance(0.5);
     while (!isOver || (session.arrived.length > 0 && !leavesRest)) {
       const delivery = session.arrived.shift();
@@ -90,6 +150,7 @@ export class Subscriber {
     this.#streams += 1;
     const owner = `${name}.s${this.#streams}`;
     const handed = new Set<string>();
+    session.opened = { owner, handed };
     const stream = await queues.subscribe({ queue, owner, ...ask }, { signal });
     try {
       await this.#pump(session, { owner, stream, handed });

@@ -85,6 +85,9 @@ export class QueueWorld {
         ...this.#started("b", extras.batchProducers, (deps) => new BatchProducer(deps)),
         ...this.#started("c", consumers, (deps) => new Consumer(deps)),
         ...this.#started("s", extras.subscribers, (deps) => new Subscriber({ ...deps, closed })),
+        ...this.#started("a", extras.batchConsumers, (deps) => ({
+          run: () => new Subscriber({ ...deps, closed }).runInBatches(),
+        })),
         ...this.#started("k", extras.operators, (deps) => new Operator(deps)),
         ...this.#started("o", extras.controllers, (deps) => new Controller(deps)),
         ...this.#started("y", extras.keyUsers, (deps) => new KeyUser(deps)),
