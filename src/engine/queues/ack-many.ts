@@ -21,7 +21,7 @@ import type { LiveQueue } from "./live-queue.ts";
 import { describeMessage, type MessageLocator, type QueueId } from "./message.ts";
 import type { MessageRead } from "./queue-records.ts";
 import { type CheckedDequeue, checkBatchAck, checkQueue, type DeliveryClaim } from "./requests.ts";
-import { ack } from "./transitions.ts";
+import { ack, undoDelivery } from "./transitions.ts";
 import type { Offer } from "./waiting-consumers.ts";
 
 /** A subscription that gets its next message in the response. */
@@ -61,11 +61,11 @@ export async function ackMany(
       if (call.signal?.aborted !== true) next = deliveriesOf(recipients, deps.clock.wallMs());
       return { next };
     } finally {
-      for (const { window, delivery } of recipients) {
-        window.endReservation(next.length > 0 ? delivery : undefined);
-      }
       const unsent = next.length > 0 ? [] : deliveriesOf(recipients, deps.clock.wallMs());
-      await Promise.allSettled(unsent.map(({ delivery }) => deps.records.giveBack(delivery)));
+      await Promise.allSettled(
+        unsent.map(({ delivery }) => deps.records.giveBack(delivery, undoDelivery)),
+      );
+      for (const { window } of recipients) window.endReservation();
     }
   });
 }
@@ -79,6 +79,12 @@ function deliveriesOf(recipients: readonly Recipient[], nowMs: number): AckManyR
   return next;
 }
 
+/** The window learns of a delivery at once, so that it sees a cancel before the response. */
+function assign(recipient: Recipient, delivery: Delivery | undefined): void {
+  recipient.delivery = delivery;
+  if (delivery !== undefined) recipient.window.addReserved(delivery);
+}
+
 function isWaiting({ delivery, window }: Recipient): boolean {
   return delivery === undefined && !window.isClosed;
 }
@@ -88,9 +94,11 @@ function checkClaims(target: QueueId, { messages }: AckBatch): readonly Delivery
   if (messages.length > ackBatchMax) {
     throw failure("invalid_body", `a batch may acknowledge at most ${ackBatchMax} messages`);
   }
-  const claims = messages.map((one) => checkBatchAck(target, one));
-  if (new Set(claims.map(({ messageId }) => messageId)).size === claims.length) return claims;
-  throw failure("invalid_body", "a batch may name each message only once");
+  const ids = new Set<string>();
+  return messages.map((one, index) => {
+    if (ids.add(one.messageId).size > index) return checkBatchAck(target, one);
+    throw failure("invalid_body", `messages[${index}]: a batch may name each message only once`);
+  });
 }
 
 class AckWriter {
@@ -112,9 +120,10 @@ class AckWriter {
       .filter(isWaiting)
       .filter(({ index }) => !known.hasGroup(claims[index]?.messageId ?? ""));
     const candidates = this.#take(early);
-    const endWait = this.#waitForEnqueues(early.slice(candidates.length));
+    // Messages that are leased already must not wait for the enqueue of another.
+    const endWait = this.#waitForEnqueues(candidates.length === 0 ? early : []);
     await this.#write(claims, candidates).finally(endWait);
-    const late = this.#take(recipients.filter(isWaiting));
+    const late = config.isStale ? [] : this.#take(recipients.filter(isWaiting));
     if (late.length === 0) return;
     // The acks stand, whatever becomes of these deliveries.
     await this.#write([], late).catch((error: unknown) => {
@@ -142,7 +151,7 @@ class AckWriter {
         if (typeof offer === "string") queue.setAside(offer, untouched);
       }
       for (const [recipient, offer] of offers) {
-        if (typeof offer === "object") recipient.delivery = await offer.delivery;
+        if (typeof offer === "object") assign(recipient, await offer.delivery);
         this.#bytesLeft -= recipient.delivery?.payloadBytes ?? 0;
       }
     };
@@ -202,7 +211,7 @@ class AckWriter {
       });
     const others: Promise<void>[] = [];
     for (const [at, candidate] of candidates.entries()) {
-      candidate.recipient.delivery = deliveries[at];
+      assign(candidate.recipient, deliveries[at]);
       if (deliveries[at] === undefined) others.push(this.#deliverAlone(candidate));
     }
     await Promise.all(others);
@@ -228,7 +237,7 @@ class AckWriter {
     const consumer = { deps: this.#deps, queue: this.#queue, request: recipient.request };
     const delivery = await tryCandidate(consumer, messageId);
     if (delivery === "failed" || delivery === undefined) return;
-    if (delivery.payload instanceof Uint8Array) recipient.delivery = delivery;
+    if (delivery.payload instanceof Uint8Array) assign(recipient, delivery);
     else await Promise.allSettled([this.#deps.records.giveBack(delivery)]);
   }
 }

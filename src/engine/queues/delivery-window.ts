@@ -79,9 +79,13 @@ export class DeliveryWindow {
     return request;
   }
 
-  endReservation(delivery: Delivery | undefined): void {
+  /** Counts the delivery that an ack has taken. */
+  addReserved(delivery: Delivery): void {
+    if (!this.isClosed) this.add(delivery);
+  }
+
+  endReservation(): void {
     this.#isReserved = false;
-    if (delivery !== undefined && !this.isClosed) this.add(delivery);
     this.wake();
   }
 

@@ -155,13 +155,16 @@ export class QueueRecords {
   }
 
   /** Requeues a delivery that never reached its consumer. */
-  async giveBack({ payload, leaseId, state, ...delivery }: Delivery): Promise<void> {
+  async giveBack(
+    { payload, leaseId, state, ...delivery }: Delivery,
+    step = giveBack,
+  ): Promise<void> {
     if (!(payload instanceof Uint8Array)) await payload.close();
     const { namespace, queue, messageId } = delivery;
     const at = { namespace, queue, messageId } as MessageLocator;
     await this.transact(
       at,
-      (current, { nowMs }) => giveBack(current, leaseId, nowMs),
+      (current, { nowMs }) => step(current, leaseId, nowMs),
       (view) =>
         state === undefined
           ? []

@@ -24,6 +24,9 @@ interface Group {
 /** `delayed`: not due yet, or behind another message of their group. */
 export type ReadyCounts = Pick<QueueSummary, "ready" | "delayed" | "inFlight">;
 
+/** Rows that `forgetUnseen` searches on average after a scan that stopped before the end. */
+const rowsForEachScan = 50_000;
+
 export class ReadySet {
   readonly #rows = new MessageTable();
   readonly #ready: RowHeap;
@@ -36,6 +39,7 @@ export class ReadySet {
   #nowMs = 0;
   #leasedTimed = 0;
   #taken = 0;
+  #searchCredit = 0;
 
   constructor() {
     const rows = this.#rows;
@@ -110,6 +114,10 @@ export class ReadySet {
    */
   forgetUnseen(seen: number, lastId: string | undefined): void {
     const rows = this.#rows;
+    // A message that is gone costs a consumer only a read, so a large table is searched rarely.
+    this.#searchCredit += rowsForEachScan;
+    if (lastId !== undefined && this.#searchCredit < rows.count) return;
+    this.#searchCredit = 0;
     for (const row of rows.rowsUpTo(lastId)) {
       if (rows.at[row] !== rowState.taken && (rows.seen[row] ?? 0) < seen) this.#remove(row);
     }

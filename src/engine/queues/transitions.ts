@@ -300,6 +300,15 @@ export function giveBack(
   return { kind: "put", next: requeued(current.message, nowMs), result: true };
 }
 
+/** As `giveBack`, but the delivery does not count, and a new message keeps its place. */
+export const undoDelivery: typeof giveBack = (current, leaseId, nowMs) => {
+  const decision = giveBack(current, leaseId, nowMs);
+  if (decision.kind !== "put") return decision;
+  const { attempts, enqueuedAtMs } = decision.next;
+  const dueMs = attempts === 1 ? Math.min(enqueuedAtMs, nowMs) : nowMs;
+  return { ...decision, next: { ...requeued(decision.next, dueMs), attempts: attempts - 1 } };
+};
+
 /** The message without a lease, visible from `dueMs`; counters and visibility settings are kept. */
 export function requeued(message: Message, dueMs: number): Message {
   return { ...message, lease: undefined, notVisibleUntilMs: Math.min(dueMs, instantMsMax) };
