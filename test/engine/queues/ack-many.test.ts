@@ -103,3 +103,14 @@ test("a message twice, or in a transaction, is refused", async () => {
   await expect(ack(Array(65).fill(plain))).rejects.toThrow("at most 64");
   expect(await counts()).toMatchObject({ ready: 1, inFlight: 2 });
 });
+
+test("a delivery that is never sent does not count, and its message keeps its place", async () => {
+  const { clock, put, worker, ack } = await queueWith("a");
+  await put("b", { maxDeliveries: 1 });
+  await put("c");
+  const held = await worker();
+  await clock.advance(10);
+  await ack([held], AbortSignal.abort());
+  const next = await held.read();
+  expect([textOf(next), next.attempts]).toEqual(["b", 1]);
+});

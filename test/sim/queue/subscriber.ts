@@ -33,8 +33,6 @@ interface Session {
     readonly visibilityTimeoutSeconds: number;
   };
   readonly arrived: SeenDelivery[];
-  /** Set once the stream is open at its node. */
-  opened?: Pick<ClosedStream, "owner"> & { readonly handed: Set<string> };
 }
 
 /** Milliseconds between polls for new deliveries. */
@@ -43,6 +41,8 @@ const pollMs = 40;
 export class Subscriber {
   readonly #deps: SubscriberDependencies;
   readonly #worker: Worker;
+  /** A session has two streams if the network has doubled its request. */
+  readonly #opened: { readonly owner: string; readonly handed: Set<string> }[] = [];
   #streams = 0;
 
   constructor(deps: SubscriberDependencies) {
@@ -90,8 +90,9 @@ export class Subscriber {
   async #ackTogether(node: SimNode, queue: string, busy: readonly Session[]): Promise<void> {
     const { network } = this.#deps;
     const held = busy.flatMap(({ arrived }) => arrived.splice(0, 1));
+    const streams = held.map((one) => this.#opened.find(({ handed }) => handed.has(one.leaseId)));
     const run: QueueCall["run"] = async (queues, signal) => {
-      const takes = busy.map(({ opened }) => {
+      const takes = streams.map((opened) => {
         const about = { queue, owner: opened?.owner, window: 1 };
         return network.begin(node.name, { verb: "dequeue", about });
       });
@@ -99,7 +100,7 @@ export class Subscriber {
       const { next } = await queues.ackMany({ queue, messages }, { signal });
       const results: SeenDelivery[][] = busy.map(() => []);
       for (const { index, delivery } of next) {
-        busy[index]?.opened?.handed.add(delivery.leaseId);
+        streams[index]?.handed.add(delivery.leaseId);
         results[index]?.push(await seen(delivery));
       }
       for (const [at, take] of takes.entries()) {
@@ -150,7 +151,7 @@ export class Subscriber {
     this.#streams += 1;
     const owner = `${name}.s${this.#streams}`;
     const handed = new Set<string>();
-    session.opened = { owner, handed };
+    this.#opened.push({ owner, handed });
     const stream = await queues.subscribe({ queue, owner, ...ask }, { signal });
     try {
       await this.#pump(session, { owner, stream, handed });
