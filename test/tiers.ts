@@ -153,6 +153,7 @@ const usesWholeProcess = [
   /\bvi\.(mock|doMock|resetModules)\(/,
   /\bprocess\.(chdir|emit|kill|memoryUsage|on|once|umask)\(/,
   /\bprocess\.env\S* = |emitWarning/,
+  /\bsetGlobalPropagator\(/,
   /import\(".*\.test\.tsx?"\)/,
 ];
 
