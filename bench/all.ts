@@ -1,4 +1,4 @@
-/** Every figure of docs/reference/performance.md: `npm run build && npm run bench`. */
+/** The figures of docs/reference/performance.md, except sustained.ts: `npm run bench`. */
 import { spawnSync } from "node:child_process";
 import path from "node:path";
 
