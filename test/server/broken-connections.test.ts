@@ -134,7 +134,7 @@ const answeringAtOnce = [
   ...["/v1/acquire", "/v1/keepalive", "/v1/release", "/v1/update", "/v1/remove", "/v1/metadata"],
   ...["/v1/mutate", "/v1/describe", "/v1/attachments", "/v1/namespace", "/v1/index/flush"],
   ...["/v1/queue/enqueue", "/v1/queue/ack", "/v1/queue/nack", "/v1/queue/extend"],
-  ...["/v1/queue/stats", "/v1/x/queue/list", "/v1/x/queue/dlq/list"],
+  ...["/v1/x/queue/ack-many", "/v1/queue/stats", "/v1/x/queue/list", "/v1/x/queue/dlq/list"],
   ...["/v1/x/queue/cancel", "/v1/x/queue/configure", "/v1/x/queue/purge"],
   ...["/v1/x/schedule/add", "/v1/x/schedule/list", "/v1/x/schedule/remove"],
   ...["/v1/x/queue/dlq/redrive", "/v1/x/queue/dlq/purge", "/v1/x/queue/enqueue-many"],
