@@ -190,7 +190,12 @@ class SlotSearch {
   busyError(): LockdError {
     const { slots } = this.#options;
     const key = [this.#namespace, this.#prefix.slice(0, -1)].filter(Boolean).join("/");
-    const holders = holdersText([...this.#owners.values()], slots);
+    // The statuses of a poll arrive in any order.
+    const bySlot = [...this.#owners].sort(([one], [other]) => one - other);
+    const holders = holdersText(
+      bySlot.map(([, owner]) => owner),
+      slots,
+    );
     return failure("waiting", `all ${slots} slots of ${key} are held by ${holders}`);
   }
 

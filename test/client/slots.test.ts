@@ -38,6 +38,16 @@ test("when all are held, the failure names the holders", async () => {
   });
 });
 
+test("the holders are named in the order of their slots, whichever status arrives first", async () => {
+  const { client, lockd } = await full(2);
+  const second = Promise.withResolvers<void>();
+  lockd.next("status", (_probed, through) => second.promise.then(through));
+  lockd.next("status", (_probed, through) => through().finally(second.resolve));
+  await expect(client.acquire({ ...request, slots: 2, waitMs: "none" })).rejects.toMatchObject({
+    detail: "all 2 slots of default/Jobs are held by w1, w2",
+  });
+});
+
 test.each([1, 3])("a waiter gets slot %i as it ends, with no time passing", async (slot) => {
   const { client, lockd, holders } = await full();
   const waiting = client.acquire(request);
