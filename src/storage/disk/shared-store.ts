@@ -5,8 +5,6 @@
  * last of them was requested, so that none of them is stale.
  */
 
-import { type FSWatcher, watch } from "node:fs";
-import path from "node:path";
 // Not the global one: programs replace that in their tests.
 import { setImmediate } from "node:timers";
 import {
@@ -17,6 +15,7 @@ import {
   type WriteBatch,
 } from "../../engine/ports/store.ts";
 import { CachedRows } from "./cached-rows.ts";
+import { CommitWatcher } from "./commit-watcher.ts";
 import type { ContentFiles } from "./content-files.ts";
 import { DiskStore, takeSnapshot } from "./disk-store.ts";
 import { JournalReader, overlayAfter } from "./journal/journal-reader.ts";
@@ -27,9 +26,6 @@ import { CommitOutcomeUnknown, SqliteRows } from "./sqlite-rows.ts";
 
 /** How long to wait for a claim to clear: the lock's holder may be recovering for a dead owner. */
 const ownedMsMax = 500;
-
-/** Milliseconds between two reports of changes. */
-const watchPauseMs = 50;
 
 interface Queued<Request, Result> {
   readonly request: Request;
@@ -163,27 +159,8 @@ export class SharedStore extends DiskStore {
   }
 
   watch(changed: () => void): { close(): void } {
-    let pending: NodeJS.Timeout | undefined;
-    let watcher: FSWatcher | undefined;
-    try {
-      watcher = watch(this.#dependencies.directory, { persistent: false }, (_event, file) => {
-        if (file === null || path.basename(file) !== "lockd.db-wal") return;
-        pending ??= setTimeout(() => {
-          pending = undefined;
-          changed();
-        }, watchPauseMs).unref();
-      });
-      // Notifications are only hints, so a broken watcher is harmless: waiters also poll.
-      watcher.on("error", () => watcher?.close());
-    } catch {
-      // No inotify here (limits, network file system): equally harmless.
-    }
-    return {
-      close: () => {
-        clearTimeout(pending);
-        watcher?.close();
-      },
-    };
+    const { rows } = this.#dependencies;
+    return new CommitWatcher(rows.path, () => rows.dataVersion(), changed);
   }
 
   protected async finish(): Promise<void> {
@@ -296,6 +273,11 @@ export class SharedRows {
     } finally {
       locksExclusively.close();
     }
+  }
+
+  /** Undefined without a lasting connection. @throws StoreFailure */
+  dataVersion(): number | undefined {
+    return this.#rows?.dataVersion();
   }
 
   refuseIfReplaced(): void {

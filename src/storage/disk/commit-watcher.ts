@@ -1,0 +1,64 @@
+/**
+ * Tells a process in shared mode that another one has committed. The file system reports the write
+ * to SQLite's WAL, but the commit becomes visible only after its sync, and nothing reports that. So
+ * an event of the file system only makes the checks of the database's version frequent.
+ */
+import { type FSWatcher, watch } from "node:fs";
+import path from "node:path";
+// Not the global ones: programs replace those in their tests.
+import { clearTimeout, setTimeout } from "node:timers";
+import { orUndefined } from "../../api/or-undefined.ts";
+
+/** The pause before a check: the shortest after an event, and then twice as long each time. */
+const pauseMsMin = 50;
+const pauseMsMax = 1_000;
+
+export class CommitWatcher {
+  readonly #readVersion: () => number | undefined;
+  readonly #changed: () => void;
+  readonly #files: FSWatcher | undefined;
+  #version: number | undefined;
+  #hasEvent = false;
+  #timer: NodeJS.Timeout;
+
+  /** `readVersion` returns what changes with each commit of another process, if it can be read. */
+  constructor(file: string, readVersion: () => number | undefined, changed: () => void) {
+    this.#readVersion = () => orUndefined(readVersion);
+    this.#changed = changed;
+    this.#version = this.#readVersion();
+    this.#timer = this.#schedule(pauseMsMax);
+    const wal = `${path.basename(file)}-wal`;
+    // Without events, as when the user's inotify limit is reached, the checks alone find a commit.
+    this.#files = orUndefined(() =>
+      watch(path.dirname(file), { persistent: false }, (_event, name) => {
+        if (name === wal) this.#onEvent();
+      }),
+    );
+    this.#files?.on("error", () => this.#files?.close());
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#files?.close();
+  }
+
+  #onEvent(): void {
+    if (this.#hasEvent) return;
+    this.#hasEvent = true;
+    clearTimeout(this.#timer);
+    this.#timer = this.#schedule(pauseMsMin);
+  }
+
+  #schedule(pauseMs: number): NodeJS.Timeout {
+    return setTimeout(() => this.#check(pauseMs), pauseMs).unref();
+  }
+
+  #check(pausedMs: number): void {
+    const version = this.#readVersion();
+    const hasChanged = version === undefined ? this.#hasEvent : version !== this.#version;
+    this.#version = version;
+    this.#hasEvent = false;
+    this.#timer = this.#schedule(Math.min(2 * pausedMs, pauseMsMax));
+    if (hasChanged) this.#changed();
+  }
+}

@@ -1,0 +1,68 @@
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { CommitWatcher } from "../../../src/storage/disk/commit-watcher.ts";
+import { SharedRows } from "../../../src/storage/disk/shared-store.ts";
+import { openStore } from "../../../src/storage/open.ts";
+import { until } from "../../support/until.ts";
+
+function newDirectory(): string {
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-commits-"));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
+}
+
+function watching(directory: string, readVersion: () => number | undefined) {
+  const file = path.join(directory, "lockd.db");
+  const [read, changed] = [vi.fn(readVersion), vi.fn()];
+  const watcher = new CommitWatcher(file, read, changed);
+  onTestFinished(() => watcher.close());
+  return { read, changed, writeWal: () => writeFileSync(`${file}-wal`, "frames") };
+}
+
+test("a commit is reported although its sync ends long after its write", async () => {
+  let version = 1;
+  const { read, changed, writeWal } = watching(newDirectory(), () => version);
+  writeWal();
+  await until(() => read.mock.calls.length >= 3);
+  expect(changed).not.toHaveBeenCalled();
+  version = 2;
+  await until(() => changed.mock.calls.length > 0);
+});
+
+test("a commit is reported where the directory cannot be watched", async () => {
+  let version = 1;
+  const { changed } = watching(path.join(newDirectory(), "missing"), () => version);
+  version = 2;
+  await until(() => changed.mock.calls.length > 0);
+});
+
+test("while the version cannot be read, a write to the WAL counts as a commit", async () => {
+  const { changed, writeWal } = watching(newDirectory(), () => {
+    throw new Error("busy");
+  });
+  writeWal();
+  await until(() => changed.mock.calls.length > 0);
+});
+
+test("a store reports the commits of others, and not its own", async () => {
+  const url = `disk://${newDirectory()}/store`;
+  const own = await openStore(url, { accessMode: "shared" });
+  const other = await openStore(url, { accessMode: "shared" });
+  const checks = vi.spyOn(SharedRows.prototype, "dataVersion");
+  const changed = vi.fn();
+  const watcher = own.watch?.(changed);
+  onTestFinished(async () => {
+    checks.mockRestore();
+    watcher?.close();
+    await Promise.all([own.close(), other.close()]);
+  });
+  const step = { kind: "put", name: "a", bytes: Buffer.from("1"), when: { kind: "any" } } as const;
+  await own.apply([step]);
+  checks.mockClear();
+  await until(() => checks.mock.calls.length > 0);
+  expect(changed).not.toHaveBeenCalled();
+  await other.apply([step]);
+  await until(() => changed.mock.calls.length > 0);
+});
