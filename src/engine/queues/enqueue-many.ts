@@ -8,7 +8,6 @@ import {
   inlinePayloadBytesMax,
   type MessageBatch,
   recordsOf,
-  repeatMarginMs,
 } from "../../api/message-batch.ts";
 import type { EnqueueManyResult } from "../../api/queues.ts";
 import { withDetails } from "../../api/with-details.ts";
@@ -47,20 +46,11 @@ export async function enqueueMany(
     });
   const correlationId = correlationOf(call.correlationId, () => deps.random.uuid());
   let messages = messagesOf(correlationId, deps.clock.wallMs());
-  const startedMs = deps.clock.monotonicMs();
   const key = present(request.idempotencyKey);
   const { entries, earlier } = await writeMessages(deps, target, messages, {
     ids: messages.map(() => deps.ids.next()),
     isUncached,
     batch: key === "" ? undefined : { key, correlationId },
-    // A server that was stalled may find the key expired, although a retry has stored the batch.
-    check() {
-      if (key === "" || deps.clock.monotonicMs() - startedMs <= repeatMarginMs) return;
-      throw failure(
-        "store_unavailable",
-        `the batch was not written within ${repeatMarginMs / 1_000} s`,
-      );
-    },
   });
   if (entries.length !== messages.length) {
     throw failure("invalid_body", "idempotency_key was used for another batch");

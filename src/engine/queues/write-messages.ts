@@ -3,7 +3,8 @@
  * dedupe keys. One more record makes a whole batch repeatable.
  */
 
-import { repeatWindowMs } from "../../api/message-batch.ts";
+import { failure } from "../../api/errors.ts";
+import { repeatMarginMs, repeatWindowMs } from "../../api/message-batch.ts";
 import type { Publish } from "../ports/engine-ports.ts";
 import { BatchBuilder, type Decide, put, type Write, writesOf } from "../records/decision.ts";
 import type { DeliveryDependencies } from "./deliver.ts";
@@ -49,12 +50,13 @@ export async function writeMessages(
   options: WriteOptions,
 ): Promise<Written> {
   const { records, publish, clock } = deps;
+  const startedMs = clock.monotonicMs();
   const direct = new DirectDelivery(deps, target, messages);
   let written: Written | undefined;
   try {
     const preparing = direct.prepare();
     if (preparing !== undefined) await preparing;
-    written = await records.change(storing(deps, target, messages, { ...options, direct }));
+    written = await records.change(storing(deps, target, messages, { options, direct, startedMs }));
   } finally {
     direct.end(written?.leased?.map((one) => one?.delivery));
   }
@@ -68,13 +70,21 @@ export async function writeMessages(
   return written;
 }
 
+interface Storing {
+  readonly options: WriteOptions;
+  readonly direct: DirectDelivery;
+  /** By the monotonic clock. */
+  readonly startedMs: number;
+}
+
 function storing(
   deps: WriteDependencies,
   { namespace, queue }: QueueId,
   messages: readonly Message[],
-  { ids, batch, check, direct, isUncached }: WriteOptions & { readonly direct: DirectDelivery },
+  { options: { ids, batch, check, isUncached }, direct, startedMs }: Storing,
 ): Decide<Written> {
-  const { records } = deps;
+  const { records, clock } = deps;
+  const hasKeys = batch !== undefined || messages.some(({ dedupe }) => dedupe !== undefined);
   const keyRef = batch && records.batchKey({ namespace, queue }, batch.key);
   const needed = records.readByEnqueue({ namespace, queue }, messages);
   const isPlain = needed.length === 0;
@@ -82,6 +92,11 @@ function storing(
   let attempts = 0;
   return (view) => {
     check?.();
+    // A server that was stalled may find a key expired, although a retry has stored its messages.
+    if (hasKeys && clock.monotonicMs() - startedMs > repeatMarginMs) {
+      const detail = `the enqueue was not written within ${repeatMarginMs / 1_000} s`;
+      throw failure("store_unavailable", detail);
+    }
     view.readAll(needed);
     const earlier = keyRef && view.read(keyRef);
     if (isTaken(earlier, view.nowMs)) {

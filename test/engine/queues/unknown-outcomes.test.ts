@@ -9,6 +9,7 @@ import {
   StoreFailure,
   type WriteBatch,
 } from "../../../src/engine/ports/store.ts";
+import { systemRandom } from "../../../src/platform/random.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
@@ -99,4 +100,21 @@ test("a message that was sent in a transaction is delivered", async () => {
   await unheard(given, () => engine.transactions.decide({ txnId, state: "commit" }));
   await engine.transactions.decide({ txnId, state: "commit" });
   expect(await take(engine)).toMatchObject({ messageId });
+});
+
+test("a server that stalls beyond a dedupe key's window does not store the message again", async () => {
+  const store = new ScriptedStore({ exclusive: false });
+  const { engine, clock } = testEngine({ store });
+  const other = testEngine({ store, clock, random: systemRandom() }).engine;
+  const request = { queue, dedupeKey: "sent twice", dedupeWindowSeconds: 120 };
+  const retryElsewhere = async (): Promise<void> => {
+    await other.queues.enqueue(request, Buffer.from("x"));
+    await clock.advance(121_000);
+  };
+  store.scripts.push({ kind: "after", rival: retryElsewhere });
+  await expect(engine.queues.enqueue(request, Buffer.from("x"))).rejects.toMatchObject({
+    code: "store_unavailable",
+    outcomeUnknown: false,
+  });
+  expect([...store.objects.keys()].filter((name) => name.startsWith("m/"))).toHaveLength(1);
 });
