@@ -38,7 +38,7 @@ test("when all are held, the failure names the holders", async () => {
   });
 });
 
-test("the holders are named in the order of their slots, whichever status arrives first", async () => {
+test("holders are named in the order of their slots, whichever status comes first", async () => {
   const { client, lockd } = await full(2);
   const second = Promise.withResolvers<void>();
   lockd.next("status", (_probed, through) => second.promise.then(through));

@@ -102,7 +102,7 @@ test("a message that was sent in a transaction is delivered", async () => {
   expect(await take(engine)).toMatchObject({ messageId });
 });
 
-test("a server that stalls beyond a dedupe key's window does not store the message again", async () => {
+test("a server that stalls beyond a dedupe window does not store the message again", async () => {
   const store = new ScriptedStore({ exclusive: false });
   const { engine, clock } = testEngine({ store });
   const other = testEngine({ store, clock, random: systemRandom() }).engine;
