@@ -53,21 +53,20 @@ export class FrameEncoder {
   #buffer = Buffer.alloc(0);
 
   encode(entries: readonly JournalEntry[], salt: number): Buffer {
-    let length = frameHeaderBytes;
-    for (const { name, bytes } of entries) {
-      length += entryHeaderBytes + Buffer.byteLength(name) + (bytes?.length ?? 0);
-    }
-    if (this.#buffer.length < length) this.#buffer = Buffer.allocUnsafeSlow(length * 2);
-    const frame = this.#buffer.subarray(0, length);
-    writeFrame(frame, entries, salt);
+    let lengthMax = frameHeaderBytes;
+    for (const { name, bytes } of entries) lengthMax += entryLengthMax(name, bytes?.length ?? 0);
+    if (this.#buffer.length < lengthMax) this.#buffer = Buffer.allocUnsafeSlow(lengthMax * 2);
+    const frame = this.#buffer.subarray(0, writeEntries(this.#buffer, entries));
+    frame.writeUInt32LE(salt, 0);
+    frame.writeUInt32LE(frame.length - frameHeaderBytes, 8);
+    frame.writeUInt32LE(entries.length, 12);
+    frame.writeUInt32LE(crc32(frame.subarray(8), salt), 4);
     return frame;
   }
 }
 
-function writeFrame(frame: Buffer, entries: readonly JournalEntry[], salt: number): void {
-  frame.writeUInt32LE(salt, 0);
-  frame.writeUInt32LE(frame.length - frameHeaderBytes, 8);
-  frame.writeUInt32LE(entries.length, 12);
+/** @returns the offset behind the last entry */
+function writeEntries(frame: Buffer, entries: readonly JournalEntry[]): number {
   let at = frameHeaderBytes;
   for (const { name, bytes, seq } of entries) {
     const nameLength = frame.write(name, at + entryHeaderBytes, "utf8");
@@ -81,7 +80,7 @@ function writeFrame(frame: Buffer, entries: readonly JournalEntry[], salt: numbe
       at += bytes.length;
     }
   }
-  frame.writeUInt32LE(crc32(frame.subarray(8), salt), 4);
+  return at;
 }
 
 /** The error for content that no lockd has written, although its checksum fits. */

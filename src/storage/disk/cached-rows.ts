@@ -5,8 +5,10 @@
  */
 import type {
   ApplyResult,
+  BatchStep,
   ObjectPage,
   StoredObject,
+  VersionTag,
   WriteBatch,
 } from "../../engine/ports/store.ts";
 import type { ReadRows } from "./journal/overlay.ts";
@@ -21,7 +23,7 @@ const entryBytes = 512;
 /** Larger records would soon displace all others. */
 const recordBytesMax = 64 * 1024;
 
-/** Longer pages are those of queries and sweeps, which read each record once. */
+/** Longer pages are those of queries and sweeps, and longer batches fill a backlog of messages. */
 const cachedPageMax = 128;
 
 export class CachedRows implements ReadRows {
@@ -75,12 +77,16 @@ export class CachedRows implements ReadRows {
     this.#commits += 1;
     for (const [at, result] of results.entries()) {
       if (result.kind !== "applied") continue;
-      for (const [index, step] of (batches[at] ?? []).entries()) {
-        const tag = result.tags[index];
-        this.#remember(step.name, step.kind === "put" && tag ? { bytes: step.bytes, tag } : null);
-      }
+      const batch = batches[at] ?? [];
+      if (batch.length > cachedPageMax) for (const { name } of batch) this.#entries.delete(name);
+      else
+        for (const [index, step] of batch.entries()) this.#rememberStep(step, result.tags[index]);
     }
     return results;
+  }
+
+  #rememberStep(step: BatchStep, tag: VersionTag | undefined): void {
+    this.#remember(step.name, step.kind === "put" && tag ? { bytes: step.bytes, tag } : null);
   }
 
   #remember(name: string, object: StoredObject | null = null): StoredObject | null {

@@ -87,6 +87,14 @@ test("three connections read what any of them has written last", async () => {
   }
 });
 
+test("a long batch, which is not cached, replaces what the cache knew of its names", async () => {
+  const store = await open();
+  await store.apply([put("0", "old")]);
+  expect(await read(store, "1")).toBeUndefined();
+  await store.apply(Array.from({ length: 200 }, (_, at) => put(`${at}`, "new")));
+  expect([await read(store, "0"), await read(store, "1")]).toEqual(["new", "new"]);
+});
+
 test("a server's writes are read while it runs and after it has stopped", async () => {
   const store = await open();
   await store.apply([put("a", "1")]);

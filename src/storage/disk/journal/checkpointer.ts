@@ -174,7 +174,7 @@ export class Checkpointer {
 interface SealedSegment {
   readonly path: string;
   readonly generation: number;
-  readonly names: ReadonlySet<string>;
+  readonly names: readonly string[];
   readonly lastSeq: number;
 }
 

@@ -83,7 +83,8 @@ export class JournalWriter {
   #pending = new BusyMap<string, JournalEntry>();
   readonly #sealed: SealedSegments;
   #segment: SegmentFile;
-  #segmentNames = new Set<string>();
+  /** The name of each entry in the segment. */
+  #segmentNames: string[] = [];
   #segmentLastSeq = 0;
   #next: Promise<SegmentFile> | undefined;
   #queue: QueuedBatch[] = [];
@@ -232,7 +233,7 @@ export class JournalWriter {
     try {
       if (this.#failed !== undefined) throw this.#failed;
       this.#rows.refuseIfReplaced();
-      if (this.#segmentNames.size > 0) await this.#roll();
+      if (this.#segmentNames.length > 0) await this.#roll();
       for (const { resolve } of waiting) resolve();
     } catch (caught) {
       const error = storeFailureOf(caught, this.#segment.path);
@@ -280,7 +281,7 @@ export class JournalWriter {
 
   #markDurable(entry: JournalEntry): void {
     this.overlay.add(entry);
-    this.#segmentNames.add(entry.name);
+    this.#segmentNames.push(entry.name);
     this.#segmentLastSeq = entry.seq;
     if (this.#pending.get(entry.name) === entry) this.#pending.delete(entry.name);
   }
@@ -351,7 +352,7 @@ export class JournalWriter {
       names: this.#segmentNames,
       lastSeq: this.#segmentLastSeq,
     });
-    this.#segmentNames = new Set();
+    this.#segmentNames = [];
     await full.close();
   }
 }

@@ -66,7 +66,7 @@ export class Overlay {
   /** Drops what SQLite has now: the writes of these names up to a sequence number. */
   drop(names: Iterable<string>, lastSeq: number): void {
     for (const name of names) {
-      if ((this.#entries.get(name)?.seq ?? 0) > lastSeq) continue;
+      if ((this.#entries.get(name)?.seq ?? Number.POSITIVE_INFINITY) > lastSeq) continue;
       this.#entries.delete(name);
       this.#tracked.delete(name);
     }
