@@ -221,7 +221,7 @@ export class LiveQueue {
   /** Continues the last scan in the background, before the known ready messages run out. */
   readAhead(): void {
     if (this.#scansWanted > 0 || this.#scanning || this.#scannedTo === undefined) return;
-    if (this.known.counts().ready >= this.#ports.settings.pageSize) return;
+    if (this.#knowsEnough()) return;
     this.#joinScan(this.#scannedTo).catch((error: unknown) => this.#warn(error));
   }
 
@@ -259,8 +259,8 @@ export class LiveQueue {
         for (const { name, bytes } of objects) this.#seen(name, prefix, bytes);
         after = objects.at(-1)?.name ?? after;
         this.#sawEnd = !more;
-        // Only a sole writer loads the whole queue; others stop at one page of ready messages.
-        if (!exclusive && this.known.counts().ready >= settings.pageSize) break;
+        // Only a sole writer loads the whole queue.
+        if (!exclusive && this.#knowsEnough()) break;
       }
     } finally {
       this.#touched = undefined;
@@ -271,6 +271,12 @@ export class LiveQueue {
     if (from === undefined) this.known.forgetUnseen(this.#scanNumber, lastId);
     this.#notify();
     this.serve();
+  }
+
+  /** True if a page of ready messages is known, and two for each subscription. */
+  #knowsEnough(): boolean {
+    const wanted = Math.max(this.#ports.settings.pageSize, 2 * this.#watchers.size);
+    return this.known.counts().ready >= wanted;
   }
 
   #seen(name: string, prefix: string, bytes: Uint8Array): void {
