@@ -20,7 +20,13 @@ import { type ConsumerDependencies, tryCandidate, untouched } from "./dequeue.ts
 import type { LiveQueue } from "./live-queue.ts";
 import { describeMessage, type MessageLocator, type QueueId } from "./message.ts";
 import type { MessageRead } from "./queue-records.ts";
-import { type CheckedDequeue, checkBatchAck, checkQueue, type DeliveryClaim } from "./requests.ts";
+import {
+  type CheckedDequeue,
+  checkBatchAck,
+  checkQueue,
+  type DeliveryClaim,
+  forMessage,
+} from "./requests.ts";
 import { ack, undoDelivery } from "./transitions.ts";
 import type { Offer } from "./waiting-consumers.ts";
 
@@ -95,10 +101,12 @@ function checkClaims(target: QueueId, { messages }: AckBatch): readonly Delivery
     throw failure("invalid_body", `a batch may acknowledge at most ${ackBatchMax} messages`);
   }
   const ids = new Set<string>();
-  return messages.map((one, index) => {
-    if (ids.add(one.messageId).size > index) return checkBatchAck(target, one);
-    throw failure("invalid_body", `messages[${index}]: a batch may name each message only once`);
-  });
+  return messages.map((one, index) =>
+    forMessage(index, () => {
+      if (ids.add(one.messageId).size > index) return checkBatchAck(target, one);
+      throw failure("invalid_body", "a batch may name each message only once");
+    }),
+  );
 }
 
 class AckWriter {
@@ -187,7 +195,9 @@ class AckWriter {
         const seen = "value" in read ? read.value : deps.records.readAllIn(view, claims);
         const writes: Write[] = [];
         for (const [at, claim] of claims.entries()) {
-          writes.push(...this.#ackWrites(view, claim, seen[at] as MessageRead));
+          writes.push(
+            ...forMessage(at, () => this.#ackWrites(view, claim, seen[at] as MessageRead)),
+          );
         }
         const result = candidates.map((at, index) => {
           const found = seen[claims.length + index];

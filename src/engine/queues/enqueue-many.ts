@@ -1,6 +1,6 @@
 /** Enqueues a batch of small messages in one write: all of them, or none. */
 
-import { failure, LockdApiError } from "../../api/errors.ts";
+import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import {
   type BatchMessage,
@@ -10,12 +10,17 @@ import {
   recordsOf,
 } from "../../api/message-batch.ts";
 import type { EnqueueManyResult } from "../../api/queues.ts";
-import { withDetails } from "../../api/with-details.ts";
 import { ownedBytes } from "../../platform/bytes/buffers.ts";
 import { present } from "../keys/checked-requests.ts";
 import { type EnqueueDependencies, enqueueResultOf, messageOf } from "./enqueue.ts";
 import type { Message, QueueId } from "./message.ts";
-import { type CheckedEnqueue, checkEnqueueOptions, checkQueue, correlationOf } from "./requests.ts";
+import {
+  type CheckedEnqueue,
+  checkEnqueueOptions,
+  checkQueue,
+  correlationOf,
+  forMessage,
+} from "./requests.ts";
 import { writeMessages } from "./write-messages.ts";
 
 /** @throws as checkEnqueue, with the position of the message; store errors */
@@ -37,7 +42,7 @@ export async function enqueueMany(
   const isUncached = isBacklog || !deps.store.capabilities.exclusive;
   const messagesOf = (callId: string, nowMs: number) =>
     given.map((one, index) => {
-      const checked = checkMessage(target, one, index);
+      const checked = forMessage(index, () => checkMessage(target, one));
       const bytes = isUncached ? one.payload : ownedBytes([one.payload]);
       const location = { kind: "inline", bytes } as const;
       const correlationId = correlationOf(one.correlationId, () => callId);
@@ -61,28 +66,23 @@ export async function enqueueMany(
   };
 }
 
-function checkMessage(target: QueueId, one: BatchMessage, index: number): CheckedEnqueue {
-  try {
-    if (one.payload.length > inlinePayloadBytesMax) {
-      const detail = `a payload of over ${inlinePayloadBytesMax} bytes needs an enqueue of its own`;
-      throw failure("invalid_body", detail);
-    }
-    return checkEnqueueOptions(target, {
-      exact: true,
-      payloadContentType: one.payloadContentType,
-      attributes: one.attributes,
-      delaySeconds: one.delayMs && one.delayMs / 1_000,
-      visibilityTimeoutSeconds: one.visibilityMs && one.visibilityMs / 1_000,
-      ttlSeconds: one.ttlMs && one.ttlMs / 1_000,
-      maxAttempts: one.maxAttempts,
-      maxDeliveries: one.maxDeliveries,
-      priority: one.priority,
-      group: one.group,
-      dedupeKey: one.dedupeKey,
-      dedupeWindowSeconds: one.dedupeWindowMs && one.dedupeWindowMs / 1_000,
-    });
-  } catch (error) {
-    if (!(error instanceof LockdApiError)) throw error;
-    throw withDetails(error, { detail: `messages[${index}]: ${error.detail}` });
+function checkMessage(target: QueueId, one: BatchMessage): CheckedEnqueue {
+  if (one.payload.length > inlinePayloadBytesMax) {
+    const detail = `a payload of over ${inlinePayloadBytesMax} bytes needs an enqueue of its own`;
+    throw failure("invalid_body", detail);
   }
+  return checkEnqueueOptions(target, {
+    exact: true,
+    payloadContentType: one.payloadContentType,
+    attributes: one.attributes,
+    delaySeconds: one.delayMs && one.delayMs / 1_000,
+    visibilityTimeoutSeconds: one.visibilityMs && one.visibilityMs / 1_000,
+    ttlSeconds: one.ttlMs && one.ttlMs / 1_000,
+    maxAttempts: one.maxAttempts,
+    maxDeliveries: one.maxDeliveries,
+    priority: one.priority,
+    group: one.group,
+    dedupeKey: one.dedupeKey,
+    dedupeWindowSeconds: one.dedupeWindowMs && one.dedupeWindowMs / 1_000,
+  });
 }

@@ -99,9 +99,34 @@ test("a message twice, or in a transaction, is refused", async () => {
   const { worker, ack, counts } = await queueWith("abc");
   const [plain, joined] = [await worker(), await worker({ txnId: "9m4e2mr0ui3e8a215n4g" })];
   await expect(ack([plain, plain])).rejects.toThrow("only once");
-  await expect(ack([plain, joined])).rejects.toThrow("in a transaction");
+  await expect(ack([plain, joined])).rejects.toThrow(/messages\[1\]: .* in a transaction/);
   await expect(ack(Array(65).fill(plain))).rejects.toThrow("at most 64");
   expect(await counts()).toMatchObject({ ready: 1, inFlight: 2 });
+});
+
+test("the error of a batch names the position of the message that is at fault", async () => {
+  const { clock, worker, ack } = await queueWith("ab");
+  const [long, short] = [await worker(), await worker({ visibilityTimeoutSeconds: 1 })];
+  const at = (code: string) => ({ code, detail: expect.stringMatching(/^messages\[1\]: /) });
+  for (const wrong of [{ messageId: "none" }, { leaseId: "other" }]) {
+    const refused = ack([long, { ...short, ...wrong }]);
+    await expect(refused).rejects.toMatchObject(at("queue_message_lease_mismatch"));
+  }
+  await clock.advance(2_000);
+  await expect(ack([long, short])).rejects.toMatchObject(at("lease_expired"));
+});
+
+test("on a shared store, more workers than a page has messages all get their next", async () => {
+  const { store, put } = await queueWith("", { exclusive: false });
+  for (let count = 0; count < 60; count += 1) await put("x");
+  const { queues } = testEngine({ store, queues: { pageSize: 4 } }).engine;
+  const messages = [];
+  for (let count = 0; count < 16; count += 1) {
+    const stream = await queues.subscribe({ queue: "q", owner: "w" });
+    messages.push({ ...(await stream[Symbol.asyncIterator]().next()).value, next: true });
+  }
+  await queues.stats({ queue: "q" });
+  expect((await queues.ackMany({ queue: "q", messages })).next).toHaveLength(16);
 });
 
 test("a delivery that is never sent does not count, and its message keeps its place", async () => {
