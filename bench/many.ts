@@ -1,11 +1,12 @@
 /**
  * Memory of many held keys and many blocked waiters, keepalives under that load, and the peak
- * memory with many states, plain and encrypted.
+ * memory with many states: plain, encrypted, and on request with random text, which takes minutes.
  *
- * node bench/many.ts [held|waiters|plain|encrypted...] [--keys 100000] [--waiters 10000]
- *   [--states 20000]
+ * node bench/many.ts [held|waiters|plain|encrypted|random...] [--keys 100000]
+ *   [--waiters 10000] [--states 20000]
  */
 import { execFileSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -30,6 +31,8 @@ const states = Number(values.states);
 
 /** Just small enough to be kept inside a key's record, and so in the server's caches. */
 const stateBytes = 7_500;
+
+const indexingMsMax = 600_000;
 
 /** Milliseconds after which V8 has given back what the burst of connections left behind. */
 const settleMs = 20_000;
@@ -115,19 +118,20 @@ async function manyWaiters(server: Measured): Promise<void> {
 }
 
 /** Creates each state, replaces it, and queries them all. @returns the server's peak in MiB */
-async function manyStates(server: Measured): Promise<number> {
+async function manyStates(server: Measured, newText: () => string): Promise<number> {
   const client = await clientOf(server.url);
   let next = 0;
   const lanes = Array.from({ length: 64 }, async () => {
     while (next < 2 * states) {
       await client.withLease(`states/${next++ % states}`, async (lease) => {
         const { n } = await lease.loadOr({ n: 0 });
-        await lease.save({ n: n + 1, text: "x".repeat(stateBytes) });
+        await lease.save({ n: n + 1, text: newText() });
       });
     }
   });
   await Promise.all(lanes);
-  const { keys: found } = await client.query({ lql: "/n=2", refresh: "wait_for" });
+  const query = { lql: "/n=2", refresh: "wait_for" } as const;
+  const { keys: found } = await client.query(query, { timeoutMs: indexingMsMax });
   if (found.length === 0) throw new Error("the index has none of the states");
   await client.close();
   return (
@@ -138,9 +142,13 @@ async function manyStates(server: Measured): Promise<number> {
 const isWanted = (part: string): boolean => positionals.length === 0 || positionals.includes(part);
 if (isWanted("held")) await withServer(manyHeld);
 if (isWanted("waiters")) await withServer(manyWaiters);
-for (const kind of ["plain", "encrypted"].filter(isWanted)) {
+const randomText = (): string => randomBytes((stateBytes * 3) / 4).toString("base64");
+const kinds = ["plain", "encrypted"].filter(isWanted);
+if (positionals.includes("random")) kinds.push("random");
+for (const kind of kinds) {
+  const newText = kind === "random" ? randomText : () => "x".repeat(stateBytes);
   await withServer(async (server) => {
-    const peak = await manyStates(server);
+    const peak = await manyStates(server, newText);
     console.log(`${states} states of ${stateBytes} bytes, ${kind}: ${peak.toFixed(0)} MiB at most`);
   }, kind === "encrypted");
 }
