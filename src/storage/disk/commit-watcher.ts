@@ -1,7 +1,7 @@
 /**
- * Tells a process in shared mode that another one has committed. The file system reports the write
- * to SQLite's WAL, but the commit becomes visible only after its sync, and nothing reports that. So
- * an event of the file system only makes the checks of the database's version frequent.
+ * Tells a process in shared mode that the database has changed. The file system reports a write to
+ * SQLite's WAL, but the commit becomes visible only after its sync, and nothing reports that. So an
+ * event of the file system only makes the checks of the database's version frequent.
  */
 import { type FSWatcher, watch } from "node:fs";
 import path from "node:path";
@@ -21,7 +21,7 @@ export class CommitWatcher {
   #hasEvent = false;
   #timer: NodeJS.Timeout;
 
-  /** `readVersion` returns what changes with each commit of another process, if it can be read. */
+  /** `readVersion` returns what changes with each commit, if it can be read. */
   constructor(file: string, readVersion: () => number | undefined, changed: () => void) {
     this.#readVersion = () => orUndefined(readVersion);
     this.#changed = changed;

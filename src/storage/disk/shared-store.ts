@@ -160,7 +160,7 @@ export class SharedStore extends DiskStore {
 
   watch(changed: () => void): { close(): void } {
     const { rows } = this.#dependencies;
-    return new CommitWatcher(rows.path, () => rows.dataVersion(), changed);
+    return new CommitWatcher(rows.path, () => rows.version(), changed);
   }
 
   protected async finish(): Promise<void> {
@@ -275,9 +275,13 @@ export class SharedRows {
     }
   }
 
-  /** Undefined without a lasting connection. @throws StoreFailure */
-  dataVersion(): number | undefined {
-    return this.#rows?.dataVersion();
+  /**
+   * Changes with every commit; undefined without a lasting connection. Own commits count, because
+   * they may replay a dead owner's journal, or use up the messages that a queue has in memory.
+   * @throws StoreFailure
+   */
+  version(): number | undefined {
+    return this.#rows && this.#rows.dataVersion() + this.#rows.commits;
   }
 
   refuseIfReplaced(): void {

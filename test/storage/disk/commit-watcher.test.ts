@@ -3,7 +3,6 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { CommitWatcher } from "../../../src/storage/disk/commit-watcher.ts";
-import { SharedRows } from "../../../src/storage/disk/shared-store.ts";
 import { openStore } from "../../../src/storage/open.ts";
 import { until } from "../../support/until.ts";
 
@@ -46,23 +45,20 @@ test("while the version cannot be read, a write to the WAL counts as a commit", 
   await until(() => changed.mock.calls.length > 0);
 });
 
-test("a store reports the commits of others, and not its own", async () => {
+test("a store reports its own commits and those of others", async () => {
   const url = `disk://${newDirectory()}/store`;
   const own = await openStore(url, { accessMode: "shared" });
   const other = await openStore(url, { accessMode: "shared" });
-  const checks = vi.spyOn(SharedRows.prototype, "dataVersion");
   const changed = vi.fn();
   const watcher = own.watch?.(changed);
   onTestFinished(async () => {
-    checks.mockRestore();
     watcher?.close();
     await Promise.all([own.close(), other.close()]);
   });
   const step = { kind: "put", name: "a", bytes: Buffer.from("1"), when: { kind: "any" } } as const;
-  await own.apply([step]);
-  checks.mockClear();
-  await until(() => checks.mock.calls.length > 0);
-  expect(changed).not.toHaveBeenCalled();
-  await other.apply([step]);
-  await until(() => changed.mock.calls.length > 0);
+  for (const writer of [own, other]) {
+    changed.mockClear();
+    await writer.apply([step]);
+    await until(() => changed.mock.calls.length > 0);
+  }
 });

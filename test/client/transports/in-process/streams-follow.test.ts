@@ -106,3 +106,17 @@ it("a watch follows the owner", async () => {
   stop.abort(new Error("enough"));
   await expect(reading).rejects.toThrow("enough");
 });
+
+it("a waiting consumer gets a message that is behind several pages of expired ones", async () => {
+  const directory = await storeDirectory();
+  const producer = clientOver(() => localLockd(directory).lockd, {});
+  const expired = Array.from({ length: 400 }, () => ({ payload: "expired", ttlMs: 1 }));
+  await producer.enqueueMany("q", expired);
+  await producer.enqueue("q", "live");
+  await pause(2);
+  await producer.close();
+  const consumer = clientOver(() => localLockd(directory).lockd, {});
+  const message = await consumer.dequeue("q", { owner: "w", waitMs: 100_000 });
+  expect(await message?.payload.text()).toBe("live");
+  await consumer.close();
+});
