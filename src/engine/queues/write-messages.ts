@@ -70,6 +70,15 @@ export async function writeMessages(
   return written;
 }
 
+/**
+ * How long the write of a message may take. A server that was stalled for longer may find its
+ * dedupe key expired, although a retry has stored the message.
+ */
+function writeLimitMs({ dedupe, enqueuedAtMs }: Message): number {
+  const windowMs = (dedupe?.untilMs ?? Number.POSITIVE_INFINITY) - enqueuedAtMs;
+  return repeatMarginMs + Math.max(0, windowMs - repeatWindowMs);
+}
+
 interface Storing {
   readonly options: WriteOptions;
   readonly direct: DirectDelivery;
@@ -84,7 +93,7 @@ function storing(
   { options: { ids, batch, check, isUncached }, direct, startedMs }: Storing,
 ): Decide<Written> {
   const { records, clock } = deps;
-  const hasKeys = batch !== undefined || messages.some(({ dedupe }) => dedupe !== undefined);
+  const limitMs = batch === undefined ? Math.min(...messages.map(writeLimitMs)) : repeatMarginMs;
   const keyRef = batch && records.batchKey({ namespace, queue }, batch.key);
   const needed = records.readByEnqueue({ namespace, queue }, messages);
   const isPlain = needed.length === 0;
@@ -92,9 +101,8 @@ function storing(
   let attempts = 0;
   return (view) => {
     check?.();
-    // A server that was stalled may find a key expired, although a retry has stored its messages.
-    if (hasKeys && clock.monotonicMs() - startedMs > repeatMarginMs) {
-      const detail = `the enqueue was not written within ${repeatMarginMs / 1_000} s`;
+    if (clock.monotonicMs() - startedMs > limitMs) {
+      const detail = `the enqueue was not written within ${limitMs / 1_000} s`;
       throw failure("store_unavailable", detail);
     }
     view.readAll(needed);

@@ -118,3 +118,14 @@ test("a server that stalls beyond a dedupe window does not store the message aga
   });
   expect([...store.objects.keys()].filter((name) => name.startsWith("m/"))).toHaveLength(1);
 });
+
+test("a stall that is short beside the dedupe window does not fail the enqueue", async () => {
+  const { engine, store, clock } = testEngine({ store: new ScriptedStore({ exclusive: false }) });
+  const request = { queue, dedupeKey: "daily", dedupeWindowSeconds: 86_400 };
+  const { promise: until, resolve } = Promise.withResolvers<void>();
+  store.scripts.push({ kind: "wait", until, next: { kind: "conflict" } });
+  const enqueued = engine.queues.enqueue(request, Buffer.from("x"));
+  await clock.advance(600_000);
+  resolve();
+  expect(await enqueued).toMatchObject({ duplicate: false });
+});
