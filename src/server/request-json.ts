@@ -12,6 +12,7 @@ import {
 } from "../api/json-text.ts";
 import { type AnyFields, type Field, type Json, rowsOf } from "../api/operations/fields.ts";
 import { passThroughFields } from "../api/websocket/protocol.ts";
+import { forItem } from "../api/with-details.ts";
 import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
 import { listItemsMax, textLengthMax } from "./limits.ts";
 
@@ -96,12 +97,16 @@ export function checkFields(values: Json, fields: AnyFields, options: DecodeOpti
     }
     if (value === null || field.ignored) values[name] = undefined;
     else if (!isOfKind(value, field)) throw wrongValue(name, value, field, options);
-    else if (field.of !== undefined) {
-      const items = field.kind === "list" ? (value as Json[]) : [value as Json];
-      for (const item of items) checkFields(item, field.of, options);
-    }
+    else if (field.of !== undefined) checkNested(name, value as Json | Json[], field.of, options);
   }
   return values;
+}
+
+function checkNested(name: string, value: Json | Json[], of: AnyFields, options: DecodeOptions) {
+  if (!Array.isArray(value)) checkFields(value, of, options);
+  else
+    for (const [at, item] of value.entries())
+      forItem(name, at, () => checkFields(item, of, options));
 }
 
 function isPassThrough({ kind, of }: Field<unknown>): boolean {

@@ -34,6 +34,7 @@ the name of a group | engine/queues/requests groupBytesMax
 a dedupe key | engine/queues/requests dedupeKeyBytesMax
 a dedupe window | engine/queues/requests dedupeWindowSecondsMax
 a priority | engine/queues/requests priorityMax
+time that a stalled server | api/message-batch repeatWindowMs-30000 repeatMarginMs
 messages, groups and dedupe keys | api/message-batch batchRecordsMax
 acks in one batch | api/message-batch ackBatchMax
 a payload in a batch | api/message-batch inlinePayloadBytesMax

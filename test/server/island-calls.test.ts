@@ -93,11 +93,17 @@ test("lists that are null or missing are empty inside an object", async () => {
 test.each([
   [{ votes: {} }, 'field "votes" must be an array of objects'],
   [{ votes: [null] }, 'field "votes" must be an array of objects'],
-  [{ votes: [{ ballot: [0] }] }, 'field "votes.txn_id" is missing'],
-  [{ told: [{ txn_id: "t", state: "maybe" }] }, 'field "told.state" must be commit or rollback'],
+  [{ votes: [{ ballot: [0] }] }, 'votes[0]: field "votes.txn_id" is missing'],
+  [
+    { told: [{ txn_id: "t", state: "maybe" }] },
+    'told[0]: field "told.state" must be commit or rollback',
+  ],
   [{ next: [] }, 'field "next" must be an object'],
   [{ next: { state: { cluster_id: "c" } } }, 'field "next.state.epoch" is missing'],
-  [{ next: { state: { voters: [{ store_id: 1 }] } } }, 'field "store_id" must be a string'],
+  [
+    { next: { state: { voters: [{ store_id: 1 }] } } },
+    'voters[0]: field "store_id" must be a string',
+  ],
 ])("%j is refused", async (body, detail) => {
   const refused = { status: 400, json: { error: "invalid_body", detail } };
   expect(await post("tc/vote", body)).toMatchObject(refused);

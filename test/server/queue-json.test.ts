@@ -193,3 +193,14 @@ test("both calls are counted under their usual names", async () => {
     await until(async () => expect(await observed.scrape()).toMatch(counted));
   }
 });
+
+test.each([
+  [{ payload: { to: "ada" } }, 'field "payload" must be a string'],
+  [{ payload: "x", delay_seconds: 5 }, 'unknown field "delay_seconds"'],
+  [{}, 'field "messages.payload" is missing'],
+  [{ payload: "x", priority: 500 }, "priority"],
+])("the error for %j in a batch begins with its position", async (bad, reason) => {
+  const body = JSON.stringify({ queue: newQueue(), messages: [{ payload: "good" }, bad] });
+  const { json } = await call(`${server.url}/v1/x/queue/enqueue-many`, { body, headers: asJson });
+  expect(json.detail).toContain(`messages[1]: ${reason}`);
+});

@@ -61,8 +61,14 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const common = callOptions(o);
     if (common.dedupeKey) throw invalidOption("enqueueMany: give each message its own dedupeKey");
     const all = Array.from(given, (one, at) => {
-      checkMessage(one, `enqueueMany: messages[${at}]`);
-      return this.#outgoing(queue, one.payload, withDefaults(one, common), call);
+      const name = `enqueueMany: messages[${at}]`;
+      checkMessage(one, name);
+      try {
+        return this.#outgoing(queue, one.payload, withDefaults(one, common), call);
+      } catch (cause) {
+        if (!(cause instanceof LockdConfigError)) throw cause;
+        throw new LockdConfigError(cause.code, `${name}: ${cause.message}`, { cause });
+      }
     });
     const enqueued: EnqueueResult[] = [];
     for (const batch of enqueues.split(all)) {

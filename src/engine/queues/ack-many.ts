@@ -12,6 +12,7 @@ import {
   nextPayloadBytesMax,
 } from "../../api/message-batch.ts";
 import type { AckManyResult, Delivery } from "../../api/queues.ts";
+import { forItem } from "../../api/with-details.ts";
 import { type View, type Write, writesOf } from "../records/decision.ts";
 import { unlessDamaged } from "../store-failure.ts";
 import { deliverAlong, deliveryOf } from "./deliver.ts";
@@ -20,13 +21,7 @@ import { type ConsumerDependencies, tryCandidate, untouched } from "./dequeue.ts
 import type { LiveQueue } from "./live-queue.ts";
 import { describeMessage, type MessageLocator, type QueueId } from "./message.ts";
 import type { MessageRead } from "./queue-records.ts";
-import {
-  type CheckedDequeue,
-  checkBatchAck,
-  checkQueue,
-  type DeliveryClaim,
-  forMessage,
-} from "./requests.ts";
+import { type CheckedDequeue, checkBatchAck, checkQueue, type DeliveryClaim } from "./requests.ts";
 import { ack, undoDelivery } from "./transitions.ts";
 import type { Offer } from "./waiting-consumers.ts";
 
@@ -102,7 +97,7 @@ function checkClaims(target: QueueId, { messages }: AckBatch): readonly Delivery
   }
   const ids = new Set<string>();
   return messages.map((one, index) =>
-    forMessage(index, () => {
+    forItem("messages", index, () => {
       if (ids.add(one.messageId).size > index) return checkBatchAck(target, one);
       throw failure("invalid_body", "a batch may name each message only once");
     }),
@@ -196,7 +191,7 @@ class AckWriter {
         const writes: Write[] = [];
         for (const [at, claim] of claims.entries()) {
           writes.push(
-            ...forMessage(at, () => this.#ackWrites(view, claim, seen[at] as MessageRead)),
+            ...forItem("messages", at, () => this.#ackWrites(view, claim, seen[at] as MessageRead)),
           );
         }
         const result = candidates.map((at, index) => {

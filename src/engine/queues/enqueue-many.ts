@@ -10,17 +10,12 @@ import {
   recordsOf,
 } from "../../api/message-batch.ts";
 import type { EnqueueManyResult } from "../../api/queues.ts";
+import { forItem } from "../../api/with-details.ts";
 import { ownedBytes } from "../../platform/bytes/buffers.ts";
 import { present } from "../keys/checked-requests.ts";
 import { type EnqueueDependencies, enqueueResultOf, messageOf } from "./enqueue.ts";
 import type { Message, QueueId } from "./message.ts";
-import {
-  type CheckedEnqueue,
-  checkEnqueueOptions,
-  checkQueue,
-  correlationOf,
-  forMessage,
-} from "./requests.ts";
+import { type CheckedEnqueue, checkEnqueueOptions, checkQueue, correlationOf } from "./requests.ts";
 import { writeMessages } from "./write-messages.ts";
 
 /** @throws as checkEnqueue, with the position of the message; store errors */
@@ -42,7 +37,7 @@ export async function enqueueMany(
   const isUncached = isBacklog || !deps.store.capabilities.exclusive;
   const messagesOf = (callId: string, nowMs: number) =>
     given.map((one, index) => {
-      const checked = forMessage(index, () => checkMessage(target, one));
+      const checked = forItem("messages", index, () => checkMessage(target, one));
       const bytes = isUncached ? one.payload : ownedBytes([one.payload]);
       const location = { kind: "inline", bytes } as const;
       const correlationId = correlationOf(one.correlationId, () => callId);

@@ -5,7 +5,7 @@
 
 import type { Caller } from "../../api/access.ts";
 import { parseDecimal } from "../../api/decimals.ts";
-import { failure, LockdApiError } from "../../api/errors.ts";
+import { failure } from "../../api/errors.ts";
 import { type Exact, msOfSeconds } from "../../api/exact-seconds.ts";
 import { acceptedCorrelationId } from "../../api/header-value.ts";
 import { printJson } from "../../api/json-text.ts";
@@ -13,7 +13,6 @@ import { lastErrorOf } from "../../api/last-error.ts";
 import type { BatchAck } from "../../api/message-batch.ts";
 import { type Key, normalizeNamespace, normalizeQueue, stateKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
-import { withDetails } from "../../api/with-details.ts";
 import { checkOwner, chosenTxnId, declaresDistributed, present } from "../keys/checked-requests.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { ceilToSecond, requestedTtl, type Ttl } from "../time/seconds.ts";
@@ -199,16 +198,6 @@ export function checkAck(request: api.AckRequest, defaultNamespace: string): Che
   const settle = checkSettle(request, defaultNamespace, false);
   requireKnown(settle.claim);
   return settle;
-}
-
-/** Runs `step` for one message of a batch. Its error then begins with the message's position. */
-export function forMessage<Result>(index: number, step: () => Result): Result {
-  try {
-    return step();
-  } catch (error) {
-    if (!(error instanceof LockdApiError)) throw error;
-    throw withDetails(error, { detail: `messages[${index}]: ${error.detail}` });
-  }
 }
 
 /** @throws invalid_queue_key, queue_message_lease_mismatch */

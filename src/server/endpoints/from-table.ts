@@ -20,6 +20,7 @@ import type {
   PlainOperation,
 } from "../../api/operations/operation.ts";
 import type { PacketForm } from "../../api/websocket/packet-forms.ts";
+import { forItem } from "../../api/with-details.ts";
 import type { Exchange } from "../http/exchange.ts";
 import type { Query } from "../http/query-string.ts";
 import { collectText } from "../http/request-body.ts";
@@ -217,7 +218,9 @@ export function headerFlag(exchange: Exchange, { orHeader = "" }: Field<unknown>
 /** Converts the wire names in nested objects to the API's names. @throws invalid_body */
 function fromWireNames(value: unknown, fields: AnyFields, within: string): unknown {
   if (value === undefined) return undefined;
-  if (Array.isArray(value)) return value.map((item) => fromWireNames(item, fields, within));
+  if (Array.isArray(value)) {
+    return value.map((item, at) => forItem(within, at, () => fromWireNames(item, fields, within)));
+  }
   const object: Json = {};
   for (const row of rowsOf(fields)) object[row.name] = nestedValue(value as Json, row, within);
   return object;

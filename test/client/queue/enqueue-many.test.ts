@@ -125,3 +125,16 @@ test("in a transaction the messages appear at the commit", async () => {
   await f.client.txn.commit({ txnId });
   expect(await drain(f)).toEqual(["0", "1"]);
 });
+
+test.each([{ payload: { id: 1n } }, { payload: "x", delayMs: -1 }])(
+  "a message that cannot be sent is named by its position, and nothing is stored: %#",
+  async (bad) => {
+    const f = queueFixture();
+    await expect(f.client.enqueueMany("q", [...numbered(300), bad])).rejects.toMatchObject({
+      name: "LockdConfigError",
+      code: "invalid_option",
+      message: expect.stringMatching(/^enqueueMany: messages\[300\]: /),
+    });
+    expect(await drain(f)).toEqual([]);
+  },
+);
