@@ -1,8 +1,11 @@
 /** Handles one message for longer than its lease without yielding, and prints what it saw. */
 
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
-import { createClient, openLockd } from "../../../src/index.ts";
+import type * as Library from "../../../src/index.ts";
 import { until } from "../../support/until.ts";
+
+// From the sources, the thread would load hundreds of files, which can outlast the lease.
+const built = new URL("../../../dist/index.js", import.meta.url).href;
+const { createClient, openLockd, startConsumers }: typeof Library = await import(built);
 
 /** Milliseconds of the lease, and for how long the handler lets nothing else run. */
 const visibilityMs = 20_000;
