@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { waitFailure } from "./flaky.ts";
 
 /** How long a test waits without progress; long enough for a heavily loaded machine. */
 const stillMsMax = 120_000;
@@ -27,7 +28,7 @@ async function evaluate<T>(
 ): Promise<{ readonly found: Exclude<T, false> } | { readonly wrong: Error }> {
   try {
     const found = await condition();
-    if (found === false) return { wrong: new Error(`does not become true: ${condition}`) };
+    if (found === false) return { wrong: waitFailure(String(condition)) };
     return { found: found as Exclude<T, false> };
   } catch (error) {
     return { wrong: error instanceof Error ? error : new Error(String(error)) };

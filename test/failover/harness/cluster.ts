@@ -16,6 +16,7 @@ import { freePort } from "../../../examples/support/free-port.ts";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { readCredentials } from "../../../src/security/client-credentials.ts";
 import { TestCa } from "../../support/certificates.ts";
+import { waitFailure } from "../../support/flaky.ts";
 import { Network } from "./network.ts";
 import { Server } from "./server.ts";
 import { type StoreKind, storeKinds } from "./stores.ts";
@@ -124,7 +125,7 @@ export class Cluster {
     for (let cause: unknown; ; ) {
       this.checkAlive();
       const startMs = performance.now();
-      if (startMs > endMs) throw new Error(`gave up waiting for ${what}`, { cause });
+      if (startMs > endMs) throw waitFailure(what, cause);
       try {
         const found = await condition();
         if (found !== false) return found as Exclude<T, false>;
