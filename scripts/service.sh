@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
-# Real object stores and databases on loopback, for tests and for trying lockd, and other versions
-# of Node.js.
+# Real object stores and databases on loopback, for tests and for trying lockd, and other programs
+# that the tests need. `.ci/install` installs all of them but Ceph.
 #
 #   scripts/service.sh install minio|azurite       into tmp/services, or $TEST_SERVICES
+#   scripts/service.sh install kubectl             into the same folder; add kubectl/bin to the PATH
+#   scripts/service.sh install release-VERSION     a release of lockd, built from the git history
 #   scripts/service.sh install node-MAJOR          the current release, into the same folder
 #   scripts/service.sh install postgres|pgbouncer  Debian's package as root, else conda-forge's
+#   scripts/service.sh install programs|ceph       Debian's packages, as root
 #   scripts/service.sh install drivers             Drizzle, Kysely, postgres.js and Prisma
 #   scripts/service.sh install schemas             validators of Kubernetes and CI files, from PyPI
 #   scripts/service.sh run minio|azurite|ceph|postgres|pgbouncer PORT [--tied]
@@ -13,7 +16,6 @@
 # its input closes, it ends the service and deletes the data. Exit code 3: not installed.
 # S3 key and secret: lockd-test, lockd-test-secret. Azure account and key: lockdtest, bG9ja2Q=.
 # With AZURITE_PEM, a file of certificate and key, Azurite speaks TLS and takes Entra ID's tokens.
-# Ceph comes from the Debian packages radosgw, ceph-mon, ceph-osd and ceph-common.
 #
 # PostgreSQL has the superuser postgres, and the role app, which owns the database app. The password
 # of both is lockd-test-secret. POSTGRES_SETTINGS="NAME=VALUE ..." changes the stock settings. With
@@ -25,7 +27,7 @@ root=$(cd "$(dirname "$0")/.." && pwd)
 home=${TEST_SERVICES:-$root/tmp/services}
 PATH=$home/minio-server/bin:$home/azurite/node_modules/.bin:$PATH
 # Debian keeps PostgreSQL's server programs off the PATH. The newest version comes first.
-for bin in /usr/lib/postgresql/*/bin "$home"/{postgres,pgbouncer}/bin; do PATH=$bin:$PATH; done
+for bin in /usr/lib/postgresql/*/bin "$home"/{postgres,pgbouncer,kubectl}/bin; do PATH=$bin:$PATH; done
 PATH=$PATH:/usr/sbin
 verb=${1:-} name=${2:-} port=${3:-}
 
@@ -35,11 +37,37 @@ needs() {
   exit 3
 }
 
-install_minio() {
-  command -v minio >/dev/null && return
-  needs micromamba "or put minio on the PATH"
-  micromamba create --yes --quiet --prefix "$home/minio-server" --channel conda-forge minio-server
+# PROGRAM[:PACKAGE]... Installs the packages of the programs that are missing.
+from_debian() {
+  local one missing=()
+  for one in "$@"; do command -v "${one%:*}" >/dev/null || missing+=("${one#*:}"); done
+  [ ${#missing[@]} -gt 0 ] || return 0
+  if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
+    echo "needs root and apt-get to install ${missing[*]}" >&2
+    return 3
+  fi
+  apt-get update -qq &&
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
 }
+
+# PROGRAM PACKAGE [FOLDER]
+from_conda() {
+  command -v "$1" >/dev/null && return
+  needs micromamba "or put $1 on the PATH"
+  micromamba create --yes --quiet --prefix "$home/${3:-$name}" --channel conda-forge "$2"
+}
+
+install_programs() {
+  from_debian tmux zsh fish dash busybox curl jq python3 make cc:build-essential tini ps:procps \
+    setpriv:util-linux systemd-analyze:systemd mkfs.btrfs:btrfs-progs
+}
+
+install_ceph() { from_debian radosgw ceph-mon ceph-osd ceph:ceph-common; }
+
+# Debian's kubectl has a kustomize that is too old for the recipe.
+install_kubectl() { from_conda kubectl kubernetes-client; }
+
+install_minio() { from_conda minio minio-server minio-server; }
 
 install_azurite() {
   command -v azurite-blob >/dev/null && return
@@ -47,20 +75,9 @@ install_azurite() {
     azurite@3.35.0
 }
 
-# PROGRAM PACKAGE. Debian and conda-forge use the same names for these packages.
-install_package() {
-  command -v "$1" >/dev/null && return
-  if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-    apt-get update -qq && DEBIAN_FRONTEND=noninteractive \
-      apt-get install -y -qq --no-install-recommends "$2" && return
-  fi
-  needs micromamba "or install the package $2"
-  micromamba create --yes --quiet --prefix "$home/$name" --channel conda-forge "$2"
-}
+install_postgres() { from_debian initdb:postgresql || from_conda initdb postgresql; }
 
-install_postgres() { install_package initdb postgresql; }
-
-install_pgbouncer() { install_package pgbouncer pgbouncer; }
+install_pgbouncer() { from_debian pgbouncer || from_conda pgbouncer pgbouncer; }
 
 install_drivers() {
   local prefix=$home/drivers
@@ -79,7 +96,7 @@ install_drivers() {
 install_schemas() {
   local prefix=$home/schemas
   [ ! -x "$prefix/bin/kubernetes-validate" ] || return 0
-  needs python3 "apt-get install python3-venv"
+  python3 -c 'import ensurepip' 2>/dev/null || from_debian python3-venv
   python3 -m venv "$prefix"
   "$prefix/bin/pip" install --quiet kubernetes-validate==1.37.0 check-jsonschema==0.39.0
 }
@@ -93,9 +110,34 @@ install_node() {
   npm install --prefix "$prefix" --no-audit --no-fund --loglevel error "node@${name#node-}"
 }
 
-# CI installs in the background, while the first tests run.
+install_release() {
+  local prefix=$home/$name commit
+  [ ! -e "$prefix/.built" ] || return 0
+  commit=$(node -p 'require(process.argv[1])[process.argv[2]]' \
+    "$root/test/support/releases.json" "${name#release-}")
+  if ! git -C "$root" cat-file -e "$commit" 2>/dev/null; then
+    echo "$name needs an entry in test/support/releases.json, and a clone with its history" >&2
+    exit 3
+  fi
+  rm -rf "$prefix" && mkdir "$prefix"
+  git -C "$root" archive "$commit" | tar -x -C "$prefix"
+  # The release's `prepare` script builds it.
+  (cd "$prefix" && npm ci --no-audit --no-fund --prefer-offline && touch .built)
+}
+
+# CI installs in the background while the first tests run, and tests install what they miss.
 await_installation() {
   while kill -0 "$(cat "$home/$name.installing" 2>/dev/null)" 2>/dev/null; do sleep 0.5; done
+}
+
+# Only one process can create the file. It is removed if its process has died.
+claim_installation() {
+  local file=$home/$name.installing holder
+  [ -w "$home" ] || { echo "cannot write to $home" >&2 && exit 1; }
+  until (set -o noclobber && echo $$ >"$file") 2>/dev/null; do
+    sleep 0.5
+    if holder=$(cat "$file") && ! kill -0 "$holder"; then rm -f "$file"; fi 2>/dev/null
+  done
 }
 
 pids=()
@@ -146,7 +188,7 @@ run_azurite() {
 
 # One monitor on the next port, one storage daemon that keeps its data in memory, one gateway.
 run_ceph() {
-  needs radosgw "apt-get install radosgw ceph-mon ceph-osd ceph-common"
+  needs radosgw "scripts/service.sh install ceph"
   local cluster monitor="[v2:127.0.0.1:$((port + 1))]"
   cluster=$(cat /proc/sys/kernel/random/uuid)
   export CEPH_CONF=$data/ceph.conf
@@ -267,10 +309,10 @@ end() {
 
 case "$verb $name ${port:+port}" in
   "install minio " | "install azurite " | "install node-"[0-9][0-9]" " | "install postgres " | \
-    "install pgbouncer " | "install drivers " | "install schemas ")
-    await_installation
+    "install pgbouncer " | "install drivers " | "install schemas " | "install programs " | \
+    "install kubectl " | "install ceph " | "install release-"[0-9]*[0-9]" ")
     mkdir -p "$home"
-    echo $$ >"$home/$name.installing"
+    claim_installation
     trap 'rm -f "$home/$name.installing"' EXIT
     "install_${name%-*}"
     ;;

@@ -4,9 +4,9 @@ import { existsSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, test } from "vitest";
 import { Sandbox } from "../e2e/sandbox.ts";
+import { servicesHome } from "../support/services.ts";
 import { recipe } from "./recipes.ts";
 
-const services = process.env.TEST_SERVICES ?? path.join(import.meta.dirname, "../../tmp/services");
 const sandbox = new Sandbox();
 afterAll(() => sandbox.remove());
 
@@ -22,7 +22,7 @@ test.for([
   { file: "kubernetes/bundles.yaml", validator: kubernetes, field: "name" },
 ])("$file is valid, but not with $field misspelt", ({ file, validator, field }, context) => {
   const [name = "", ...words] = validator;
-  const program = path.join(services, "schemas/bin", name);
+  const program = path.join(servicesHome, "schemas/bin", name);
   if (!existsSync(program)) context.skip(`needs ${name} (scripts/service.sh install schemas)`);
   const validate = (text: string) => {
     const copy = path.join(sandbox.directory, "copy.yaml");

@@ -5,38 +5,33 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { openLockd } from "../../src/index.ts";
+import { checkoutOf, currentAndReleases } from "../support/releases.ts";
 
-/** `TEST_OLD_RELEASE` adds a built checkout of an earlier release as a second writer. */
-const releases = [path.join(import.meta.dirname, "../.."), process.env.TEST_OLD_RELEASE ?? []];
-
-test.each(releases.flat())(
-  "commands of %s write between two reads",
-  async (release) => {
-    const top = mkdtempSync(path.join(tmpdir(), "lockd-cached-"));
-    const store = `disk://${top}/store`;
-    const lockd = await openLockd({ store });
-    onTestFinished(async () => {
-      await lockd.close();
-      rmSync(top, { recursive: true, force: true });
+test.each(currentAndReleases)("commands of %s write between two reads", async (release) => {
+  const checkout = await checkoutOf(release);
+  const top = mkdtempSync(path.join(tmpdir(), "lockd-cached-"));
+  const store = `disk://${top}/store`;
+  const lockd = await openLockd({ store });
+  onTestFinished(async () => {
+    await lockd.close();
+    rmSync(top, { recursive: true, force: true });
+  });
+  // Synchronous, so that nothing but the validation can tell this process of the write.
+  const command = (words: string[], variables = {}) =>
+    execFileSync(process.execPath, [path.join(checkout, "bin/lockd.js"), ...words], {
+      env: { PATH: process.env.PATH, HOME: top, LOCKD_STORE: store, ...variables },
+      stdio: "pipe",
     });
-    // Synchronous, so that nothing but the validation can tell this process of the write.
-    const command = (words: string[], variables = {}) =>
-      execFileSync(process.execPath, [path.join(release, "bin/lockd.js"), ...words], {
-        env: { PATH: process.env.PATH, HOME: top, LOCKD_STORE: store, ...variables },
-        stdio: "pipe",
-      });
-    await lockd.withLease("k", (lease) => lease.save({ n: 1 }));
-    const seen = await lockd.withLease("k", (lease) => {
-      command(["set", "-k", "k", "--lease", lease.leaseId, "/n++"], {
-        LOCKD_CLIENT_TXN_ID: lease.txnId,
-        LOCKD_CLIENT_FENCING_TOKEN: String(lease.fencingToken),
-      });
-      return lease.load();
+  await lockd.withLease("k", (lease) => lease.save({ n: 1 }));
+  const seen = await lockd.withLease("k", (lease) => {
+    command(["set", "-k", "k", "--lease", lease.leaseId, "/n++"], {
+      LOCKD_CLIENT_TXN_ID: lease.txnId,
+      LOCKD_CLIENT_FENCING_TOKEN: String(lease.fencingToken),
     });
-    expect(seen).toEqual({ n: 2 });
-    expect(await lockd.load("k")).toEqual({ n: 2 });
-    command(["acquire", "k", "--ttl", "10m"]);
-    expect(await lockd.tryWithLease("k", () => {})).toMatchObject({ acquired: false });
-  },
-  60_000,
-);
+    return lease.load();
+  });
+  expect(seen).toEqual({ n: 2 });
+  expect(await lockd.load("k")).toEqual({ n: 2 });
+  command(["acquire", "k", "--ttl", "10m"]);
+  expect(await lockd.tryWithLease("k", () => {})).toMatchObject({ acquired: false });
+});

@@ -2,10 +2,8 @@
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient, type Lockd, openLockd } from "../../src/index.ts";
+import { checkoutOf, currentAndReleases } from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
-
-/** `TEST_OLD_RELEASE` adds a built checkout of an earlier release as a second server. */
-const releases = [path.join(import.meta.dirname, "../.."), process.env.TEST_OLD_RELEASE ?? []];
 
 /** The two clients take turns, so each one's last write is out of date when it goes on. */
 async function takeTurns(one: Lockd, other: Lockd, key: string): Promise<void> {
@@ -42,12 +40,13 @@ async function takeTurns(one: Lockd, other: Lockd, key: string): Promise<void> {
   expect(await countUp(other, 1)).toBe(103);
 }
 
-test.each(releases.flat())(
+test.each(currentAndReleases)(
   "on an encrypted store, without and with a server of %s",
   async (release) => {
+    const checkout = await checkoutOf(release);
     const sandbox = new Sandbox();
     onTestFinished(() => sandbox.remove());
-    const program = [process.execPath, path.join(release, "bin/lockd.js")];
+    const program = [process.execPath, path.join(checkout, "bin/lockd.js")];
     for (const kind of ["ca", "server"])
       await sandbox.runProgram([...program, "auth", "new", kind]);
     const bundlePath = path.join(sandbox.directory, "config/server.pem");

@@ -44,7 +44,7 @@ function report(name: string, cell: Cell): void {
 const waiting = chosen.toReversed().values();
 const work = async (): Promise<void> => {
   for (const { name, topology, cells } of waiting) {
-    const column = new Column(topology);
+    const column = new Column(name, topology);
     for (const scenario of rows) {
       const cell = await column.run(scenario);
       cells.push(cell);

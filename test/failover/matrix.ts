@@ -1,7 +1,8 @@
 /** Runs scenarios on one topology, and formats the table of results. */
 import path from "node:path";
+import { repeatAfterTimeout } from "../support/flaky.ts";
+import { checkoutOf } from "../support/releases.ts";
 import { Cluster } from "./harness/cluster.ts";
-import { oldRelease } from "./old-release.ts";
 import type { Scenario } from "./scenarios.ts";
 import { Disturbed, hasOwner, Stage } from "./stage.ts";
 import type { Topology } from "./topologies.ts";
@@ -19,10 +20,12 @@ export type Cell =
 
 /** One topology's cluster, which scenarios share until one fails or loses an island for good. */
 export class Column {
+  readonly #name: string;
   readonly #topology: Topology;
   #cluster: Cluster | undefined;
 
-  constructor(topology: Topology) {
+  constructor(name: string, topology: Topology) {
+    this.#name = name;
     this.#topology = topology;
   }
 
@@ -32,17 +35,24 @@ export class Column {
     if (why) return { kind: "not applicable", why };
     const startedMs = performance.now();
     const disturbed: string[] = [];
-    for (;;) {
+    let directory: string | undefined;
+    const undisturbed = async (): Promise<void> => {
       try {
         await this.#attempt(scenario);
-        return { kind: "passed", seconds: (performance.now() - startedMs) / 1_000, disturbed };
       } catch (error) {
-        const directory = this.#cluster?.directory;
+        directory = this.#cluster?.directory;
         const isRepeated =
           error instanceof Disturbed && disturbed.push(error.message) < attemptsMax;
         await this.close({ keepFiles: !isRepeated });
-        if (!isRepeated) return { kind: "failed", error, directory };
+        if (!isRepeated) throw error;
+        await undisturbed();
       }
+    };
+    try {
+      await repeatAfterTimeout(`failover on ${this.#name}: ${scenario.title}`, undisturbed);
+      return { kind: "passed", seconds: (performance.now() - startedMs) / 1_000, disturbed };
+    } catch (error) {
+      return { kind: "failed", error, directory };
     }
   }
 
@@ -51,9 +61,9 @@ export class Column {
     this.#cluster = undefined;
   }
 
-  async #attempt({ run, startsOld }: Scenario): Promise<void> {
-    const program = startsOld && path.join(await oldRelease(), "bin/lockd.js");
-    if (startsOld) await this.close();
+  async #attempt({ run, startsOn }: Scenario): Promise<void> {
+    const program = startsOn && path.join(await checkoutOf(startsOn), "bin/lockd.js");
+    if (startsOn) await this.close();
     this.#cluster ??= await Cluster.start({ ...this.#topology, flags, program });
     const cluster = this.#cluster;
     const stage = await Stage.on(cluster, this.#topology);

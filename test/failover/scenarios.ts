@@ -1,9 +1,10 @@
 /** The rows of the matrix. */
+import { type Release, releases } from "../support/releases.ts";
 import * as decisions from "./scenarios/decisions.ts";
 import * as leader from "./scenarios/leader.ts";
 import * as members from "./scenarios/members.ts";
 import * as oneStore from "./scenarios/one-store.ts";
-import { messageWhileLeaderDies } from "./scenarios/queues.ts";
+import { messageWhileLeaderDies, staleLeaseAfterLeaderDies } from "./scenarios/queues.ts";
 import { rollingUpgrade } from "./scenarios/upgrade.ts";
 import { isDurable, type Stage } from "./stage.ts";
 import type { Topology } from "./topologies.ts";
@@ -16,8 +17,8 @@ export interface Scenario {
   /** May leave servers down and links cut. */
   readonly run: (stage: Stage) => Promise<void>;
   readonly needs?: readonly Need[];
-  /** It gets a cluster of its own, whose servers run the old release. */
-  readonly startsOld?: true;
+  /** It gets a cluster of its own, whose servers run this release at first. */
+  readonly startsOn?: Release;
 }
 
 const noRestart = "a store in memory does not survive a restart";
@@ -27,9 +28,12 @@ const standby: Need = ({ islands }) =>
   islands.some(({ servers }) => servers === 1) && "each island has only one server";
 const forwardingStandby: Need = ({ islands }) =>
   islands.every(({ store }) => store === "disk") && "a standby on a local disk does not forward";
-const oldStores: Need = ({ islands }) =>
-  islands.some(({ store }) => store === "Azurite" || store === "PostgreSQL") &&
-  "the old release can use neither Azurite nor PostgreSQL as its store";
+const storesOf =
+  (release: Release): Need =>
+  ({ islands }) =>
+    release === "0.2.0" &&
+    islands.some(({ store }) => store === "Azurite" || store === "PostgreSQL") &&
+    "0.2.0 can use neither Azurite nor PostgreSQL as its store";
 
 function row(title: string, run: Scenario["run"], ...needs: Need[]): Scenario {
   return { title, run, needs };
@@ -45,12 +49,24 @@ const message = (end: Parameters<typeof messageWhileLeaderDies>[1]) =>
     messageWhileLeaderDies(stage, end),
   );
 
+const staleLease = (end: Parameters<typeof staleLeaseAfterLeaderDies>[1]) =>
+  row(`a message's stale lease after the leader dies: ${end}`, (stage) =>
+    staleLeaseAfterLeaderDies(stage, end),
+  );
+
 const queueCase = (title: string, options: Parameters<typeof oneStore.ownerDiesAfterDecision>[1]) =>
   row(
     `the owner dies after a queue's decision: ${title}`,
     (stage) => oneStore.ownerDiesAfterDecision(stage, options),
     standby,
   );
+
+const upgrade = (from: Release): Scenario => ({
+  title: `a rolling upgrade from ${from} under load`,
+  run: (stage) => rollingUpgrade(stage, from),
+  needs: [restartOfAll, storesOf(from)],
+  startsOn: from,
+});
 
 export const scenarios: readonly Scenario[] = [
   row("a follower forwards a decision", leader.forwarding),
@@ -71,6 +87,8 @@ export const scenarios: readonly Scenario[] = [
   message("rollback"),
   message("ack"),
   message("expiry"),
+  staleLease("rollback"),
+  staleLease("expiry"),
   row("a participant is frozen", (stage) => decisions.participantAway(stage, "frozen")),
   row("a participant is down", (stage) => decisions.participantAway(stage, "killed"), restart),
   row("a member crashes", (stage) => members.memberEnds(stage, "kill")),
@@ -92,8 +110,5 @@ export const scenarios: readonly Scenario[] = [
   ),
   row("all servers but one die", leader.quorumLost, restart),
   row("all servers restart", leader.fullRestart, restart),
-  {
-    ...row("a rolling upgrade under load", rollingUpgrade, restartOfAll, oldStores),
-    startsOld: true,
-  },
+  ...releases.map(upgrade),
 ];

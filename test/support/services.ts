@@ -27,14 +27,17 @@ export interface RunningService {
 /** The service, or why there is none. */
 type Started = RunningService | { readonly missing: string };
 
-const script = path.join(import.meta.dirname, "../../scripts/service.sh");
+const root = path.join(import.meta.dirname, "../..");
+export const serviceScript = path.join(root, "scripts/service.sh");
+/** The folder into which that script installs. */
+export const servicesHome = path.resolve(root, process.env.TEST_SERVICES || "tmp/services");
 const notInstalled = 3;
 const running = new Map<Service, Promise<Started>>();
 
 /** Starts a service of its own; `more` is added to the environment of the script. */
 export async function start(name: Service, more: NodeJS.ProcessEnv = {}): Promise<Started> {
   const env = { ...process.env, ...more };
-  const child = spawn(script, ["run", name, String(await freePort()), "--tied"], { env });
+  const child = spawn(serviceScript, ["run", name, String(await freePort()), "--tied"], { env });
   let stderr = "";
   child.stderr.on("data", (chunk: Buffer) => {
     stderr += chunk.toString();

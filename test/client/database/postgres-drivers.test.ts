@@ -6,6 +6,7 @@ import { promisify } from "node:util";
 import { afterAll, beforeEach, describe, expect, type TestContext, test } from "vitest";
 import { type Database, type Lockd, openLockd } from "../../../src/index.ts";
 import { freshDatabase, type PostgresServer, sharedPostgres } from "../../support/postgres.ts";
+import { servicesHome } from "../../support/services.ts";
 import { until } from "../../support/until.ts";
 
 const withPool = `const pool = new pg.Pool({ connectionString: url, allowExitOnIdle: true });
@@ -86,7 +87,7 @@ interface Program {
 }
 
 const root = path.join(import.meta.dirname, "../../..");
-const home = path.join(process.env.TEST_SERVICES ?? path.join(root, "tmp/services"), "drivers");
+const home = path.join(servicesHome, "drivers");
 const names = Object.keys(recipes) as Name[];
 let folder: string | undefined;
 

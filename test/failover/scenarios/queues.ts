@@ -141,3 +141,46 @@ export async function messageWhileLeaderDies(
   await (consumer ? queue.finish(await consumer.delivered) : queue.expectEmpty(delivery));
   await txn.expect(isCommit ? "commit" : "rollback");
 }
+
+/**
+ * The transaction loses its message after the leader's death, and a second transaction takes it.
+ * The first consumer can then neither settle the message, nor decide the second transaction.
+ */
+export async function staleLeaseAfterLeaderDies(
+  stage: Stage,
+  end: "rollback" | "expiry",
+): Promise<void> {
+  const { leader } = stage;
+  // The leader's own store, unless that dies with it, and a store that stays up.
+  const islands = stage.lasting.filter((one) => [leader.island, stage.follower].includes(one));
+  const first = await Txn.staged(stage, stage.lasting);
+  const messages = [];
+  for (const island of islands) {
+    const queue = new Queue(stage, island, { hasState: true });
+    messages.push({ queue, island, stale: addressOf(await queue.sendAndTake(first)) });
+  }
+  await leader.server.kill();
+  stage.revive(leader.island);
+  if (end === "rollback") await first.end(stage.follower, end);
+  else {
+    const { island, stale } = messages[0] ?? assert.fail("no island outlives the leader");
+    await stage.repeat(() => island.ordinary.queues.extend({ ...stale, extendBySeconds: 1 }));
+  }
+  const second = await Txn.staged(stage, stage.lasting);
+  for (const { queue, island, stale } of messages) {
+    const { queues } = island.ordinary;
+    const { fencingToken, metaEtag } = await queue.take(second);
+    assert(fencingToken > stale.fencingToken, "the new delivery has a higher fencing token");
+    // The lease alone must be enough for the refusal, even beside the current token and etag.
+    for (const claim of [stale, { ...stale, fencingToken, metaEtag, txnId: second.id }]) {
+      const code = "queue_message_lease_mismatch";
+      await stage.refusal(code, () => queues.ack(claim));
+      await stage.refusal(code, () => queues.nack(claim));
+      await stage.refusal(code, () => queues.extend({ ...claim, extendBySeconds: 1 }));
+    }
+  }
+  await first.expect("rollback");
+  await second.end(stage.follower, "commit");
+  await second.expect("commit");
+  for (const { queue, stale } of messages) await queue.expectEmpty(stale);
+}

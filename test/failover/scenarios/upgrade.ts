@@ -1,12 +1,12 @@
-/** A cluster of the old release is upgraded one server at a time, while clients commit. */
+/** A cluster of a release is upgraded one server at a time, while clients commit. */
 import assert from "node:assert/strict";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import type * as Library from "../../../src/index.ts";
+import { checkoutOf, type Release } from "../../support/releases.ts";
 import { type Cluster, currentProgram, type Island } from "../harness/cluster.ts";
 import type { Server } from "../harness/server.ts";
-import { oldRelease } from "../old-release.ts";
 import { Stage } from "../stage.ts";
 import { leaderDiesAfterDeciding } from "./leader.ts";
 
@@ -70,10 +70,10 @@ class Counter {
 }
 
 /** One counter for each release of the library, and for each kind of certificate. */
-async function startCounters(stage: Stage): Promise<Counter[]> {
+async function startCounters(stage: Stage, from: Release): Promise<Counter[]> {
   const { islands, bundles } = stage.cluster;
   const counters: Counter[] = [];
-  for (const checkout of [await oldRelease(), path.join(currentProgram, "../..")]) {
+  for (const checkout of [await checkoutOf(from), await checkoutOf("this checkout")]) {
     const entry = pathToFileURL(path.join(checkout, "dist/index.js"));
     const { createClient }: typeof Library = await import(entry.href);
     for (const bundlePath of [bundles.client, bundles.coordinator]) {
@@ -84,9 +84,9 @@ async function startCounters(stage: Stage): Promise<Counter[]> {
   return counters;
 }
 
-export async function rollingUpgrade(stage: Stage): Promise<void> {
+export async function rollingUpgrade(stage: Stage, from: Release): Promise<void> {
   const { cluster, topology } = stage;
-  const counters = await startCounters(stage);
+  const counters = await startCounters(stage, from);
   /** Restarts what is down, and waits until each counter has committed through each island. */
   const carryOn = async (): Promise<void> => {
     await cluster.restore();
