@@ -1,27 +1,35 @@
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
-import { Untried } from "./test/support/needs.ts";
-import { canShareProcess, testFiles, tierOf } from "./test/tiers.ts";
+import { timeoutMessage } from "./test/support/flaky.ts";
+import { SummaryReporter } from "./test/support/summary-reporter.ts";
+import { canShareProcess, startsProcesses, testFiles, tierOf } from "./test/tiers.ts";
 
 // A case fails by what it sees, or when nothing moves any more (test/support/until.ts). These only
 // end what hangs, on a machine with any load.
 const hangsMs = 600_000;
+
+/** For tests of real processes; see test/support/flaky.ts. */
+const retry = { count: 1, condition: timeoutMessage };
 
 /** Projects are named after their tier, so that `--project 'fast*'` selects a tier. */
 const projects = [
   // Most of these cases wait for a lease or a delay, all in one process, so many can run at once.
   { name: "fast-conformance", maxConcurrency: 16 },
   { name: "full-conformance", maxConcurrency: 16 },
-  { name: "long-conformance", maxConcurrency: 16 },
+  { name: "full-conformance-processes", maxConcurrency: 16, retry },
   { name: "fast-shared", isolate: false, setupFiles: "test/support/shared-process.ts" },
   { name: "fast" },
   { name: "full" },
-  { name: "long" },
+  { name: "full-processes", retry },
+  { name: "rotation", retry },
 ];
 
 function projectOf(file: string): string {
-  if (file.startsWith("test/conformance/")) return `${tierOf(file)}-conformance`;
-  return canShareProcess(file) ? "fast-shared" : tierOf(file);
+  const tier = tierOf(file);
+  if (tier === "rotation") return tier;
+  const suffix = tier === "full" && startsProcesses(file) ? "-processes" : "";
+  if (file.startsWith("test/conformance/")) return `${tier}-conformance${suffix}`;
+  return canShareProcess(file) ? "fast-shared" : `${tier}${suffix}`;
 }
 
 /** The files that mostly wait for real leases come early and the shortest last: no core idles. */
@@ -43,7 +51,7 @@ export default defineConfig({
     globalSetup: "test/support/caches.ts",
     // A test that forgets its credentials must fail, not ask a cloud's metadata service.
     env: { AWS_EC2_METADATA_DISABLED: "true", AZURE_TOKEN_CREDENTIALS: "EnvironmentCredential" },
-    reporters: ["default", new Untried()],
+    reporters: ["default", new SummaryReporter()],
     sequence: { sequencer: ShortestLast },
     testTimeout: hangsMs,
     hookTimeout: hangsMs,

@@ -1,17 +1,19 @@
-/** The fast and the full tier together run every test file, seed and set-up exactly once. */
+/** No test is outside CI: the fast tier, the full tier and the rotation together run them all. */
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import config from "../vitest.config.ts";
 import { setUps, setUpsOf } from "./conformance/set-ups.ts";
 import { suites } from "./conformance/suites.ts";
+import { waysNamed } from "./installation/ways.ts";
 import { versionFaults } from "./node-versions/version-faults.ts";
+import { stepsOf } from "./rotation/steps.ts";
 import {
   endToEndCore,
   helpersOf,
-  longFiles,
   matches,
   onEveryNode,
+  rotatedFiles,
   seedRange,
   slowFiles,
 } from "./tiers.ts";
@@ -39,12 +41,78 @@ function filesOf(script: string): string[] {
   return projects.flatMap(({ test }) => (matches(test.name, selected) ? test.include : []));
 }
 
-test("every test file runs in exactly one tier", () => {
-  expect(["test", "test:full", "test:long"].flatMap(filesOf).sort()).toEqual(allFiles);
+/** The rotation's steps, with the commands in place of their scripts. */
+const rotated = stepsOf(1).flatMap(({ command }) => {
+  const [, script = command, more = ""] = /^npm run (\S+)(?: --( .*))?$/.exec(command) ?? [];
+  return commandsOf(script).map((one) => `${one}${more}`);
+});
+
+const filesInCi = [
+  ...["test", "test:full"].flatMap(filesOf),
+  ...rotated.flatMap((command) => /^vitest run (\S+)$/.exec(command)?.[1] ?? []),
+];
+
+const programsOf = (commands: readonly string[]): string[] =>
+  commands.flatMap((command) => /\bnode (test\/\S+)/.exec(command)?.[1] ?? []);
+
+/** Test files and programs that CI starts, the modules that they import, and their transcripts. */
+const runInCi = new Set(
+  [
+    // This file imports suites only to compare their lists.
+    ...filesInCi.filter((file) => file !== "test/tiers.test.ts"),
+    ...programsOf([...["test", "test:full", "test:rotation"].flatMap(commandsOf), ...rotated]),
+  ].flatMap((file) => {
+    const folder = /^describeTranscripts\(.*\/(transcripts\/.*?)"/m.exec(read(file))?.[1];
+    const transcripts = folder ? globSync(`test/${folder}/*.txt`, { cwd: root }) : [];
+    return [file, ...helpersOf(file), ...transcripts];
+  }),
+);
+
+const outsideCi = (files: readonly string[]): string[] =>
+  [...new Set(files)].filter((file) => !runInCi.has(file));
+
+test("CI runs the README's test command, the full tier and the rotation", () => {
+  expect(read("README.md")).toMatch(/<!-- test-command -->\n```sh\n.* && npm test\n/);
+  const parts = read(".ci/run").match(/(?<=^part ".*" )(npm run \S+|bash .*)/gm);
+  expect(parts).toEqual([
+    expect.stringContaining('"$command"'),
+    "npm run test:full",
+    "npm run test:rotation",
+  ]);
+});
+
+test("every test file runs in exactly one tier, or in the rotation", () => {
+  expect(filesInCi.toSorted()).toEqual(allFiles);
+});
+
+test("CI runs every suite, chaos test, scenario, simulated world and transcript", () => {
+  const patterns = [
+    "test/**/{main,world,*-cases,*-chaos,*-suite}.ts",
+    "test/failover/scenarios/*.ts",
+    "test/transcripts/**/*.txt",
+  ];
+  const all = [...globSync(patterns, { cwd: root }), ...programsOf(Object.values(scripts))];
+  // This program is for real accounts. In CI, `cloud/main.test.ts` starts it on local services.
+  expect(outsideCi(all)).toEqual(["test/cloud/main.ts"]);
+});
+
+test("CI runs every test that the guarantees cite", () => {
+  const cited = read("docs/reference/guarantees.md").match(/(?<=`)test\/\S+\.\w+(?=`)/g) ?? [];
+  expect(cited.length).toBeGreaterThan(25);
+  expect(outsideCi(cited)).toEqual([]);
+});
+
+test("the rotation has every way of installing once", () => {
+  const ways = rotated.flatMap((command) => {
+    const words = command.split("test/installation/main.ts")[1]?.match(/"[^"]+"|\S+/g);
+    return words ? waysNamed(words.map((word) => word.replaceAll('"', ""))) : [];
+  });
+  expect(ways).toHaveLength(waysNamed([]).length);
+  expect(new Set(ways)).toEqual(new Set(waysNamed([])));
 });
 
 test("every entry in the lists of the tiers matches a test file", () => {
-  const listed = [...endToEndCore, ...slowFiles, ...longFiles];
+  const listed = [...endToEndCore, ...slowFiles, ...Object.keys(rotatedFiles)];
   expect(listed.filter((file) => !allFiles.includes(file))).toEqual([]);
   expect(onEveryNode.filter((one) => !allFiles.some((file) => matches(file, [one])))).toEqual([]);
 });
@@ -55,23 +123,23 @@ test("the fast tier needs no service and no extra program", () => {
   expect(helpersOf("test/e2e/s3.test.ts").some(needsMore)).toBe(true);
 });
 
-test("the full tier adds seeds, chaos tests and other versions, and the long one the soak", () => {
+test("the full tier adds seeds, chaos tests and other versions", () => {
   expect(commandsOf("test").join("\n")).toContain("test/sim/main.ts --tier fast");
   for (const part of ["sim/main.ts --tier full", "chaos/", "node-versions/"]) {
     expect(commandsOf("test:full").join("\n")).toContain(`test/${part}`);
   }
-  expect(commandsOf("test:long").join("\n")).toContain("test/soak/");
 });
 
-test.each([1, 9, 10, 18, 1000])("the tiers divide a third of %i seeds between them", (count) => {
-  const seeds = (tier?: "fast" | "full"): number[] => {
+test.each([1, 9, 10, 18, 1000])("the tiers and the rotation divide %i seeds", (count) => {
+  const seeds = (tier?: "fast" | "full" | "rotation"): number[] => {
     const range = seedRange(tier, { first: 500, count });
     return Array.from({ length: range.count }, (_, at) => range.first + at);
   };
   expect(seeds()).toHaveLength(count);
   expect(seeds("fast")[0]).toBe(500);
   expect([...seeds("fast"), ...seeds("full")]).toEqual(seeds().slice(0, Math.ceil(count / 3)));
-  expect(commandsOf("test:long")).toContain("node test/sim/main.ts");
+  expect([...seeds("fast"), ...seeds("full"), ...seeds("rotation")]).toEqual(seeds());
+  expect(rotated).toContain("node test/sim/main.ts --tier rotation");
 });
 
 test("every conformance set-up runs in exactly one tier, and every suite in the fast one", () => {

@@ -1,5 +1,5 @@
 /**
- * Which tests `npm test` runs (the fast tier), which `npm run test:full`, and which `test:long`.
+ * Which tests `npm test` runs (the fast tier), which `npm run test:full`, and which the rotation.
  * Every file is in exactly one. The conformance set-ups name theirs in `conformance/set-ups.ts`.
  */
 import { globSync, readFileSync } from "node:fs";
@@ -60,6 +60,8 @@ export const slowFiles = [
   "test/server/broken-connections.test.ts",
   "test/server/compressed-bodies.test.ts",
   "test/server/enrolment/enrolment.test.ts",
+  "test/server/enrolment/interrupted.test.ts",
+  "test/server/enrolment/renewal.test.ts",
   "test/server/failover.test.ts",
   "test/server/forwarding.test.ts",
   "test/server/http2/conformance.test.ts",
@@ -86,59 +88,18 @@ export const slowFiles = [
   "test/tui/view/text.test.ts",
 ];
 
-/** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
-export const longFiles = [
-  "test/e2e/bench.test.ts",
-  "test/e2e/dry-run.test.ts",
-  "test/e2e/work-transaction.test.ts",
-  "test/installation/packed.test.ts",
-  "test/conformance/shared/minio-aws-set-ups.test.ts",
-  "test/e2e/queue-operating.test.ts",
-  "test/e2e/queue-purge-million.test.ts",
-  "test/client/queue/blocked-loop.test.ts",
-  "test/e2e/island-setup.test.ts",
-  "test/e2e/island-certificates.test.ts",
-  "test/e2e/dev-islands.test.ts",
-  "test/e2e/named-islands.test.ts",
-  "test/e2e/lost-island.test.ts",
-  "test/server/enrolment/interrupted.test.ts",
-  "test/server/enrolment/renewal.test.ts",
-  "test/e2e/postgres-failures.test.ts",
-  "test/client/database/postgres-drivers.test.ts",
-  "test/client/database/postgres-pools.test.ts",
-  "test/client/database/postgres-servers.test.ts",
-  "test/conformance/databases/postgres-long.test.ts",
-  "test/conformance/shared/postgres-set-ups.test.ts",
-  "test/conformance/shared/pgbouncer-set-ups.test.ts",
-  "test/storage/blobs/postgres-faults.test.ts",
-  "test/e2e/postgres-store-servers.test.ts",
-  "test/client/database/postgres-sessions.test.ts",
-  "test/conformance/shared/directory-set-ups.test.ts",
-  "test/docs/postgresql.test.ts",
-  "test/cloud/main.test.ts",
-  "test/conformance/shared/azurite-set-ups.test.ts",
-  "test/conformance/shared/azurite-sas-set-ups.test.ts",
-  "test/storage/index/crash.test.ts",
-  "test/docs/backup.test.ts",
-  "test/deploy/ci.test.ts",
-  "test/deploy/kubernetes.test.ts",
-  "test/deploy/schemas.test.ts",
-  "test/deploy/systemd.test.ts",
-  "test/devenv/islands.test.ts",
-  "test/docs/failover.test.ts",
-  "test/sim/bank/bank-sim.test.ts",
-  "test/sim/databases/databases-sim.test.ts",
-  "test/sim/log/log-sim.test.ts",
-  "test/sim/queue/queue-sim.test.ts",
-  "test/sim/sim.test.ts",
-];
+/** The files that are too long for every run of CI, with their minutes on two cores. */
+export const rotatedFiles = {
+  "test/e2e/queue-purge-million.test.ts": 2,
+};
 
 /** The supported lines of Node.js. The full tier tests the current release of each. */
 export const nodeMajors = ["22", "24", "26"];
 
-/** The files that run on each of them, unless they are in the long tier. */
+/** The files that run on each of them. */
 export const onEveryNode = [
-  "test/**/*{tls,certificate}*.test.ts",
+  "test/**/*tls*.test.ts",
+  "test/!(e2e)/**/*certificate*.test.ts",
   "test/server/tls/**",
   "test/server/enrolment/invited.test.ts",
   "test/server/guarded-connections.test.ts",
@@ -188,12 +149,15 @@ export function testFiles(): string[] {
   return globSync("test/**/*.test.{ts,tsx}", { cwd: root }).sort();
 }
 
-export function tierOf(file: string): Tier | "long" {
-  if (longFiles.includes(file)) return "long";
+export function startsProcesses(file: string): boolean {
+  return [file, ...helpersOf(file)].some((one) => startsPrograms.test(source(one)));
+}
+
+export function tierOf(file: string): Tier | "rotation" {
+  if (file in rotatedFiles) return "rotation";
   if (endToEndCore.includes(file)) return "fast";
   if (/^test\/(e2e|sim)\//.test(file) || slowFiles.includes(file)) return "full";
-  const isStarting = [file, ...helpersOf(file)].some((one) => startsPrograms.test(source(one)));
-  return isStarting ? "full" : "fast";
+  return startsProcesses(file) ? "full" : "fast";
 }
 
 /** A shared process imports the sources once, which costs more than most files' tests do. */
@@ -206,15 +170,16 @@ export function canShareProcess(file: string): boolean {
 }
 
 /**
- * A tier's part of a simulated world's seeds: the first tenth is fast, and the full tier goes on to
- * a third. No tier: all of them, as `npm run test:long` runs them.
+ * A tier's part of a simulated world's seeds: the first tenth is fast, the full tier goes on to a
+ * third, and the rotation has the rest. No tier: all of them.
  */
 export function seedRange(
-  tier: Tier | undefined,
+  tier: Tier | "rotation" | undefined,
   { first, count }: { readonly first: number; readonly count: number },
 ): { first: number; count: number } {
   const tenth = Math.ceil(count / 10);
   if (tier === "fast") return { first, count: tenth };
   const third = Math.ceil(count / 3);
+  if (tier === "rotation") return { first: first + third, count: count - third };
   return tier === "full" ? { first: first + tenth, count: third - tenth } : { first, count };
 }

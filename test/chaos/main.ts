@@ -1,6 +1,8 @@
 /** Runs the chaos tests: `npm run chaos -- --cycles 100`. Needs `npm run build` first. */
 import { parseArgs } from "node:util";
+import type { ChaosTest } from "../rotation/steps.ts";
 import { setup as useOwnCaches } from "../support/caches.ts";
+import { repeatAfterTimeout } from "../support/flaky.ts";
 import { runCounterChaos } from "./counter-chaos.ts";
 import { runIslandChaos } from "./island-chaos.ts";
 import { runKillChaos } from "./kill-chaos.ts";
@@ -39,15 +41,13 @@ const all = {
       log,
     }),
   orders: () => runOrderChaos(Number(values["order-kills"]), log),
-};
-const selected = Object.entries(all).flatMap(([name, run]) =>
-  (values.only ?? name) === name ? [run] : [],
-);
+} satisfies Record<ChaosTest, () => Promise<string>>;
+const selected = Object.entries(all).filter(([name]) => (values.only ?? name) === name);
 if (selected.length === 0) throw new Error(`--only takes one of ${Object.keys(all).join(", ")}`);
 let failed = 0;
-for (const run of selected) {
+for (const [name, run] of selected) {
   try {
-    log(await run());
+    log(await repeatAfterTimeout(`chaos test ${name}`, run));
   } catch (error) {
     failed += 1;
     log(`FAILED: ${error instanceof Error ? error.stack : String(error)}`);

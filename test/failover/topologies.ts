@@ -1,4 +1,5 @@
 /** The columns of the matrix. */
+import type { TopologyName } from "../rotation/steps.ts";
 import type { ClusterOptions } from "./harness/cluster.ts";
 import type { StoreKind } from "./harness/stores.ts";
 
@@ -29,4 +30,4 @@ export const topologies = {
     islands: islands(["disk", "shared directory", "MinIO", "Azurite", "PostgreSQL"], 2),
     load: { rounds: 10, width: 32 },
   },
-} satisfies Record<string, Topology>;
+} satisfies Record<TopologyName, Topology>;

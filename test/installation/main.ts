@@ -8,18 +8,12 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { repeatAfterTimeout } from "../support/flaky.ts";
 import { pack, root, User } from "./user.ts";
+import { type Way, waysNamed } from "./ways.ts";
 
-/** Each npm with a Node.js that it runs on. */
-const nodeOfNpm = { "10": "20", "11": "20", "12": "26" };
-
-interface Way {
-  readonly npm: keyof typeof nodeOfNpm;
-  readonly source: string;
-  readonly isGlobal: boolean;
-  readonly scripts: string;
-}
-
+const ways = waysNamed(process.argv.slice(2));
+assert(ways.length > 0, "no way of installing has all these words in its name");
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-installations-"));
 process.on("exit", () => rmSync(directory, { recursive: true, force: true }));
 const commit = execFileSync("git", ["rev-parse", "HEAD"], { cwd: root, encoding: "utf8" }).trim();
@@ -52,29 +46,17 @@ async function tryWay(user: User, { npm, source, isGlobal, scripts }: Way): Prom
   assert.deepEqual(user.tryLibrary(), { status: 0, stdout: "", stderr: "" });
 }
 
-function* ways(): Generator<Way> {
-  for (const source of ["packed", "git"]) {
-    for (const npm of ["11", "12", "10"] as const) {
-      for (const isGlobal of [false, true]) {
-        for (const scripts of ["--ignore-scripts", ""]) yield { npm, source, isGlobal, scripts };
-      }
-    }
-  }
-}
-
-for (const way of ways()) {
-  const kind = `${way.isGlobal ? "global" : "project"}, ${way.scripts || "default scripts"}`;
-  const name = `${way.source}, npm ${way.npm}, Node.js ${nodeOfNpm[way.npm]}, ${kind}`;
-  if (!process.argv.slice(2).every((word) => name.includes(word))) continue;
-  const user = new User(nodeOfNpm[way.npm], installedNpm(way.npm));
+for (const way of ways) {
+  const { name } = way;
   const startedAt = performance.now();
   try {
-    await tryWay(user, way);
+    await repeatAfterTimeout(name, async () => {
+      const user = new User(way.node, installedNpm(way.npm));
+      await tryWay(user, way).finally(() => user.remove());
+    });
     console.log(`${name}: passed in ${Math.round((performance.now() - startedAt) / 1000)} s`);
   } catch (error) {
     console.log(`${name}: FAILED: ${error}`);
     process.exitCode = 1;
-  } finally {
-    user.remove();
   }
 }

@@ -6,7 +6,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { longFiles, matches, nodeMajors, onEveryNode, testFiles } from "../tiers.ts";
+import { matches, nodeMajors, onEveryNode, testFiles } from "../tiers.ts";
 import { installedNode } from "./installed-node.ts";
 import { type NodeStart, versionFaults } from "./version-faults.ts";
 
@@ -31,9 +31,7 @@ function passesOn(major: string): boolean {
     NODE_OPTIONS: `--require ${JSON.stringify(recorder)} ${process.env.NODE_OPTIONS ?? ""}`,
     TEST_NODE_STARTS: record,
   };
-  const files = testFiles().filter(
-    (file) => matches(file, onEveryNode) && !longFiles.includes(file),
-  );
+  const files = testFiles().filter((file) => matches(file, onEveryNode));
   const words = ["node_modules/.bin/vitest", "run", ...files];
   const { status } = spawnSync(node, words, { cwd: root, env, stdio: "inherit" });
   const starts = recordedStarts(record);

@@ -51,8 +51,8 @@ const { values } = parseArgs({
 });
 
 const { tier } = values;
-if (tier !== undefined && tier !== "fast" && tier !== "full") {
-  throw new Error("--tier takes fast or full");
+if (tier !== undefined && tier !== "fast" && tier !== "full" && tier !== "rotation") {
+  throw new Error("--tier takes fast, full or rotation");
 }
 const seedsOfTier = seedRange.bind(undefined, tier);
 
@@ -165,7 +165,7 @@ function campaign({ flag, world, seeds }: WorldEntry, minutes: number | undefine
       ? seedsOfTier({ first: whole(values.first) ?? firstSeed, count: Number(seeds) })
       : { first: Date.now() % 1_000_000_000, count: seedsMax };
   return world.campaign({
-    regressions: tier === "full" ? [] : regressionSeeds(flag),
+    regressions: (tier ?? "fast") === "fast" ? regressionSeeds(flag) : [],
     ...range,
     minutes,
   });

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 import { type AccessMode, openStore } from "../../src/storage/open.ts";
+import { needsProgram } from "../support/needs.ts";
 
 const root = mkdtempSync(path.join(tmpdir(), "lockd-btrfs-"));
 const directory = path.join(root, "mounted");
@@ -45,7 +46,8 @@ describe("on a full copy-on-write file system", () => {
   }
 
   beforeEach((context) => {
-    if (!isMounted) context.skip("needs Btrfs (btrfs-progs) and the right to mount it");
+    needsProgram("mkfs.btrfs", context);
+    if (!isMounted) context.skip("needs a kernel with Btrfs, and the right to mount it");
     rmSync(ballast, { force: true });
   });
 

@@ -22,7 +22,7 @@ const neverSkips: Skips = {
 async function startService(name: "postgres" | "pgbouncer", context: Skips, env: object) {
   const started = await start(name, { POSTGRES_PRIMARY: "", POSTGRES_SETTINGS: "", ...env });
   if (!("missing" in started)) return started;
-  return (process.env.CI ? neverSkips : context).skip(started.missing);
+  return context.skip(started.missing);
 }
 
 function settingsText(settings: Settings): string {

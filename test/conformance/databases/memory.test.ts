@@ -9,7 +9,7 @@ const [shop, billing] = [memoryFixtures("shop"), memoryFixtures("billing")];
 
 describeCases("a decider, inline", deciderCases(shop.decider));
 describeCases("a further database, inline", furtherCases(billing.further, shop.decider));
-// These have every kind of request and response. The long tier runs all cases over HTTP.
+// These have every kind of request and response. `postgres-long.test.ts` has the other cases.
 const overHttp = ["X1", "X4", "X6", "X7", "X10", "X13", "X16"];
 const served = deciderCases({ ...shop.decider, openStore: servedStore });
 describeCases(

@@ -10,7 +10,7 @@ beforeEach(async (context) => void (await sharedPostgres(context)));
 
 const [shop, billing] = [postgresFixtures(sharedPostgres), postgresFixtures(sharedPostgres)];
 const isQuick = (one: { readonly title: string }): boolean => !isSlow(one);
-/** The transport makes no difference to an adapter, so the long tier has the other cases. */
+/** The transport makes no difference to an adapter, and `postgres-long.test.ts` has the rest. */
 const overHttp = ["X1", "X10", "X13", "X16"];
 
 describeCases("a decider, inline", deciderCases(shop.decider).filter(isQuick));

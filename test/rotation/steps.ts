@@ -1,0 +1,53 @@
+/** The tests that are too long for every run of CI, as steps with their minutes on two cores. */
+import { npmMajors } from "../installation/ways.ts";
+import { rotatedFiles } from "../tiers.ts";
+import { interleave, type Step } from "./rotate.ts";
+
+const topologyMinutes = {
+  memory: 3,
+  disk: 5,
+  directory: 6,
+  minio: 6,
+  azurite: 6,
+  mixed: 4,
+  "3x3": 7,
+  "5x2": 7,
+};
+
+const chaosMinutes = { kill: 2, transfer: 2, queue: 2, counter: 1, log: 3, islands: 3, orders: 6 };
+
+// The tables of topologies and chaos tests must have these keys, so none can be without a step.
+export type TopologyName = keyof typeof topologyMinutes;
+export type ChaosTest = keyof typeof chaosMinutes;
+
+function stepsFor(minutesOf: Record<string, number>, commandOf: (name: string) => string): Step[] {
+  return Object.entries(minutesOf).map(([name, minutes]) => ({
+    command: commandOf(name),
+    minutes,
+  }));
+}
+
+export function stepsOf(seed: number): Step[] {
+  return interleave([
+    stepsFor(topologyMinutes, (name) => `npm run failover -- --topology ${name}`),
+    npmMajors.flatMap((npm) =>
+      stepsFor({ packed: 2, git: 6 }, (from) => `npm run installations -- ${from} "npm ${npm}"`),
+    ),
+    stepsFor(chaosMinutes, (name) => `npm run chaos:long -- --only ${name} --seed ${seed}`),
+    [
+      { command: "npm run sim -- --tier rotation", minutes: 3 },
+      { command: `npm run sim -- --first ${seed}`, minutes: 5 },
+      { command: "npm run model", minutes: 5 },
+    ],
+    [
+      { command: "npm run soak", minutes: 2 },
+      ...stepsFor(rotatedFiles, (file) => `npm run unit -- ${file}`),
+      // Two minutes check the sums, but are too short to show a slope of the heap.
+      {
+        command: `npm run soak:islands -- --seconds 120 --slope-max Infinity --seed ${seed}`,
+        minutes: 3,
+      },
+      { command: "npm run test:ceph", minutes: 2 },
+    ],
+  ]);
+}
