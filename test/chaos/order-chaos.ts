@@ -220,21 +220,12 @@ async function inShop(postgres: PostgresServer, options: OrderChaosOptions): Pro
   }
 }
 
-class NotInstalled extends Error {}
-
 /**
  * A run of 100 kills or more takes every step, and first shows that this test can fail.
  * @throws when an order is missing or doubled anywhere, or something stays unfinished
  */
 export async function runOrderChaos(kills: number, log: (text: string) => void): Promise<string> {
-  const skip = (why: string): never => {
-    throw new NotInstalled(`orders: skipped, ${why}`);
-  };
-  const postgres = await PostgresServer.start({ skip }).catch((error: unknown) => {
-    if (error instanceof NotInstalled) return error.message;
-    throw error;
-  });
-  if (typeof postgres === "string") return postgres;
+  const postgres = await PostgresServer.start();
   const everyStep = kills >= 100;
   try {
     if (everyStep) {
