@@ -3,7 +3,9 @@ import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { appendFileSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import own from "../package.json" with { type: "json" };
 import { outlineFile, outlineOf, readManifest } from "../src/cli/program.ts";
+import { billOfMaterials, bundledPackages } from "./bundled-packages.ts";
 import { bundleCommands, bundleProgram } from "./bundles.ts";
 import { readManifest as readCommands } from "./cli-docs/manifest.ts";
 import { helpPages } from "./help-pages.ts";
@@ -75,8 +77,10 @@ function help(): void {
 rmSync(path.join(root, "dist"), { recursive: true, force: true });
 mkdirSync(path.join(root, "dist"));
 declarations();
-const notices = licenceNotices(root, await bundleProgram());
-writeFileSync(path.join(root, "dist", "THIRD-PARTY-NOTICES.txt"), notices);
+const packages = bundledPackages(root, await bundleProgram());
+writeFileSync(path.join(root, "dist", "THIRD-PARTY-NOTICES.txt"), licenceNotices(packages));
+// Scanners that search a directory or an image find the file by its ending.
+writeFileSync(path.join(root, "dist", "lockd.cdx.json"), billOfMaterials(own, packages));
 nameBuild();
 await bundleCommands();
 manifest();

@@ -1,32 +1,15 @@
 /** The licences of the packages whose code is inside our bundles, which must ship with it. */
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
-import type { Metafile } from "esbuild";
+import type { BundledPackage } from "./bundled-packages.ts";
 
-interface PackageJson {
-  readonly name: string;
-  readonly version: string;
-  readonly license?: string;
-  readonly author?: string | { readonly name: string };
-}
-
-/** The folder of the package that a file belongs to. */
-const packageFolder = /^.*node_modules\/(@[^/]+\/)?[^/]+/;
-
-export function licenceNotices(root: string, metafiles: readonly Metafile[]): string {
-  const folders = metafiles
-    .flatMap(({ outputs }) => Object.values(outputs))
-    .flatMap(({ inputs }) => Object.entries(inputs))
-    .filter(([, { bytesInOutput }]) => bytesInOutput > 0)
-    .flatMap(([file]) => packageFolder.exec(file)?.[0] ?? []);
-  const notices = [...new Set(folders)].map((folder) => noticeOf(path.resolve(root, folder)));
+export function licenceNotices(packages: readonly BundledPackage[]): string {
   const head = "The files in this folder contain code of the following packages.";
-  return `${[head, ...new Set(notices.sort())].join(`\n\n${"=".repeat(80)}\n`)}\n`;
+  return `${[head, ...packages.map(noticeOf)].join(`\n\n${"=".repeat(80)}\n`)}\n`;
 }
 
-function noticeOf(folder: string): string {
+function noticeOf({ folder, name, version, license, author }: BundledPackage): string {
   const read = (file: string): string => readFileSync(path.join(folder, file), "utf8").trim();
-  const { name, version, license, author } = JSON.parse(read("package.json")) as PackageJson;
   const files = readdirSync(folder).filter((file) => /^(licen[cs]e|notice|copyright)/i.test(file));
   if (license === undefined && files.length === 0) throw new Error(`${name} names no licence`);
   const title = `${name} ${version}${license === undefined ? "" : ` (${license})`}`;

@@ -13,6 +13,7 @@ export function pages(): Map<string, string> {
     "README.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
+    "SECURITY.md",
     ...below("docs"),
     ...below("deploy"),
   ];

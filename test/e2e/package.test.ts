@@ -79,6 +79,73 @@ test("the licences of the bundled packages are shipped", () => {
   }
 });
 
+interface LockedPackage {
+  readonly version: string;
+  readonly dependencies?: object;
+  readonly optionalDependencies?: object;
+}
+
+describe("the CycloneDX file", () => {
+  const read = (file: string): string => readFileSync(path.join(sandbox, file), "utf8");
+  const locked: Record<string, LockedPackage> = JSON.parse(
+    readFileSync(path.join(root, "package-lock.json"), "utf8"),
+  ).packages;
+  const titleOf = (folder: string): string =>
+    `${folder.split("node_modules/").at(-1)}@${locked[folder]?.version}`;
+  const listed = (): string[] =>
+    JSON.parse(read("dist/lockd.cdx.json")).components.map(({ purl }: { purl: string }) =>
+      decodeURIComponent(purl.replace("pkg:npm/", "")),
+    );
+  const textOf = (names: RegExp): string =>
+    files
+      .filter((file) => names.test(file))
+      .map(read)
+      .join("\n");
+
+  /** The folders of the packages that the sources import and users do not install. */
+  function imported(): string[] {
+    const sources = textOf(/^src\//);
+    return Object.keys(own.devDependencies)
+      .filter((name) => !(name in own.peerDependencies))
+      .filter((name) => RegExp(`(from |import[ (])"${name}["/]`).test(sources))
+      .map((name) => `node_modules/${name}`);
+  }
+
+  test("is where SECURITY.md says, and names this version but no path or host", () => {
+    expect(read("SECURITY.md")).toContain("dist/lockd.cdx.json");
+    const text = read("dist/lockd.cdx.json");
+    expect(JSON.parse(text).metadata.component.purl).toBe(`pkg:npm/lockd@${own.version}`);
+    expect(text).not.toMatch(/node_modules|:\/\/|"\//);
+  });
+
+  test("has every package that the sources import or the shipped bundles name", () => {
+    // esbuild leaves a module's path in a comment or in the name of its wrapper.
+    const paths = /(?<=^\/\/ |\{")(node_modules\/(@[\w.-]+\/)?[\w.-]+\/)+/gm;
+    const named =
+      textOf(/^dist\/.*\.c?js$/)
+        .match(paths)
+        ?.map((one) => one.slice(0, -1)) ?? [];
+    expect(named).toContain("node_modules/pg-protocol");
+    const titles = new Set(listed());
+    expect([...named, ...imported()].map(titleOf).filter((one) => !titles.has(one))).toEqual([]);
+  });
+
+  test("has only what those imports depend on, by the lock file", () => {
+    const reached = new Set([...imported(), "node_modules/@oclif/core"]);
+    for (const folder of reached) {
+      const { dependencies, optionalDependencies } = locked[folder] ?? {};
+      for (const name of Object.keys({ ...dependencies, ...optionalDependencies })) {
+        let above = folder;
+        const candidate = (): string => path.posix.join(above, "node_modules", name);
+        while (above !== "." && !(candidate() in locked)) above = path.posix.dirname(above);
+        reached.add(candidate());
+      }
+    }
+    const titles = new Set([...reached].map(titleOf));
+    expect(listed().filter((one) => !titles.has(one))).toEqual([]);
+  });
+});
+
 /** The names of a built-in module that came after Node.js 20.0, as its types tell. */
 function newerNamesOf(module: string): readonly string[] {
   const types = readFileSync(path.join(root, "node_modules/@types/node", `${module}.d.ts`), "utf8");
