@@ -16,10 +16,9 @@ import path from "node:path";
 import Database from "better-sqlite3";
 import { afterEach, expect, test } from "vitest";
 import { checkStoredData } from "../../src/storage/checks/disk-checks.ts";
-import type { StoreReport } from "../../src/storage/checks/report.ts";
 import { type AccessMode, type OpenStoreOptions, openStore } from "../../src/storage/open.ts";
 import { verifyStore } from "../../src/storage/verify.ts";
-import { needsProgram } from "../support/needs.ts";
+import { brokenLocks } from "../support/broken-locks.ts";
 
 const cleanUps: (() => void | Promise<void>)[] = [];
 
@@ -105,55 +104,9 @@ test("fails a dead owner's damaged journal", async () => {
   expect(found.error).toMatch(/000000000001\.seg: damaged at offset \d+, data follows/);
 });
 
-/** Builds a library that makes every lock succeed; undefined where there is no C compiler. */
-function withoutLocks(directory: string): string | undefined {
-  const library = path.join(directory, "no-locks.so");
-  const source = `
-    #define _GNU_SOURCE
-    #include <dlfcn.h>
-    #include <fcntl.h>
-    #include <stdarg.h>
-    static int call(const char *name, int file, int command, void *value) {
-      if (command == F_SETLK || command == F_SETLKW) return 0;
-      if (command == F_GETLK) { ((struct flock *)value)->l_type = F_UNLCK; return 0; }
-      int (*real)(int, int, ...) = dlsym(RTLD_NEXT, name);
-      return real(file, command, value);
-    }
-    #define REPLACE(name) int name(int file, int command, ...) { \\
-      va_list rest; va_start(rest, command); void *value = va_arg(rest, void *); va_end(rest); \\
-      return call(#name, file, command, value); }
-    REPLACE(fcntl)
-    REPLACE(fcntl64)`;
-  const built = spawnSync("cc", ["-shared", "-fPIC", "-o", library, "-xc", "-", "-ldl"], {
-    input: source,
-  });
-  return built.status === 0 ? library : undefined;
-}
-
-test.runIf(process.platform === "linux" && spawnSync("cc", ["--version"]).status === 0)(
-  "a file system whose locks do nothing is found out by a second process",
-  () => {
-    const directory = newDirectory();
-    const library = withoutLocks(newDirectory());
-    expect(library).toBeDefined();
-    const verify = path.join(import.meta.dirname, "../../src/storage/verify.ts");
-    const program =
-      `import { verifyStore } from ${JSON.stringify(verify)};` +
-      `console.log(JSON.stringify(await verifyStore("disk://${directory}")));`;
-    const { stdout } = spawnSync(
-      process.execPath,
-      ["--no-warnings", "--input-type=module", "-e", program],
-      { env: { ...process.env, LD_PRELOAD: library }, encoding: "utf8" },
-    );
-    const { checks } = JSON.parse(stdout) as StoreReport;
-    const found = checks.find(({ name }) => name === "LockSupport");
-    expect(found).toMatchObject({ ok: false, error: expect.stringContaining("two processes") });
-  },
-);
-
-test.runIf(process.platform === "linux")("no store or cache is owned without locks", (context) => {
-  needsProgram("cc", context);
-  const [directory, library] = [newDirectory(), withoutLocks(newDirectory())];
+test("no store or cache is owned without locks", (context) => {
+  const env = { ...process.env, ...brokenLocks("do nothing", tmpdir(), context) };
+  const directory = newDirectory();
   const open = path.join(import.meta.dirname, "../../src/storage/open.ts");
   const options: OpenStoreOptions = {
     accessMode: "exclusive",
@@ -171,7 +124,7 @@ test.runIf(process.platform === "linux")("no store or cache is owned without loc
   const { stdout } = spawnSync(
     process.execPath,
     ["--no-warnings", "--input-type=module", "-e", program],
-    { env: { ...process.env, LD_PRELOAD: library }, encoding: "utf8" },
+    { env, encoding: "utf8" },
   );
   expect(stdout).toMatch(
     /^store_unusable .*file locks do nothing.*\?shared=1.*\n.*cache_unusable\nowned\n$/,

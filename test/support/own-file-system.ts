@@ -9,3 +9,8 @@ export function mountTmpfs(directory: string, options: string): (() => void) | u
   }
   return () => void execFileSync("umount", ["-l", directory]);
 }
+
+/** For a directory that `mountTmpfs` has mounted. */
+export function remountReadOnly(directory: string): void {
+  execFileSync("mount", ["-o", "remount,ro", directory]);
+}

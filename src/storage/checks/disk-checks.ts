@@ -10,6 +10,8 @@ import { syncDirectory } from "../../platform/replace-file.ts";
 import { tagOf } from "../common/entry-frame.ts";
 import { programFile } from "../common/worker-thread.ts";
 import {
+  brokenLocksAdvice,
+  failingLocksReason,
   fileSystemOf,
   freeBytesMin,
   hasFreeSpace,
@@ -19,10 +21,11 @@ import { refuseGaps } from "../disk/journal/recovery.ts";
 import { segmentsIn } from "../disk/journal/segment-format.ts";
 import { OwnerLock } from "../disk/ownership.ts";
 import { checkVersion } from "../disk/rows-schema.ts";
-import { retryWhileBusy, storeFailureOf, unless } from "../disk/sqlite-failure.ts";
+import { codeOf, retryWhileBusy, storeFailureOf, unless } from "../disk/sqlite-failure.ts";
 import { SqliteRows } from "../disk/sqlite-rows.ts";
+import { deniedPart } from "../disk/store-directory.ts";
 import type { ContenderRequest, ContenderResponse, ContenderValue } from "./lock-contender.ts";
-import { type NamedCheck, runChecks, type StoreCheck } from "./report.ts";
+import { type NamedCheck, runChecks, type StoreCheck, StoreUnfitError } from "./report.ts";
 
 /** A larger difference between the file system's clock and ours is reported. */
 const clockSkewMs = 2_000;
@@ -32,8 +35,16 @@ const advice = "start lockd serve on it once, which makes it a shared log, or us
 /** If one of these fails, the checks that write are skipped. */
 const prerequisites = new Set(["RootExists", "RootWritable"]);
 
-/** Checks that always run. */
+/** Checks that do not need those. */
 const independent = new Set(["NFS", "StoredData", "Cleanup"]);
+
+/** Without working locks these would wait in vain, or could damage a database that is in use. */
+const needingLocks = new Set([
+  "CreateMeta",
+  "ConcurrentMetaCAS",
+  "ConcurrentStateCAS",
+  "StoredData",
+]);
 
 /** Runs all checks in order; a failure does not stop later ones that can be made without it. */
 export async function diskChecks(directory: string): Promise<StoreCheck[]> {
@@ -54,9 +65,11 @@ export async function diskChecks(directory: string): Promise<StoreCheck[]> {
     ["StoredData", async () => checkStoredData(directory)],
     ["Cleanup", () => removeProbe(probe)],
   ];
-  return await runChecks(
-    checks,
-    (name, failed) => prerequisites.has(failed) && !independent.has(name),
+  return await runChecks(checks, (name, failed, { fix }) =>
+    // The check of locks can also fail for other reasons, such as a full disk.
+    fix === brokenLocksAdvice
+      ? needingLocks.has(name)
+      : prerequisites.has(failed) && !independent.has(name),
   );
 }
 
@@ -152,7 +165,10 @@ function checkDatabase(file: string): number {
     checkVersion(db, file);
     return Number(db.prepare("SELECT value FROM meta WHERE key = 'seq'").pluck().get() ?? 0);
   } catch (error) {
-    throw storeFailureOf(error, file);
+    // SQLite has to create side files even to read.
+    const isReadOnly =
+      codeOf(error) === "SQLITE_CANTOPEN" && deniedPart(path.dirname(file))?.isReadOnly;
+    throw storeFailureOf(error, isReadOnly ? `${file} is on a read-only file system` : file);
   } finally {
     db?.close();
   }
@@ -203,12 +219,13 @@ export async function anotherProcessGetsLock(directory: string): Promise<boolean
 /** Checks that a lock excludes a second process, and is freed on release and on a kill. */
 async function checkLocks(directory: string): Promise<undefined> {
   const first = OwnerLock.tryTake(directory);
-  if (first === undefined) throw new Error("a fresh lock could not be taken");
+  if (first === undefined) throw new StoreUnfitError(failingLocksReason, brokenLocksAdvice);
   {
     await using other = new Contender();
     try {
       const both = await other.call({ kind: "take", directory });
-      if (both === true) throw new Error("two processes got the same lock: locks do nothing here");
+      const reason = "two processes got the same lock: locks do nothing here";
+      if (both === true) throw new StoreUnfitError(reason, brokenLocksAdvice);
     } finally {
       first.release();
     }

@@ -51,15 +51,15 @@ export function messageOf(error: unknown): string {
 
 /**
  * Runs all checks in order.
- * @param needs whether the check `name` is pointless once the check `failed` has failed
+ * @param needs whether the check `name` is pointless once the check `failed` has this `result`
  */
 export async function runChecks(
   checks: readonly NamedCheck[],
-  needs: (name: string, failed: string) => boolean,
+  needs: (name: string, failed: string, result: StoreCheck) => boolean,
 ): Promise<StoreCheck[]> {
   const results: StoreCheck[] = [];
   for (const [name, check] of checks) {
-    const broken = results.find((one) => !one.ok && needs(name, one.name));
+    const broken = results.find((one) => !one.ok && needs(name, one.name, one));
     if (broken === undefined) results.push(await runCheck(name, check));
     else results.push({ name, ok: false, error: `not tried, as ${broken.name} failed` });
   }

@@ -203,3 +203,10 @@ export function requireFreeSpace(file: string, bytes: number): void {
   const mebibytes = bytes / 1024 / 1024;
   throw new StoreFailure("full", `${path.dirname(file)}: less than ${mebibytes} MiB are free`);
 }
+
+export const failingLocksReason = "file locks fail here, even on a new file";
+
+/** Converting a store to a shared log opens its database, so that is no remedy if locks fail. */
+export const brokenLocksAdvice =
+  "enable locks on this mount, or use a local disk; a new store with ?shared=1 in its URL " +
+  "needs no locks";

@@ -1,10 +1,28 @@
-/** Some FUSE, VM and container shares grant every file lock, so two processes could own a store. */
-import { readdirSync, readFileSync, readlinkSync, realpathSync } from "node:fs";
+/**
+ * Detects a directory without working file locks. Some FUSE, VM and container shares grant every
+ * lock, so two processes could own a store. NFS without its lock service grants none.
+ */
+import { randomUUID } from "node:crypto";
+import { readdirSync, readFileSync, readlinkSync, realpathSync, rmSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { PersistentStoreOptions } from "../persistent-store.ts";
+import { brokenLocksAdvice, failingLocksReason } from "./file-systems.ts";
 import { OwnerLock } from "./ownership.ts";
+
+/**
+ * SQLite reports ENOLCK as if another process held the lock. This tells the two apart by locking a
+ * file that no other process knows. Other errors are left to the caller's own use of the directory.
+ * @throws StoreFailure if that lock is refused
+ */
+export function refuseFailingLocks(directory: string): void {
+  const name = `.lockd-verify-${randomUUID()}`;
+  const isFree = orUndefined(() => OwnerLock.isFree(directory, name));
+  orUndefined(() => rmSync(path.join(directory, name)));
+  if (isFree !== false) return;
+  throw new StoreFailure("failed", `${failingLocksReason}; ${brokenLocksAdvice}`);
+}
 
 /**
  * To be called before the database is opened: without locks, even that can damage it.
@@ -15,7 +33,7 @@ export async function requireFileLocking(
   onNotice: PersistentStoreOptions["onNotice"],
 ): Promise<void> {
   const lock = OwnerLock.tryTake(directory);
-  // If another process holds the lock, locks evidently work.
+  // Another process holds the lock, or all locks fail, which opening the database finds out.
   if (lock === undefined) return;
   const isIgnored = await isLockIgnored(directory, onNotice).finally(() => lock.release());
   if (!isIgnored) return;

@@ -16,7 +16,7 @@ import {
   whyUnreliableForSqlite,
 } from "./file-systems.ts";
 import { segmentsIn } from "./journal/segment-format.ts";
-import { requireFileLocking } from "./lock-support.ts";
+import { refuseFailingLocks, requireFileLocking } from "./lock-support.ts";
 import {
   clearClaim,
   OwnerLock,
@@ -45,6 +45,8 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
     refuseLostDatabase(directory);
     if (options.accessMode === "exclusive") await requireFileLocking(directory, options.onNotice);
     const file = path.join(directory, "lockd.db");
+    // Even an empty database would keep the directory from becoming a shared log instead.
+    if (!existsSync(file)) refuseFailingLocks(directory);
     // On a nearly full disk SQLite cannot create its side files. Open the database for each use.
     if (options.accessMode === "shared" && existsSync(file) && !hasFreeSpace(file, freeBytesMin)) {
       return await sharedStore(directory, new SharedRows(file, undefined));
@@ -70,10 +72,18 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
 /** How long to retry while another user's new `-wal` and `-shm` files deny us access. */
 const deniedMsMax = 1_000;
 
+/** Reached after about half a second, so that ordinary contention does not pay for the check. */
+const lockCheckAttempt = 20;
+
 /** SQLite makes `-wal` and `-shm` first, and then gives them the database's mode and owner. */
 function openRows(options: Parameters<typeof SqliteRows.open>[0]): Promise<SqliteRows> {
+  let attempt = 0;
   return retryWhileBusy(
-    () => SqliteRows.open(options),
+    () => {
+      attempt += 1;
+      if (attempt === lockCheckAttempt) refuseFailingLocks(path.dirname(options.path));
+      return SqliteRows.open(options);
+    },
     ({ kind, cause }, elapsedMs) =>
       kind === "read_only" && codeOf(cause).startsWith("SQLITE_") && elapsedMs < deniedMsMax,
   );
