@@ -56,9 +56,7 @@ export function subscribeCases(fixture: LockdFixture): void {
   test("the window opens with ack, nack and the end of a lease", async () => {
     const queue = new QueueFixture(fixture);
     const ids: string[] = [];
-    for (const visibilityTimeoutSeconds of [600, 600, 2, 600]) {
-      ids.push((await queue.put("x", { visibilityTimeoutSeconds })).messageId);
-    }
+    for (let at = 0; at < 4; at += 1) ids.push((await queue.put("x")).messageId);
     const request = { queue: queue.queue, owner: "s", waitSeconds: 0 };
     const stream = await queue.queues.subscribe(request);
     const deliveries = stream[Symbol.asyncIterator]();
@@ -77,7 +75,10 @@ export function subscribeCases(fixture: LockdFixture): void {
     const third = await taken(deliveries);
     expect(third.messageId).toBe(ids[2]);
     // The third is not settled: its lease expires, and it is requeued behind the fourth.
-    expect((await taken(deliveries)).messageId).toBe(ids[3]);
+    // The stream is already waiting for the lease's former end when it is shortened.
+    const fourth = taken(deliveries);
+    await queue.shorten(third);
+    expect((await fourth).messageId).toBe(ids[3]);
     await stream.close();
   });
 
@@ -182,7 +183,7 @@ export function stateCases(fixture: LockdFixture): void {
     await expect(wrong).rejects.toMatchObject({ code: "fencing_mismatch" });
     const other = queue.queues.extend({ ...identity, stateLeaseId: delivery.leaseId });
     await expect(other).rejects.toMatchObject({ code: "lease_required" });
-    const extended = await queue.queues.extend({ ...identity, extendBySeconds: 60 });
+    const extended = await queue.queues.extend({ ...identity, extendBySeconds: 900 });
     expect(extended.stateLeaseExpiresAtUnix).toBe(extended.leaseExpiresAtUnix);
     await update(delivery, { still: "held" });
     await queue.put("stateless");

@@ -37,9 +37,12 @@ export class DeliveryWindows {
   /** A message was written, or (undefined) is gone: its delivery may be settled or extended. */
   changed(messageId: string, message: Message | undefined): void {
     for (const one of this.#unsettled.get(messageId) ?? []) {
-      if (message?.lease?.id === one.leaseId) one.endsAtMs = message.notVisibleUntilMs;
-      // A lower token means that the enqueue is reported after the delivery: nothing is settled.
-      else if (message === undefined || message.fencingToken >= one.fencingToken) {
+      if (message?.lease?.id === one.leaseId) {
+        // A full window sleeps until the earliest end that it knew of.
+        if (message.notVisibleUntilMs < one.endsAtMs) one.window.wake();
+        one.endsAtMs = message.notVisibleUntilMs;
+      } else if (message === undefined || message.fencingToken >= one.fencingToken) {
+        // A lower token means that the enqueue is reported after the delivery: nothing is settled.
         one.window.remove(messageId);
       }
     }
