@@ -190,7 +190,7 @@ export function uploadCases(fixture: LockdFixture): void {
       await work();
       yield randomBytes(70_000);
     }
-    const renewal = during(() => fixture.lockd.keepAlive({ ...lease, ttlSeconds: 60 }));
+    const renewal = during(() => fixture.lockd.keepAlive({ ...lease, ttlSeconds: 900 }));
     await expect(files.put(lease, "f", renewal)).resolves.toMatchObject({ noop: false });
     const ended = during(() => fixture.lockd.release(lease));
     const refused = files.put(lease, "g", ended);

@@ -9,8 +9,11 @@ export async function addQueueStates({ namespace, lockd }: Dataset): Promise<voi
     ["dead", 1],
   ] as const) {
     const at = { namespace, queue };
-    await lockd.queues.enqueue({ ...at, maxAttempts }, json({ n: 1 }));
-    const request = { ...at, owner: "w", waitSeconds: 10, withState: true };
+    await lockd.queues.enqueue(
+      { ...at, maxAttempts, visibilityTimeoutSeconds: 600 },
+      json({ n: 1 }),
+    );
+    const request = { ...at, owner: "w", waitSeconds: 120, withState: true };
     const [delivery] = await lockd.queues.dequeue(request);
     if (delivery?.state === undefined) throw new Error("no delivery with a state");
     const { messageId, leaseId, fencingToken, txnId, metaEtag, state } = delivery;

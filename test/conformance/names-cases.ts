@@ -47,6 +47,7 @@ export function namesCases(fixture: LockdFixture): void {
       queue: "print",
       owner: "w",
       waitSeconds: -1,
+      visibilityTimeoutSeconds: 600,
     });
     if (delivery === undefined) throw new Error("nothing was delivered");
     await queues.nack({ ...delivery, lastError: "broken" });

@@ -82,10 +82,10 @@ export function overviewCases(fixture: LockdFixture): void {
     // Once something is staged, only a process that saw the grant knows the TTL.
     expect([600_000, 601_000, undefined]).toContain(row?.ttlMs);
     await fixture.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 900 });
-    const bare = await fixture.acquire({ ttlSeconds: 45 });
+    const bare = await fixture.acquire({ ttlSeconds: 450 });
     const others = await fixture.lockd.observation.overview({ filter: bare.key });
     // The expiry is rounded up to a whole second.
-    expect([45_000, 46_000]).toContain(others.leases[0]?.ttlMs);
+    expect([450_000, 451_000]).toContain(others.leases[0]?.ttlMs);
     await fixture.lockd.release(addressOf(bare));
     expect(row?.remainingMs).toBeGreaterThan(500_000);
     expect(row?.remainingMs).toBeLessThanOrEqual(601_000);
@@ -173,7 +173,7 @@ export function changeCases(fixture: LockdFixture): void {
     await fixture.commit(`${prefix}a`, { a: 1 });
     const reader = await ChangeReader.ready(fixture, { prefix });
     await fixture.commit(freshKey("elsewhere"), { b: 1 });
-    const lease = await fixture.acquire({ key: `${prefix}a`, ttlSeconds: 30 });
+    const lease = await fixture.acquire({ key: `${prefix}a`, ttlSeconds: 300 });
     await reader.until(has("lease_granted"));
     await fixture.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 500 });
     await reader.until(has("lease_renewed"));
@@ -268,10 +268,10 @@ export function queueChangeCases(fixture: LockdFixture): void {
     const reader = await ChangeReader.ready(fixture, { queue });
     const { queues } = fixture.lockd;
     const { messageId } = await queues.enqueue({ queue, maxAttempts: 1 }, json("a"));
-    const take = { queue, owner: "me", waitSeconds: 10 };
+    const take = { queue, owner: "me", waitSeconds: 120, visibilityTimeoutSeconds: 600 };
     const [first] = await queues.dequeue(take);
     // Extending a lease produces no event.
-    await queues.extend({ ...first, extendBySeconds: 60 });
+    await queues.extend({ ...first, extendBySeconds: 900 });
     await reader.until(has("queue_delivered"));
     expect(reader.events.slice(1)).toMatchObject([
       { kind: "queue_enqueued", namespace: "default", queue, messageId },
@@ -284,7 +284,7 @@ export function queueChangeCases(fixture: LockdFixture): void {
     const queue = freshKey("q").replace("/", "-");
     const reader = await ChangeReader.ready(fixture, { queue });
     const { queues } = fixture.lockd;
-    const take = { queue, owner: "me", waitSeconds: 10 };
+    const take = { queue, owner: "me", waitSeconds: 120, visibilityTimeoutSeconds: 600 };
     await queues.enqueue({ queue, maxAttempts: 1 }, json("a"));
     const [first] = await queues.dequeue(take);
     await queues.nack({ ...first, intent: "defer" });

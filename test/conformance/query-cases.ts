@@ -37,7 +37,7 @@ export class Dataset {
 
   async lease(key: string): Promise<LeaseAddress> {
     const { namespace } = this;
-    const request = { namespace, key, owner: "w", ttlSeconds: 30, blockSeconds: -1 };
+    const request = { namespace, key, owner: "w", ttlSeconds: 600, blockSeconds: -1 };
     return addressOf(await this.lockd.acquire(request));
   }
 

@@ -12,7 +12,7 @@ export function queryTxnCases(fixture: LockdFixture): void {
       await lockd.release(unused);
       const txnId = unused.txnId ?? "";
       for (const key of ["a", "b"]) {
-        const request = { namespace, key, owner: "w", ttlSeconds: 30, blockSeconds: -1, txnId };
+        const request = { namespace, key, owner: "w", ttlSeconds: 600, blockSeconds: -1, txnId };
         await lockd.update(addressOf(await lockd.acquire(request)), json({ n: 1 }));
       }
       const prepared = await lockd.transactions.decide({ txnId, state: "prepare" });

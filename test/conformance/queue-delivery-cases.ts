@@ -53,7 +53,7 @@ export function enqueueCases(fixture: LockdFixture): void {
   test("the message keeps the correlation id of its enqueue", async () => {
     const queue = new QueueFixture(fixture);
     const call = { correlationId: "abc" };
-    const request = { queue: queue.queue };
+    const request = { queue: queue.queue, visibilityTimeoutSeconds: 600 };
     const response = await queue.queues.enqueue(request, Buffer.from("x"), call);
     expect(response.correlationId).toBe("abc");
     const delivery = await queue.take();
@@ -88,7 +88,7 @@ export function enqueueCases(fixture: LockdFixture): void {
     }
     const response = await queue.queues.enqueue({ queue: queue.queue }, chunks());
     expect(response.payloadBytes).toBe(bytes.length);
-    const delivery = await queue.take();
+    const delivery = await queue.take({ visibilityTimeoutSeconds: 600 });
     expect((await textOf(delivery)) === bytes.toString()).toBe(true);
     await queue.ack(delivery);
     await queue.expectEmpty();
@@ -185,8 +185,9 @@ export function dequeueCases(fixture: LockdFixture): void {
   });
 
   test("visibility is the consumer's, else the message's, else the server's", async () => {
-    const queue = new QueueFixture(fixture);
     const lengthOf = async (own: number, requested: number): Promise<number> => {
+      // In a shared queue, an earlier message would come first once its lease had expired.
+      const queue = new QueueFixture(fixture);
       await queue.put("x", { visibilityTimeoutSeconds: own });
       const request = { visibilityTimeoutSeconds: requested };
       return (await queue.take(request)).visibilityTimeoutSeconds;
@@ -333,7 +334,7 @@ export function observerCases(fixture: LockdFixture): void {
     await queue.put("in flight", there);
     await queue.take(there);
     await queue.put("ready", there);
-    await queue.put("later", { ...there, delaySeconds: 60 });
+    await queue.put("later", { ...there, delaySeconds: 600 });
     await queue.put("x", { ...there, queue: `${queue.queue}-b` });
     // Ages grow between two calls.
     const listed = async (request: object) => {

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { EnqueueResult, QueueWatchEvent } from "../../src/api/queues.ts";
 import { systemRandom } from "../../src/platform/random.ts";
-import { until } from "../support/until.ts";
+import { until, withGrowingTime } from "../support/until.ts";
 import {
   addressOf,
   expect,
@@ -167,18 +167,25 @@ export function stagedMessageCases(fixture: LockdFixture): void {
   });
 
   test("a delay and a time to live count from the commit", async () => {
-    const [late, short] = [new QueueFixture(fixture), new QueueFixture(fixture)];
-    const txn = new Txn(fixture);
-    await txn.send(late, "late", { delaySeconds: 1 });
-    await txn.send(short, "short", { ttlSeconds: 3 });
-    const taking = short.take();
-    await short.consumers(1);
-    await sleep(3_200);
-    const from = Date.now();
-    await txn.end("commit");
-    expect(await textOf(await taking)).toBe("short");
-    expect(await textOf(await late.take())).toBe("late");
-    expect(Date.now() - from).toBeGreaterThanOrEqual(980);
+    await withGrowingTime(async (seconds) => {
+      const ttlSeconds = 3 * seconds;
+      const [late, short] = [new QueueFixture(fixture), new QueueFixture(fixture)];
+      const txn = new Txn(fixture);
+      // Without a lease, the transaction would stay open only for the default TTL.
+      await fixture.acquire({ txnId: txn.txnId });
+      await txn.send(late, "late", { delaySeconds: 1 });
+      await txn.send(short, "short", { ttlSeconds });
+      await sleep(1_000 * ttlSeconds + 200);
+      const from = Date.now();
+      await txn.end("commit");
+      const texts = await drained(short);
+      const mayHaveExpired = Date.now() - from >= 1_000 * (ttlSeconds - 1);
+      if (texts.length === 0 && mayHaveExpired) return false;
+      expect(texts).toEqual(["short"]);
+      expect(await textOf(await late.take())).toBe("late");
+      expect(Date.now() - from).toBeGreaterThanOrEqual(980);
+      return true;
+    });
   });
 
   test("priority, deliveries and failures are those of any message", async () => {
