@@ -277,9 +277,16 @@ test(
     // A new token renews the same bundle.
     const first = pc.files();
     await pc.output("connect", await eu.token("--client", "pc"));
-    expect(Object.keys(first).filter((name) => first[name] !== pc.files()[name])).toEqual([
-      "connect-127.0.0.1.pem",
-    ]);
+    const second = pc.files();
+    const onlyIn = (files: typeof first, others: typeof first) =>
+      Object.keys(files)
+        .filter((name) => files[name] !== others[name])
+        .sort();
+    // The progress file of the new token replaces that of the old one.
+    const renewed = [expect.stringMatching(/^\.enrolment-.+\.pem$/), "connect-127.0.0.1.pem"];
+    expect([onlyIn(first, second), onlyIn(second, first)]).toEqual([renewed, renewed]);
+    const [progress = ""] = onlyIn(second, first);
+    expect(second[progress]).not.toContain("PRIVATE KEY");
     server.child.kill("SIGKILL");
     await server.ended;
 
