@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { runCampaign, seedsFrom } from "./campaign.ts";
 import { mutantTests } from "./mutant-tests.ts";
 import { mutants } from "./mutants.ts";
+import { expectSameTraces } from "./same-traces.ts";
 import { scenarioOf } from "./scenario.ts";
 import { runScenario } from "./world.ts";
 
@@ -10,11 +11,10 @@ const budget = 120;
 const first = 20_000;
 
 test("the same seed gives the same trace", async () => {
-  for (const seed of [4, 6, 9]) {
-    const [one, other] = [await runScenario(scenarioOf(seed)), await runScenario(scenarioOf(seed))];
-    expect(one.traceHash).toBe(other.traceHash);
-    expect(one.operations).toBeGreaterThan(50);
-  }
+  await expectSameTraces(3, {
+    run: (seed: number) => runScenario(scenarioOf(seed)),
+    isBusy: ({ operations }) => operations > 50,
+  });
 });
 
 test("few linearizability searches are inconclusive", async () => {

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { seedsFrom } from "../campaign.ts";
 import { mutantTests } from "../mutant-tests.ts";
+import { expectSameTraces } from "../same-traces.ts";
 import { txnMutants } from "../txn/mutants.ts";
 import { runBankCampaign } from "./campaign.ts";
 import { bankMutants } from "./mutants.ts";
@@ -11,11 +12,7 @@ const budget = 60;
 const first = 1_000;
 
 test("the same seed gives the same trace", async () => {
-  for (const seed of [3, 8]) {
-    const [one, other] = [await runBankSeed(seed), await runBankSeed(seed)];
-    expect(one.traceHash).toBe(other.traceHash);
-    expect(one.committed).toBeGreaterThan(5);
-  }
+  await expectSameTraces(2, { run: runBankSeed, isBusy: ({ committed }) => committed > 5 });
 });
 
 test("the bank commits transfers and passes its audits", async () => {

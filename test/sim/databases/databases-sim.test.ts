@@ -1,13 +1,16 @@
 import { expect, test } from "vitest";
+import { expectSameTraces } from "../same-traces.ts";
 import { codeOf, hunt } from "./hunt.ts";
 import { databaseMutants } from "./mutants.ts";
 import { runDatabasesSeed } from "./world.ts";
 
 test("the same seed gives the same trace, also in a copy of the source", async () => {
-  const one = await runDatabasesSeed(2);
-  const copy = await runDatabasesSeed(2, { code: await codeOf({ patches: [] }) });
-  expect(copy.traceHash).toBe(one.traceHash);
-  expect(one.counts.committed).toBeGreaterThan(5);
+  const code = await codeOf({ patches: [] });
+  await expectSameTraces(1, {
+    run: runDatabasesSeed,
+    replay: (seed) => runDatabasesSeed(seed, { code }),
+    isBusy: ({ counts }) => (counts.committed ?? 0) > 5,
+  });
 });
 
 test.each(Object.entries(databaseMutants))(

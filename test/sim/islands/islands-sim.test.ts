@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { expectSameTraces } from "../same-traces.ts";
 import { hunt, patchedIslands } from "./hunt.ts";
 import { outage } from "./leaderless-plays.ts";
 import { islandMutants } from "./mutants.ts";
@@ -7,10 +8,12 @@ import { plays } from "./plays.ts";
 import { runIslandsSeed } from "./world.ts";
 
 test("the same seed gives the same trace, also in a copy of the source", async () => {
-  const one = await runIslandsSeed(2);
-  const copy = await runIslandsSeed(2, { code: await patchedIslands([]) });
-  expect(copy.traceHash).toBe(one.traceHash);
-  expect(one.counts.transactions).toBeGreaterThan(5);
+  const code = await patchedIslands([]);
+  await expectSameTraces(1, {
+    run: runIslandsSeed,
+    replay: (seed) => runIslandsSeed(seed, { code }),
+    isBusy: ({ counts }) => (counts.transactions ?? 0) > 5,
+  });
 });
 
 test.each([

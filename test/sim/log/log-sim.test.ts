@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { runBankSeed } from "../bank/world.ts";
 import { seedsFrom } from "../campaign.ts";
+import { expectSameTraces } from "../same-traces.ts";
 import { runEnginesSeed } from "./engine-worlds.ts";
 import { hunt } from "./hunt.ts";
 import { patched } from "./log-code.ts";
@@ -8,9 +9,12 @@ import { logMutants } from "./mutants.ts";
 import { runLogSeed } from "./world.ts";
 
 test("the same seed gives the same trace, also in a copy of the source", async () => {
-  const [one, copy] = [await runLogSeed(3), await runLogSeed(3, { code: await patched([]) })];
-  expect(copy.traceHash).toBe(one.traceHash);
-  expect(one.counts.acknowledged).toBeGreaterThan(0);
+  const code = await patched([]);
+  await expectSameTraces(1, {
+    run: runLogSeed,
+    replay: (seed) => runLogSeed(seed, { code }),
+    isBusy: ({ counts }) => (counts.acknowledged ?? 0) > 0,
+  });
 });
 
 test.each(logMutants)("found within the budget: $name", async (mutant) => {

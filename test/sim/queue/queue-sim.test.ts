@@ -1,7 +1,8 @@
 /** The queue workload is deterministic, passes, and finds the bugs it was made to find. */
-import { expect, test } from "vitest";
+import { test } from "vitest";
 import { mutantTests } from "../mutant-tests.ts";
 import { recordMutants } from "../record-mutants.ts";
+import { expectSameTraces } from "../same-traces.ts";
 import { queueMutants } from "./mutants.ts";
 import { queueScenarioOf } from "./scenario.ts";
 import { scheduleMutants } from "./schedules.ts";
@@ -11,12 +12,10 @@ const budget = 400;
 const first = 40_000;
 
 test("the same seed gives the same trace", async () => {
-  for (const seed of [3, 14]) {
-    const one = await runQueueScenario(queueScenarioOf(seed));
-    const other = await runQueueScenario(queueScenarioOf(seed));
-    expect(one.traceHash).toBe(other.traceHash);
-    expect(one.delivered).toBeGreaterThan(5);
-  }
+  await expectSameTraces(2, {
+    run: (seed: number) => runQueueScenario(queueScenarioOf(seed)),
+    isBusy: ({ delivered }) => delivered > 5,
+  });
 });
 
 mutantTests({
