@@ -2,8 +2,8 @@
 import { decodeTxn } from "../../../src/engine/transactions/txn-codec.ts";
 import { isPrepared, markerName, txnPrefix } from "../../../src/engine/transactions/txn-record.ts";
 import { leftoversIn } from "../leftovers.ts";
-import { Program, type Role } from "./program.ts";
-import type { Stage } from "./stage.ts";
+import { Program } from "./program.ts";
+import type { Role, Stage } from "./stage.ts";
 import { consume, transact } from "./workload.ts";
 
 /** Longer than all freezes, timeouts and pauses of recovery in a row. */

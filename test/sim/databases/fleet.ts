@@ -1,6 +1,7 @@
 /** The programs of a run, and the faults that strike between their steps. */
-import { Program, type Role } from "./program.ts";
-import { deciderNames, furtherNames, type Stage, storeNames } from "./stage.ts";
+import type { Rng } from "../rng.ts";
+import { Program } from "./program.ts";
+import { deciderNames, furtherNames, type Role, type Stage, storeNames } from "./stage.ts";
 import type { StepTrouble } from "./troubles.ts";
 import { work } from "./workload.ts";
 
@@ -11,6 +12,24 @@ const elsewhere = 0.004;
 /** A longer freeze outlasts a lease, then recovery's pauses, then the database's patience. */
 const freezesMs = [500, 4_000, 15_000, 25_000, 45_000];
 
+/** Long enough for recovery to see a participant twice, finish it, and delete its row. */
+const recoveryMs = 20_000;
+
+function* drawRoles(rng: Rng): Generator<Role> {
+  const further = furtherNames.slice(0, rng.pick([0, 1, 2, 2]));
+  const stores = storeNames.slice(0, rng.pick([1, 2, 2]));
+  const deciders = deciderNames.slice(0, rng.pick([1, 1, 2]));
+  // Each application has one program that can recover everything.
+  for (const decider of deciders) yield { decider, stores, further };
+  for (let more = rng.pick([1, 2, 3]); more > 0; more -= 1) {
+    yield {
+      decider: "shop",
+      stores: rng.pick([stores, stores, stores.toReversed(), stores.slice(0, 1)]),
+      further: rng.pick([further, further, further.slice(0, 1), []]),
+    };
+  }
+}
+
 export class Fleet {
   /** The current life of each program. */
   readonly programs: Program[] = [];
@@ -20,21 +39,10 @@ export class Fleet {
   #abandonments: number;
 
   constructor(stage: Stage) {
-    const { rng } = stage;
+    const { rng, plan } = stage;
     this.#stage = stage;
     this.#abandonments = rng.chance(0.3) ? 1 : 0;
-    const further = furtherNames.slice(0, rng.pick([0, 1, 2, 2]));
-    const stores = storeNames.slice(0, rng.pick([1, 2, 2]));
-    const deciders = deciderNames.slice(0, rng.pick([1, 1, 2]));
-    // Each application has one program that can recover everything.
-    for (const decider of deciders) this.#start(this.programs.length, { decider, stores, further });
-    for (let more = rng.pick([1, 2, 3]); more > 0; more -= 1) {
-      this.#start(this.programs.length, {
-        decider: "shop",
-        stores: rng.pick([stores, stores, stores.toReversed(), stores.slice(0, 1)]),
-        further: rng.pick([further, further, further.slice(0, 1), []]),
-      });
-    }
+    for (const role of plan.roles ?? drawRoles(rng)) this.#start(this.programs.length, role);
   }
 
   /** The roles that can recover everything. */
@@ -48,7 +56,9 @@ export class Fleet {
     this.#lives += 1;
     const program = new Program(this.#stage, `p${slot + 1}.${this.#lives}`, role);
     this.programs[slot] = program;
-    program.onStep = (step) => {
+    const script = slot === 0 ? this.#scriptFor(program) : undefined;
+    program.onStep = (step, hasFailed) => {
+      script?.(hasFailed ? `${step} fails` : step);
       if (this.#stage.isHealed || plan.enabled.length === 0) return;
       // Idle programs list all the time, so these steps are many.
       const share = step.startsWith("list") ? 0.2 : 1;
@@ -60,6 +70,21 @@ export class Fleet {
       );
     };
     work(this.#stage, program).catch((error: unknown) => oracle.crashed(error));
+  }
+
+  /** Follows a program's steps, and freezes it where the plan says. */
+  #scriptFor(program: Program): (step: string) => void {
+    const { plan, scheduler } = this.#stage;
+    const { freezesAfter = [] } = plan;
+    let next = 0;
+    return (step) => {
+      if (this.#stage.isHealed || step !== freezesAfter[next]) return;
+      next = (next + 1) % freezesAfter.length;
+      if (next > 0) return;
+      this.#stage.note(`! after ${step} of ${program.name}: it freezes for ${recoveryMs} ms`);
+      program.process.freeze();
+      scheduler.after(recoveryMs, () => program.thaw());
+    };
   }
 
   /** Returns what has happened. */

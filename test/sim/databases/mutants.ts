@@ -3,7 +3,7 @@
 import path from "node:path";
 import type { Rule } from "../../model/databases/rules.ts";
 import type { Patch, Sources } from "../patched-source.ts";
-import type { Neglect } from "./stage.ts";
+import type { Neglect, Plan, Role } from "./stage.ts";
 import type { Troubles } from "./troubles.ts";
 
 export const databaseSources: Sources = {
@@ -17,8 +17,8 @@ export const databaseSources: Sources = {
 export interface DatabaseMutant {
   readonly patches?: readonly Patch[];
   readonly neglect?: Neglect;
-  /** The faults under which it shows soonest. */
-  readonly plan: Troubles;
+  /** The faults and programs under which it shows soonest. */
+  readonly plan: Plan;
 }
 
 const [sql, participants, recovery] = [
@@ -44,8 +44,34 @@ const lateRequests = new Map([["sql-request-late", 0.03]] as const);
 const frozenAfter = (...steps: string[]) => plan(steps, ["program-frozen"]);
 const killedAfter = (...steps: string[]) => plan(steps, ["program-killed"]);
 const crashAfter = (...steps: string[]) => plan(steps, ["database-crashed"]);
-const unsureAndFrozen = plan(["commit", "list prepared"], ["program-frozen"], lostResponses);
 const misled = plan(["commit", "decide pending"], ["program-frozen", "pool-misled"]);
+
+const shop = (stores: Role["stores"], further: Role["further"]): Role => ({
+  decider: "shop",
+  stores,
+  further,
+});
+
+const [oneStore, twoStores] = [shop(["east"], []), shop(["east", "west"], [])];
+const [oneFurther, twoFurther] = [shop(["east"], ["stock"]), shop(["east"], ["stock", "ledger"])];
+
+/**
+ * The response to a `COMMIT` is lost. Before its program looks the outcome up, another one finishes
+ * the participants that it can reach, and deletes their rows. Random faults and roles combine like
+ * this in too few seeds.
+ */
+const overtaken = (unsure: Role, recovering: Role, ...laterSteps: string[]): Plan => ({
+  ...plan(["commit"], [], lostResponses),
+  roles: [unsure, recovering],
+  freezesAfter: ["commit fails", ...laterSteps],
+});
+
+/** The same with programs that restart, because they look for left-over rows at their start. */
+const overtakenByRestart: Plan = {
+  ...plan(["commit", "forget", "list"], ["program-killed"], lostResponses),
+  roles: [twoStores, oneStore, oneStore],
+  freezesAfter: ["commit fails"],
+};
 
 /** Conditions on a row's id, as source text. */
 const ofStore = (id: string): string => `!${id}.includes("@")`;
@@ -129,7 +155,7 @@ export const databaseMutants: Readonly<
   },
   finishedStaysFinished: {
     patches: [[decide, "if (decider === undefined || (", "if (!decider || !record || ("]],
-    plan: plan(["write rows", "commit"], ["program-frozen", "program-killed"], lostResponses),
+    plan: overtakenByRestart,
   },
   lookUpAfterError: {
     patches: [[sql, "(await this.#lookUpOutcome(cause))", '"rollback"']],
@@ -137,7 +163,7 @@ export const databaseMutants: Readonly<
   },
   lookUpWaits: { neglect: { decider: "askByWriting" }, plan: frozenAfter("decide pending") },
   sameDecider: { neglect: { decider: "sameDatabase" }, plan: misled },
-  ownRow: { patches: followsFirstRow(ofStore), plan: unsureAndFrozen },
+  ownRow: { patches: followsFirstRow(ofStore), plan: overtaken(twoStores, oneStore) },
   storeConfirmsRollback: {
     patches: [
       [
@@ -146,7 +172,7 @@ export const databaseMutants: Readonly<
         `if (state === "commit" || ${ofStore("participant.rowId")}) outcomes`,
       ],
     ],
-    plan: unsureAndFrozen,
+    plan: overtaken(oneStore, oneStore),
   },
   deleteAfterReport: { patches: deletesFirst(ofStore), plan: plan(["commit"], ["server-crashed"]) },
 
@@ -168,7 +194,7 @@ export const databaseMutants: Readonly<
     patches: [[recovery, "of this.#pages())", "of [])"]],
     plan: killedAfter("commit prepared"),
   },
-  furtherOwnRow: { patches: followsFirstRow(ofFurther), plan: unsureAndFrozen },
+  furtherOwnRow: { patches: followsFirstRow(ofFurther), plan: overtaken(twoFurther, oneFurther) },
   rowNamesDatabase: {
     patches: [
       [
@@ -182,7 +208,7 @@ export const databaseMutants: Readonly<
   furtherDeleteAfterReport: { patches: deletesFirst(ofFurther), plan: crashAfter("commit") },
   furtherConfirmsRollback: {
     patches: [[participants, "isCertain ? state : undefined", "state"]],
-    plan: unsureAndFrozen,
+    plan: overtaken(oneFurther, oneFurther),
   },
   listAfterLookUp: {
     patches: [
@@ -198,7 +224,7 @@ export const databaseMutants: Readonly<
       ],
       [sql, "const state = await retry(", "await participant.list?.(); const state = await retry("],
     ],
-    plan: unsureAndFrozen,
+    plan: overtaken(oneFurther, oneFurther, "list prepared"),
   },
   listOnPrimary: { neglect: { further: "noStandby" }, plan: misled },
   furtherBeforeStores: {
@@ -219,7 +245,7 @@ export const databaseMutants: Readonly<
         const manager = this.#managers.get(database);`,
       ],
     ],
-    plan: plan(["commit"], ["program-frozen", "program-killed"], lostResponses),
+    plan: overtakenByRestart,
   },
 
   failedBodyDiscards: {

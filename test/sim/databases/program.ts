@@ -11,16 +11,8 @@ import {
 import { SimProcess } from "../process.ts";
 import type { Rng } from "../rng.ts";
 import { HardwareClock, SimClock } from "../sim-clock.ts";
-import type { DatabaseName, DeciderName, FurtherName, Stage, StoreName } from "./stage.ts";
+import type { DatabaseName, FurtherName, Role, Stage, StoreName } from "./stage.ts";
 import { type Caller, transportTo } from "./transport.ts";
-
-/** What a program opens. One that lacks a store or further database cannot recover it. */
-export interface Role {
-  readonly decider: DeciderName;
-  /** The first is the store of its own transactions. */
-  readonly stores: readonly StoreName[];
-  readonly further: readonly FurtherName[];
-}
 
 /** The statements behind the methods of the two ports, where the names differ. */
 const deciderSteps = { prepare: "write rows", insert: "sql" };
@@ -38,7 +30,7 @@ export class Program implements Caller {
   readonly further = new Map<FurtherName, ResourceManager<MemoryHandle>>();
   readonly pools = new Map<DatabaseName, MemoryPool>();
   /** Called just before a response reaches the program. */
-  onStep: (step: string) => void = () => {};
+  onStep: (step: string, hasFailed: boolean) => void = () => {};
   readonly #stage: Stage;
 
   constructor(stage: Stage, name: string, role: Role) {
@@ -98,11 +90,14 @@ export class Program implements Caller {
 
   receive<T>(step: string, response: Promise<T>): Promise<T> {
     return new Promise((resolve) => {
-      const arrive = (): void => {
-        if (this.isAlive && !this.process.frozen) this.onStep(step);
+      const arrive = (hasFailed: boolean): void => {
+        if (this.isAlive && !this.process.frozen) this.onStep(step, hasFailed);
         this.process.deliver(1, () => resolve(response));
       };
-      response.then(arrive, arrive);
+      response.then(
+        () => arrive(false),
+        () => arrive(true),
+      );
     });
   }
 

@@ -32,11 +32,30 @@ export interface Neglect {
   readonly durableReport?: true;
 }
 
+/** What a program opens. One that lacks a store or further database cannot recover it. */
+export interface Role {
+  readonly decider: DeciderName;
+  /** The first is the store of its own transactions. */
+  readonly stores: readonly StoreName[];
+  readonly further: readonly FurtherName[];
+}
+
+/** The faults of a run, and optionally its programs. */
+export interface Plan extends Troubles {
+  /** The first role of each decider must have all stores and further databases of the others. */
+  readonly roles?: readonly Role[];
+  /**
+   * Whenever the first program has passed these steps in this order, it freezes until the others
+   * have recovered its transaction. A step that fails is named like "commit fails".
+   */
+  readonly freezesAfter?: readonly string[];
+}
+
 export interface StageOptions {
   readonly code: DatabaseCode;
   readonly trace: boolean;
   /** Replaces the faults that the seed would draw, those of every world included. */
-  readonly plan: Troubles | undefined;
+  readonly plan: Plan | undefined;
 }
 
 /** The end of a call to a store; `lost` if no response came. */
@@ -92,7 +111,7 @@ export class Stage {
   readonly scheduler: Scheduler;
   readonly trace: Trace;
   readonly faults: Faults;
-  readonly plan: Troubles;
+  readonly plan: Plan;
   readonly troubles: Faults<Trouble>;
   readonly links: Links<Reply>;
   readonly stores: Record<StoreName, ServedStore>;
