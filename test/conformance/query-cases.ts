@@ -158,7 +158,10 @@ export function queryCases(fixture: LockdFixture): void {
   test("pages of 100, 100 and 50, nothing twice, the last without a cursor", async () => {
     const dataset = await Dataset.scanned(fixture);
     const all = numbered(250);
-    for (const key of all) await dataset.commit(key, { key });
+    // Concurrent commits share their writes, which saves minutes on a slow store.
+    for (let at = 0; at < all.length; at += 10) {
+      await Promise.all(all.slice(at, at + 10).map((key) => dataset.commit(key, { key })));
+    }
     const pages: (readonly string[])[] = [];
     let cursor: string | undefined;
     do {

@@ -23,7 +23,8 @@ export function describeSharedStore(name: string, root: SharedStore, ways: reado
   describe(name, () => {
     describeRecovery(storeBelow(root, "recovery"));
     describeForUpdate(storeBelow(root, "for-update"));
-    describe.concurrent("clean-up", () => describeCleanUp(storeBelow(root, "clean-up")));
+    // Not beside the suites below: its hundreds of steps would each wait behind their busy cases.
+    describe("clean-up", () => describeCleanUp(storeBelow(root, "clean-up")));
     for (const suite of Object.keys(suites) as SuiteName[]) {
       const isInline = ways.includes("inline") && inlineSuites.includes(suite);
       if (isServed || !isInline) {
