@@ -73,7 +73,10 @@ export class QueueFixture {
     await this.queues.ack(identityOf(delivery));
   }
 
-  /** Shortens a delivery's long lease so that it expires in a second. */
+  /**
+   * Shortens a delivery's long lease so that it expires in a second. A lease that is short from the
+   * start may expire while it is written: it then counts as a delivery, but reaches nobody.
+   */
   async shorten(delivery: Delivery): Promise<void> {
     await this.queues.extend({ ...identityOf(delivery), extendBySeconds: 1 });
   }

@@ -176,15 +176,15 @@ export function deadLetterCases(fixture: LockdFixture): void {
     for (let at = 0; at < 3; at += 1) {
       await queue.queues.nack({ ...identityOf(await queue.take()), intent: "defer" });
     }
-    await queue.take({ visibilityTimeoutSeconds: 1 });
+    await queue.shorten(await queue.take());
     expect(await queue.take()).toMatchObject({ attempts: 5, failureAttempts: 0 });
   });
 
   test("max deliveries ends a message whose consumers always die", async ({ expect }) => {
     const queue = new QueueFixture(fixture);
-    const { messageId } = await queue.put("x", { maxDeliveries: 2, visibilityTimeoutSeconds: 1 });
-    await queue.take();
-    await queue.take();
+    const { messageId } = await queue.put("x", { maxDeliveries: 2 });
+    await queue.shorten(await queue.take());
+    await queue.shorten(await queue.take());
     const dead = { messageId, lastError: { reason: "max_deliveries_exceeded" } };
     await until(async () => {
       // It becomes a dead letter at the next dequeue.

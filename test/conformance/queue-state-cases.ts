@@ -260,7 +260,9 @@ export function extensionCases(fixture: LockdFixture): void {
     const queue = new QueueFixture(fixture);
     for (const text of ["1", "2", "3"]) await queue.put(text, { group: "g", maxAttempts: 1 });
     await queue.queues.nack(identityOf(await queue.take()));
-    expect(await textOf(await queue.take({ visibilityTimeoutSeconds: 1 }))).toBe("2");
+    const second = await queue.take();
+    expect(await textOf(second)).toBe("2");
+    await queue.shorten(second);
     await queue.queues.redrive({ queue: queue.queue, all: true });
     const order: string[] = [];
     for (let at = 0; at < 3; at += 1) {

@@ -159,9 +159,11 @@ export function httpSettleCases(http: HttpFixture): void {
 
   test("a late ack gets lease_expired, then a mismatch, then not_found", async () => {
     const queue = new HttpQueueFixture(http);
-    await queue.put("x", { visibility_timeout_seconds: 1 });
-    const late = await queue.take();
-    await sleep(1_000 * Number(late.message.lease_expires_at_unix) - Date.now() + 50);
+    await queue.put("x");
+    const taken = await queue.take();
+    const { json } = await queue.post("extend", { ...identityIn(taken), extend_by_seconds: 1 });
+    const late = { ...taken, message: { ...taken.message, meta_etag: json.meta_etag } };
+    await sleep(1_000 * Number(json.lease_expires_at_unix) - Date.now() + 50);
     for (const verb of ["ack", "nack", "ack"]) {
       expect(await refused(queue.post(verb, identityIn(late)))).toBe("403 lease_expired");
     }
