@@ -18,13 +18,25 @@ test("the same seed gives the same trace", async () => {
   });
 });
 
+const mutants = [...queueMutants, ...scheduleMutants, ...recordMutants];
+
+/** Priority is checked only with a sole writer and without faults, which few seeds draw. */
+const ofPriority = mutants.filter(({ name }) => name === "priority is forgotten");
+const faultFree = { exclusive: true, nodes: 1, clockFaults: false, rates: new Map(), groups: 0 };
+
 mutantTests({
-  mutants: [...queueMutants, ...scheduleMutants, ...recordMutants],
+  mutants: ofPriority,
+  first,
+  budget,
+  run: (seed, options) => runQueueScenario({ ...queueScenarioOf(seed), ...faultFree }, options),
+});
+
+mutantTests({
+  mutants: mutants.filter((mutant) => !ofPriority.includes(mutant)),
   first,
   budget,
   hints: {
     "batch without its key": 40_004,
-    "priority is forgotten": 40_070,
     "lives too long": 40_083,
     "folded without a trace": 40_018,
   },
