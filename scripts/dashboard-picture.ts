@@ -3,6 +3,7 @@
  */
 import { writeFileSync } from "node:fs";
 import path from "node:path";
+import manifest from "../package.json" with { type: "json" };
 import type { StatusResult } from "../src/api/lockd.ts";
 import type { OverviewLease } from "../src/api/observation.ts";
 import { cellWidth } from "../src/cli/output/cells.ts";
@@ -68,7 +69,7 @@ function queue(name: string, counts: readonly [number, number, number, number], 
 }
 
 const snapshot: Snapshot = {
-  version: "0.1.0",
+  version: manifest.version,
   mode: "server",
   store: "disk:///lockd",
   uptimeMs: 273_600_000,

@@ -15,7 +15,7 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v5
-      - run: npm install --global ./tools/lockd-0.1.0.tgz
+      - run: npm install --global ./tools/lockd.tgz
       - name: Save the certificate
         env:
           CLIENT_PEM: ${{ secrets.CLIENT_PEM }}
@@ -30,7 +30,7 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v5
-      - run: npm install --global ./tools/lockd-0.1.0.tgz
+      - run: npm install --global ./tools/lockd.tgz
       - name: Save the certificate
         env:
           CLIENT_PEM: ${{ secrets.CLIENT_PEM }}

@@ -6,7 +6,7 @@ variables:
 default:
   image: node:24
   before_script:
-    - npm install --global ./tools/lockd-0.1.0.tgz
+    - npm install --global ./tools/lockd.tgz
 
 one-step:
   script:

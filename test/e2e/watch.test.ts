@@ -1,5 +1,6 @@
 /** `lockd watch` and `lockd top` as users run them, inline and against a server. */
 import { afterAll, beforeAll, expect, test } from "vitest";
+import manifest from "../../package.json" with { type: "json" };
 import { until, withGrowingTime } from "../support/until.ts";
 import { Sandbox } from "./sandbox.ts";
 
@@ -120,7 +121,8 @@ test("top: one table, and the same as JSON", async () => {
   const { code, stdout } = await sandbox.run(words);
   expect(code).toBe(0);
   const [head, counts, blank, title, row] = stdout.split("\n");
-  expect(head).toMatch(/^lockd 0\.1\.0 {2}disk:\/\/\S+ {2}up (\d+m )?\d+s$/);
+  expect(head).toContain(`lockd ${manifest.version} `);
+  expect(head).toMatch(/^lockd \S+ {2}disk:\/\/\S+ {2}up (\d+m )?\d+s$/);
   expect(counts).toMatch(/^\d+ held, 0 staged, 0 waiting$/);
   expect(blank).toBe("");
   expect(title).toMatch(/^KEY +OWNER +TOKEN +LEFT +WAIT +VER$/);
@@ -137,7 +139,9 @@ test("a server serves metrics on a separate listener when configured", async () 
   const server = await own.serve(["--metrics-listen", "127.0.0.1:0"]);
   const at = /metrics\.listening".*?"address":"(http:[^"]+)"/.exec(server.stderr())?.[1];
   const text = await (await fetch(`${at}/metrics`)).text();
-  expect(text).toContain('target_info{service_name="lockd",service_version="0.1.0"} 1');
+  expect(text).toContain(
+    `target_info{service_name="lockd",service_version="${manifest.version}"} 1`,
+  );
   expect(text).toContain("lockd_lease_active");
   await until(async () => expect((await fetch(`${at}/readyz`)).status).toBe(200));
   server.child.kill("SIGTERM");

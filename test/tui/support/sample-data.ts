@@ -97,7 +97,7 @@ export function sampleEvents(count: number, from = 0): readonly StoreEvent[] {
 export function sampleSnapshot(more: Partial<Snapshot> = {}): Snapshot {
   const leases = more.leases ?? Array.from({ length: 12 }, (_, at) => sampleLease(at));
   return {
-    version: "0.1.0",
+    version: "1.2.3",
     mode: "server",
     store: "disk:///var/lib/lockd",
     uptimeMs: 3_725_000,
