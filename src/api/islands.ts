@@ -146,6 +146,8 @@ export interface StoreStanding extends Marks {
   readonly backendHash: string | undefined;
   /** The `--island-name` of the store's server, if it has one. */
   readonly name?: string | undefined;
+  /** The version of that server. Witnesses and servers before 0.4.0 omit it. */
+  readonly version?: string | undefined;
   readonly storeId: string;
   /** The newest configuration that the store knows; undefined until it belongs to a cluster. */
   readonly config: VoterConfig | undefined;
@@ -203,6 +205,11 @@ export interface IslandSighting extends VoterSighting, Pick<StoreStanding, "open
   readonly endpoint: string | undefined;
   /** All its known servers, standbys included, the last owner first. Older servers omit it. */
   readonly endpoints?: readonly string[] | undefined;
+  /**
+   * The version of the server that owns its store. Absent while it is silent, and if that server or
+   * this one is from before 0.4.0.
+   */
+  readonly version?: string | undefined;
   /** The number of votes and outcomes that this server has yet to send to the island. */
   readonly lag: number;
   /** The endpoints of other stores with the same backend hash: copies that are served too. */

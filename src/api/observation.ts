@@ -110,11 +110,13 @@ export interface HaStatus {
   readonly changes: number;
   /** Absent while the store works, and from older servers. */
   readonly storeFault?: StoreFault | undefined;
+  /** This server's version. Servers before 0.4.0 omit it. */
+  readonly version?: string | undefined;
 }
 
 /** A snapshot of a store: its held keys, queues and transactions. */
 export interface Overview {
-  /** The version of the lockd that responds; undefined if it is not reported. */
+  /** The version of the lockd that responds, if it reports one. 0.2.0 and 0.3.0 report 0.1.0. */
   readonly version: string | undefined;
   /** `server`: a server responded; `inline`: this process opened the store itself. */
   readonly mode: "server" | "inline";

@@ -5,7 +5,7 @@ import { asLines } from "../cli/output/plain-text.ts";
 
 export default class Version extends BaseCommand {
   static override summary = "Print the version";
-  static override description = "The version of this program; lockd tui shows a server's.";
+  static override description = "The version of this program; lockd doctor shows a server's.";
   static override examples = ["lockd version", "lockd version --semver"];
   static override flags = {
     version: Flags.boolean({ description: "only the version", exclusive: ["semver"] }),

@@ -14,12 +14,13 @@ import { pages } from "./pages.ts";
 const page = pages().get("docs/operations/islands.md") ?? "";
 const [, transcript = ""] = /```console\n(.*?)```/s.exec(page) ?? [];
 
-/** Hides what differs between runs: tokens, hashes, counters, the leader, and column widths. */
+/** Hides what differs between runs: tokens, hashes, counters, leader, version and column widths. */
 function normalised(text: string): string {
   return text
     .replace(/(:\d+\/[ic])\S{8,}/g, "$1TOKEN")
     .replace(/\b[\da-f]{12}\b/g, "HASH")
     .replace(/^leader +(eu|us) \(\S+\), term \d+$/m, "leader")
+    .replace(/^version +[\d.]+:/m, "version")
     .replace(/epoch \d+/, "epoch")
     .replace(/ +/g, " ")
     .trim();

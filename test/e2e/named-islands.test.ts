@@ -1,6 +1,7 @@
 /** Commands of a client that is configured for one island, and learns the other from it. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
+import manifest from "../../package.json" with { type: "json" };
 import { IslandSites } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
 import { machinesOf } from "./machines.ts";
@@ -31,6 +32,13 @@ test("an ordinary client works with both islands by their names", async (context
   const { stdout: list } = await lockd("tc list");
   expect(list).toContain(`members  eu (${eu.url})\n         us (${us.url})\n`);
   expect(list).toMatch(/^eu \(asked\) +voter.*\nus +no vote/m);
+  const { version } = manifest;
+  expect(list).toContain(`version  ${version}: eu, us\n`);
+  const { islands } = JSON.parse((await lockd("tc list --json")).stdout);
+  expect(islands).toMatchObject([{ version }, { version }]);
+  // This bundle may not read the overview.
+  const { checks } = JSON.parse((await lockd("doctor --json")).stdout);
+  expect(checks).toContainEqual(expect.objectContaining({ name: "server version", version }));
   const described = await lockd("describe bert --all-islands --json");
   expect(Object.keys(JSON.parse(described.stdout))).toEqual(["eu", "us"]);
   const unknown = await lockd("get bert --island asia");

@@ -51,6 +51,7 @@ test("a standby names the owner and the rest of its lease, and stays healthy", a
     owner: ha.node,
     owner_endpoints: [first.url],
     behind_ms: expect.any(Number),
+    version: "1.2.3",
   });
 });
 

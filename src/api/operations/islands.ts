@@ -48,6 +48,7 @@ const optionalWatermarks = { joinsFrom: is.optionalInteger, votesFrom: is.option
 const standing: is.Fields<api.StoreStanding> = {
   backendHash: is.optionalText,
   name,
+  version: is.optionalText,
   storeId: is.text,
   config,
   votedEpoch: is.count,
@@ -87,6 +88,7 @@ export const clusterStatus = {
     copies: is.optionalTexts,
     leaving: is.optionalYes,
     refuses: is.optionalYes,
+    version: is.optionalText,
   }),
   witnesses: is.listOf<api.WitnessSighting>({
     store: is.text,

@@ -72,6 +72,7 @@ export const haStatus: is.Fields<api.HaStatus> = {
     detail: is.textOr(""),
     needsRestart: is.flag,
   }),
+  version: is.optionalText,
 };
 
 const { diedAtUnix: _, ...storedMessage } = deadLetter;

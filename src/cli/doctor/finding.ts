@@ -11,6 +11,8 @@ export interface Finding {
   readonly text: string;
   /** The remedy, as a command where possible. */
   readonly fix?: string | undefined;
+  /** In a check of a version: what the server reports, if anything. */
+  readonly version?: string | undefined;
 }
 
 export const okFinding = (name: string, text: string): Finding => ({ name, level: "ok", text });
@@ -30,9 +32,10 @@ export interface Diagnosis {
 }
 
 export function diagnosisOf(found: readonly Finding[]): Diagnosis {
-  // A store and each of its servers report the same transactions.
+  // A store and each of its servers report the same transactions, and servers the same islands.
   const isRepeated = ({ name, text }: Finding, at: number): boolean =>
-    name === "transactions" && found.findIndex((other) => other.text === text) < at;
+    (name === "transactions" || name === "island version") &&
+    found.findIndex((other) => other.text === text) < at;
   const findings = found
     .filter((one, at) => !isRepeated(one, at))
     .map((one) => ({ ...one, text: withoutSecrets(one.text) }));

@@ -20,6 +20,7 @@ import { plural, shellWord, spanText } from "../../platform/text.ts";
 import { haStatusOf, isAboutStore } from "../observe/ha-report.ts";
 import { statOf } from "./config-findings.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
+import { islandVersionFindings, serverVersionFindings } from "./version-findings.ts";
 
 /** Tolerated difference between a server's clock and this machine's. */
 const clockOffsetMsWarn = 2_000;
@@ -44,31 +45,37 @@ export interface ServerSample {
 }
 
 export async function serverFindings(server: ServerToCheck): Promise<Finding[]> {
-  const { label, lockd, version } = server;
+  const { label, lockd } = server;
   try {
     // Warm-up: the first request also connects, and the server may have to load its held leases.
     await lockd.observation.overview({ limit: 0 });
     const sentAtMs = Date.now();
     const overview = await lockd.observation.overview({ limit: 0 });
-    const found = sampleFindings(label, version, { overview, sentAtMs, receivedAtMs: Date.now() });
-    return [...found, ...(await roleFindings(server)), ...(await clusterFindings(server))];
+    const found = sampleFindings(label, { overview, sentAtMs, receivedAtMs: Date.now() });
+    const { version, role } = await ownFindings(server, overview);
+    return [...found, ...version, ...role, ...(await clusterFindings(server))];
   } catch (error) {
     const code = error instanceof LockdError ? error.code : "";
     if (code === "namespace_forbidden") {
-      const more = [...(await roleFindings(server)), ...(await clusterFindings(server))];
-      return [errorFinding(label, error), ...more];
+      const { version, role } = await ownFindings(server);
+      return [errorFinding(label, error), ...version, ...role, ...(await clusterFindings(server))];
     }
-    const role = isAboutStore(error) ? await roleFindings(server) : [];
-    return role.length > 0 ? role : [errorFinding(label, error)];
+    if (!isAboutStore(error)) return [errorFinding(label, error)];
+    const { version, role } = await ownFindings(server);
+    return [...(role.length > 0 ? role : [errorFinding(label, error)]), ...version];
   }
 }
 
 /**
- * Requests the role separately, because a standby refuses the overview or forwards it to the owner.
+ * Requests the server's own role and version, because a standby refuses the overview or forwards it
+ * to the owner.
  */
-async function roleFindings({ label, lockd }: ServerToCheck): Promise<Finding[]> {
-  const status = await haStatusOf(lockd);
-  return status ? roleFinding(label, status) : [];
+async function ownFindings({ label, lockd, version }: ServerToCheck, overview?: Overview) {
+  const ha = await haStatusOf(lockd);
+  return {
+    version: serverVersionFindings(label, version, { ha, overview }),
+    role: ha ? roleFinding(label, ha) : [],
+  };
 }
 
 /** Reports that commands name only standbys. `statuses` has an entry for each of `labels`. */
@@ -85,10 +92,11 @@ export function unnamedOwnerFindings(
   return [(mode === "concurrent" ? warnFinding : failFinding)("server role", text, fix)];
 }
 
-async function clusterFindings({ label, lockd }: ServerToCheck): Promise<Finding[]> {
+async function clusterFindings({ label, lockd, version }: ServerToCheck): Promise<Finding[]> {
   // Older servers do not have this call.
   const status = await lockd.islands.status({}).catch(() => undefined);
-  return status === undefined ? [] : islandFindings(label, status);
+  if (status === undefined) return [];
+  return [...islandFindings(label, status), ...islandVersionFindings(status, version)];
 }
 
 /** Returns no findings for a store that is not an island. */
@@ -123,7 +131,7 @@ export function isRefusalFinding({ level, text }: Finding): boolean {
 export function errorFinding(label: string, error: unknown): Finding {
   const code = error instanceof LockdError ? error.code : "";
   if (code === "namespace_forbidden") {
-    return okFinding("server", `${label} answers; this bundle may not read its version and clock`);
+    return okFinding("server", `${label} answers; this bundle may not read its clock`);
   }
   if (reasonOf(error).includes(repairCommand)) {
     return failFinding("server", `${label}: ${reasonOf(error)}`, repairCommand);
@@ -150,7 +158,7 @@ export function errorFinding(label: string, error: unknown): Finding {
   return failFinding("server", `${label} gives no answer: ${reasonOf(error)}`, fix);
 }
 
-export function sampleFindings(label: string, version: string, sample: ServerSample): Finding[] {
+export function sampleFindings(label: string, sample: ServerSample): Finding[] {
   const { overview, sentAtMs, receivedAtMs } = sample;
   const tripMs = receivedAtMs - sentAtMs;
   const findings = [
@@ -158,7 +166,6 @@ export function sampleFindings(label: string, version: string, sample: ServerSam
       ? warnFinding("server", `${label} takes ${tripMs} ms`, "look for load, or a slow network")
       : okFinding("server", `${label} answers in ${tripMs} ms, up ${spanText(overview.uptimeMs)}`),
     clockFinding(label, sample),
-    versionFinding(label, version, overview.version),
   ];
   // The role and the store are reported by `roleFinding`: `overview.ha` may be another server's.
   const { problems } = healthOf({ draining: overview.draining });
@@ -190,12 +197,6 @@ function clockFinding(label: string, { overview, sentAtMs, receivedAtMs }: Serve
   const text = `${label} is ${Math.round(Math.abs(offsetMs))} ms ${side} this machine`;
   if (surelyMs <= clockOffsetMsWarn) return okFinding("server clock", text);
   return warnFinding("server clock", text, "timedatectl set-ntp true, on both machines");
-}
-
-function versionFinding(label: string, own: string, theirs: string | undefined): Finding {
-  if (theirs === own) return okFinding("server version", `${label} has ${theirs}, as this program`);
-  const text = `${label} has ${theirs ?? "an unknown version"}, this program ${own}`;
-  return warnFinding("server version", text, "upgrade the older of the two");
 }
 
 const connectMsMax = 2_000;

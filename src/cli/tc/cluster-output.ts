@@ -14,6 +14,7 @@ import { plainText, plural, spanText } from "../../platform/text.ts";
 import type { IslandNames } from "../connection/island-names.ts";
 import { type FormatFlags, writeResult } from "../output/output.ts";
 import { columns, paragraphs, table } from "../output/plain-text.ts";
+import { islandVersion } from "../server-versions.ts";
 
 function labels(some: readonly Omit<Voter, "storeId">[], names: IslandNames): string {
   return some.map(({ backendHash = "", store }) => store ?? names.label(backendHash)).join(", ");
@@ -55,6 +56,7 @@ export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: nu
     ["leader", leader === undefined ? "none" : `${names.server(leader)}, ${termText(status)}`],
     ...servers.map((server, at) => [at === 0 ? "members" : "", server]),
     ["voters", config === undefined ? "none" : voters],
+    ...versionLines(status, names).map((line, at) => [at === 0 ? "version" : "", line]),
   ]);
   const reachableText = ({ reachable, seenAtMs }: VoterSighting): string => {
     if (reachable) return "yes";
@@ -80,6 +82,12 @@ export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: nu
   const advice = adviceOf(status, names);
   const last = advice === undefined ? "" : `advice: ${plainText(advice)}\n`;
   return paragraphs([head, table(titles, [...islands, ...witnesses]), last]);
+}
+
+/** One line for each version. These are no column, because scripts read the table's last one. */
+function versionLines(status: IslandsStatus, names: IslandNames): string[] {
+  const groups = Map.groupBy(status.islands, (one) => islandVersion(status, one) ?? "unknown");
+  return [...groups].map(([version, islands]) => `${version}: ${labels(islands, names)}`);
 }
 
 /** "Member" already means a live server in this output. */

@@ -210,8 +210,8 @@ export class Island implements api.Islands {
 
   async #report({ withHeld }: api.StandingRequest): Promise<api.StoreStanding> {
     const held = withHeld === true ? await this.#txns.undecidedIds() : undefined;
-    const name = this.options.node.islandName;
-    const counts = { name, open: this.#open, inDoubt: this.#txns.inDoubtCount(), held };
+    const server = { name: this.options.node.islandName, version: this.options.version };
+    const counts = { ...server, open: this.#open, inDoubt: this.#txns.inDoubtCount(), held };
     const { silentWitnesses } = this.directory;
     const onlyJoins = this.options.onlyJoins || undefined;
     const acceptorState = this.#services.acceptorState();
@@ -289,7 +289,11 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
       leaving: isLeaving(deps.acceptorState(), backendHash) || undefined,
       refuses: address.endpoints.some((one) => directory.refusing.includes(one)) || undefined,
     };
-    return { ...address, ...sightingOf(config, voter, seen), open, inDoubt, lag, ...troubles };
+    // A silent server may be down for an upgrade, so its last report does not count.
+    const reported = seen?.isReachable ? seen.report.version : undefined;
+    const version = backendHash === own ? deps.version : reported;
+    const sighting = sightingOf(config, voter, seen);
+    return { ...address, ...sighting, open, inDoubt, lag, ...troubles, version };
   });
   const witnesses = (config?.voters ?? []).flatMap((voter): api.WitnessSighting[] => {
     const { store } = voter;

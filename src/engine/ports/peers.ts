@@ -127,6 +127,8 @@ export interface IslandOptions {
   readonly onlyJoins?: boolean | undefined;
   /** The URL of a witness that votes once there are two islands, unless the voters are named. */
   readonly witness?: string | undefined;
+  /** The server's version. It is only shown to operators; no decision depends on it. */
+  readonly version?: string | undefined;
   readonly fanOut: FanOutSettings;
   /** Pause between attempts to raise the watermark, below which votes are deleted. */
   readonly forgetIntervalMs: number;

@@ -38,6 +38,7 @@ export interface OwnershipDependencies {
   readonly ha: HaOptions;
   /** This server's name in its claim, the entry that makes it the owner of a shared log. */
   readonly node: string;
+  readonly version: string;
   /** Fingerprints of this server's CAs; none without TLS. */
   readonly cas: () => readonly string[];
   readonly clock: Clock;
@@ -157,6 +158,7 @@ export class Ownership implements OwnershipGate {
       frame: log?.frame,
       checkpoint: log?.checkpoint,
       behindMs: log && (active ? 0 : log.behindMs),
+      version: this.#deps.version,
       changes: this.#changes,
       storeFault: this.#faults.current(),
     };

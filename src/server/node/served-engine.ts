@@ -133,7 +133,7 @@ async function newEngine(
     meter: measures?.engineMeter,
     qrfState: observers.qrfState,
     transactions: { ...options.engine.transactions, backendHash: hash },
-    island: islandOptions,
+    island: islandOptions && { ...islandOptions, version },
     index: () => index,
     queryEngineDefault: engineDefault,
     defaultNamespace,

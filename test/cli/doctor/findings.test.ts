@@ -187,7 +187,6 @@ describe("the configuration", () => {
 
 describe("servers", () => {
   const overview = {
-    version: "1.0.0",
     uptimeMs: 60_000,
     draining: false,
     nowUnixMs: 10_000,
@@ -195,7 +194,7 @@ describe("servers", () => {
     transactions: [],
   } as unknown as Overview;
   const levels = (change: Partial<Overview>, sentAtMs = 9_995, receivedAtMs = 10_005) =>
-    sampleFindings("s", "1.0.0", {
+    sampleFindings("s", {
       overview: { ...overview, ...change },
       sentAtMs,
       receivedAtMs,
@@ -214,7 +213,7 @@ describe("servers", () => {
       sentAtMs: 9_995,
       receivedAtMs: 10_005,
     };
-    const found = ["s1", "s2"].flatMap((label) => sampleFindings(label, "1.0.0", sample));
+    const found = ["s1", "s2"].flatMap((label) => sampleFindings(label, sample));
     expect(diagnosisOf(found).findings.filter(({ level }) => level !== "ok")).toEqual([
       warnFinding(
         "transactions",
@@ -224,18 +223,15 @@ describe("servers", () => {
     ]);
   });
 
-  test("clock offset, version, latency and draining are checked", () => {
-    expect(levels({})).toEqual(["server ok", "server clock ok", "server version ok"]);
+  test("clock offset, latency and draining are checked", () => {
+    expect(levels({})).toEqual(["server ok", "server clock ok"]);
     expect(levels({ nowUnixMs: 12_500 })).toContain("server clock warn");
     expect(levels({ nowUnixMs: 7_500 })).toContain("server clock warn");
     // The server may have read its clock at any time during a slow request.
     expect(levels({ nowUnixMs: 12_500 }, 9_000, 11_500)).toEqual([
       "server warn",
       "server clock ok",
-      "server version ok",
     ]);
-    expect(levels({ version: "0.9.0" })).toContain("server version warn");
-    expect(levels({ version: undefined })).toContain("server version warn");
     expect(levels({ draining: true })).toContain("server warn");
     const trouble = [{ part: "queues", code: "store_corrupt", detail: "x" }] as const;
     expect(levels({ trouble })).toContain("server fail");

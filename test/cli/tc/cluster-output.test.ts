@@ -79,6 +79,28 @@ describe("the table of tc list", () => {
   });
 });
 
+describe("the versions in tc list", () => {
+  const current = { version: "1.0.0" };
+  const textOf = (asked: Partial<IslandSighting>, other: Partial<IslandSighting>) =>
+    clusterText({ ...healthy, islands: [island(eu, asked), island(us, other)] }, names, 0);
+
+  it.each([
+    ["one version", current, current, ["1.0.0: eu, us"]],
+    ["two versions", current, { version: "1.1.0" }, ["1.0.0: eu", "1.1.0: us"]],
+    ["an island of 0.3.0", current, {}, ["1.0.0: eu", "0.3.0 or earlier: us"]],
+    ["a silent island", current, { reachable: false }, ["1.0.0: eu", "unknown: us"]],
+    ["the view of 0.3.0", {}, {}, ["0.3.0 or earlier: eu", "unknown: us"]],
+  ])("%s", (_, asked, other, lines) => {
+    expect(textOf(asked, other)).toContain(`\nversion  ${lines.join("\n         ")}\n\n`);
+  });
+
+  it("escapes control characters", () => {
+    const text = textOf(current, { version: "1\nadvice: \x1b[2J" });
+    expect(text).not.toContain("\x1b");
+    expect(text).not.toContain("\nadvice");
+  });
+});
+
 it.each<[string, Partial<IslandsStatus>]>([
   ["does not answer", { islands: usAway }],
   ["has left", { islands: [island(eu)], members: ["https://eu:9341"] }],

@@ -10,7 +10,8 @@ const name = (server: string) => names[server.charAt(0)];
 /** As after `tc init` and `tc join`: the first server starts alone, the others know only it. */
 async function invited(servers: readonly string[]): Promise<Islands> {
   const join = (server: string) => (server === "a1" ? [] : ["a1", server]);
-  const rig = new Islands({ servers, join, name });
+  const island = (server: string) => ({ version: `1.2.3-${server}` });
+  const rig = new Islands({ servers, join, name, island });
   for (const server of servers) await rig.run(rig.start(server));
   await rig.untilConverged();
   return rig;
@@ -36,6 +37,16 @@ describe("a named server", () => {
     const { islands } = await rig.engine("c1").islands.status({});
     const endpoints = ["b1", "b2"].map(endpointOf);
     expect(islands[1]).toMatchObject({ name: "us", reachable: false, endpoints });
+  });
+
+  test("reports the version of each island, but not of one that has fallen silent", async () => {
+    const rig = await invited(["a1", "b1", "c1"]);
+    const versions = async () =>
+      (await rig.engine("a1").islands.status({})).islands.map(({ version }) => version);
+    expect(await versions()).toEqual(["1.2.3-a1", "1.2.3-b1", "1.2.3-c1"]);
+    rig.abort("b1");
+    await rig.clock.advance(30_000);
+    expect(await versions()).toEqual(["1.2.3-a1", undefined, "1.2.3-c1"]);
   });
 
   test("does not decide alone after its store was emptied, although it has no --join", async () => {
