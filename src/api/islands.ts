@@ -153,16 +153,16 @@ export interface StoreStanding extends Marks {
   readonly config: VoterConfig | undefined;
   /** The last epoch in which the store started voting; 0 if there is none. */
   readonly votedEpoch: number;
-  /** The store's vote on the configuration after `config`, if any. Older servers omit it. */
+  /** The store's vote on the configuration after `config`, if any. Servers of 0.2.0 omit it. */
   readonly next?: Vote<VoterConfig> | undefined;
   /** Undecided transactions older than `joinsFrom`. They stop all voters from deleting votes. */
   readonly open: number;
   /** The number of distributed transactions that are in doubt in this store. */
   readonly inDoubt: number;
   readonly held: readonly string[] | undefined;
-  /** Witnesses and older servers omit it. */
+  /** Witnesses and servers of 0.2.0 omit it. */
   readonly departures?: readonly Departure[] | undefined;
-  /** True if the island has left a cluster, and joined none since. Older servers omit it. */
+  /** True if the island has left a cluster, and joined none since. Servers of 0.2.0 omit it. */
   readonly hasLeft?: boolean | undefined;
   /** The witnesses that did not respond to this island's last poll. */
   readonly silentWitnesses?: readonly string[] | undefined;
@@ -203,7 +203,7 @@ export interface IslandSighting extends VoterSighting, Pick<StoreStanding, "open
   /** The island's `--island-name`, if it has one. */
   readonly name?: string | undefined;
   readonly endpoint: string | undefined;
-  /** All its known servers, standbys included, the last owner first. Older servers omit it. */
+  /** All its known servers, standbys included, the last owner first. Servers of 0.2.0 omit it. */
   readonly endpoints?: readonly string[] | undefined;
   /**
    * The version of the server that owns its store. Absent while it is silent, and if that server or

@@ -31,7 +31,7 @@ export interface AcquireRequest extends KeyAddress, Exact {
   readonly txnLocal?: boolean | undefined;
   /**
    * 16 to 128 visible ASCII characters, unguessable. Repeating the request within 30 s returns the
-   * lease of the first attempt. Old servers ignore it.
+   * lease of the first attempt. Go servers ignore it.
    */
   readonly idempotencyKey?: string | undefined;
   /**
@@ -80,7 +80,10 @@ export interface KeepAliveResult {
 
 export interface ReleaseRequest extends LeaseAddress {
   readonly rollback?: boolean | undefined;
-  /** Commits the lease's transaction even if this key is unchanged. Older servers refuse it. */
+  /**
+   * Commits the lease's transaction even if this key is unchanged. Go and pre-0.3.0 servers refuse
+   * it.
+   */
   readonly decide?: boolean | undefined;
 }
 
@@ -117,7 +120,7 @@ export interface CasConditions {
 interface ChangeRequest extends LeaseAddress, CasConditions {
   /** Hides the key from queries, or unhides it, in the same write; a boolean or its text. */
   readonly queryHidden?: boolean | string | undefined;
-  /** Commit and release in the same call. Old servers ignore it; check `released`. */
+  /** Commit and release in the same call. Go servers ignore it; check `released`. */
   readonly release?: "commit" | undefined;
 }
 

@@ -108,7 +108,7 @@ export interface HaStatus {
   readonly behindMs: number | undefined;
   /** How often this server has gained or lost the store. */
   readonly changes: number;
-  /** Absent while the store works, and from older servers. */
+  /** Absent while the store works, and from servers of 0.2.0. */
   readonly storeFault?: StoreFault | undefined;
   /** This server's version. Servers before 0.4.0 omit it. */
   readonly version?: string | undefined;
@@ -135,7 +135,7 @@ export interface Overview {
   readonly cursor: string | undefined;
   /**
    * The 50 keys that have been waited for longest, in that order, regardless of filter and page.
-   * Absent if there are none, if `limit` is 0, and from older servers.
+   * Absent if there are none, if `limit` is 0, and from servers of 0.1.0.
    */
   readonly awaited?: readonly StatusResult[] | undefined;
   readonly queues: readonly QueueSummary[];
@@ -293,7 +293,7 @@ export interface MessagesAnswer {
   /** Oldest first. */
   readonly messages: readonly QueuedMessage[];
   readonly more: boolean;
-  /** With `more`, except from older servers. */
+  /** With `more`, except from servers of 0.2.0. */
   readonly cursor?: string | undefined;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Repeating jobs: a schedule turns each occurrence of a cron expression into one message. Old
- * servers lack these calls.
+ * Repeating jobs: a schedule turns each occurrence of a cron expression into one message. Go and
+ * pre-0.3.0 servers lack these calls.
  */
 import type { LockdCall } from "./call.ts";
 import type { EnqueueRequest } from "./queues.ts";

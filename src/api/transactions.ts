@@ -60,7 +60,10 @@ export interface TxnResult {
   readonly txnId: string;
   /** The recorded state; differs from the requested one if an earlier decision stands. */
   readonly state: TxnState;
-  /** Repeats the request's `decider`. An older server ignores that field, and omits this one. */
+  /**
+   * Repeats the request's `decider`. A Go or pre-0.3.0 server ignores that field, and omits this
+   * one.
+   */
   readonly decider?: string | undefined;
   /** Between servers, while it is pending: the latest deadline that the leader knows. */
   readonly expiresAtUnix?: number | undefined;

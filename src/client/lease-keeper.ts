@@ -10,7 +10,10 @@ import { failure, LockdError } from "../api/errors.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import { updatePauseMs } from "./retry/backoff.ts";
 
-/** A lease in whole seconds ends up to a second later than requested; on older servers, earlier. */
+/**
+ * A lease in whole seconds ends up to a second later than requested; on Go and 0.1.0 servers,
+ * earlier.
+ */
 export const roundedMs = 1_000;
 
 /** Fraction of the lease time by which the clocks of two machines may drift apart. */

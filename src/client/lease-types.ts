@@ -11,7 +11,7 @@ export interface AcquireRequest {
   namespace?: string | undefined;
   /** Identity shown to others; not empty. */
   owner: string;
-  /** Lease time, ms, > 0. Older servers round it up to seconds. */
+  /** Lease time, ms, > 0. Go and 0.1.0 servers round it up to seconds. */
   ttlMs: number;
   /** Wait for a held key: ms, "forever" (default) or "none" (one request; 0 means the same). */
   waitMs?: number | "forever" | "none" | undefined;

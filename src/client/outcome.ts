@@ -11,7 +11,7 @@ import {
 import type { Outcome } from "../api/islands.ts";
 import { withDetails } from "../api/with-details.ts";
 
-/** The sentences in which every released server names a recorded decision. */
+/** The sentences in which servers up to 0.3.0, and this one, name a recorded decision. */
 const statement =
   /^transaction \S+ is (?:already decided: (commit|rollback)$|(committed|rolled back), but )/;
 

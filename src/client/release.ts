@@ -79,8 +79,8 @@ async function releaseOnce(
 }
 
 /**
- * Older servers report success for the release of an expired lease, although its staged changes are
- * gone. So if the lease may have expired, check what was committed.
+ * Go and 0.1.0 servers report success for the release of an expired lease, although its staged
+ * changes are gone. So if the lease may have expired, check what was committed.
  */
 async function hasExpiredUncommitted(lease: HeldLease, limit: CallLimit): Promise<boolean> {
   const { hold, staged, dirty, info, options } = lease;

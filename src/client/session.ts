@@ -173,7 +173,7 @@ export class Session extends StateCalls implements LeaseSession {
     const sentAt = clock.monotonicMs();
     const status = await lease.keyStatus(lease.carrierCall({ timeoutMs }));
     if (status.leaseId !== this.leaseId || lease.hold !== hold) return;
-    // For old servers the status is derived from `describe` and our clock, which proves nothing.
+    // For Go servers the status is derived from `describe` and our clock, which proves nothing.
     if (status.fencingToken === 0) return;
     const grantedMs = sentAt + (status.remainingMs ?? 0) - hold.sentAt;
     if (grantedMs > hold.ttlMs - roundingMs) return;

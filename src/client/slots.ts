@@ -4,7 +4,7 @@
  * Slots are tried one by one, without waiting, so a caller never holds two. To wait for all at
  * once, it would have to cancel requests whose grants may already be in transit, and the release of
  * a second slot would end the transaction of the first. While all slots are held, the change stream
- * reports when a lease ends. That is only a hint, because older servers have no such stream and
+ * reports when a lease ends. That is only a hint, because Go servers have no such stream and
  * proxies buffer it. So the slots are polled too.
  */
 
@@ -244,7 +244,7 @@ class SlotSearch {
         .catch(ignoreLockdError);
       this.#namespace = status?.namespace ?? this.#namespace;
       if (status?.held === true) this.#owners.set(slot, status.owner ?? "");
-      // A status without a token is from an older server, and `held` is judged by our clock.
+      // A status without a token is from a Go server, and `held` is judged by our clock.
       if (status?.held !== true || status.fencingToken === 0) this.#free.add(slot);
     };
     await Promise.all(Array.from({ length: count }, (_, at) => readStatus(first + at)));

@@ -172,7 +172,7 @@ export async function tryWithLease<T>(
 }
 
 /**
- * `withLease` for a client that lacks it: a test double, or one from an older copy of this library.
+ * `withLease` for a client that lacks it: a test double, or one from release 0.1.0 of this library.
  */
 export async function withAcquired<T>(client: LockdClient, call: WorkCall<T>): Promise<T> {
   const session = await client.acquire({ ...call.request, autoKeepAlive: true }, call.options);

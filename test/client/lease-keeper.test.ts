@@ -75,7 +75,7 @@ describe("renewals", () => {
     expect(losses).toHaveLength(1);
     expect(losses[0]?.error).toBeInstanceOf(LeaseLostError);
     expect(losses[0]?.error).toMatchObject({ code: "lease_expired", cause: away });
-    // A server of an older release ends it up to a second early.
+    // A Go or 0.1.0 server ends it up to a second early.
     expect(losses[0]?.atMs).toBeGreaterThan(27_000);
     expect(losses[0]?.atMs).toBeLessThan(29_000);
     expect(triedAt.length).toBeGreaterThan(10);

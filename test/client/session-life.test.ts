@@ -151,7 +151,7 @@ describe("keepalive", () => {
     expect(session.signal.aborted).toBe(false);
   });
 
-  it("ignores the remaining time of an old server, whose clock may differ", async () => {
+  it("ignores the remaining time of a Go server, whose clock may differ", async () => {
     const time = new ManualClock();
     const ahead: ClientClock = {
       wallMs: () => time.wallMs() + 60_000,

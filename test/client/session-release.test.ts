@@ -58,7 +58,7 @@ describe("release", () => {
     expect(lockd.verbs).toBe("acquire update release");
   });
 
-  it("also when an older server does not say what was lost", async () => {
+  it("also when a Go or 0.1.0 server does not say what was lost", async () => {
     const { client, lockd, clock } = sessionFixture();
     const release = lockd.release.bind(lockd);
     lockd.release = async (...requested) => ({ released: (await release(...requested)).released });

@@ -1,5 +1,5 @@
 /**
- * A format 1 store left by a killed server of the first release, opened by the current engine. Half
+ * A format 1 store left by a killed server of 0.1.0, opened by the current engine. Half
  * of its data is in the database, the rest still in the journal.
  */
 import { execFileSync } from "node:child_process";

@@ -88,7 +88,7 @@ export function storeFailureNote(error: unknown): string {
   if (reasonOf(error).includes(repairCommand)) return "not saved in the store; add --repair";
   const advice =
     isNotFound(error) && (error as Error).message.includes("/v1/x/revocations")
-      ? "its server is an older release: revoke on each server's host, and send it SIGHUP"
+      ? "its server is from before 0.3.0: revoke on each server's host, and send it SIGHUP"
       : "repeat the command, or name a running server of the store with --server URL";
   return `the store was not reached, so servers may still accept this; ${advice}`;
 }

@@ -93,7 +93,7 @@ export function unnamedOwnerFindings(
 }
 
 async function clusterFindings({ label, lockd, version }: ServerToCheck): Promise<Finding[]> {
-  // Older servers do not have this call.
+  // Go and 0.1.0 servers do not have this call.
   const status = await lockd.islands.status({}).catch(() => undefined);
   if (status === undefined) return [];
   return [...islandFindings(label, status), ...islandVersionFindings(status, version)];

@@ -111,7 +111,7 @@ export async function mayBeDistributed(
 ): Promise<boolean> {
   if (txn.txnLocal !== undefined) return false;
   const status = await lockd.islands.status({}, call).catch((error: unknown) => {
-    // Older servers do not have this call.
+    // Go and 0.1.0 servers do not have this call.
     if (!(error instanceof LockdError)) throw error;
   });
   return status?.selfEndpoint !== undefined;

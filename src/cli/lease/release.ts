@@ -80,7 +80,7 @@ export async function previewRelease(
   const status = await lockd.status(request, call);
   const { namespace, held, staged } = status;
   const key = `${namespace}:${status.key}`;
-  // Older servers report the lease, but not its token, transaction or staged changes.
+  // Go servers report the lease, but not its token, transaction or staged changes.
   const isPartial = status.fencingToken === 0;
   const isOurs = status.leaseId === leaseId && (isPartial || status.fencingToken === fencingToken);
   if (!held || !isOurs) return { key, held: false, state, participants: [] };

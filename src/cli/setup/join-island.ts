@@ -59,7 +59,7 @@ export async function joinIsland(input: ConnectInput, request: JoinRequest): Pro
   const storageBlocks = await storageKeysFor(setup, request);
   const enrolment = await enrolServer({ directory, token, self, storageBlocks, expectedName });
   const { name, witness, inviterEndpoint: inviter } = enrolment;
-  // Released servers do not read islands.json, so the config file has the list too.
+  // Servers of 0.2.0 do not read islands.json, so the config file has the list too.
   const list = [self, inviter].join();
   await saveSettings(setup, { "island-name": name, "tc-join": list, "tc-only-join": "true" });
   if (witness !== undefined) {

@@ -18,7 +18,7 @@ export async function withHashes(
   { input, connection: { lockd, mode } }: TxnTarget,
   participants: readonly TxnParticipant[],
 ): Promise<readonly TxnParticipant[]> {
-  // Older servers know neither call, and the registry is closed to plain clients.
+  // Servers of 0.1.0 know neither call, and the registry is closed to plain clients.
   const status = await lockd.islands.status({}).catch(() => undefined);
   const isIsland = status?.selfEndpoint !== undefined;
   const registry = isIsland ? await lockd.cluster.registry({}).catch(() => undefined) : undefined;

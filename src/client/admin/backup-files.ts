@@ -85,7 +85,7 @@ export async function restoreBackup(
     : await peekHeader(abortableChunks(restored, call.signal));
   await admit?.(header);
   const result = await backups.restore({}, whole, call);
-  // Older servers do not list the undecided transactions.
+  // Servers of 0.2.0 do not list the undecided transactions.
   return result.undecided.length > 0 ? result : { ...result, undecided: end?.undecided ?? [] };
 }
 

@@ -46,7 +46,7 @@ export async function probeServers(
           try {
             return { endpoint, status: await client.haStatus({ signal }) };
           } catch (error) {
-            // Older servers respond with an empty body.
+            // Go and 0.1.0 servers respond with an empty body.
             if (error instanceof LockdProtocolError) return { endpoint };
             onError?.(error);
             refusal.error = reasonOf(error);

@@ -49,8 +49,8 @@ export function storeParticipant(
 ): Participant {
   const common = { transactions, clock, call, msMax: reportMsMax };
   const id = { txnId, txnLocal: true };
-  // An older server ignores `decider`. It would confirm a prepare that promises nothing, and the
-  // outcome of a transaction that it has never seen.
+  // A Go or pre-0.3.0 server ignores `decider`. It would confirm a prepare that promises nothing,
+  // and the outcome of a transaction that it has never seen.
   const stateOf = (result: TxnResult): TxnState => {
     if (result.decider === decider) return result.state;
     throw serverTooOldError();

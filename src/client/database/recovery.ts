@@ -194,7 +194,7 @@ export class Recovery<Handle> {
     let cursor: string | undefined;
     do {
       const request = { state: "pending", decider, cursor };
-      // An older server refuses the filter over a WebSocket, and ignores it over HTTP.
+      // A server before 0.3.0 refuses the filter over a WebSocket, and ignores it over HTTP.
       const page = await this.#deps.transactions.list(request, call).catch((error: unknown) => {
         const isRefused = error instanceof LockdApiError && error.code === "invalid_body";
         throw isRefused ? serverTooOldError(error) : error;

@@ -24,7 +24,7 @@ export async function checkedQueues(
   try {
     return await listedQueues(queues, { ...address, checkPayloads: true }, call);
   } catch (error) {
-    // Older servers reject `checkPayloads`.
+    // Servers of 0.1.0 reject `checkPayloads`.
     if (!(error instanceof LockdApiError) || error.code !== "invalid_body") throw error;
     return await listedQueues(queues, address, call);
   }
@@ -132,7 +132,7 @@ export async function* deadLetterSteps(
     const step = await change(cursor);
     yield step;
     cursor = step.cursor;
-    // Older servers return no cursor and start anew, so stop when a step has changed nothing.
+    // Without a cursor the server starts anew, so stop when a step has changed nothing.
     hasMore = step.more && (cursor !== undefined || step.changed > 0);
   }
 }

@@ -19,8 +19,8 @@ import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
 import type { ClusterMember } from "./one-cluster.ts";
 
 /**
- * Milliseconds for a commit over islands, which may have to wait for voters, or for older servers
- * to elect a leader.
+ * Milliseconds for a commit over islands, which may have to wait for voters, or for servers of
+ * 0.2.0 to elect a leader.
  */
 export const islandsCommitMsMax = 90_000;
 

@@ -213,7 +213,7 @@ export class FrameReader {
       decrypt(this.cipher, proofContext(end), Buffer.from(proof, "base64"));
     }
     if ((await this.#take(1)) !== undefined) throw damaged("it has data after its end");
-    // Earlier versions wrote no such list.
+    // Release 0.2.0 wrote no such list.
     return { ...end, undecided: end.undecided ?? [] };
   }
 
@@ -271,7 +271,7 @@ export interface BackupHeader {
   readonly otherIslands?: boolean;
   /** Keys missing from the backup may have had fencing tokens up to this one. */
   readonly tokenFloor: number;
-  /** Revoked serials. Not a record, because older releases refuse kinds that they do not know. */
+  /** Revoked serials. Not a record, because 0.2.0 refuses kinds that it does not know. */
   readonly revoked?: readonly string[];
 }
 

@@ -102,7 +102,7 @@ async function writeParts(
   const ageMs = nowMs - createdAtMs;
   const tokenJump = Math.max(tokenJumpMin, Math.ceil(ageMs / 1000) * tokensPerSecondMax);
   const committing = new Set<string>();
-  // Found in the records, because the end of an older backup does not list them.
+  // Found in the records, because the end of a backup by 0.2.0 does not list them.
   const undecided: string[] = [];
   const options = { ...header, nowMs, ageMs, tokenJump, committing };
   const mark = { tokenFloor: header.tokenFloor + tokenJump, createdAtMs, restoredAtMs: nowMs };

@@ -14,7 +14,7 @@ import { callStore } from "../store-failure.ts";
 
 const markName = ".lockd/restored";
 const formatVersion = 1;
-/** Older releases print the version that they refuse, so it names the cause. */
+/** Release 0.2.0 prints the version that it refuses, so it names the cause. */
 const exactVersion = "2 (with exact namespaces)";
 
 export interface RestoreMark {
@@ -47,7 +47,7 @@ export function markStep(mark: RestoreMark | undefined, hasExact = false): Batch
   return { kind: "put", name: markName, bytes, when: { kind: "any" } };
 }
 
-/** Makes releases without exact namespaces refuse the store. @throws store errors */
+/** Makes 0.2.0 refuse the store; 0.1.0 does not read the mark. @throws store errors */
 export async function lockOutOlderReleases(store: Store): Promise<void> {
   const writer = new BulkWriter(store);
   await writer.add(markStep(await readRestoreMark(store), true));

@@ -179,7 +179,7 @@ export class Departures {
     const { directory, operator } = this.#deps;
     const isListed = config.islands.includes(backendHash);
     if (isListed && config.islands.length === 1) throw invalid("the only island cannot leave");
-    // An older server would add the island again, and could not be set apart.
+    // A 0.2.0 server would add the island again, and could not be set apart.
     const old = config.islands.find((hash) => {
       const report = directory.islands.get(hash)?.report;
       return report !== undefined && report.departures === undefined;

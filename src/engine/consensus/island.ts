@@ -203,7 +203,7 @@ export class Island implements api.Islands {
     return page;
   }
 
-  /** An island that is apart does not respond, so that not even an older server invites it. */
+  /** An island that is apart does not respond, so that not even a 0.2.0 server invites it. */
   standing(request: api.StandingRequest): Promise<api.StoreStanding> {
     return this.options.node.isApart ? Promise.reject(staysApart()) : this.#report(request);
   }

@@ -79,7 +79,7 @@ export class KeyCases {
     await this.#refuseKeysWithLetters(namespace);
     if (decision === "fold") throw hasFolded(namespace);
     await lockOutOlderReleases(this.#store);
-    // An older release records no decision, and may have taken a key until now.
+    // A release before 0.3.0 records no decision, and may have taken a key until now.
     await this.#refuseKeysWithLetters(namespace);
   }
 

@@ -9,7 +9,7 @@ export interface LogClaim {
   readonly endpoints: readonly string[];
   /** How long the server may write nothing before another may take the log over. */
   readonly leaseMs: number;
-  /** Fingerprints of its CAs; empty without TLS. Commands and older servers leave it out. */
+  /** Fingerprints of its CAs; empty without TLS. Commands leave it out. */
   readonly cas?: readonly string[] | undefined;
 }
 

@@ -44,7 +44,7 @@ export interface DedupeRecord
   /** Only repeated in responses, so it is stored in the protocol's unit. */
   readonly visibilitySeconds: number | undefined;
   readonly payloadBytes: number;
-  /** When the key was taken, by the writer's clock; absent in older records. */
+  /** When the key was taken, by the writer's clock; absent in records from before 0.1.0. */
   readonly enteredMs?: number;
   /** Only under the idempotency key of a batch: what became of each message. */
   readonly batch?: readonly BatchEntry[];

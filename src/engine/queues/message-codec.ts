@@ -9,8 +9,8 @@
  * The fields that the ready set needs are at fixed offsets, so that a million records can be
  * indexed without parsing their JSON.
  *
- * Format 2 adds `r`, and is written only for the next occurrence of a schedule. Older releases
- * refuse that message, which they would deliver without creating its successor.
+ * Format 2 adds `r`, and is written only for the next occurrence of a schedule. Releases before
+ * 0.3.0 refuse that message, which they would deliver without creating its successor.
  */
 
 import { JsonText, jsonString, parseJson, printJson } from "../../api/json-text.ts";
@@ -55,7 +55,7 @@ interface Header {
   c: [attempts: number, failureAttempts: number, fencingToken: number, visibility: number];
   /** 0: the payload is in the record. */
   p: [size: number, contentType: string, object: string | 0];
-  /** `expires` repeats "not visible until", rounded up; only older servers read it. */
+  /** `expires` repeats "not visible until", rounded up; only servers before 0.3.0 read it. */
   l?: [id: string, owner: string, txn: string, explicit: 0 | 1, token: number, expires: number];
   /** attributes */
   a?: Record<string, unknown>;

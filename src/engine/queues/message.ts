@@ -142,8 +142,8 @@ export function isLeased(message: Message, nowMs: number): boolean {
 }
 
 /**
- * True for a delivery of a prepared transaction, whose lease has no end. An older server would
- * redeliver it otherwise, because it takes a record that it cannot read for absent.
+ * True for a delivery of a prepared transaction, whose lease has no end. A server before 0.3.0
+ * would redeliver it otherwise, because it takes a record that it cannot read for absent.
  */
 export function isPinned({ lease, notVisibleUntilMs }: Message): boolean {
   return lease !== undefined && notVisibleUntilMs === instantMsMax;

@@ -8,11 +8,11 @@ import { type DecisionMarker, isPrepared, type Participant, type TxnRecord } fro
 
 const txnEnvelope = { letter: "T", noun: "transaction" };
 /**
- * Distributed transactions have their own envelope letter, so that a version of lockd without votes
+ * Distributed transactions have their own envelope letter, so that 0.1.0, which has no votes,
  * never decides one.
  */
 const distributedEnvelope = { letter: "S", noun: "transaction" };
-/** So have prepared ones, which an older version would roll back at their deadline. */
+/** So have prepared ones, which a release before 0.3.0 would roll back at their deadline. */
 const preparedEnvelope = { letter: "P", noun: "transaction" };
 const markerEnvelope = { letter: "D", noun: "transaction" };
 
@@ -83,7 +83,7 @@ export const txnCodec: Codec<TxnRecord> = {
       tcTerm,
       createdAtMs: createdAtUnix * 1000,
       updatedAtMs: updatedAtUnix * 1000,
-      // Older records have no decision time: use the last update, which has whole seconds.
+      // A record may lack the decision time: use the last update, which has whole seconds.
       decidedAtMs: state === "pending" || decidedAtMs > 0 ? decidedAtMs : updatedAtUnix * 1000,
       ...(q === 1 ? { sends: true } : {}),
       ...(isShared ? { shared: true } : {}),

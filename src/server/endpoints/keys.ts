@@ -36,7 +36,7 @@ async function acquireRequest(exchange: Exchange): Promise<AcquireRequest> {
 }
 
 /**
- * Older clients fold the keys of a transaction themselves, and would use one lease for two keys.
+ * Clients of 0.2.0 fold the keys of a transaction themselves, and would use one lease for two keys.
  * They are known by naming the kind of their transaction. @throws invalid_namespace
  */
 export async function refuseExactNamespace(lockd: Pick<Lockd, "queries">, request: AcquireRequest) {

@@ -48,7 +48,7 @@ async function enqueueMessage(exchange: Exchange, request: EnqueueRequest, paylo
   const { queues } = exchange.lockdFor(queueCalls.enqueue, request);
   const result = await queues.enqueue(request, payload, exchange);
   const json = writeFields(queueCalls.enqueue.response, result);
-  // `duplicate` is sent only to clients that gave a dedupe key; older clients do not know it.
+  // `duplicate` is sent only to clients that gave a dedupe key; Go clients do not know it.
   if (request.dedupeKey === undefined) json.duplicate = undefined;
   exchange.responseCorrelationId = result.correlationId;
   exchange.json(200, `${JSON.stringify(json)}\n`, []);

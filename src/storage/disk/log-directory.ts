@@ -17,7 +17,7 @@ import { makeStoreDirectory } from "./store-directory.ts";
 
 const notice =
   "This store is a shared log, kept in ../shared-log.\n" +
-  "This directory keeps an older lockd from starting an empty store beside it. Leave it here.\n";
+  "This directory keeps lockd 0.1.0 from starting an empty store beside it. Leave it here.\n";
 
 export function directoryBlobs(directory: string): FileBlobs {
   return new FileBlobs({

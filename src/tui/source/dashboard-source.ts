@@ -90,7 +90,7 @@ export type Detail =
       readonly summary: QueueSummary;
       readonly stats: QueueStats;
       readonly dead: DeadLetterList;
-      /** Undefined from an older server. */
+      /** Undefined from a Go or 0.1.0 server. */
       readonly live: MessagesAnswer | undefined;
     }
   | {

@@ -38,7 +38,7 @@ export async function detailOf(lockd: Lockd, subject: Subject, signal: AbortSign
   }
 }
 
-/** Older servers and other implementations lack some routes. */
+/** Servers of 0.1.0 and other implementations lack some routes. */
 export function isUnknownRoute(error: unknown): boolean {
   const codes = ["not_found", "http_404", "http_405", "http_501"];
   return codes.includes(describeFailure(error).code);

@@ -8,7 +8,7 @@ import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { queueId } from "./polls.ts";
 import type { ServerState } from "./state.ts";
 
-/** A key that has waiters. Older servers report their number, but not their names. */
+/** A key that has waiters. Servers of 0.1.0 report their number, but not their names. */
 export type ContendedKey =
   | StatusResult
   | (OverviewLease & Pick<StatusResult, "waiting" | "inDoubt">);

@@ -95,7 +95,7 @@ test("a refused message ends the call: those before it are stored, and none afte
 
 test.each([
   new LockdTransportError("transport", "cut", { outcomeUnknown: true }),
-  // The retry of a batch has met an older server.
+  // The retry of a batch has met a server before 0.3.0.
   failure("not_found", "no such route", { outcomeUnknown: true }),
 ])("a batch that may be stored is not sent again as single messages: %s", async (error) => {
   const f = queueFixture();

@@ -159,7 +159,7 @@ describe("enqueue", () => {
     expect(keys).toEqual(["k1", undefined, "k1", "k2", "k2"]);
   });
 
-  test("an old server gets no retry, and no keys from then on", async () => {
+  test("a Go server gets no retry, and no keys from then on", async () => {
     const one = await serve((request, index) => {
       if (request.path === "/v1/x/queue/list") return failed(404, "not_found");
       return index === 0 ? cut : ok(response);
@@ -259,7 +259,7 @@ describe("deliveries", () => {
   test.each([
     ["no length and nothing flushed ahead", `${pairText("a\r", { counted: false })}--B--\r\n`],
     ["a closing delimiter without line end", `${pairText("a\r")}--B--`],
-  ])("an old server's framing: %s", async (_name, body) => {
+  ])("a Go server's framing: %s", async (_name, body) => {
     const { queues } = httpLockdAt((await serve([framed(body)])).url);
     const [got] = await queues.dequeue(ask);
     expect(Buffer.from((got?.payload ?? []) as Uint8Array).toString()).toBe("a\r");

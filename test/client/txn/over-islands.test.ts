@@ -132,7 +132,7 @@ describe("the commit", () => {
   test.each([
     "is a local one here, and the call says otherwise",
     "is already decided: the votes are cast",
-    // An older island that was forced or restored against the votes says this to every request.
+    // A 0.2.0 island that was forced or restored against the votes says this to every request.
     "is already decided: rollback",
   ])("is not taken for a rollback when its repetition is refused: %s", async (text) => {
     const { rig, here, there, runs, transfer } = await founded();
@@ -316,7 +316,7 @@ describe("nothing is sent to", () => {
     await refuses(rig, here.client, sessionFixture().client, /no island; serve it with --self/);
   });
 
-  test("an older server", async () => {
+  test("a Go or 0.1.0 server", async () => {
     const { rig, other, here } = await founded();
     const status = () => Promise.reject(apiErrorOf("not_found", "no route", { status: 404 }));
     const old = clientOf(rig, other, {

@@ -50,7 +50,7 @@ test("a key without capitals costs no read of its namespace, and others only one
   expect(await reads("C")).toBe(2);
 });
 
-test("a restored namespace is exact, in a store format that older releases refuse", async () => {
+test("a restored namespace is exact, in a store format that 0.2.0 refuses", async () => {
   const { engine } = testEngine();
   await engine.queries.setNamespaceConfig(exact);
   const backup = await bytesOf(await engine.backups.save({ namespaces: ["default"] }));

@@ -138,7 +138,7 @@ test("a restore keeps the times of a schedule, and sends one message for the gap
   expect(next?.nextAtUnix).toBe(added.nextAtUnix + 30 * 3600);
 });
 
-test("only the next occurrence has the format that older releases refuse", async () => {
+test("only the next occurrence has the format that releases before 0.3.0 refuse", async () => {
   const { engine, store, until } = await scheduled();
   await until(1);
   await take(engine);

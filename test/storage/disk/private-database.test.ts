@@ -78,7 +78,7 @@ test("whatever the umask, others can neither read nor lock nor change what is st
   }
 });
 
-test("an older store whose lock anybody could take is fixed by its next owner", async () => {
+test("a 0.1.0 store whose lock anybody could take is fixed by its next owner", async () => {
   const opened = async () =>
     (await openStore(`disk://${directory}`, { accessMode: "exclusive" })).close();
   await opened();

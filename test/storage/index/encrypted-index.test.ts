@@ -161,7 +161,7 @@ test.each(["db", "sealed"])(
     const directory = path.join(other.directory, "index");
     const former = path.join(directory, `1.${kind}`);
     async function outlivesUse(): Promise<boolean> {
-      writeFileSync(former, "of an older lockd");
+      writeFileSync(former, "of lockd 0.1.0");
       await other.reopenIndex();
       await other.index.rebuild("default", {});
       expect(await found("/name=k3", other.index)).toEqual(["k3"]);

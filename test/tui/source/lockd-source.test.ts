@@ -121,7 +121,7 @@ test("no more dead letters are deleted than the question named", async () => {
   expect((await engine.queues.deadLetters(jobs)).letters).toMatchObject([{ payloadBytes: 23 }]);
 });
 
-test("an older server shows its dead letters, though not its other messages", async () => {
+test("a 0.1.0 server shows its dead letters, though not its other messages", async () => {
   const { engine, source } = observed(async () => sampleSnapshot());
   const messageId = await buried(engine, "a");
   const queue = await source.detail({ kind: "queue", ...jobs }, signal);
@@ -154,7 +154,7 @@ test("a release ends no more leases of a transaction than its question said", as
   expect(await engine.status({ key: "b" })).toMatchObject({ held: false });
 });
 
-/** Wraps the engine with a fake overview, or with the error that old servers return for it. */
+/** Wraps the engine with a fake overview, or with the error that Go servers return for it. */
 function observed(overview: () => Promise<Snapshot>) {
   const { engine, clock } = made();
   const changes = () => Promise.reject(failure("not_found", "there is no /v1/x/events here"));

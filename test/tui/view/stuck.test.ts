@@ -58,7 +58,7 @@ describe("the first screen", () => {
     expect(answered(driver)).toMatchObject([{ action: { diedByUnix: sampleNowMs / 1000 } }]);
   });
 
-  test("an older server's waiters are counted, though not named", () => {
+  test("a 0.1.0 server's waiters are counted, though not named", () => {
     const snapshot = { ...healthy, leases: [sampleLease(1, { waiters: 3 })], counts: undefined };
     expect(new DashboardDriver().poll(snapshot).screen).toMatch(
       /3 waiting for 1 key.*order-000001.* 3 waiting/s,

@@ -129,8 +129,8 @@ class HttpDocuments implements QueryDocuments {
   }
 
   /**
-   * An older server has the cursor only in a trailer. If a proxy has dropped that, the same page is
-   * fetched as keys, where the cursor is a header.
+   * A Go or 0.1.0 server has the cursor only in a trailer. If a proxy has dropped that, the same
+   * page is fetched as keys, where the cursor is a header.
    * @throws LockdProtocolError if the page has changed meanwhile
    */
   async #endFromTrailers(lastKey: string | undefined): Promise<QueryEnd> {

@@ -324,7 +324,7 @@ async function* eventsIn({ body }: RawResponse): AsyncGenerator<Json> {
   }
 }
 
-/** Fails if an old server ignored the transaction id and enqueued the message at once. */
+/** Fails if a Go server ignored the transaction id and enqueued the message at once. */
 function requireStaged({ txnId }: EnqueueRequest, result: EnqueueResult): EnqueueResult {
   if ((txnId ?? "") === "" || result.txnId !== undefined) return result;
   const { namespace, queue, messageId } = result;

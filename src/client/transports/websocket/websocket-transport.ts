@@ -70,7 +70,7 @@ export class WebSocketTransport {
 
   /** Resolves when the open calls are over and the connection has ended. */
   async close(): Promise<void> {
-    // Older servers count a connection that ends before its first byte as a failed handshake.
+    // Servers of 0.2.0 count a connection that ends before its first byte as a failed handshake.
     if (this.#opening !== undefined) await this.#waitFor(this.#opening, {});
     this.#isClosed = true;
     this.#connection?.close();

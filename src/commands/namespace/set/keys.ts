@@ -7,7 +7,7 @@ import { writeNamespaceConfig } from "../../../cli/query.ts";
 import { firstGiven } from "../../../platform/values.ts";
 
 const consequence =
-  "This cannot be undone, and from then on releases without exact namespaces refuse the whole " +
+  "This cannot be undone. lockd 0.1.0 ignores it, and from then on 0.2.0 refuses the whole " +
   "store and its backups. Stop or upgrade such servers and programs first.";
 
 export default class NamespaceSetKeys extends BaseCommand {

@@ -17,7 +17,7 @@ import { codeOf, onFile, storeFailureOf } from "../sqlite-failure.ts";
 export const segmentHeaderBytes = 32;
 const segmentMagic = Buffer.from("LKJOURN1");
 
-/** Set if the writer skips no sequence. Older versions skipped those of a failed write. */
+/** Set if the writer skips no sequence. Releases before 0.3.0 skipped those of a failed write. */
 const consecutiveFlag = { at: 20, bit: 1 };
 
 export interface SegmentHeader {

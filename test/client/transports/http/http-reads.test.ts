@@ -192,7 +192,7 @@ describe("status", () => {
     expect(server.requests[0]?.path).toBe("/v1/x/status");
   });
 
-  it("falls back to describe on an old server", async () => {
+  it("falls back to describe on a Go server", async () => {
     const server = await serve([failed(404, "not_found"), ok(described)]);
     const lockd = httpLockdAt(server.url, { clock: new JumpingClock() });
     expect(await lockd.status({ key: "k" })).toMatchObject({

@@ -340,7 +340,7 @@ describe("segments that do not fit together", () => {
     expect(await textOf(rows, "a")).toBe("2");
   });
 
-  test("one of an older version may begin after skipped sequences", async () => {
+  test("one of a release before 0.3.0 may begin after skipped sequences", async () => {
     const directory = cleanUps.directory("older");
     const rows = cleanUps.rows(directory);
     lay(directory, 2, 2, false);
