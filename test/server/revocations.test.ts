@@ -131,7 +131,7 @@ test("an owner that starts on a damaged list refuses clients until a repair", as
   for (const lockd of clients) {
     await expect(lockd.status({ key: "k" })).rejects.toMatchObject({ message: repairAdvice });
     const findings = await serverFindings({ label: "a", lockd, version: "1.2.3" });
-    expect(findings).toMatchObject([{ level: "fail", fix: repairAdvice }]);
+    expect(findings).toMatchObject([{ level: "fail", fix: repairAdvice }, { level: "ok" }]);
   }
   const repaired = await as(server, owner).revocations.add({ serials: ["a"], repair: true });
   expect(repaired).toMatchObject({ serials: ["a"], repaired: "partial" });
