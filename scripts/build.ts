@@ -29,7 +29,8 @@ function nameBuild(): void {
 
 /** Emits the type declarations, and deletes those that the package's entries do not reach. */
 function declarations(): void {
-  const options = ["--emitDeclarationOnly", "--outDir", "dist/types"];
+  // `npm run typecheck` checks the types. The declarations are the same without that work.
+  const options = ["--emitDeclarationOnly", "--noCheck", "--outDir", "dist/types"];
   runTool("tsc", ["-p", "tsconfig.json", ...options], "inherit");
   const wanted = new Set<string>();
   const want = (file: string): void => {
