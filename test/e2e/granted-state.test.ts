@@ -2,8 +2,11 @@
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient, type Lockd, openLockd } from "../../src/index.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { checkoutOf, currentAndReleases } from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
+
+const random = systemRandom();
 
 /** The two clients take turns, so each one's last write is out of date when it goes on. */
 async function takeTurns(one: Lockd, other: Lockd, key: string): Promise<void> {
@@ -31,9 +34,7 @@ async function takeTurns(one: Lockd, other: Lockd, key: string): Promise<void> {
   expect(await countUp(one, 1)).toBe(101);
 
   // A lease that joins a transaction commits it with its release.
-  const first = await other.acquire(`${key}/first`);
-  const txnId = first.txnId.replace(/.{8}$/, "00000000");
-  await first.release();
+  const txnId = random.xid();
   await (await other.acquire(`${key}/second`, { txnId })).save({ n: 300 });
   expect(await countUp(one, 1, txnId)).toBe(102);
   expect(await one.withLease(`${key}/second`, (lease) => lease.load())).toEqual({ n: 300 });

@@ -16,7 +16,7 @@ export class Terminal {
   /** Runs a shell command line in a window of its own. */
   constructor(command: string, { columns, rows }: TerminalSize) {
     // A person's terminal, wherever the test runs: under CI libraries draw without colours.
-    const { CI: _ci, ...own } = process.env;
+    const { CI: _ci, NO_COLOR: _noColor, ...own } = process.env;
     const env = { ...own, LC_ALL: "C.UTF-8", TZ: "UTC" };
     const size = ["-x", String(columns), "-y", String(rows)];
     const start = ["-L", this.#socket, "-f", "/dev/null", "new-session", "-d", ...size, command];
