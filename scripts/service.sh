@@ -64,7 +64,7 @@ install_programs() {
 
 install_ceph() { from_debian radosgw ceph-mon ceph-osd ceph:ceph-common; }
 
-# Debian's kubectl has a kustomize that is too old for the recipe.
+# Debian 12 has only kubectl 1.20.
 install_kubectl() { from_conda kubectl kubernetes-client; }
 
 install_minio() { from_conda minio minio-server minio-server; }

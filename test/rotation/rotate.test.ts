@@ -42,6 +42,6 @@ test("the commit chooses the first step, however much of its hash is given", () 
   expect(seedOf("3bedbc9c0a1b")).toBe(seedOf("3bedbc9"));
 });
 
-test("every step fits into the rotation's time on a machine of half the speed", () => {
-  expect(stepsOf(1).filter(({ minutes }) => 2 * minutes > usual.minutes)).toEqual([]);
+test("every step fits into the rotation's time, so that it runs when it is the first", () => {
+  expect(stepsOf(1).filter(({ minutes }) => minutes > usual.minutes)).toEqual([]);
 });

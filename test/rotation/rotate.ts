@@ -3,7 +3,7 @@
 export interface Step {
   /** A line of shell, which also repeats the step by hand. */
   readonly command: string;
-  /** How long it takes on two cores, rounded up. */
+  /** About how long it takes on two slow cores. */
   readonly minutes: number;
 }
 

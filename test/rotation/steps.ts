@@ -5,16 +5,18 @@ import { interleave, type Step } from "./rotate.ts";
 
 const topologyMinutes = {
   memory: 3,
-  disk: 5,
-  directory: 6,
-  minio: 6,
-  azurite: 6,
+  disk: 6,
+  directory: 7,
+  minio: 8,
+  azurite: 8,
   mixed: 4,
-  "3x3": 7,
-  "5x2": 7,
+  "3x3": 8,
+  "5x2": 12,
 };
 
-const chaosMinutes = { kill: 2, transfer: 2, queue: 2, counter: 1, log: 3, islands: 3, orders: 6 };
+const chaosMinutes = { kill: 2, transfer: 3, queue: 2, counter: 1, log: 6, islands: 3, orders: 7 };
+
+const installationMinutes = { packed: 2, "git project": 5, "git global": 5 };
 
 // The tables of topologies and chaos tests must have these keys, so none can be without a step.
 export type TopologyName = keyof typeof topologyMinutes;
@@ -31,13 +33,16 @@ export function stepsOf(seed: number): Step[] {
   return interleave([
     stepsFor(topologyMinutes, (name) => `npm run failover -- --topology ${name}`),
     npmMajors.flatMap((npm) =>
-      stepsFor({ packed: 2, git: 6 }, (from) => `npm run installations -- ${from} "npm ${npm}"`),
+      stepsFor(installationMinutes, (from) => `npm run installations -- ${from} "npm ${npm}"`),
     ),
-    stepsFor(chaosMinutes, (name) => `npm run chaos:long -- --only ${name} --seed ${seed}`),
+    stepsFor(
+      chaosMinutes,
+      (name) => `npm run chaos -- --only ${name} --cycles 100 --order-kills 100 --seed ${seed}`,
+    ),
     [
       { command: "npm run sim -- --tier rotation", minutes: 3 },
       { command: `npm run sim -- --first ${seed}`, minutes: 5 },
-      { command: "npm run model", minutes: 5 },
+      { command: "npm run model", minutes: 7 },
     ],
     [
       { command: "npm run soak", minutes: 2 },
