@@ -119,6 +119,27 @@ test("a server that loses the store while it starts becomes a standby", async (c
   await until(async () => (await acquire(first, "k")).status === 200);
 });
 
+test.for([
+  ["claims the store", "127.0.0.1"],
+  ["opens its engine", "backend-id"],
+] as const)("a start survives an hour of sleep while it %s", async ([, text], context) => {
+  const fleet = new Fleet(context);
+  const create = fleet.blobs.create.bind(fleet.blobs);
+  let hasSlept = false;
+  vi.spyOn(fleet.blobs, "create").mockImplementation(async (name, bytes) => {
+    if (!hasSlept && Buffer.from(bytes as Uint8Array).includes(text)) {
+      hasSlept = true;
+      fleet.skip(3_600_000);
+    }
+    return create(name, bytes);
+  });
+  const only = await fleet.start();
+  expect(hasSlept).toBe(true);
+  // The late frame counts from its arrival, so its claim has to run out first.
+  fleet.skip(leaseMs + 2_000);
+  await until(async () => (await acquire(only, "k")).status === 200);
+});
+
 test("servers outlive an outage of the store", async (context) => {
   const fleet = new Fleet(context);
   const only = await fleet.start({ "metrics-listen": "127.0.0.1:0" });

@@ -101,9 +101,12 @@ export class Ownership implements OwnershipGate {
   async start(endpoints: readonly string[]): Promise<void> {
     this.#endpoints = endpoints;
     const claim = this.#served === undefined ? this.#take() : Promise.resolve();
-    // A claim that succeeds may expire while the engine opens. This server is a standby then.
+    // The claim may expire while the engine opens, or this process may be paused for so long that
+    // it has to read the log anew. This server is a standby then, and tries again at its next poll.
     const first = claim.catch((error: unknown) => {
-      const isLost = error instanceof StoreFailure && error.kind === "passive";
+      const reason = error instanceof LockdError ? error.cause : error;
+      const kind = reason instanceof StoreFailure ? reason.kind : undefined;
+      const isLost = kind === "passive" || kind === "outdated";
       if (!isLost && !this.isOwnershipLoss(error)) throw error;
       this.#handleFailure(error);
     });
