@@ -13,6 +13,7 @@ import {
 import type { Socket } from "node:net";
 import path from "node:path";
 import type { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
+import { waitFailure } from "../../support/flaky.ts";
 
 export interface ServerLaunch {
   readonly name: string;
@@ -110,9 +111,10 @@ export class Server {
       updateReaper();
       if (this.state !== "down") {
         const lastLines = this.log().trimEnd().split("\n").slice(-5).join("\n");
-        this.crash = new Error(
-          `${this.name} ended by itself with ${code ?? signal}:\n${lastLines}`,
-        );
+        // A server refuses to start while its store is silent, as Azurite can be on a busy machine.
+        const isSilent = /^lockd: store_unusable: .* did not answer within/m.test(lastLines);
+        const message = `${this.name} ended by itself with ${code ?? signal}:\n${lastLines}`;
+        this.crash = new Error(message, isSilent ? { cause: waitFailure("the store") } : {});
       }
       this.#child = undefined;
       this.state = "down";
