@@ -35,10 +35,11 @@ export function stepsOf(seed: number): Step[] {
     npmMajors.flatMap((npm) =>
       stepsFor(installationMinutes, (from) => `npm run installations -- ${from} "npm ${npm}"`),
     ),
-    stepsFor(
-      chaosMinutes,
-      (name) => `npm run chaos -- --only ${name} --cycles 100 --order-kills 100 --seed ${seed}`,
-    ),
+    stepsFor(chaosMinutes, (name) => {
+      // On a shared log, ten cycles are a round of eight faults, which takes about two minutes.
+      const cycles = name === "log" ? 30 : 100;
+      return `npm run chaos -- --only ${name} --cycles ${cycles} --order-kills 100 --seed ${seed}`;
+    }),
     [
       { command: "npm run sim -- --tier rotation", minutes: 3 },
       { command: `npm run sim -- --first ${seed}`, minutes: 5 },
