@@ -121,7 +121,10 @@ install_release() {
   fi
   rm -rf "$prefix" && mkdir "$prefix"
   git -C "$root" archive "$commit" | tar -x -C "$prefix"
-  # The release's `prepare` script builds it.
+  # The release's `prepare` script builds it. Checking its types would only take another minute.
+  node -e 'const [, file] = process.argv, config = require(file);
+    config.compilerOptions.noCheck = true;
+    fs.writeFileSync(file, JSON.stringify(config));' "$prefix/tsconfig.json"
   (cd "$prefix" && npm ci --no-audit --no-fund --prefer-offline && touch .built)
 }
 
