@@ -21,12 +21,12 @@ const projects = [
   { name: "fast" },
   { name: "full" },
   { name: "full-processes", retry },
+  { name: "rotation-conformance", maxConcurrency: 16, retry },
   { name: "rotation", retry },
 ];
 
 function projectOf(file: string): string {
   const tier = tierOf(file);
-  if (tier === "rotation") return tier;
   const suffix = tier === "full" && startsProcesses(file) ? "-processes" : "";
   if (file.startsWith("test/conformance/")) return `${tier}-conformance${suffix}`;
   return canShareProcess(file) ? "fast-shared" : `${tier}${suffix}`;
@@ -56,6 +56,7 @@ export default defineConfig({
     testTimeout: hangsMs,
     hookTimeout: hangsMs,
     // Two cores everywhere this runs; a third worker uses them while the tests of another wait.
+    // More tests of the full tier wait, so its script asks for more workers.
     maxWorkers: 3,
     projects: projects.map((project) => ({
       extends: true,

@@ -12,6 +12,7 @@ import {
   endToEndCore,
   helpersOf,
   matches,
+  nodeMajors,
   onEveryNode,
   rotatedFiles,
   seedRange,
@@ -36,7 +37,7 @@ function commandsOf(name: string): string[] {
 /** The files of the projects that a script selects. */
 function filesOf(script: string): string[] {
   const selected = commandsOf(script).flatMap(
-    (command) => /^vitest run --project '(.*)'$/.exec(command)?.[1] ?? [],
+    (command) => /^vitest run .*--project '(.*)'$/.exec(command)?.[1] ?? [],
   );
   return projects.flatMap(({ test }) => (matches(test.name, selected) ? test.include : []));
 }
@@ -49,7 +50,7 @@ const rotated = stepsOf(1).flatMap(({ command }) => {
 
 const filesInCi = [
   ...["test", "test:full"].flatMap(filesOf),
-  ...rotated.flatMap((command) => /^vitest run (\S+)$/.exec(command)?.[1] ?? []),
+  ...rotated.flatMap((command) => /^vitest run (.+)$/.exec(command)?.[1]?.split(" ") ?? []),
 ];
 
 const programsOf = (commands: readonly string[]): string[] =>
@@ -112,7 +113,7 @@ test("the rotation has every way of installing once", () => {
 });
 
 test("every entry in the lists of the tiers matches a test file", () => {
-  const listed = [...endToEndCore, ...slowFiles, ...Object.keys(rotatedFiles)];
+  const listed = [...endToEndCore, ...slowFiles, ...rotatedFiles];
   expect(listed.filter((file) => !allFiles.includes(file))).toEqual([]);
   expect(onEveryNode.filter((one) => !allFiles.some((file) => matches(file, [one])))).toEqual([]);
 });
@@ -128,6 +129,13 @@ test("the full tier adds seeds, chaos tests and other versions", () => {
   for (const part of ["sim/main.ts --tier full", "chaos/", "node-versions/"]) {
     expect(commandsOf("test:full").join("\n")).toContain(`test/${part}`);
   }
+});
+
+test("the full tier and the rotation together test every supported Node.js", () => {
+  const tested = [...commandsOf("test:full"), ...rotated].flatMap(
+    (command) => /node-versions\/main\.ts (.+)/.exec(command)?.[1]?.split(" ") ?? [],
+  );
+  expect(tested.toSorted()).toEqual(nodeMajors);
 });
 
 test.each([1, 9, 10, 18, 1000])("the tiers and the rotation divide %i seeds", (count) => {

@@ -88,12 +88,33 @@ export const slowFiles = [
   "test/tui/view/text.test.ts",
 ];
 
-/** The files that are too long for every run of CI, with their minutes on two cores. */
-export const rotatedFiles = {
-  "test/e2e/queue-purge-million.test.ts": 2,
-};
+/**
+ * The files that are too long for every run of CI. Each group is one step of the rotation, with its
+ * minutes on two cores; its files run side by side.
+ */
+export const rotatedGroups = [
+  { files: ["test/e2e/queue-purge-million.test.ts"], minutes: 2 },
+  {
+    files: [
+      "test/conformance/databases/postgres-long.test.ts",
+      "test/e2e/postgres-failures.test.ts",
+      "test/client/database/postgres-drivers.test.ts",
+    ],
+    minutes: 5,
+  },
+  {
+    files: [
+      "test/deploy/kubernetes.test.ts",
+      "test/conformance/shared/azurite-sas-set-ups.test.ts",
+      "test/conformance/shared/minio-aws-set-ups.test.ts",
+    ],
+    minutes: 4,
+  },
+];
 
-/** The supported lines of Node.js. The full tier tests the current release of each. */
+export const rotatedFiles = rotatedGroups.flatMap(({ files }) => files);
+
+/** The supported lines of Node.js. CI tests the current release of each. */
 export const nodeMajors = ["22", "24", "26"];
 
 /** The files that run on each of them. */
@@ -154,7 +175,7 @@ export function startsProcesses(file: string): boolean {
 }
 
 export function tierOf(file: string): Tier | "rotation" {
-  if (file in rotatedFiles) return "rotation";
+  if (rotatedFiles.includes(file)) return "rotation";
   if (endToEndCore.includes(file)) return "fast";
   if (/^test\/(e2e|sim)\//.test(file) || slowFiles.includes(file)) return "full";
   return startsProcesses(file) ? "full" : "fast";

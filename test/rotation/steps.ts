@@ -1,6 +1,6 @@
 /** The tests that are too long for every run of CI, as steps with their minutes on two cores. */
 import { npmMajors } from "../installation/ways.ts";
-import { rotatedFiles } from "../tiers.ts";
+import { rotatedGroups } from "../tiers.ts";
 import { interleave, type Step } from "./rotate.ts";
 
 const topologyMinutes = {
@@ -47,13 +47,18 @@ export function stepsOf(seed: number): Step[] {
     ],
     [
       { command: "npm run soak", minutes: 2 },
-      ...stepsFor(rotatedFiles, (file) => `npm run unit -- ${file}`),
       // Two minutes check the sums, but are too short to show a slope of the heap.
       {
         command: `npm run soak:islands -- --seconds 120 --slope-max Infinity --seed ${seed}`,
         minutes: 3,
       },
       { command: "npm run test:ceph", minutes: 2 },
+      // Every other test runs on a pinned release of this line.
+      { command: "npm run node-versions -- 24", minutes: 1 },
     ],
+    rotatedGroups.map(({ files, minutes }) => ({
+      command: `npm run unit -- ${files.join(" ")}`,
+      minutes,
+    })),
   ]);
 }
