@@ -1,5 +1,5 @@
 import { failure } from "../../api/errors.ts";
-import { isJsonObject } from "../../api/json-text.ts";
+import { isJsonObject, jsonString } from "../../api/json-text.ts";
 import { normalizeNamespace } from "../../api/names.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queryCalls, queryEndHeader } from "../../api/operations/queries.ts";
@@ -257,9 +257,9 @@ function rowWriter(exchange: Exchange) {
     abandon: (): void => void take(),
     /** Resolves when the next row may be written. */
     async write({ namespace, key, version, doc }: DocumentRow): Promise<void> {
-      // Clients rely on this order of fields; namespaces and keys need no escaping.
+      // Clients rely on this order of fields; namespaces need no escaping.
       const ver = version === 0 ? "" : `"ver":${version},`;
-      add(Buffer.from(`{"ns":"${namespace}","key":"${key}",${ver}"doc":`));
+      add(Buffer.from(`{"ns":"${namespace}","key":${jsonString(key)},${ver}"doc":`));
       const isSmall = doc instanceof Uint8Array;
       if (isSmall) add(doc);
       else {
