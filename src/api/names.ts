@@ -131,6 +131,40 @@ export function acquiredKeyText(raw: string, namespace: Namespace): string {
   return trimmed.startsWith(prefix) ? trimmed.slice(prefix.length) : trimmed;
 }
 
+/** True if an acquire drops the beginning of this key. The names need not be valid. */
+export function hasNamespacePrefix(
+  { namespace, key = "" }: KeyAddress,
+  defaultNamespace = "default",
+): boolean {
+  const name = namespace?.trim().toLowerCase() || defaultNamespace;
+  const text = key.trimStart();
+  return text[name.length] === "/" && text.startsWith(name);
+}
+
+/** The warning for a key whose acquire has dropped the namespace prefix, leaving `key`. */
+export function droppedPrefixText(namespace: string, key: string): string {
+  const rest = shownKey(key);
+  return (
+    `in namespace ${namespace}, "${namespace}/${rest}" acquires the key "${rest}", and is listed ` +
+    "under that name; leave the namespace out of the key"
+  );
+}
+
+/**
+ * The key of a grant, spelled so that no call looks for it without the namespace prefix: behind a
+ * slash, there is no such prefix.
+ */
+export function literalKey(address: KeyAddress): string {
+  const { key = "" } = address;
+  return hasNamespacePrefix(address) ? `/${key.trim()}` : key;
+}
+
+/** The key that an acquire of this address takes, as {@link literalKey}. @throws invalid_namespace */
+export function acquiredKey({ namespace, key = "" }: KeyAddress): string {
+  const text = acquiredKeyText(key, normalizeNamespace(namespace, "default"));
+  return literalKey({ namespace, key: text });
+}
+
 const xidPattern = /^[0-9a-v]{19}[0g]$/;
 
 /** True for the text form of an xid. */
@@ -150,20 +184,26 @@ export function isQueueStateKey(key: Key): boolean {
   return key.startsWith("q/") && queueStateKey.test(key);
 }
 
-/** A key as a folding namespace reads it; the separator sorts before any name. */
-export function keyName({ namespace, key }: KeyAddress): string {
-  return `${normalizeNamespace(namespace, "default")}\n${normalizeKey(key ?? "")}`;
+/** Names the key that an acquire takes; the separator sorts before any name. */
+export function keyName(address: KeyAddress, isExact = false): string {
+  const key = normalizeKey(acquiredKey(address), isExact);
+  return `${normalizeNamespace(address.namespace, "default")}\n${key}`;
 }
 
 /**
  * Tells spellings apart, and sorts keys into the order in which all clients take them. The folded
- * name comes first, so that the order is the same whether the namespace is exact or not.
+ * name comes first, so that the order is the same whether the namespace is exact or not. A
+ * namespace prefix counts, as it does for the clients of 0.2.0 and 0.3.0.
  */
-export function lockOrderName(address: KeyAddress): string {
-  return `${keyName(address)}\n${normalizeKey(address.key ?? "", true)}`;
+export function lockOrderName(address: KeyAddress, suffix = ""): string {
+  const namespace = normalizeNamespace(address.namespace, "default");
+  const prefix = hasNamespacePrefix(address) ? `${namespace}/` : "";
+  const acquired = normalizeKey(acquiredKey(address), true);
+  const spelled = prefix + acquired;
+  return `${namespace}\n${foldKey(spelled)}${suffix}\n${spelled}\n${acquired}`;
 }
 
-/** True if both are the same key, unless their namespace is exact. */
+/** True if acquires of both take the same key, unless their namespace is exact. */
 export function sameKey(one: KeyAddress, other: KeyAddress): boolean {
   return keyName(one) === keyName(other);
 }

@@ -30,6 +30,13 @@ export interface CheckedKey {
 export interface KeyNames {
   readonly defaultNamespace: string;
   readonly isExact: boolean;
+  /** The key that the request means, if it was looked up. */
+  readonly key?: Key | undefined;
+}
+
+/** @throws invalid_key */
+export function keyOf(text: string, names: KeyNames): Key {
+  return names.key ?? normalizeKey(text, names.isExact);
 }
 
 export function present(raw: string | undefined): string {
@@ -45,7 +52,7 @@ export function requireToken(request: api.LeaseAddress): number {
 export function requireKey(request: api.KeyAddress, names: KeyNames): CheckedKey {
   const text = requireKeyText(request);
   const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
-  return { namespace, key: normalizeKey(text, names.isExact) };
+  return { namespace, key: keyOf(text, names) };
 }
 
 export function requireKeyText(request: api.KeyAddress): string {
@@ -78,7 +85,7 @@ export function chosenTxnId(raw: string | undefined): string | undefined {
 function checkHolder(request: api.LeaseAddress, names: KeyNames): Omit<LeaseClaim, "txnId"> {
   const fencingToken = requireToken(request);
   const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
-  const key = normalizeKey(requireKeyText(request), names.isExact);
+  const key = keyOf(requireKeyText(request), names);
   return { namespace, key, leaseId: requireLeaseId(request), fencingToken };
 }
 
@@ -113,7 +120,7 @@ export function publicTarget(
 ): CheckedKey | undefined {
   if (present(request.leaseId) !== "" || request.public !== true) return undefined;
   const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
-  return { namespace, key: normalizeKey(text, names.isExact) };
+  return { namespace, key: keyOf(text, names) };
 }
 
 /** A read that is not public and names neither lease nor token fails for the missing token. */
@@ -124,7 +131,7 @@ export function checkGet(request: api.GetRequest, names: KeyNames): CheckedRead 
   if (publicKey !== undefined) return { target: publicKey, claim: undefined };
   const fencingToken = requireToken(request);
   const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
-  const target = { namespace, key: normalizeKey(text, names.isExact) };
+  const target = { namespace, key: keyOf(text, names) };
   const leaseId = present(request.leaseId);
   if (leaseId === "") {
     throw failure("missing_params", `${target.key}: neither a lease id nor public mode given`);
@@ -192,7 +199,7 @@ export function checkMutate(request: api.MutateRequest, names: KeyNames, parse: 
   const cas = checkCas(request);
   const queryHidden = parseQueryHidden(request.queryHidden);
   const mutations = parse(request.mutations);
-  const key = normalizeKey(text, names.isExact);
+  const key = keyOf(text, names);
   const claim = { namespace, key, leaseId, txnId, fencingToken };
   return { claim, cas, mutations, queryHidden, release: request.release === "commit" };
 }
@@ -209,7 +216,7 @@ export function checkUpdateMetadata(request: api.UpdateMetadataRequest, names: K
   }
   const ifVersion = parseDecimal(request.ifVersion, "invalid_version", "the version condition");
   const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
-  const key = normalizeKey(text, names.isExact);
+  const key = keyOf(text, names);
   return { claim: { namespace, key, leaseId, txnId, fencingToken }, ifVersion, queryHidden };
 }
 

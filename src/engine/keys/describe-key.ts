@@ -4,7 +4,8 @@ import type { DescribeResult, KeyAddress, KeyMetadata, StatusResult } from "../.
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { requireKey } from "./checked-requests.ts";
-import { absentRecord, recordName } from "./key-record.ts";
+import { hasData } from "./key-lookup.ts";
+import { absentRecord, type KeyRecord, recordName } from "./key-record.ts";
 import { deciderOfKey, type KeyDependencies } from "./key-transactions.ts";
 import { isUndecided, runningLease } from "./leases/lease-rules.ts";
 import type { WaitersByKey, WaitQueues } from "./leases/wait-queues.ts";
@@ -59,11 +60,15 @@ export async function keyStatus(
   };
 }
 
+function isInUse(record: KeyRecord): boolean {
+  return record.lease !== undefined || hasData(record);
+}
+
 async function readDescription(deps: DescribeDependencies, request: KeyAddress) {
   const { keys } = deps;
   const { namespace, key } = requireKey(
     request,
-    keys.cases.plain(request) ?? (await keys.cases.read(request)),
+    keys.lookup.plain(request) ?? (await keys.lookup.read(request, isInUse)),
   );
   const name = recordName(namespace, key);
   const record = (await keys.read(name)) ?? absentRecord;

@@ -7,9 +7,7 @@
  * means the same either way, and its calls read nothing here.
  */
 import { failure } from "../../api/errors.ts";
-import type { KeyAddress } from "../../api/keys.ts";
-import { hasCapitals, normalizeNamespace, shownKey } from "../../api/names.ts";
-import { orUndefined } from "../../api/or-undefined.ts";
+import { shownKey } from "../../api/names.ts";
 import type { KeyCase } from "../../api/queries.ts";
 import { lockOutOlderReleases } from "../backup/restore-mark.ts";
 import { listLimitMax, type Store } from "../ports/store.ts";
@@ -19,7 +17,6 @@ import { jsonCodec } from "../records/envelope.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import type { Records } from "../records/records.ts";
 import { callStore } from "../store-failure.ts";
-import type { KeyNames } from "./checked-requests.ts";
 import { isInternalKey, recordName } from "./key-record.ts";
 
 /** Decisions are not backed up: a restored namespace shows its own by its keys or its settings. */
@@ -36,14 +33,12 @@ const decisionsMax = 10_000;
 export class KeyCases {
   readonly #store: Store;
   readonly #records: Records;
-  readonly #folding: KeyNames;
   readonly #cases = new RecordKind(caseCodec, { bytesMax: knownBytesMax, isPermanent: true });
   readonly #configs = new RecordKind(configCodec, { bytesMax: knownBytesMax, isPermanent: true });
   readonly #decisions = new Map<string, KeyCase>();
 
-  constructor(deps: { store: Store; defaultNamespace: string }, records: Records) {
+  constructor(deps: { store: Store }, records: Records) {
     this.#store = deps.store;
-    this.#folding = { defaultNamespace: deps.defaultNamespace, isExact: false };
     this.#records = records;
   }
 
@@ -51,17 +46,8 @@ export class KeyCases {
     return { kind: this.#configs, name: configName(namespace) };
   }
 
-  /** Undefined if the namespace has to be looked up, with `read`. It saves the usual key a wait. */
-  plain({ key }: KeyAddress): KeyNames | undefined {
-    return hasCapitals(key) ? undefined : this.#folding;
-  }
-
-  /** An invalid namespace is left to the checks of the request, which have their own order. */
-  async read({ namespace }: KeyAddress): Promise<KeyNames> {
-    const { defaultNamespace } = this.#folding;
-    const name = orUndefined(() => normalizeNamespace(namespace, defaultNamespace));
-    const isExact = name !== undefined && (await this.#decision(name, false)) === "exact";
-    return { defaultNamespace, isExact };
+  async isExact(namespace: string): Promise<boolean> {
+    return (await this.#decision(namespace, false)) === "exact";
   }
 
   /** Before a key with capitals is taken. An undecided namespace is decided as folding. */

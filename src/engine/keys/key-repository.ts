@@ -14,6 +14,7 @@ import { RecordKind, type Ref } from "../records/record-kind.ts";
 import { Records } from "../records/records.ts";
 import { unlessDamaged } from "../store-failure.ts";
 import { KeyCases } from "./key-case.ts";
+import { KeyLookup } from "./key-lookup.ts";
 import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts";
 import type { TtlLimits } from "./leases/lease-rules.ts";
 import { committedOf, isUndecided, redateFutureLease } from "./leases/lease-rules.ts";
@@ -64,6 +65,7 @@ type RepositoryDependencies = RecordPorts &
 export class KeyRepository {
   readonly records: Records;
   readonly cases: KeyCases;
+  readonly lookup: KeyLookup;
   readonly #ports: RepositoryDependencies;
   readonly #observer: KeyObserver;
   readonly #keys = new RecordKind(keyCodec, {
@@ -78,6 +80,9 @@ export class KeyRepository {
     this.#observer = observer;
     this.records = new Records(ports);
     this.cases = new KeyCases(ports, this.records);
+    const { defaultNamespace } = ports;
+    const read = (name: string) => this.read(name);
+    this.lookup = new KeyLookup({ cases: this.cases, defaultNamespace, read });
   }
 
   /** The time by the store's clock, with which all stored times are compared. */

@@ -3,6 +3,7 @@
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
 import {
+  acquiredKeyText,
   foldKey,
   isXidText,
   keyBytesMax,
@@ -12,7 +13,9 @@ import {
   unprintableIn,
 } from "../../api/names.ts";
 import type { ChangesRequest } from "../../api/observation.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import type { KeyNames } from "../keys/checked-requests.ts";
+import { hasData } from "../keys/key-lookup.ts";
 import { type KeyRecord, recordName, recordPrefix } from "../keys/key-record.ts";
 import { decodeRecord } from "../keys/record-codec.ts";
 import { pause } from "../ports/clock.ts";
@@ -24,6 +27,8 @@ interface KeyRange {
   readonly name: string;
   readonly isPrefix: boolean;
 }
+
+type WalkPorts = Pick<EnginePorts, "store" | "clock">;
 
 /** A checked {@link ChangesRequest}. */
 export type ChangeFilter = ReturnType<typeof checkChanges>;
@@ -45,28 +50,57 @@ export function checkChanges(request: ChangesRequest, { defaultNamespace, isExac
   }
   const isNamed = (request.namespace ?? "").trim() !== "" || followsStates || queue !== undefined;
   const namespace = isNamed ? normalizeNamespace(request.namespace, defaultNamespace) : undefined;
-  const text =
-    key === undefined ? normalizePrefix(prefix ?? "", isExact) : normalizeKey(key, isExact);
+  const normalize = key === undefined ? normalizePrefix : normalizeKey;
+  const spelled = key ?? prefix ?? "";
+  const acquired = namespace === undefined ? spelled : acquiredKeyText(spelled, namespace);
+  const last: string = normalize(acquired, isExact);
+  const first: string = orUndefined(() => normalize(spelled, isExact)) ?? last;
+  const rangeOf = (text: string): KeyRange => ({
+    name: namespace === undefined ? recordPrefix : recordName(namespace, text),
+    isPrefix: key === undefined,
+  });
   return {
     namespace,
-    key: key === undefined ? undefined : text,
-    prefix: prefix === undefined ? undefined : text,
     queue: queue?.trim().toLowerCase(),
     txnId: txnId?.trim(),
     after: request.after === "" ? undefined : request.after,
     fromVersion,
     /** True when the stream must report the latest state of these keys, even after a gap. */
     followsStates,
-    /** The records that can match the filter. */
-    records: {
-      name: namespace === undefined ? recordPrefix : recordName(namespace, text),
-      isPrefix: key === undefined,
-    },
+    /** The records that can match the filter as it is spelled. */
+    records: rangeOf(first),
+    /** Those that can match it without its namespace prefix, if it has one. */
+    unprefixed: first === last ? undefined : rangeOf(last),
   };
 }
 
+/**
+ * As a read does, a stream keeps to the spelling if that has data. Otherwise it also follows the
+ * keys without the namespace prefix, because either may be written next. @throws store errors
+ */
+export async function narrowed(ports: WalkPorts, filter: ChangeFilter): Promise<ChangeFilter> {
+  for await (const page of walkRecords(ports, filter.records)) {
+    if (page.some(({ record }) => hasData(record))) return { ...filter, unprefixed: undefined };
+  }
+  return filter;
+}
+
+/** The records that can match the filter, each once. */
+export async function* filteredRecords(
+  ports: WalkPorts,
+  { records, unprefixed }: ChangeFilter,
+): ReturnType<typeof walkRecords> {
+  if (!isIn(unprefixed, records.name)) yield* walkRecords(ports, records);
+  if (unprefixed !== undefined) yield* walkRecords(ports, unprefixed);
+}
+
+function isIn(range: KeyRange | undefined, name: string): boolean {
+  return range?.isPrefix === true ? name.startsWith(range.name) : name === range?.name;
+}
+
 function normalizePrefix(raw: string, isExact: boolean): string {
-  const text = (isExact ? raw : foldKey(raw)).trim().replace(/^\//, "");
+  const segments = (isExact ? raw : foldKey(raw)).trim().replace(/^\//, "").split("/");
+  const text = segments.map((segment) => segment.trim()).join("/");
   const isLong = Buffer.byteLength(text) > keyBytesMax;
   const fault = isLong ? `is longer than ${keyBytesMax} bytes` : unprintableIn(text);
   if (fault === undefined) return text;
@@ -74,12 +108,15 @@ function normalizePrefix(raw: string, isExact: boolean): string {
 }
 
 export function matches(filter: ChangeFilter, change: ChangeDraft): boolean {
-  const { namespace, key, prefix, queue, txnId } = filter;
+  const { namespace, queue, txnId } = filter;
   // A transaction can span namespaces, so its decision ignores the namespace filter.
   if (change.kind === "txn_decided" && txnId !== undefined) return change.txnId === txnId;
   if (namespace !== undefined && change.namespace !== namespace) return false;
-  if (key !== undefined) return change.key === key;
-  if (prefix !== undefined) return change.key?.startsWith(prefix) === true;
+  if (filter.followsStates) {
+    if (change.key === undefined) return false;
+    const name = recordName(namespace ?? "", change.key);
+    return isIn(filter.records, name) || isIn(filter.unprefixed, name);
+  }
   if (queue !== undefined) return change.queue === queue;
   return txnId === undefined || change.txnId === txnId;
 }
@@ -93,7 +130,7 @@ const recordPageSize = 256;
  * @throws store errors
  */
 export async function* walkRecords(
-  { store, clock }: Pick<EnginePorts, "store" | "clock">,
+  { store, clock }: WalkPorts,
   { name, isPrefix }: KeyRange,
 ): AsyncGenerator<readonly { readonly name: string; readonly record: KeyRecord }[]> {
   if (!isPrefix) {

@@ -8,7 +8,7 @@ import { Pool } from "../pool.ts";
 import type { ScheduledCall } from "../ports/clock.ts";
 import type { ChangeDraft, EnginePorts } from "../ports/engine-ports.ts";
 import { queuedMessages } from "../queues/peek.ts";
-import { checkChanges } from "./change-filter.ts";
+import { checkChanges, narrowed } from "./change-filter.ts";
 import { makeOverview, type ObservedEngine, type OverviewDependencies } from "./overview.ts";
 import { PollStream } from "./poll-stream.ts";
 import { leaseChange, recordChanges, snapshotOf, subjectOf } from "./record-changes.ts";
@@ -56,8 +56,9 @@ export class EngineObservation implements api.Observation {
   }
 
   async names(request: api.NamesRequest, call?: LockdCall): Promise<api.NamesAnswer> {
-    const { cases } = this.#deps.keys;
-    const { isExact } = cases.plain({ key: request.prefix }) ?? (await cases.read(request));
+    const { lookup } = this.#deps.keys;
+    const address = { namespace: request.namespace, key: request.prefix };
+    const { isExact } = lookup.plain(address) ?? (await lookup.read(address));
     return storedNames(this.#deps, request, call?.signal, isExact);
   }
 
@@ -68,11 +69,12 @@ export class EngineObservation implements api.Observation {
   async changes(request: api.ChangesRequest, call?: LockdCall): Promise<api.ChangeStream> {
     const { store, clock, random, keys } = this.#deps;
     const { exclusive } = store.capabilities;
-    const key = request.key ?? request.prefix;
-    const names = keys.cases.plain({ key }) ?? (await keys.cases.read(request));
-    const filter = checkChanges(request, names);
+    const address = { namespace: request.namespace, key: request.key ?? request.prefix };
+    const names = keys.lookup.plain(address) ?? (await keys.lookup.read(address));
+    const checked = checkChanges(request, names);
+    const filter = checked.unprefixed ? await narrowed(this.#deps, checked) : checked;
     const waiter =
-      request.slotWaiter && filter.prefix !== undefined
+      request.slotWaiter && request.prefix !== undefined
         ? { name: `${filter.records.name}1`, owner: checkOwner(request.slotWaiter, call?.caller) }
         : undefined;
     if (filter.queue !== undefined && !exclusive) {

@@ -10,7 +10,7 @@ import type { Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import { decodeMarker, decodeTxn } from "../transactions/txn-codec.ts";
 import { markerName, type Outcome, txnName } from "../transactions/txn-record.ts";
-import { matches, walkRecords } from "./change-filter.ts";
+import { filteredRecords, matches } from "./change-filter.ts";
 import {
   absentSnapshot,
   isStateChange,
@@ -80,7 +80,7 @@ export class PollStream {
 
   async *#poll(): AsyncGenerator<ChangeDraft> {
     const { store, clock, filter, ended } = this.#deps;
-    for await (const page of walkRecords(this.#deps, filter.records)) {
+    for await (const page of filteredRecords(this.#deps, filter)) {
       for (const { name, record } of page) {
         if (ended()) return;
         yield* this.#compare(name, snapshotOf(record));

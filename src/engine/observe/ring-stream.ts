@@ -8,7 +8,7 @@ import { recordName } from "../keys/key-record.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
-import { type ChangeFilter, matches, walkRecords } from "./change-filter.ts";
+import { type ChangeFilter, filteredRecords, matches } from "./change-filter.ts";
 import {
   absentSnapshot,
   isStateChange,
@@ -147,7 +147,7 @@ export class RingStream {
   async *#scan(): AsyncGenerator<ChangeEvent> {
     const { clock, filter, ended } = this.#deps;
     if (!filter.followsStates) return;
-    for await (const page of walkRecords(this.#deps, filter.records)) {
+    for await (const page of filteredRecords(this.#deps, filter)) {
       for (const { name, record } of page) {
         if (ended()) return;
         if (record.version <= (filter.fromVersion ?? 0)) continue;

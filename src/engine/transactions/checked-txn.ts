@@ -1,7 +1,8 @@
 /** Validates transaction requests. The order of the checks decides which error a caller sees. */
 import { deciderLengthMax, isDecider } from "../../api/deciders.ts";
 import { failure, type LockdApiError } from "../../api/errors.ts";
-import { normalizeKey, normalizeNamespace, shown } from "../../api/names.ts";
+import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../api/names.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import type {
   ApplyRequest,
   DecideRequest,
@@ -9,11 +10,13 @@ import type {
   TxnParticipant,
 } from "../../api/transactions.ts";
 import { checkTxnId } from "../consensus/txn-ids.ts";
-import { declaresDistributed } from "../keys/checked-requests.ts";
+import { declaresDistributed, keyOf } from "../keys/checked-requests.ts";
+import { exists, type KeyRecord } from "../keys/key-record.ts";
 import { batchStepsMax } from "../ports/store.ts";
 import { tooManyParticipants, txnParticipantsMax } from "./decide/decide-txn.ts";
+import type { TxnServices } from "./dependencies.ts";
 import type { ApiRequest } from "./route/router.ts";
-import type { Outcome, Participant, TxnState } from "./txn-record.ts";
+import { isLocal, type Outcome, type Participant, type TxnState } from "./txn-record.ts";
 
 /** Transactions per page of a listing: default and maximum. */
 const txnListDefault = 100;
@@ -108,17 +111,16 @@ function checkWholeNumber(raw: number | string | undefined, what: string): numbe
   return value;
 }
 
-/** A key must be a valid one, but is kept verbatim: it is a name that was normalised before. */
+/** A key keeps its case and its namespace prefix, which only its own island can judge. */
 function checkParticipant(raw: TxnParticipant): Participant {
   const trimmed = raw.namespace?.trim() ?? "";
   if (trimmed === "") throw failure("invalid_namespace", "a participant without a namespace");
   const namespace = normalizeNamespace(trimmed, trimmed);
-  const key = raw.key?.trim() ?? "";
-  if (key === "") throw failure("invalid_key", "a participant without a key");
-  normalizeKey(key);
-  if (/\s\/|\/\s/.test(key)) {
-    throw failure("invalid_key", `key "${shown(key)}" has white space beside a slash`);
-  }
+  const text = raw.key?.trim() ?? "";
+  if (text === "") throw failure("invalid_key", "a participant without a key");
+  const key =
+    orUndefined(() => normalizeKey(text, true)) ??
+    normalizeKey(acquiredKeyText(text, namespace), true);
   const backendHash = raw.backendHash?.trim() ?? "";
   if ((raw.backendHash ?? "") !== "" && !backendHashPattern.test(backendHash)) {
     const form = `1 to ${backendHashLengthMax} visible ASCII characters`;
@@ -129,6 +131,25 @@ function checkParticipant(raw: TxnParticipant): Participant {
   }
   const staged = raw.staged === true ? { staged: true as const } : {};
   return { backendHash, namespace, key, applied: false, ...staged };
+}
+
+/**
+ * The request with the participants of this island under the keys that the store has them by.
+ * @throws store errors
+ */
+export async function withStoredKeys<State extends TxnState>(
+  { keys: { lookup }, settings }: Pick<TxnServices, "keys" | "settings">,
+  request: CheckedRequest<State>,
+): Promise<CheckedRequest<State>> {
+  // A prepare must fail for a key that was lost, and not pass for another that is still held.
+  const isMeant = (record: KeyRecord): boolean =>
+    request.decider === undefined ? record.lease?.txnId === request.txnId : exists(record);
+  const participants: Participant[] = [];
+  for (const one of request.participants) {
+    if (!isLocal(settings, one) || lookup.plain(one) !== undefined) participants.push(one);
+    else participants.push({ ...one, key: keyOf(one.key, await lookup.read(one, isMeant)) });
+  }
+  return { ...request, participants };
 }
 
 /** @throws invalid_state, invalid_body */

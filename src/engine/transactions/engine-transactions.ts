@@ -32,7 +32,7 @@ import { BatchTooLarge, type View, type Write } from "../records/decision.ts";
 import { ceilToSecond, floorToSecond, toSeconds } from "../time/seconds.ts";
 import { stateOrThrow } from "./apply/outcome-applier.ts";
 import { assembleLayers, type TxnDependencies, type TxnLayers } from "./assemble.ts";
-import { checkApply, checkDecide, tooManyKeys } from "./checked-txn.ts";
+import { checkApply, checkDecide, tooManyKeys, withStoredKeys } from "./checked-txn.ts";
 import { TxnViews } from "./explain/txn-views.ts";
 import type { IslandCode, ServedIsland } from "./island-code.ts";
 import type { Joining } from "./joining.ts";
@@ -103,9 +103,9 @@ export class EngineTransactions implements api.Transactions {
   }
 
   async decide(request: api.DecideRequest, call?: LockdCall): Promise<api.TxnResult> {
-    const { router, distributed, votes } = this.#layers;
+    const { router, distributed, votes, settings } = this.#layers;
     const authorize = authorizerOf(request, call, this.#served?.island.hasOthers);
-    const checked = checkDecide(request, this.#layers.settings.backendHash);
+    const checked = await withStoredKeys(this.#layers, checkDecide(request, settings.backendHash));
     const { txnId, decider } = checked;
     const { forwarded, clusterId, onBehalfOf } = request;
     if (forwarded !== undefined) {
@@ -142,7 +142,7 @@ export class EngineTransactions implements api.Transactions {
     call?: LockdCall,
   ): Promise<api.TxnResult> {
     const { router, distributed, log } = this.#layers;
-    const checked = checkApply(outcome, request);
+    const checked = await withStoredKeys(this.#layers, checkApply(outcome, request));
     const { txnId } = checked;
     const target = request.targetBackendHash?.trim() ?? "";
     const isFanOut = await distributed.isFanOut(checked, request.clusterId, target);

@@ -15,7 +15,7 @@ test.each(["constructor", "__proto__", "toString"])("%s is no state", (state) =>
 test.each([
   ["a long key", [{ ...one, key: "k".repeat(513) }], "invalid_key"],
   ["a key padded with blanks", [{ ...one, key: `a/${" ".repeat(999)}b` }], "invalid_key"],
-  ["a line break in a key", [{ ...one, key: "a\n/b" }], "invalid_key"],
+  ["a line break in a key", [{ ...one, key: "a\nb" }], "invalid_key"],
   ["a long message", [{ ...one, key: `q/jobs/msg/${"1".repeat(999)}` }], "invalid_key"],
   ["a long hash", [{ ...one, backendHash: "f".repeat(257) }], "invalid_backend_hash"],
   ["an escape in a hash", [{ ...one, backendHash: "f\x1b[2J" }], "invalid_backend_hash"],

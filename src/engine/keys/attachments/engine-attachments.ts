@@ -3,7 +3,7 @@ import type * as api from "../../../api/attachments.ts";
 import { parseDecimal } from "../../../api/decimals.ts";
 import { failure } from "../../../api/errors.ts";
 import type { BodyIn, LeaseAddress, LockdCall } from "../../../api/lockd.ts";
-import { normalizeKey, normalizeNamespace } from "../../../api/names.ts";
+import { normalizeNamespace } from "../../../api/names.ts";
 import { stateOpenAttemptsMax } from "../../limits.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type Discard, writeOrDiscard } from "../../records/garbage.ts";
@@ -13,6 +13,7 @@ import {
   type CheckedRead,
   checkWriteClaim,
   type KeyNames,
+  keyOf,
   present,
   publicTarget,
   requireKeyText,
@@ -181,8 +182,8 @@ export class EngineAttachments implements api.Attachments {
   }
 
   #names(request: LeaseAddress): KeyNames | Promise<KeyNames> {
-    const { cases } = this.#deps.keys;
-    return cases.plain(request) ?? cases.read(request);
+    const { lookup } = this.#deps.keys;
+    return lookup.plain(request) ?? lookup.read(request);
   }
 
   async #entries(read: CheckedRead): Promise<readonly AttachmentEntry[]> {
@@ -283,7 +284,7 @@ function checkRead(request: api.ListAttachmentsRequest, names: KeyNames): Checke
   const fencingToken = requireToken(request);
   const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
   const txnId = requireTxnId(request);
-  const target = { namespace, key: normalizeKey(text, names.isExact) };
+  const target = { namespace, key: keyOf(text, names) };
   return { target, claim: { ...target, leaseId: requireLeaseId(request), txnId, fencingToken } };
 }
 

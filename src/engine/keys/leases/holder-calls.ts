@@ -19,7 +19,7 @@ export async function keepAlive(
   request: api.KeepAliveRequest,
   { caller }: api.LockdCall,
 ): Promise<api.KeepAliveResult> {
-  const names = deps.keys.cases.plain(request) ?? (await deps.keys.cases.read(request));
+  const names = deps.keys.lookup.plain(request) ?? (await deps.keys.lookup.read(request));
   const claim = checkKeepAlive(request, names);
   const ttl = checkTtl(request, deps);
   const renewed = await deps.transactions().joining.transact(
@@ -44,7 +44,7 @@ export async function release(
   request: api.ReleaseRequest,
   { caller }: api.LockdCall,
 ): Promise<api.ReleaseResult> {
-  const names = deps.keys.cases.plain(request) ?? (await deps.keys.cases.read(request));
+  const names = deps.keys.lookup.plain(request) ?? (await deps.keys.lookup.read(request));
   const claim = checkRelease(request, names);
   const { rollback = false, decide } = request;
   const isJoined = deps.isJoined(claim.txnId ?? "");

@@ -42,7 +42,7 @@ export function inlineState(record: KeyRecord, fencingToken: number): StateResul
 
 /** @throws validation errors, lease errors, staged_state_missing, store errors */
 export async function readState(deps: ReadDependencies, raw: GetRequest): Promise<StateResult> {
-  const request = checkGet(raw, deps.keys.cases.plain(raw) ?? (await deps.keys.cases.read(raw)));
+  const request = checkGet(raw, deps.keys.lookup.plain(raw) ?? (await deps.keys.lookup.read(raw)));
   const fencingToken = request.claim?.fencingToken;
   for (let attempt = 0; ; attempt += 1) {
     const { state, version, staged } = await find(deps, request);

@@ -23,7 +23,7 @@ import {
   checkWriteClaim,
 } from "../checked-requests.ts";
 import { metadataOf } from "../describe-key.ts";
-import type { KeyCases } from "../key-case.ts";
+import type { KeyLookup } from "../key-lookup.ts";
 import { type KeyRecord, recordName, type StoredState } from "../key-record.ts";
 import type { KeyDependencies } from "../key-transactions.ts";
 import {
@@ -70,13 +70,13 @@ class MissingObject extends Error {
 
 export class StateWriter {
   readonly #deps: WriteDependencies;
-  readonly #cases: KeyCases;
+  readonly #lookup: KeyLookup;
   /** Serialises the mutations of each key: run concurrently, most would have to be redone. */
   readonly #mutex = new KeyedMutex();
 
   constructor(deps: WriteDependencies) {
     this.#deps = deps;
-    this.#cases = deps.keys.cases;
+    this.#lookup = deps.keys.lookup;
   }
 
   /** @throws errors of the body, lease and CAS errors, store errors */
@@ -85,7 +85,7 @@ export class StateWriter {
     body: api.BodyIn,
     call: api.LockdCall,
   ): Promise<api.UpdateResult> {
-    const names = this.#cases.plain(request) ?? (await this.#cases.read(request));
+    const names = this.#lookup.plain(request) ?? (await this.#lookup.read(request));
     const checked = checkUpdate(request, names);
     const state = isSmall(body)
       ? inlineBody(body, this.#deps.jsonBytesMax, checked)
@@ -108,7 +108,7 @@ export class StateWriter {
       throw failure("document_too_large", detail);
     }
     const { parseMutations } = await this.#deps.lql();
-    const names = this.#cases.plain(request) ?? (await this.#cases.read(request));
+    const names = this.#lookup.plain(request) ?? (await this.#lookup.read(request));
     const checked = checkMutate(request, names, (expressions) => {
       try {
         return parseMutations(expressions, { now: new Date(clock.wallMs()), files: "refuse" });
@@ -125,7 +125,7 @@ export class StateWriter {
   }
 
   async remove(request: api.RemoveRequest, { caller }: api.LockdCall): Promise<api.RemoveResult> {
-    const names = this.#cases.plain(request) ?? (await this.#cases.read(request));
+    const names = this.#lookup.plain(request) ?? (await this.#lookup.read(request));
     const claim = checkWriteClaim(request, names);
     const cas = checkCas(request);
     const staged = await this.#deps
@@ -144,7 +144,7 @@ export class StateWriter {
     request: api.UpdateMetadataRequest,
     { caller }: api.LockdCall,
   ): Promise<api.UpdateMetadataResult> {
-    const names = this.#cases.plain(request) ?? (await this.#cases.read(request));
+    const names = this.#lookup.plain(request) ?? (await this.#lookup.read(request));
     const checked = checkUpdateMetadata(request, names);
     const { claim } = checked;
     const staged = await this.#deps
