@@ -1,9 +1,14 @@
 /** Acquires a key or a slot, and turns the grant into a `HeldLease`. */
 
 import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../api/errors.ts";
-import type { AcquireResult, AcquireRequest as ProtocolRequest, StateResult } from "../api/keys.ts";
+import type {
+  AcquireResult,
+  KeyAddress,
+  AcquireRequest as ProtocolRequest,
+  StateResult,
+} from "../api/keys.ts";
 import type { Lockd } from "../api/lockd.ts";
-import { shownKey } from "../api/names.ts";
+import { acquiredKey, droppedPrefixText, hasNamespacePrefix, shownKey } from "../api/names.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { blockSeconds, checkOwner, protocolSeconds, slotsMax } from "./call-options.ts";
 import type { CallOptions } from "./call-types.ts";
@@ -47,6 +52,7 @@ export async function requestLease(
     endpoint: call.endpoint ?? "",
     ttlSeconds,
     wholeSeconds: request.exact !== true,
+    isGranted: true,
     joined: request.txnId !== undefined,
   });
   lease.heldFor(slot?.sentAt ?? startedMs, ttlSeconds * 1_000);
@@ -99,6 +105,7 @@ export async function acquireLease(
     const granted = clearlyShortenedTo(clock, result.expiresAtUnix, ttlSeconds);
     warnOfShort(client.options, result.key, { granted, requested: ttlSeconds });
     if (result.folded === true) warnOfFolding(client, result);
+    if (hasNamespacePrefix({ namespace: result.namespace, key })) warnOfPrefix(client, result);
     return grant;
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
@@ -117,11 +124,21 @@ function warnOfFolding({ options }: ClientBase, { namespace, key }: Grant["resul
   process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_KEY_FOLDED" });
 }
 
+const warnedOfPrefix = new WeakSet<object>();
+
+function warnOfPrefix({ options }: ClientBase, result: Grant["result"]): void {
+  if (warnedOfPrefix.has(options)) return;
+  warnedOfPrefix.add(options);
+  const text = droppedPrefixText(result.namespace, result.key);
+  process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_KEY_PREFIX_DROPPED" });
+}
+
 /**
- * True if `key`, which differs from the key of a held lease only in case, is that same key. Only
- * the store knows, and a read under the lease asks it without further rights or any effect.
+ * True if an acquire of `address` would take the key of this lease. Only the store knows whether
+ * case counts, and a read under the lease asks it without further rights or any effect.
  */
-export async function isKeyOf(lease: HeldLease, key: string, call: TransportCall) {
+export async function isKeyOf(lease: HeldLease, address: KeyAddress, call: TransportCall) {
+  const key = acquiredKey(address);
   try {
     await lease.lockd.attachments.list({ ...lease.address(), key }, call);
     return true;

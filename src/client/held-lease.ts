@@ -1,8 +1,9 @@
 import assert from "node:assert";
 import type { AttachmentInfo } from "../api/attachments.ts";
 import { LeaseLostError, LockdError, SessionClosedError } from "../api/errors.ts";
-import type { LeaseAddress, ReleaseRequest, ReleaseResult } from "../api/keys.ts";
+import type { KeyAddress, LeaseAddress, ReleaseRequest, ReleaseResult } from "../api/keys.ts";
 import type { BodyOut, Lockd, StateResult, StatusResult } from "../api/lockd.ts";
+import { literalKey } from "../api/names.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { withDetails } from "../api/with-details.ts";
 import { untilAborted } from "../platform/pause.ts";
@@ -23,6 +24,8 @@ export interface LeaseInfo {
   readonly key: string;
   /** True if the store keeps `key` in lower case. */
   readonly folded?: boolean | undefined;
+  /** True if `key` is from the response to an acquire, which has dropped any namespace prefix. */
+  readonly isGranted?: boolean;
   readonly leaseId: string;
   readonly txnId: string;
   readonly fencingToken: number;
@@ -130,10 +133,15 @@ export class HeldLease {
     return this.lockd.release({ ...this.address(), ...how }, call);
   }
 
+  /** The key, for a read without the lease. */
+  keyAddress(): KeyAddress {
+    const { namespace, key, isGranted } = this.info;
+    return { namespace, key: isGranted === true ? literalKey(this.info) : key };
+  }
+
   /** The status of the key, which may have another lease by now. */
   keyStatus(call: TransportCall): Promise<StatusResult> {
-    const { namespace, key } = this.info;
-    return this.lockd.status({ namespace, key }, call);
+    return this.lockd.status(this.keyAddress(), call);
   }
 
   /** The expiry in Unix milliseconds, by the server's clock. */

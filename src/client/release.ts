@@ -108,11 +108,12 @@ export function wasCommitted(
 }
 
 async function isInCommittedState(
-  { lockd, info, staged, knowsState, attached }: HeldLease,
+  lease: HeldLease,
   limit: CallLimit,
   isEndedByUs: boolean,
 ): Promise<boolean | undefined> {
-  const { namespace, key } = info;
+  const { lockd, staged, knowsState, attached } = lease;
+  const { namespace, key } = lease.keyAddress();
   if (staged === undefined) return undefined;
   const { version, stateEtag = "" } = await lockd.describe({ namespace, key }, limit.left);
   if (version < staged.version) return false;

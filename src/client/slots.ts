@@ -11,7 +11,7 @@
 import { failure, LockdApiError, LockdError } from "../api/errors.ts";
 import type { AcquireRequest, AcquireResult } from "../api/keys.ts";
 import type { Lockd } from "../api/lockd.ts";
-import { acquiredKeyText, type Namespace, normalizeKey } from "../api/names.ts";
+import { acquiredKey, literalKey, normalizeKey } from "../api/names.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { type ClientClock, systemClientRandom } from "../platform/client-ports.ts";
 import { pause, timerMsMax, untilAborted } from "../platform/pause.ts";
@@ -82,7 +82,7 @@ export async function acquireSlot(
   // With the idempotency key, a retry finds a grant whose response was lost.
   const { key = "", blockSeconds = 0, idempotencyKey = crypto.randomUUID() } = requested;
   const request = { ...requested, key, idempotencyKey };
-  normalizeKey(slotKey(key, slots));
+  normalizeKey(acquiredKey({ namespace: request.namespace, key: slotKey(key, slots) }));
   if (slots === 1) {
     // A single key needs no search: the engine has a wait queue for it.
     const sentAt = clock.monotonicMs();
@@ -160,7 +160,7 @@ class SlotSearch {
   readonly #stopped = new AbortController();
 
   constructor(lockd: Lockd, { namespace, key }: SlotRequest, options: SlotOptions) {
-    const first = acquiredKeyText(slotKey(key, 1), (namespace || "default") as Namespace);
+    const first = acquiredKey({ namespace, key: slotKey(key, 1) });
     this.#lockd = lockd;
     this.#options = options;
     this.#namespace = namespace;
@@ -240,7 +240,7 @@ class SlotSearch {
     this.#next += count;
     const readStatus = async (slot: number): Promise<void> => {
       const status = await this.#lockd
-        .status({ namespace, key: this.#prefix + slot }, call)
+        .status({ namespace, key: literalKey({ namespace, key: this.#prefix + slot }) }, call)
         .catch(ignoreLockdError);
       this.#namespace = status?.namespace ?? this.#namespace;
       if (status?.held === true) this.#owners.set(slot, status.owner ?? "");
@@ -282,7 +282,9 @@ class SlotSearch {
     };
     this.#watchAt = Infinity;
     try {
-      const subject = { namespace: this.#namespace, prefix: this.#prefix, slotWaiter };
+      const namespace = this.#namespace;
+      const prefix = literalKey({ namespace, key: this.#prefix });
+      const subject = { namespace, prefix, slotWaiter };
       const changes = await this.#lockd.observation.changes(subject, { signal });
       for await (const { kind, key = "" } of changes) {
         // A slot may have ended before the stream began.

@@ -3,7 +3,7 @@
  */
 
 import { LockdError } from "../api/errors.ts";
-import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../api/names.ts";
+import { acquiredKey, normalizeKey } from "../api/names.ts";
 import { closedError } from "../api/transport-call.ts";
 import { withinGrace } from "../platform/pause.ts";
 import { acquireLease } from "./acquire.ts";
@@ -60,7 +60,7 @@ export function leaseCall<Work>(
   });
   if (isRequest) checkNamespace(method, named.namespace ?? client.namespace, all.namespace);
   const { key, namespace = client.namespace } = all;
-  if (key?.trim()) normalizeKey(acquiredKeyText(key, normalizeNamespace(namespace, "default")));
+  if (key?.trim()) normalizeKey(acquiredKey({ namespace, key }));
   const { signal = all.signal, timeoutMs = all.timeoutMs, correlationId = all.correlationId } = own;
   const options = { signal, timeoutMs, correlationId, retryHandler: all.retryHandler };
   // The request of an acquire is complete by contract, and without a key it gets a new one.
@@ -143,8 +143,8 @@ async function holderOf(
   { request, options }: LeaseCall<unknown>,
 ): Promise<Holder> {
   const { namespace = client.namespace, slots } = request;
-  const named = acquiredKeyText(request.key ?? "", normalizeNamespace(namespace, "default"));
-  const key = slots === undefined ? named : `${named}/1`;
+  const { key: named = "" } = request;
+  const key = acquiredKey({ namespace, key: slots === undefined ? named : `${named}/1` });
   try {
     const status = await client.lockd.status({ namespace, key }, client.carrierCall(options));
     const { held, owner, remainingMs = 0 } = status;

@@ -1,6 +1,8 @@
 /** Validates the arguments of library calls before anything is sent. */
+
 import { LockdConfigError } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace, normalizeQueue, shown } from "../../api/names.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { commonNames, suggestOptions } from "./option-suggestions.ts";
 
 interface KindCheck {
@@ -19,6 +21,13 @@ function nameCheck(check: (text: string) => unknown): KindCheck {
 }
 
 const isNumber = (value: unknown): boolean => typeof value === "number" && !Number.isNaN(value);
+
+/** The first segment may be the call's namespace, which does not count towards a key's length. */
+function checkKey(text: string): string {
+  const rest = (): string =>
+    normalizeKey(text.replace(/^[a-z0-9_-][a-z0-9._-]{0,127}\/(?!\/)/, ""));
+  return orUndefined(rest) ?? normalizeKey(text);
+}
 
 const kindChecks = {
   any: { expected: "anything", is: () => true },
@@ -39,7 +48,7 @@ const kindChecks = {
     expected: "a string, bytes, a stream, an array or a plain object (not an instance of a class)",
     is: (value) => isBody(value) || isJsonPayload(value),
   },
-  key: nameCheck(normalizeKey),
+  key: nameCheck(checkKey),
   queue: nameCheck(normalizeQueue),
   namespace: nameCheck((text) => normalizeNamespace(text, "")),
 } satisfies Record<string, KindCheck>;

@@ -85,7 +85,7 @@ export async function decideTransaction(decision: DecisionRequest): Promise<TxnS
 }
 
 export function participantsOf({ leases, others }: StoreParticipants): readonly KeyAddress[] {
-  // A grant has the key as it was asked for, and a decision takes its participants verbatim.
+  // A grant has the key as it was asked for, and servers of 0.3.0 do not fold a participant.
   const held = leases.map(({ info }) => ({ ...info, key: normalizeKey(info.key, !info.folded) }));
   return [...held, ...others].map(({ namespace, key }) => ({ namespace, key }));
 }

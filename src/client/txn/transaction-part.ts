@@ -2,7 +2,13 @@
 import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/keys.ts";
-import { keyName, lockOrderName, normalizeKey, normalizeNamespace } from "../../api/names.ts";
+import {
+  acquiredKey,
+  keyName,
+  lockOrderName,
+  normalizeKey,
+  normalizeNamespace,
+} from "../../api/names.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { acquireLease, isKeyOf } from "../acquire.ts";
@@ -45,7 +51,7 @@ export class TransactionPart implements TransactionCalls {
   member: ClusterMember | undefined;
   readonly #context: TransactionContext;
   readonly #taken = new Map<string, Promise<TransactionSession>>();
-  /** By folded name, the names in `#taken` that differ only in case. */
+  /** By folded name, the names in `#taken` that differ only in case or by a namespace prefix. */
   readonly #spellings = new Map<string, string[]>();
   readonly #granted = new Map<string, TransactionSession>();
   /** Keys whose acquire has an unknown outcome, so that they may be held. */
@@ -197,7 +203,7 @@ export class TransactionPart implements TransactionCalls {
     return taking;
   }
 
-  /** In a folding namespace, one of the `others` is this key already. */
+  /** One of the `others` may be this key already; in a folding namespace it is. */
   async #acquireUnlessHeld(
     others: readonly Promise<TransactionSession>[],
     request: KeyRequest,
@@ -206,9 +212,7 @@ export class TransactionPart implements TransactionCalls {
     for (const other of others) {
       const session = await other.catch(() => undefined);
       if (session === undefined) continue;
-      if (await isKeyOf(session.lease, request.key, session.lease.carrierCall(call)))
-        return session;
-      break;
+      if (await isKeyOf(session.lease, request, session.lease.carrierCall(call))) return session;
     }
     return this.#acquire(lockOrderName(request), request, call);
   }
@@ -285,10 +289,11 @@ export class TransactionPart implements TransactionCalls {
   }
 }
 
-/** The key in both spellings, because only the store knows which of them it has granted. */
+/** The key folded and as it is, because servers of 0.3.0 take a participant verbatim. */
 function participantsOf(request: KeyRequest) {
   const namespace = normalizeNamespace(request.namespace, request.namespace);
-  const keys = new Set([normalizeKey(request.key), normalizeKey(request.key, true)]);
+  const text = acquiredKey(request);
+  const keys = new Set([normalizeKey(text), normalizeKey(text, true)]);
   return [...keys].map((key) => ({ namespace, key }));
 }
 
