@@ -19,7 +19,7 @@ import type { Connection } from "../connection/connect.ts";
 import { type FormatFlags, note } from "../output/output.ts";
 import { type JoinResult, joinTxn } from "../txn/join-txn.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
-import { noteShortLease, withWaitNotice } from "./lease-notes.ts";
+import { noteShortLease, warnOfPrefix, withWaitNotice } from "./lease-notes.ts";
 
 /**
  * Acquires a key, possibly inside `lockd run` or `lockd work`. If the enclosing transaction already
@@ -44,6 +44,7 @@ export async function acquireLease(
   const { txnId } = request;
   await refuseUnrecordedKey(txnId, env);
   const lease = await withWaitNotice(lockd.acquire(request, call), lockd, request, say);
+  warnOfPrefix([request], say);
   // Under `--transaction` or `--postgres` the lease must join the enclosing transaction, or fail.
   if (txnId !== undefined && txnId === enclosingTxnId(env)) {
     const { checkJoined } = await import("../../client/acquire.ts");

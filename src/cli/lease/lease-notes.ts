@@ -1,11 +1,18 @@
 /**
- * Notes on stderr about leases: whom a command is waiting for, and TTLs that the server shortened.
+ * Notes on stderr about leases: whom a command is waiting for, keys that lose their namespace
+ * prefix, and TTLs that the server shortened.
  */
 
 import { ForbiddenError, LockdError, LockdTransportError } from "../../api/errors.ts";
-import type { AcquireRequest } from "../../api/keys.ts";
+import type { AcquireRequest, KeyAddress } from "../../api/keys.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { acquiredKeyText, normalizeNamespace } from "../../api/names.ts";
+import {
+  acquiredKey,
+  acquiredKeyText,
+  droppedPrefixText,
+  hasNamespacePrefix,
+  normalizeNamespace,
+} from "../../api/names.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
 import { deliveryShortenedTo, type RequestedLease, shortenedTo } from "../../client/short-lease.ts";
@@ -61,7 +68,7 @@ async function waitText(
   { namespace, slots, ...requested }: WaitingAcquire & { readonly key: string },
   signal: AbortSignal,
 ): Promise<string | undefined> {
-  const key = acquiredKeyText(requested.key, normalizeNamespace(namespace, "default"));
+  const key = acquiredKey({ namespace, key: requested.key });
   const call = withoutRetries({ signal });
   if (slots === undefined) {
     const status = await lockd.status({ namespace, key }, call);
@@ -70,12 +77,23 @@ async function waitText(
   const { holdersText, namedHoldersMax, slotKey } = await import("../../client/slots.ts");
   const found = await Promise.all(
     Array.from({ length: Math.min(slots, namedHoldersMax) }, (_, at) =>
-      lockd.status({ namespace, key: slotKey(key, at + 1) }, call),
+      lockd.status(
+        { namespace, key: acquiredKey({ namespace, key: slotKey(requested.key, at + 1) }) },
+        call,
+      ),
     ),
   );
   if (!found.every(({ held }) => held)) return undefined;
   const owners = found.map(({ owner = "" }) => owner);
   return `a slot of ${found[0]?.namespace}/${key}, held by ${holdersText(owners, slots)}`;
+}
+
+/** Warns of the first of these keys whose acquire drops a namespace prefix. */
+export function warnOfPrefix(keys: readonly KeyAddress[], say: (text: string) => void): void {
+  const found = keys.find((one) => hasNamespacePrefix(one));
+  if (found === undefined) return;
+  const namespace = normalizeNamespace(found.namespace, "default");
+  say(`warning: ${droppedPrefixText(namespace, acquiredKeyText(found.key ?? "", namespace))}`);
 }
 
 export function shortLeaseText(

@@ -6,7 +6,7 @@
  */
 
 import type { AcquireResult, KeyAddress } from "../../api/keys.ts";
-import { foldKey } from "../../api/names.ts";
+import { acquiredKey, normalizeKey } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import type { Mode } from "../connection/mode.ts";
@@ -79,11 +79,17 @@ export function leaseOf(
   flags: IslandFlags = {},
 ): ListedLease | undefined {
   const listed = listedLeases(env).filter((one) => one.namespace === namespace.toLowerCase());
-  const wanted = key.trim().replace(/^\//, "");
+  // An invalid key matches none, and is left for the store to refuse.
+  const wanted = orUndefined(() => [key, acquiredKey({ namespace, key })]) ?? [];
+  const named = (text: string, isExact: boolean): readonly ListedLease[] => {
+    const name = orUndefined(() => normalizeKey(text, isExact));
+    return listed.filter(
+      (one) => name && orUndefined(() => normalizeKey(one.key, isExact)) === name,
+    );
+  };
   // Only the store knows whether the namespace folds keys. It refuses the lease of another key.
-  const spelled = listed.filter((one) => one.key === wanted);
-  const alike = listed.filter((one) => foldKey(one.key) === foldKey(wanted));
-  const all = spelled.length > 0 ? spelled : alike;
+  const tried = [true, false].flatMap((isExact) => wanted.map((text) => named(text, isExact)));
+  const all = tried.find((leases) => leases.length > 0) ?? [];
   const isHere = (one: ListedLease): boolean =>
     isNamed(one, flags, env) ?? one.server === (env.LOCKD_CLIENT_SERVER ?? "");
   // A lease whose island was reached by endpoint has no name, and may be on the island that is

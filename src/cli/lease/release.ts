@@ -4,8 +4,10 @@
  */
 
 import { failure, LeaseLostError } from "../../api/errors.ts";
-import type { ReleaseRequest } from "../../api/keys.ts";
+import type { KeyAddress, ReleaseRequest } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import { keyName, literalKey } from "../../api/names.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import type { TxnParticipant, TxnParticipantStory } from "../../api/transactions.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
 import { UsageError } from "../../api/usage-error.ts";
@@ -27,6 +29,8 @@ export interface ReleasedLease {
   readonly also?: readonly Pick<TxnParticipant, "namespace" | "key">[];
 }
 
+type Participants = ReleasePreview["participants"];
+
 /** Timeout for listing the participants on other islands, one of which may be frozen. */
 const previewMsMax = 700;
 
@@ -45,11 +49,26 @@ export async function releaseLease(
   const { released, lost } = await lockd.release(request, call);
   if (lost === true) return { released, lost };
   if (before?.held === false) note(`${before.key} was not held under this lease any more`);
-  const others = (before?.participants ?? []).filter((one) => nameOf(one) !== before?.key);
+  // The preview names the namespace even if the request has left it to the server.
+  const namespace = before?.key.split(":")[0];
+  const others =
+    before === undefined ? [] : otherKeys(before.participants, { ...request, namespace });
   if (others.length === 0) return { released };
   const done = request.rollback === true ? "rolled back" : "committed";
   note(`also ${done} and released: ${namesText(others)}`);
   return { released, also: others.map(({ namespace, key }) => ({ namespace, key })) };
+}
+
+/** The participants beside the key of `own`, which may be spelled otherwise than it is stored. */
+function otherKeys(all: Participants, own: KeyAddress): Participants {
+  const named = (isExact: boolean): Participants[number] | undefined =>
+    all.find((one) => {
+      const name = orUndefined(() => keyName({ ...one, key: literalKey(one) }, isExact));
+      return name === keyName(own, isExact);
+    });
+  const spelled = all.find((one) => nameOf(one) === nameOf(own));
+  const found = spelled ?? named(true) ?? named(false);
+  return all.filter((one) => found === undefined || nameOf(one) !== nameOf(found));
 }
 
 /** Exit code 6, as for any operation without a valid lease. */
@@ -146,7 +165,7 @@ export async function leaseToForce(
   note(`${name} is held by ${plainText(owner)} (token ${fencingToken})`);
   if (flags.yes || flags["dry-run"]) return request;
   const { participants } = await previewRelease(lockd, request, call);
-  const others = participants.filter((one) => nameOf(one) !== nameOf(lease));
+  const others = otherKeys(participants, lease);
   if (others.length > 0) note(`its transaction would be rolled back too: ${namesText(others)}`);
   const { confirm } = await import("../input/prompt.ts");
   await confirm("Release it, and throw away what it staged? Its holder is not stopped.", false);

@@ -4,6 +4,7 @@ import { keyName } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { slotsMax } from "../../client/call-options.ts";
 import { closeTimeoutMsDefault } from "../../client/common-options.ts";
+import { plainText } from "../../platform/text.ts";
 import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/values.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "../../runner/fencing/deadlines.ts";
 import type { RunKey } from "../../runner/run/acquire-keys.ts";
@@ -132,12 +133,26 @@ export function runKeys(
   });
   if (slotsText === undefined) return [main, ...others];
   const slots = wholeWithin(slotsText, "--slots", 1, slotsMax);
+  const prefix = keyName({ ...main, key: `${main.key}/1` }).slice(0, -2);
   for (const other of others) {
     const [, name, slot] = /^(.*)\/([1-9]\d*)$/s.exec(keyName(other)) ?? [];
-    if (other.islandName !== undefined || name !== keyName(main) || Number(slot) > slots) continue;
+    if (other.islandName !== undefined || name !== prefix || Number(slot) > slots) continue;
     throw new UsageError(`--also ${other.key} is one of the slots of ${main.key}`);
   }
   return [{ ...main, slots }, ...others];
+}
+
+/** Warns if the main key has a colon, and one in `--also` may be meant as part of its key too. */
+export function warnOfColon(
+  [main, ...others]: readonly RunKey[],
+  say: (text: string) => void,
+): void {
+  if (main?.key?.includes(":") !== true) return;
+  const own = main.namespace ?? "default";
+  const found = others.find(({ namespace = own, key }) => namespace !== own && !key?.includes(":"));
+  if (found === undefined) return;
+  const holds = `--also holds the key "${found.key}" in namespace ${found.namespace}`;
+  say(plainText(`warning: ${holds}; write \\: for a colon that is part of the key`));
 }
 
 /** Milliseconds for `--close-timeout`; the default also for 0. */

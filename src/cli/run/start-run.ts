@@ -1,8 +1,9 @@
 /** Connects the runner of `lockd run` to the command line's configuration and output. */
 import type { LockdCall } from "../../api/lockd.ts";
 import { type RunOptions, runUnderLease } from "../../runner/run/run-under-lease.ts";
-import { shortLeaseText, withWaitNotice } from "../lease/lease-notes.ts";
+import { shortLeaseText, warnOfPrefix, withWaitNotice } from "../lease/lease-notes.ts";
 import { runEnvironment } from "./run-environment.ts";
+import { warnOfColon } from "./run-options.ts";
 import { type RunnerInput, withConnections } from "./runner-connections.ts";
 
 interface RunInput extends RunnerInput {
@@ -15,6 +16,8 @@ interface RunInput extends RunnerInput {
 export function startRun(options: RunOptions, run: RunInput): Promise<number> {
   const { connection, input, call, say, sayWaiting } = run;
   const { mode } = connection;
+  warnOfPrefix(options.keys, sayWaiting);
+  warnOfColon(options.keys, sayWaiting);
   return withConnections(run, 1, ({ islands, modes, database, env }) =>
     runUnderLease(options, {
       ...connection,

@@ -1,7 +1,7 @@
 /** Waits for the keys of a `lockd run`. */
 import { failure } from "../../api/errors.ts";
 import type { AcquireRequest, KeyAddress, Lockd } from "../../api/lockd.ts";
-import { keyName, lockOrderName, sameKey } from "../../api/names.ts";
+import { lockOrderName, sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { checkJoined, isKeyOf, requestLease } from "../../client/acquire.ts";
 import { blockSecondsLeft } from "../../client/call-options.ts";
@@ -49,7 +49,7 @@ export function inLockOrder(keys: readonly RunKey[]): readonly RunKey[] {
   for (const key of keys) {
     // Slots sort where their keys `KEY/N` do.
     const suffix = key.slots === undefined ? "" : "/";
-    const name = `${key.on?.member.backendHash}\n${keyName(key)}${suffix}\n${lockOrderName(key)}`;
+    const name = `${key.on?.member.backendHash}\n${lockOrderName(key, suffix)}`;
     if (byName.has(name)) throw namedTwice(key);
     byName.set(name, key);
   }
@@ -90,14 +90,10 @@ export async function acquireKeys(
   let keeper: LeaseKeeper | undefined;
   try {
     for (const key of run.sortedKeys) {
-      // Spellings of one key are neighbours in the order.
-      const last = leases.grants.at(-1);
-      const isAlike =
-        last &&
-        last.island?.backendHash === key.on?.address.backendHash &&
-        sameKey(last.result, key);
-      if (isAlike && !key.slots && (await isKeyOf(last.lease, key.key ?? "", { signal }))) {
-        throw namedTwice(key);
+      for (const { lease, island } of key.slots ? [] : leases.grants) {
+        const isAlike =
+          island?.backendHash === key.on?.address.backendHash && sameKey(lease.keyAddress(), key);
+        if (isAlike && (await isKeyOf(lease, key, { signal }))) throw namedTwice(key);
       }
       const grant = await acquireKey(run, key, clock.nowMs() - startedAt, cancelled);
       transaction.addLease(grant.lease, key.on?.address);

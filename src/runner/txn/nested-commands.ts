@@ -14,7 +14,7 @@ import type {
   Lockd,
   LockdCall,
 } from "../../api/lockd.ts";
-import { foldKey, lockOrderName, sameKey } from "../../api/names.ts";
+import { acquiredKey, foldKey, keyName, literalKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { meansLeaseLost } from "../../client/lease-keeper.ts";
 import { tmpdirAdvice, unwritable } from "../../platform/replace-file.ts";
@@ -115,6 +115,7 @@ export async function recordKey(
   ttlSeconds: number,
   env: Env,
 ): Promise<void> {
+  // The enclosing command names it as a participant, which servers of 0.3.0 do not fold.
   const key = lease.folded === true ? foldKey(lease.key) : lease.key;
   await append(lease.txnId, keyLine({ ...lease, key, ttlSeconds }), env);
 }
@@ -169,7 +170,8 @@ export async function refuseEnclosingKeys(
   for (const { namespace, key, blockSeconds = 0 } of requests) {
     // An acquire that does not wait fails at once and names the holder.
     if (key === undefined || blockSeconds < 0) continue;
-    const found = await lockd.describe({ namespace, key }, call).catch((error: unknown) => {
+    const address = { namespace, key: acquiredKey({ namespace, key }) };
+    const found = await lockd.describe(address, call).catch((error: unknown) => {
       // Leave it to the acquire to report the problem.
       if (!(error instanceof LockdError)) throw error;
     });
@@ -195,12 +197,13 @@ export async function enclosingLease(
   if (request.ifNotExists === true) return undefined;
   const here = request.island?.backendHash;
   const keys = (await enclosingKeys(env)).filter(({ island }) => island?.backendHash === here);
-  const alike = keys.filter((one) => one.txnId === request.txnId && sameKey(one, request));
-  const { key = "" } = request;
+  const isRequested = (one: NestedKey, isExact: boolean): boolean =>
+    keyName({ ...one, key: literalKey(one) }, isExact) === keyName(request, isExact);
+  const alike = keys.filter((one) => one.txnId === request.txnId && isRequested(one, false));
   // Under the requested spelling, an exact namespace refuses to renew the lease of another key.
-  const held =
-    alike.findLast((one) => lockOrderName(one) === lockOrderName(request)) ?? alike.at(-1);
+  const held = alike.findLast((one) => isRequested(one, true)) ?? alike.at(-1);
   if (held === undefined) return undefined;
+  const key = acquiredKey(request);
   const { namespace, leaseId, txnId = "" } = held;
   const ttlSeconds = Math.max(held.ttlSeconds, request.ttlSeconds);
   try {

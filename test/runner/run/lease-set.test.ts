@@ -100,11 +100,11 @@ test("a lease that is gone right after its grant is not blamed on max-ttl alone"
   expect(report?.text).toMatch(/self_fenced: .*lasts 0s.*released or lost.*\nnext: .*server's log/);
 });
 
-test("two spellings of one key are refused, and the first is released", async () => {
+test.each([" C ", "default/c"])("c beside %j is refused, and released", async (spelling) => {
   const { lockd, runClock: clock } = await held();
   const transaction = new CommandTransaction({ lockd, clock, directory: tmpdir() });
   const run = { lockd, clock, transaction, timing, acquire: fields, closeTimeoutMs: 1_000 };
-  const sortedKeys = inLockOrder(runKeys({ key: "c" }, [" C "]));
+  const sortedKeys = inLockOrder(runKeys({ key: "c" }, ["cc", spelling]));
   await expect(
     acquireKeys(
       { ...run, sortedKeys, reportWait: (acquiring) => acquiring },
