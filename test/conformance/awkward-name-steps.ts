@@ -1,0 +1,322 @@
+/** What each call must do with an awkward name. The steps run in order, and share one scene. */
+import type { ExpectStatic } from "vitest";
+import type { KeyAddress, LeaseAddress, Lockd } from "../../src/api/lockd.ts";
+import type { ChangeEvent, ChangesRequest } from "../../src/api/observation.ts";
+import { attachmentCalls } from "../../src/api/operations/attachments.ts";
+import { keyCalls } from "../../src/api/operations/keys.ts";
+import { observationCalls } from "../../src/api/operations/observation.ts";
+import type { AnyOperation } from "../../src/api/operations/operation.ts";
+import { queryCalls } from "../../src/api/operations/queries.ts";
+import { queueCalls } from "../../src/api/operations/queues.ts";
+import { txnCalls } from "../../src/api/operations/transactions.ts";
+import type { Delivery, DequeueRequest } from "../../src/api/queues.ts";
+import { mintTxnId } from "../../src/client/txn/own-txn.ts";
+import { addressOf, bytesOf, json } from "./lockd-suite.ts";
+
+export interface Scene {
+  readonly lockd: Lockd;
+  readonly expect: ExpectStatic;
+  readonly namespace: string;
+  /** As the caller spells it in every call, and as lists show it. */
+  readonly key: string;
+  readonly storedKey: string;
+  readonly owner: string;
+  readonly group: string;
+  readonly attachment: string;
+  /** The latest lease, with the key in the caller's spelling. */
+  lease: LeaseAddress;
+}
+
+type Step = readonly [operation: AnyOperation, run: (scene: Scene) => Promise<void>];
+
+/** Sorts after every awkward key, so that one of those ends a page. */
+const lastKey = "\u{1f9ff}";
+
+const held = { ttlSeconds: 600, blockSeconds: -1 };
+
+function address({ namespace, key }: Scene): KeyAddress {
+  return { namespace, key };
+}
+
+async function acquire(scene: Scene): Promise<string> {
+  const { lockd, namespace, key, owner, expect } = scene;
+  const txnId = mintTxnId(Date.now());
+  const grant = await lockd.acquire({ namespace, key, owner, txnId, ...held });
+  expect(grant.owner).toBe(owner);
+  // The key of the response reaches the lease too.
+  await lockd.keepAlive({ ...addressOf(grant), ttlSeconds: 600 });
+  scene.lease = { ...addressOf(grant), key };
+  return txnId;
+}
+
+async function expectFree(scene: Scene): Promise<void> {
+  const { lockd, namespace, storedKey, expect } = scene;
+  const { fencingToken } = scene.lease;
+  const status = await lockd.status({ namespace, key: `/${storedKey}` });
+  expect(status).toMatchObject({ held: false, fencingToken });
+}
+
+async function firstChange(
+  scene: Scene,
+  request: ChangesRequest,
+): Promise<ChangeEvent | undefined> {
+  const { lockd, namespace } = scene;
+  for await (const event of await lockd.observation.changes({ namespace, ...request })) {
+    return event;
+  }
+  return undefined;
+}
+
+const leaseSteps: readonly Step[] = [
+  [
+    keyCalls.acquire,
+    async (scene) => {
+      const { lockd, namespace, storedKey, owner, expect } = scene;
+      await acquire(scene);
+      await expect(lockd.acquire({ ...address(scene), owner, ...held })).rejects.toMatchObject({
+        code: "waiting",
+        detail: expect.stringContaining(`${namespace}/${storedKey} is held by ${owner}`),
+      });
+    },
+  ],
+  [
+    keyCalls.keepAlive,
+    async ({ lockd, lease }) => void (await lockd.keepAlive({ ...lease, ttlSeconds: 600 })),
+  ],
+  [
+    keyCalls.describe,
+    async ({ lockd, namespace, key, owner, lease: { leaseId }, expect }) => {
+      expect(await lockd.describe({ namespace, key })).toMatchObject({ key, owner, leaseId });
+    },
+  ],
+  [
+    keyCalls.status,
+    async ({ lockd, namespace, key, owner, expect }) => {
+      expect(await lockd.status({ namespace, key })).toMatchObject({ key, owner, held: true });
+    },
+  ],
+  [
+    observationCalls.overview,
+    async ({ lockd, namespace, storedKey, owner, expect }) => {
+      const last = addressOf(await lockd.acquire({ namespace, key: lastKey, owner: "w", ...held }));
+      const request = { namespaces: [namespace], limit: 1 };
+      const { leases, cursor } = await lockd.observation.overview(request);
+      expect(leases).toMatchObject([{ key: storedKey, owner }]);
+      const next = await lockd.observation.overview({ ...request, after: cursor });
+      expect(next.leases).toMatchObject([{ key: lastKey }]);
+      await lockd.update({ ...last, release: "commit" }, json({ n: 2 }));
+    },
+  ],
+  [keyCalls.remove, async ({ lockd, lease }) => void (await lockd.remove(lease))],
+  [keyCalls.update, async ({ lockd, lease }) => void (await lockd.update(lease, json({ n: 1 })))],
+  [
+    keyCalls.mutate,
+    async ({ lockd, lease }) => void (await lockd.mutate({ ...lease, mutations: ["/n++"] })),
+  ],
+  [
+    keyCalls.updateMetadata,
+    async ({ lockd, lease, key, expect }) => {
+      expect(await lockd.updateMetadata({ ...lease, queryHidden: false })).toMatchObject({ key });
+    },
+  ],
+  [
+    attachmentCalls.attach,
+    async ({ lockd, lease, attachment: name, expect }) => {
+      const { attachment } = await lockd.attachments.attach({ ...lease, name }, json("first"));
+      expect(attachment.name).toBe(name);
+    },
+  ],
+  [
+    attachmentCalls.delete,
+    async ({ lockd, lease, attachment: name, expect }) => {
+      expect(await lockd.attachments.delete({ ...lease, name })).toMatchObject({ deleted: true });
+    },
+  ],
+  [
+    attachmentCalls.deleteAll,
+    async ({ lockd, lease, attachment: name, expect }) => {
+      await lockd.attachments.deleteAll(lease);
+      await lockd.attachments.attach({ ...lease, name }, json("payload"));
+      expect((await lockd.attachments.list(lease)).attachments).toMatchObject([{ name }]);
+      expect(String(await bytesOf((await lockd.get(lease)).body))).toBe('{"n":2}');
+    },
+  ],
+  [
+    txnCalls.list,
+    async ({ lockd, lease, storedKey, expect }) => {
+      const { transactions } = await lockd.transactions.list({ state: "pending" });
+      const own = transactions.find(({ txnId }) => txnId === lease.txnId);
+      expect(own?.participants).toMatchObject([{ key: storedKey }]);
+    },
+  ],
+  [
+    txnCalls.explain,
+    async ({ lockd, lease: { txnId }, storedKey, owner, expect }) => {
+      const { participants } = await lockd.transactions.explain({ txnId });
+      expect(participants).toMatchObject([{ key: storedKey, owner }]);
+    },
+  ],
+  [
+    keyCalls.release,
+    async (scene) => {
+      await scene.lockd.release(scene.lease);
+      await expectFree(scene);
+    },
+  ],
+];
+
+const readSteps: readonly Step[] = [
+  [
+    keyCalls.get,
+    async ({ lockd, namespace, key, expect }) => {
+      const { body } = await lockd.get({ namespace, key, public: true });
+      expect(String(await bytesOf(body))).toBe('{"n":2}');
+    },
+  ],
+  [
+    attachmentCalls.list,
+    async ({ lockd, namespace, key, attachment: name, expect }) => {
+      const list = await lockd.attachments.list({ namespace, key, public: true });
+      expect(list).toMatchObject({ key, attachments: [{ name }] });
+    },
+  ],
+  [
+    attachmentCalls.retrieve,
+    async ({ lockd, namespace, key, attachment: name, expect }) => {
+      const open = { namespace, key, public: true };
+      const { attachment, body } = await lockd.attachments.retrieve({ ...open, name });
+      expect(String(await bytesOf(body))).toBe("payload");
+      // Asked for by its id, the name can only come from the response.
+      const byId = await lockd.attachments.retrieve({ ...open, id: attachment.id });
+      await bytesOf(byId.body);
+      expect(byId.attachment.name).toBe(name);
+    },
+  ],
+  [
+    queryCalls.keys,
+    async ({ lockd, namespace, storedKey, expect }) => {
+      const selector = { eq: { field: "/n", value: 2 } };
+      const request = { namespace, selector, limit: 1, refresh: "wait_for" };
+      const { keys, cursor } = await lockd.queries.keys(request);
+      expect(keys).toEqual([storedKey]);
+      expect((await lockd.queries.keys({ ...request, cursor })).keys).toEqual([lastKey]);
+      const rows: string[][] = [];
+      for await (const { key, doc } of await lockd.queries.documents({ namespace, selector })) {
+        rows.push([key, String(await bytesOf(doc))]);
+      }
+      expect(rows).toEqual([storedKey, lastKey].map((key) => [key, '{"n":2}']));
+    },
+  ],
+  [
+    observationCalls.names,
+    async ({ lockd, namespace, storedKey, expect }) => {
+      const { names } = await lockd.observation.names({
+        kind: "key",
+        namespace,
+        prefix: storedKey,
+      });
+      expect(names).toEqual([storedKey]);
+    },
+  ],
+  [
+    observationCalls.changes,
+    async (scene) => {
+      const { key, storedKey, owner, expect } = scene;
+      const committed = { kind: "state_committed", key: storedKey };
+      expect(await firstChange(scene, { key, fromVersion: 0 })).toMatchObject(committed);
+      const byPrefix = { prefix: key, slotWaiter: owner, fromVersion: 0 };
+      expect(await firstChange(scene, byPrefix)).toMatchObject(committed);
+    },
+  ],
+];
+
+/** The key is unchanged, so nothing but its name in the request makes it a participant. */
+const decisionSteps: readonly Step[] = [
+  [
+    txnCalls.decide,
+    async (scene) => {
+      const { transactions } = scene.lockd;
+      const participants = [address(scene)];
+      await transactions.decide({ txnId: await acquire(scene), state: "commit", participants });
+      await expectFree(scene);
+      const prepared = { txnId: await acquire(scene), participants, decider: "a-database" };
+      await transactions.decide({ ...prepared, state: "pending" });
+      await transactions.decide({ ...prepared, state: "rollback" });
+      await expectFree(scene);
+    },
+  ],
+  ...(["commit", "rollback"] as const).map(
+    (state): Step => [
+      txnCalls[state],
+      async (scene) => {
+        const request = { txnId: await acquire(scene), participants: [address(scene)] };
+        await scene.lockd.transactions.apply(state, request);
+        await expectFree(scene);
+      },
+    ],
+  ),
+];
+
+const queue = "jobs";
+
+/** Takes the group's next message, which must be listed under the owner, and acknowledges it. */
+function deliveryStep(operation: AnyOperation, streams: boolean, withState: boolean): Step {
+  const take = async (lockd: Lockd, request: DequeueRequest): Promise<Delivery | undefined> => {
+    const deliveries = streams ? lockd.queues.subscribe(request) : lockd.queues.dequeue(request);
+    for await (const delivery of await deliveries) {
+      await bytesOf(delivery.payload);
+      return delivery;
+    }
+    return undefined;
+  };
+  const run = async ({ lockd, namespace, owner, group, expect }: Scene): Promise<void> => {
+    await lockd.queues.enqueue({ namespace, queue, group }, json(1));
+    const request = { namespace, queue, owner, withState, visibilityTimeoutSeconds: 600 };
+    const { payload: _, state, ...delivery } = (await take(lockd, request)) ?? expect.fail("none");
+    const { messages } = await lockd.observation.messages({ namespace, queue });
+    expect(messages).toMatchObject([{ owner, group }]);
+    const ofState = { stateLeaseId: state?.leaseId, stateFencingToken: state?.fencingToken };
+    await lockd.queues.ack({ ...delivery, ...ofState });
+  };
+  return [operation, run];
+}
+
+const queueSteps: readonly Step[] = [
+  deliveryStep(queueCalls.dequeue, false, false),
+  deliveryStep(queueCalls.dequeueWithState, false, true),
+  deliveryStep(queueCalls.subscribe, true, false),
+  deliveryStep(queueCalls.subscribeWithState, true, true),
+  [
+    queueCalls.enqueue,
+    async ({ lockd, namespace, group, expect }) => {
+      const request = { namespace, queue: "kept", group, dedupeKey: group };
+      expect(await lockd.queues.enqueue(request, json(1))).toMatchObject({ duplicate: false });
+    },
+  ],
+  [
+    queueCalls.enqueueMany,
+    async ({ lockd, namespace, group, expect }) => {
+      const messages = [group, undefined].map((dedupeKey) => ({
+        payload: json(2),
+        group,
+        dedupeKey,
+      }));
+      const result = await lockd.queues.enqueueMany({ namespace, queue: "kept", messages });
+      expect(result.messages).toMatchObject([{ duplicate: true }, { duplicate: false }]);
+    },
+  ],
+  [
+    observationCalls.messages,
+    async ({ lockd, namespace, group, expect }) => {
+      const { messages } = await lockd.observation.messages({ namespace, queue: "kept" });
+      expect(messages).toMatchObject([{ group }, { group }]);
+    },
+  ],
+];
+
+export const steps: readonly Step[] = [
+  ...leaseSteps,
+  ...readSteps,
+  ...decisionSteps,
+  ...queueSteps,
+];
