@@ -159,7 +159,7 @@ export function literalKey(address: KeyAddress): string {
   return hasNamespacePrefix(address) ? `/${key.trim()}` : key;
 }
 
-/** The key that an acquire of this address takes, as {@link literalKey}. @throws invalid_namespace */
+/** The key that an acquire of it takes, as {@link literalKey}. @throws invalid_namespace */
 export function acquiredKey({ namespace, key = "" }: KeyAddress): string {
   const text = acquiredKeyText(key, normalizeNamespace(namespace, "default"));
   return literalKey({ namespace, key: text });
