@@ -102,6 +102,17 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       }
     });
 
+    test("a deletion that requires absence guards any number of batches", async () => {
+      const name = fresh();
+      const guarded = () =>
+        store.apply([put(fresh(), "x"), { kind: "delete", name, when: absent }]);
+      const results = await Promise.all([guarded(), guarded()]);
+      expect(results.map(({ kind }) => kind)).toEqual(["applied", "applied"]);
+      await tagAfter(store, put(name, "here", absent));
+      expect(await guarded()).toEqual({ kind: "conflict", step: 1 });
+      expect(await textOf(store, name)).toBe("here");
+    });
+
     test("preconditions: absent, tag, any", async () => {
       const key = fresh();
       const first = await tagAfter(store, put(key, "one", absent));

@@ -116,8 +116,7 @@ class AckWriter {
 
   /** Writes the acks, and sets the `delivery` of each recipient for which a message is ready. */
   async run(claims: readonly DeliveryClaim[], recipients: readonly Recipient[]): Promise<void> {
-    const { config, known } = this.#queue;
-    if (recipients.length > 0 && config.isStale) await config.refresh();
+    const { known } = this.#queue;
     // An ack in a group frees the group's next message, which may be the first in the queue.
     const early = recipients
       .filter(isWaiting)
@@ -126,7 +125,7 @@ class AckWriter {
     // Messages that are leased already must not wait for the enqueue of another.
     const endWait = this.#waitForEnqueues(candidates.length === 0 ? early : []);
     await this.#write(claims, candidates).finally(endWait);
-    const late = config.isStale ? [] : this.#take(recipients.filter(isWaiting));
+    const late = this.#take(recipients.filter(isWaiting));
     if (late.length === 0) return;
     // The acks stand, whatever becomes of these deliveries.
     await this.#write([], late).catch((error: unknown) => {
@@ -208,6 +207,7 @@ class AckWriter {
           writes.push(...writesOf(deps.records.toWrites(view, found, decision)));
           return deliveryOf(at, leased, at.recipient.request);
         });
+        if (result.some(Boolean)) writes.push(queue.config.whileUnrestricted);
         return { kind: "write", writes, result };
       })
       .catch((error: unknown) => {

@@ -87,7 +87,6 @@ export async function deliverTo(
   at: MessageLocator,
   config: LiveConfig,
 ): Promise<Delivery | Obstacle> {
-  if (config.isStale) await config.refresh();
   const { random, clock } = deps;
   const { txnId = deps.mintTxnId(), caller } = request;
   const explicit = request.txnId !== undefined;
@@ -139,7 +138,8 @@ function optionsOf(
 
 /**
  * Leases a message to a consumer without state or transaction, for the write of an ack or an
- * enqueue. Undefined unless that takes nothing but the message's own record.
+ * enqueue, which must include `whileUnrestricted`. Undefined unless that takes nothing but the
+ * message's own record.
  */
 export function deliverAlong(
   deps: DeliveryDependencies,
@@ -273,14 +273,14 @@ function leaseMessage(
 ): Decision<NewDelivery | Obstacle | MissingLookup> {
   const alone = records.toWrites(view, seen, deliver(seen.current, options, lookups, view));
   if (alone.kind !== "write" || alone.result.kind !== "delivered") return alone;
-  const rateWrites = config.admit(view);
-  if (rateWrites === undefined) return { kind: "keep", result: { kind: "later", untilMs: 0 } };
+  const configWrites = config.admit(view);
+  if (configWrites === undefined) return { kind: "keep", result: { kind: "later", untilMs: 0 } };
   let { result } = alone;
   const { at } = seen;
   const { lease } = result;
   const { namespace } = at;
   const addresses = [{ namespace, key: messageKeyOf(at) }];
-  const otherWrites: Write[] = [...rateWrites];
+  const otherWrites: Write[] = [...configWrites];
   const joining = lease.explicit ? transactions().joining : undefined;
   joining?.admit(view, lease.txnId, caller);
   const shared = joining?.isDistributed(view, lease.txnId, options.shared) === true;

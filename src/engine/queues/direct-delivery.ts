@@ -3,7 +3,7 @@
  * own write. Only a message that the consumer would have got next anyway is delivered this way.
  */
 import type { Delivery } from "../../api/queues.ts";
-import type { View } from "../records/decision.ts";
+import type { View, Write } from "../records/decision.ts";
 import { type DeliveryDependencies, deliverAlong, deliveryOf } from "./deliver.ts";
 import { endMsOf } from "./delivery-window.ts";
 import type { LiveQueue } from "./live-queue.ts";
@@ -34,8 +34,6 @@ export class DirectDelivery {
     // The messages of an earlier enqueue come first, even while they are being written.
     if (config.isRestricted || this.#deps.directory.isEnqueuing(queue.target)) return;
     if (queue.head() !== undefined) return;
-    // While `prepare` waits, a later enqueue could get ahead in a group or take a dedupe key.
-    if (config.isStale && messages.some(({ group, dedupe }) => group ?? dedupe)) return;
     const highest = Math.max(...messages.map(({ priority }) => priority));
     for (const { priority, group, payload, notVisibleUntilMs, enqueuedAtMs } of messages) {
       const isNext = priority === highest && !group && notVisibleUntilMs <= enqueuedAtMs;
@@ -50,10 +48,9 @@ export class DirectDelivery {
     return this.#consumers.length > 0;
   }
 
-  /** Reads the queue's pause and rate, if another process may have set them. */
-  prepare(): Promise<void> | undefined {
-    const config = this.#queue?.config;
-    return this.hasConsumers && config?.isStale === true ? config.refresh() : undefined;
+  /** What a batch with a lease depends on: that nobody has set a pause or a rate meanwhile. */
+  get preconditions(): readonly Write[] {
+    return this.#queue === undefined ? [] : [this.#queue.config.whileUnrestricted];
   }
 
   /** The message at `index` with its lease; undefined if it is to be stored as it is. */

@@ -1,16 +1,16 @@
 /**
  * A queue's pause and rate. They share one record, which exists only while either is set.
  *
- * A queue with a rate writes that record in the batch of each delivery, so the rate holds for all
- * processes together. A pause is only read, from a copy in memory. If other processes may write,
- * that copy is trusted for `configMaxAgeMs`, and a change waits that long before it is reported.
+ * Every batch that leases a message depends on that record, so a pause or a rate holds for all
+ * processes from the moment it is written. Under a rate the batch writes the record. Otherwise it
+ * requires that there is none. The copy in memory only tells which of the two to try.
  */
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
 import { pause } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
-import type { View, Write } from "../records/decision.ts";
+import { type View, type Write, whileAbsent } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
 import { type Codec, RecordKind, type Ref, readRecord } from "../records/record-kind.ts";
 import type { Records } from "../records/records.ts";
@@ -19,7 +19,7 @@ import { nameOf, type QueueId } from "./message.ts";
 
 export const queueConfigPrefix = "qs/";
 
-/** Milliseconds for which a copy is used without a new read, if others may write to the store. */
+/** Milliseconds for which a process of 0.3.0 delivers by its copy alone. A change outwaits them. */
 export const configMaxAgeMs = 500;
 
 /**
@@ -81,12 +81,14 @@ function parseRate(raw: string): Rate | undefined {
 
 /** One queue's record, and the copy of it in memory. */
 export class LiveConfig {
+  /** Belongs in every batch that leases messages without `admit`. */
+  readonly whileUnrestricted: Write;
   readonly #ports: Pick<EnginePorts, "store" | "clock" | "telemetry">;
   readonly #ref: Ref<ConfigRecord>;
   readonly #onChange: () => void;
   #copy: ConfigRecord = {};
-  /** Monotonic time at or after which the store held `#copy`; undefined: not known. */
-  #knownAtMs: number | undefined;
+  /** A write has found a record that the copy does not show. */
+  #isOutdated = false;
   /** Counts reads and writes as they begin, so that a slow read cannot replace a newer copy. */
   #accesses = 0;
   #copyAccess = 0;
@@ -96,6 +98,9 @@ export class LiveConfig {
     this.#ref = { kind, name: nameOf(queueConfigPrefix, target) };
     this.#ports = ports;
     this.#onChange = onChange;
+    this.whileUnrestricted = whileAbsent(this.#ref, () => {
+      this.#isOutdated = true;
+    });
   }
 
   get fields(): api.QueueConfig {
@@ -106,9 +111,9 @@ export class LiveConfig {
     return this.#copy.rate !== undefined;
   }
 
-  /** True under a pause or a rate. */
+  /** True under a pause or a rate, also one that has yet to be read. */
   get isRestricted(): boolean {
-    return this.hasRate || this.#copy.paused === true;
+    return this.hasRate || this.#copy.paused === true || this.#isOutdated;
   }
 
   /** No message is delivered before this time; infinite during a pause. */
@@ -116,35 +121,26 @@ export class LiveConfig {
     return nextDeliveryMs(this.#copy);
   }
 
-  get isStale(): boolean {
-    const { store, clock } = this.#ports;
-    if (this.#knownAtMs === undefined) return true;
-    return !store.capabilities.exclusive && clock.monotonicMs() - this.#knownAtMs >= configMaxAgeMs;
-  }
-
   /** Reads the record. @throws store errors */
   async refresh(): Promise<void> {
-    const { clock, telemetry } = this.#ports;
-    const [access, sinceMs] = [++this.#accesses, clock.monotonicMs()];
+    const access = ++this.#accesses;
     const { value, damage } = await readRecord(this.#ports, this.#ref);
-    if (damage !== undefined && this.#copy !== whenDamaged) {
-      telemetry.error("queue.dispatcher.core", "queue.config_damaged", { error: String(damage) });
-    }
     if (access < this.#copyAccess) return;
-    const config = this.#ref.kind.afterClockSteps(value, clock) ?? {};
-    this.#adopt(damage === undefined ? config : whenDamaged, access, sinceMs);
+    const config = this.#ref.kind.afterClockSteps(value, this.#ports.clock) ?? {};
+    this.#adopt(damage === undefined ? config : this.#damaged(damage), access);
   }
 
-  /** The writes that count a delivery against the rate; undefined if there may be none now. */
+  /** The writes that hold a delivery to pause and rate; undefined if there may be none now. */
   admit(view: View): readonly Write[] | undefined {
-    if (!this.hasRate) return this.#copy.paused === true ? undefined : [];
+    if (!this.isRestricted) return [this.whileUnrestricted];
     const config = this.#readIn(view);
     const dueMs = nextDeliveryMs(config);
-    if (config.rate !== undefined && dueMs <= view.nowMs) {
-      return [this.#write({ ...config, lastMs: Math.max(dueMs, view.nowMs - rateSlackMs) })];
+    if (dueMs <= view.nowMs) {
+      const lastMs = config.rate && Math.max(dueMs, view.nowMs - rateSlackMs);
+      return [this.#write({ ...config, lastMs })];
     }
     // The copy was out of date. A refusal makes the consumer ask it again.
-    this.#adopt(config, ++this.#accesses, undefined);
+    this.#adopt(config, ++this.#accesses);
     return undefined;
   }
 
@@ -166,23 +162,29 @@ export class LiveConfig {
 
   #readIn(view: View): ConfigRecord {
     const read = unlessDamaged(() => view.read(this.#ref));
-    return "value" in read ? (read.value ?? {}) : whenDamaged;
+    return "value" in read ? (read.value ?? {}) : this.#damaged(read.damage);
+  }
+
+  #damaged(damage: unknown): ConfigRecord {
+    if (this.#copy !== whenDamaged) {
+      const fields = { error: String(damage) };
+      this.#ports.telemetry.error("queue.dispatcher.core", "queue.config_damaged", fields);
+    }
+    return whenDamaged;
   }
 
   #write(config: ConfigRecord): Write {
-    const sinceMs = this.#ports.clock.monotonicMs();
     return {
       ref: this.#ref,
       next: config.paused === undefined && config.rate === undefined ? undefined : config,
-      done: () => this.#adopt(config, ++this.#accesses, sinceMs),
-      unsure: () => this.#adopt(this.#copy, ++this.#accesses, undefined),
+      done: () => this.#adopt(config, ++this.#accesses),
     };
   }
 
-  #adopt(config: ConfigRecord, access: number, sinceMs: number | undefined): void {
+  #adopt(config: ConfigRecord, access: number): void {
     this.#copy = config;
     this.#copyAccess = access;
-    this.#knownAtMs = sinceMs;
+    this.#isOutdated = false;
     this.#onChange();
   }
 }

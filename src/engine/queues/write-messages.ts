@@ -54,8 +54,6 @@ export async function writeMessages(
   const direct = new DirectDelivery(deps, target, messages);
   let written: Written | undefined;
   try {
-    const preparing = direct.prepare();
-    if (preparing !== undefined) await preparing;
     written = await records.change(storing(deps, target, messages, { options, direct, startedMs }));
   } finally {
     direct.end(written?.leased?.map((one) => one?.delivery));
@@ -144,6 +142,7 @@ function storing(
       };
       writes.unshift(put(keyRef, key));
     }
+    if (leased.length > 0) builder.add(direct.preconditions);
     return { kind: "write", writes: [...writes, ...builder.writes], result: { entries, leased } };
   };
 }

@@ -137,7 +137,7 @@ export class Change<Result> implements View {
       for (const write of writes) {
         const { ref, unseen } = write;
         // A new record is not locked: others may find it before this write is acknowledged.
-        const entry = unseen === "new" ? newEntry(write) : this.#lock(ref);
+        const entry = unseen === "new" || unseen === "absent" ? newEntry(write) : this.#lock(ref);
         if (unseen === undefined && !entry.loaded && !entry.isGuess) throw notYet;
         entries.push(entry);
         steps.push(this.#step(write, entry));
@@ -182,7 +182,8 @@ export class Change<Result> implements View {
       return this.#finish(attempt);
     }
     this.#invalidateLocked();
-    if (result.kind === "unknown") {
+    if (result.kind === "conflict") attempt.decision.writes?.[result.step]?.conflicted?.();
+    else {
       this.#unknown = [...(this.#unknown ?? []), attempt];
       this.#unknownCause = result.cause;
     }
@@ -221,6 +222,7 @@ export class Change<Result> implements View {
     let isGone = true;
     for (const [at, write] of (decision.writes ?? []).entries()) {
       const { ref, next, unseen, oursUntilMs = 0 } = write;
+      if (unseen === "absent") continue;
       const current = await this.#current(ref);
       if (current.damage !== undefined) throw current.damage;
       if (next !== undefined && current.writeId === writeId) return "applied";
@@ -296,7 +298,7 @@ export class Change<Result> implements View {
 
   #step({ next, unseen }: Write, entry: CacheEntry<unknown>): BatchStep {
     const { kind, name } = entry;
-    const when = unseen === undefined ? unchangedSinceRead(entry) : unseen === "new" ? absent : any;
+    const when = unseen === undefined ? unchangedSinceRead(entry) : unseen === "any" ? any : absent;
     if (next === undefined) return { kind: "delete", name, when };
     return { kind: "put", name, bytes: kind.codec.encode(next, this.writeId), when };
   }
@@ -329,10 +331,11 @@ function isUntouched(
 
 /** True if at most one of the batches can be applied: both require the same version of a record. */
 function excludes(one: Attempt<unknown>, other: Attempt<unknown>): boolean {
-  return other.steps.some(({ name, when }, at) => {
+  return other.steps.some(({ name, when, kind }, at) => {
     const same = one.steps.find((step) => step.name === name)?.when;
     if (when.kind === "tag") return same?.kind === "tag" && same.tag === when.tag;
-    return when.kind === "absent" && same === when && other.entries[at]?.kind.isPermanent === true;
+    const creates = kind === "put" && when.kind === "absent";
+    return creates && same === when && other.entries[at]?.kind.isPermanent === true;
   });
 }
 
