@@ -40,7 +40,10 @@ export interface MessageBatch {
   readonly namespace?: string | undefined;
   readonly queue?: string | undefined;
   readonly messages: readonly BatchMessage[];
-  /** For {@link repeatWindowMs}, a repeat with this key adds nothing and gets the same response. */
+  /**
+   * For {@link repeatWindowMs}, a repeat with this key adds nothing and gets the same response, and
+   * other messages with this key are refused.
+   */
   readonly idempotencyKey?: string | undefined;
 }
 

@@ -65,6 +65,35 @@ export function batchCases(fixture: LockdFixture): void {
     expect(await texts(q)).toEqual(["before", "m1", "m3"]);
   });
 
+  test("an idempotency key is refused for other messages, whatever differs", async () => {
+    const q = new QueueFixture(fixture);
+    const send = (messages: BatchMessage[], correlationId?: string) =>
+      q.queues.enqueueMany({ queue: q.queue, messages, idempotencyKey: "k" }, { correlationId });
+    const [a, b] = [message("a"), message("b", { attributes: { user: { id: 1 } } })];
+    const first = await send([a, b], "first");
+    const changes: Partial<BatchMessage>[] = [
+      { payload: Buffer.from("c") },
+      { attributes: { user: { id: 2 } } },
+      { payloadContentType: "text/plain" },
+      { delayMs: 1 },
+      { ttlMs: 60_000 },
+      { visibilityMs: 5_000 },
+      { maxAttempts: 1 },
+      { maxDeliveries: 1 },
+      { priority: 1 },
+      { group: "g" },
+      { dedupeKey: "d" },
+    ];
+    const shifted = [message("ab"), { ...b, payload: Buffer.from("") }];
+    for (const other of [[b, a], shifted, ...changes.map((change) => [a, { ...b, ...change }])]) {
+      expect(await send(other).catch(String)).toMatch(/invalid_body: idempotency_key was used/);
+    }
+    expect(await send([{ ...a, correlationId: "own", priority: 0 }, b], "retry")).toMatchObject({
+      messages: first.messages.map(({ messageId }) => ({ messageId, duplicate: false })),
+    });
+    expect(await texts(q)).toEqual(["a", "b"]);
+  });
+
   test("a batch with one bad message, or with too many, stores none", async () => {
     const q = new QueueFixture(fixture);
     const send = (messages: BatchMessage[]) =>

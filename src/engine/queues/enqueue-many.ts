@@ -1,6 +1,7 @@
 /** Enqueues a batch of small messages in one write: all of them, or none. */
 
 import { failure } from "../../api/errors.ts";
+import { printJson } from "../../api/json-text.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import {
   type BatchMessage,
@@ -12,6 +13,7 @@ import {
 import type { EnqueueManyResult } from "../../api/queues.ts";
 import { forItem } from "../../api/with-details.ts";
 import { ownedBytes } from "../../platform/bytes/buffers.ts";
+import { hash } from "../../platform/bytes/checksums.ts";
 import { present } from "../keys/checked-requests.ts";
 import { type EnqueueDependencies, enqueueResultOf, messageOf } from "./enqueue.ts";
 import type { Message, QueueId } from "./message.ts";
@@ -35,9 +37,10 @@ export async function enqueueMany(
   // A cached message needs a copy of its payload, which does not pay in a queue without consumers.
   const isBacklog = records === given.length && deps.directory.peek(target)?.isIdle !== false;
   const isUncached = isBacklog || !deps.store.capabilities.exclusive;
+  const options = given.map((one, at) => forItem("messages", at, () => checkMessage(target, one)));
   const messagesOf = (callId: string, nowMs: number) =>
     given.map((one, index) => {
-      const checked = forItem("messages", index, () => checkMessage(target, one));
+      const checked = options[index] as CheckedEnqueue;
       const bytes = isUncached ? one.payload : ownedBytes([one.payload]);
       const location = { kind: "inline", bytes } as const;
       const correlationId = correlationOf(one.correlationId, () => callId);
@@ -47,18 +50,44 @@ export async function enqueueMany(
   const correlationId = correlationOf(call.correlationId, () => deps.random.uuid());
   let messages = messagesOf(correlationId, deps.clock.wallMs());
   const key = present(request.idempotencyKey);
+  const batch = key === "" ? undefined : { key, correlationId, digest: digestOf(given, options) };
   const { entries, earlier } = await writeMessages(deps, target, messages, {
     ids: messages.map(() => deps.ids.next()),
     isUncached,
-    batch: key === "" ? undefined : { key, correlationId },
+    batch,
   });
-  if (entries.length !== messages.length) {
-    throw failure("invalid_body", "idempotency_key was used for another batch");
+  const isOther = earlier?.digest !== undefined && earlier.digest !== batch?.digest;
+  if (isOther || entries.length !== messages.length) {
+    const detail = "idempotency_key was used for another batch; give each batch a new key";
+    throw failure("invalid_body", detail);
   }
   if (earlier !== undefined) messages = messagesOf(earlier.correlationId, earlier.enteredMs ?? 0);
   return {
     messages: entries.map((one, at) => enqueueResultOf(deps, target, messages[at] as Message, one)),
   };
+}
+
+/**
+ * Tells a repeated batch from another one. It is stored, so it must not change between releases.
+ * Correlation ids are left out, because a retry may have new ones.
+ */
+function digestOf(given: readonly BatchMessage[], options: readonly CheckedEnqueue[]): string {
+  const fields = options.map((one, at) => [
+    given[at]?.payload.length,
+    one.contentType,
+    one.attributes && printJson(one.attributes),
+    one.delayMs,
+    one.ttlMs,
+    one.defaultVisibilityMs,
+    one.maxAttempts,
+    one.maxDeliveries,
+    one.priority,
+    one.group,
+    one.dedupe?.key,
+    one.dedupe?.windowMs,
+  ]);
+  const parts = [Buffer.from(JSON.stringify(fields)), ...given.map(({ payload }) => payload)];
+  return hash("sha256", Buffer.concat(parts), "base64");
 }
 
 function checkMessage(target: QueueId, one: BatchMessage): CheckedEnqueue {

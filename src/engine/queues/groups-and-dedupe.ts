@@ -48,6 +48,8 @@ export interface DedupeRecord
   readonly enteredMs?: number;
   /** Only under the idempotency key of a batch: what became of each message. */
   readonly batch?: readonly BatchEntry[];
+  /** With `batch`: a hash of its messages. Absent in records of 0.3.0, which ignores it. */
+  readonly digest?: string;
 }
 
 /** The id of a new message, or the record of the message that it duplicates. */

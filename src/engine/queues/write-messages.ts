@@ -23,11 +23,15 @@ export interface WriteDependencies extends DeliveryDependencies {
   readonly publish: Publish;
 }
 
+/** The idempotency key of a batch, and what is stored under it. */
+interface BatchKey extends Required<Pick<DedupeRecord, "correlationId" | "digest">> {
+  readonly key: string;
+}
+
 interface WriteOptions {
   /** One for each message, made when the call came, so that concurrent calls keep their order. */
   readonly ids: readonly string[];
-  /** The idempotency key of a batch, and the correlation id of its call. */
-  readonly batch?: { readonly key: string; readonly correlationId: string } | undefined;
+  readonly batch?: BatchKey | undefined;
   /** For messages without groups and dedupe keys: see `Write`. */
   readonly isUncached?: boolean;
   /** Runs before each attempt, and may throw. */
@@ -139,6 +143,7 @@ function storing(
         untilMs: view.nowMs + repeatWindowMs,
         correlationId: batch.correlationId,
         batch: entries,
+        digest: batch.digest,
       };
       writes.unshift(put(keyRef, key));
     }
