@@ -77,11 +77,11 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
   };
   const store: AttachmentStore = {
     ...attachmentReader(lease, wrap),
-    attach: ({ body, ...options }, o) =>
-      lease.change("attach", o, async () => {
+    attach({ body, ...options }, o) {
+      const sent = streamedBody(body);
+      return lease.change("attach", o, async () => {
         const { name, contentType, maxBytes, preventOverwrite } = options;
         const request = { ...lease.address(), name, contentType, maxBytes, preventOverwrite };
-        const sent = streamedBody(body);
         const result = await attachments().attach(request, sent, lease.carrierCall(o));
         const { attachment, noop, version } = result;
         lease.sawToken(result.fencingToken);
@@ -90,7 +90,8 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
           lease.attached.set(attachment.name, attachment);
         }
         return { attachment: attachmentInfo(attachment), noop, version };
-      }),
+      });
+    },
     delete: (s, o) =>
       lease.change("delete an attachment", o, async () => {
         const request = { ...lease.address(), ...checkedSelector(s) };

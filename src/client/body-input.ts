@@ -7,6 +7,7 @@ import { NotText, toUtf8 } from "../platform/bytes/text-encoding.ts";
 import { describeFailure } from "../platform/text.ts";
 import type { BodyInput, BodySource } from "./call-types.ts";
 import { invalidOption } from "./guard/argument-checks.ts";
+import { copyOfBody } from "./guard/copies.ts";
 
 /** A body that can be resent: a function is called once per attempt, a stream is spooled. */
 export async function replayableBody(input: BodyInput): Promise<SpooledBody> {
@@ -22,7 +23,7 @@ export function streamedBody(input: BodyInput): BodyIn {
     });
   }
   if (typeof input === "string") return Buffer.from(input);
-  if (input instanceof Uint8Array) return input;
+  if (input instanceof Uint8Array) return copyOfBody(input);
   return input instanceof Blob
     ? replayableFrom(input.size, () => chunksOf(input))
     : chunksOf(input);
@@ -30,7 +31,7 @@ export function streamedBody(input: BodyInput): BodyIn {
 
 /** A body for a single attempt, never spooled. */
 export async function oneShotBody(input: BodyInput): Promise<BodyIn> {
-  const source = typeof input === "function" ? await input() : input;
+  const source = typeof input === "function" ? await input() : copyOfBody(input);
   return chunksOf(source);
 }
 

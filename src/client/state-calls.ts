@@ -10,6 +10,7 @@ import type { TransportCall } from "../api/transport-call.ts";
 import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "./body-input.ts";
 import { callOptions } from "./call-options.ts";
 import type { BodyInput, Call } from "./call-types.ts";
+import { copyOfBody } from "./guard/copies.ts";
 import { guard } from "./guard/guard.ts";
 import { stateSignatures } from "./guard/signatures.ts";
 import { type HeldLease, isOwnConflict } from "./held-lease.ts";
@@ -66,10 +67,14 @@ export class StateCalls implements StateAccess {
   }
 
   async update(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await withReplayableBody(body, o, (replayable) => this.updateBytes(replayable, o));
+    return await withReplayableBody(body, o, (replayable) => this.#send(replayable, o));
   }
 
   updateBytes(body: BodyIn, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.#send(copyOfBody(body), o);
+  }
+
+  #send(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
     return lease.change("update", o, async () => {
       const [request, call] = [this.#request(o), lease.carrierCall(o)];
@@ -103,11 +108,11 @@ export class StateCalls implements StateAccess {
   }
 
   async updateStream(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await this.updateBytes(await oneShotBody(body), o);
+    return await this.#send(await oneShotBody(body), o);
   }
 
   save(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return this.updateBytes(jsonBody(value), o);
+    return this.#send(jsonBody(value), o);
   }
 
   async updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {

@@ -1,9 +1,10 @@
 /**
- * Wraps the library's methods, so that they validate their arguments and their errors have the
- * caller's stack.
+ * Wraps the library's methods, so that they validate their arguments, keep their options as they
+ * were at the call, and their errors have the caller's stack.
  */
 import { LockdError } from "../../api/errors.ts";
 import { checkArguments, type Signature } from "./argument-checks.ts";
+import { copyOfOptions } from "./copies.ts";
 
 type Method = (this: unknown, ...args: unknown[]) => unknown;
 
@@ -36,12 +37,23 @@ export function guard<Target extends object>(
     // Most calls have no options, and often nothing else to check.
     const unchecked = required.every(([, kind]) => kind === "any") ? required.length : -1;
     const check: Check = (args) => {
-      if (args.length > unchecked) checkArguments(name, parameters, args);
+      if (args.length > unchecked) {
+        checkArguments(name, parameters, args);
+        copyOptions(parameters, args);
+      }
       return takesWork && args.some(isFunction) ? args.map(markErrorsOf) : args;
     };
     methods[name] = (synchronous.includes(name) ? wrapSync : wrapAsync)(method, check);
   }
   return target;
+}
+
+/** The methods that take data, such as a payload or a state, copy it themselves. */
+function copyOptions(parameters: Signature, args: unknown[]): void {
+  for (let at = 0; at < args.length; at += 1) {
+    const kind = parameters[at]?.[1];
+    if (kind !== "any" && kind !== "payload") args[at] = copyOfOptions(args[at]);
+  }
 }
 
 function wrapAsync(method: Method, check: Check): Method {

@@ -11,6 +11,7 @@ import type {
 import { parseSelector } from "../../lql/selector/parse-selector.ts";
 import { callOptions } from "../call-options.ts";
 import type { Call } from "../call-types.ts";
+import { copyOfTree } from "../guard/copies.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import { QueueCalls } from "../queue/queue-calls.ts";
 import { withoutEmpty } from "../results.ts";
@@ -77,8 +78,16 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
     if (lql !== undefined && selector !== undefined) {
       throw new LockdConfigError("invalid_option", "give lql or selector, not both");
     }
-    const parsed = lql === undefined ? selector : parseSelector(lql);
-    return { namespace, selector: parsed, limit, cursor, engine, refresh, fields };
+    const parsed = lql === undefined ? copyOfTree(selector) : parseSelector(lql);
+    return {
+      namespace,
+      selector: parsed,
+      limit,
+      cursor,
+      engine,
+      refresh,
+      fields: copyOfTree(fields),
+    };
   }
 }
 

@@ -145,7 +145,7 @@ function isAlike({ isKeyed, call }: OutgoingMessage, other: OutgoingMessage): bo
   return isKeyed === other.isKeyed && call.signal === signal && call.timeoutMs === timeoutMs;
 }
 
-export function isSmall(payload: BodyIn): payload is Uint8Array {
+function isSmall(payload: BodyIn): payload is Uint8Array {
   return payload instanceof Uint8Array && payload.length <= inlinePayloadBytesMax;
 }
 

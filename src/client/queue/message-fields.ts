@@ -1,7 +1,10 @@
 /** Request fields and error checks for everything that dequeues or settles messages. */
 import { failure, LockdApiError } from "../../api/errors.ts";
+import { plainJson } from "../../api/json-text.ts";
+import { lastErrorOf } from "../../api/last-error.ts";
 import type { DamagedLetter, Delivery, ExtendResult, MessageAddress } from "../../api/queues.ts";
 import { blockSeconds, checkOwner, secondsOf } from "../call-options.ts";
+import { copyOfJson } from "../guard/copies.ts";
 import { meansLeaseLost } from "../lease-keeper.ts";
 import type { DequeueOptions } from "./queue-types.ts";
 
@@ -30,6 +33,17 @@ export function visibilityOf(result: Delivery | ExtendResult) {
     visibilityMs: result.visibilityMs ?? result.visibilityTimeoutSeconds * 1_000,
     leaseExpiresAt: new Date(result.leaseExpiresAtMs ?? result.leaseExpiresAtUnix * 1_000),
   };
+}
+
+/** The attributes of a delivery, which a handler may change without changing the next one. */
+export function attributesOf({ attributes }: Delivery): Record<string, unknown> {
+  const plain = plainJson(attributes) as Record<string, unknown>;
+  return Object.keys(plain).length === 0 ? {} : copyOfJson(plain);
+}
+
+/** The error of a nack as it is now, in the form in which it is stored. */
+export function copyOfLastError(error: unknown): unknown {
+  return copyOfJson(lastErrorOf(error));
 }
 
 /** True when the message is somebody else's by now, or gone. */

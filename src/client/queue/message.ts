@@ -1,5 +1,4 @@
 import { LockdApiError, LockdConfigError, MessageSettledError } from "../../api/errors.ts";
-import { plainJson } from "../../api/json-text.ts";
 import { errorInfo } from "../../api/last-error.ts";
 import type {
   Delivery,
@@ -26,6 +25,8 @@ import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts
 import { deliveryShortenedTo, warnOfShort } from "../short-lease.ts";
 import {
   addressOf,
+  attributesOf,
+  copyOfLastError,
   isStaleEtag,
   meansMessageLost,
   visibilityOf,
@@ -138,7 +139,7 @@ export class Message implements QueueMessage {
     this.visibilityMs = visibilityMs;
     this.leaseExpiresAt = leaseExpiresAt;
     this.hold = this.#holdOnArrival();
-    this.attributes = plainJson(delivery.attributes) as Record<string, unknown>;
+    this.attributes = attributesOf(delivery);
     this.payload = new ReadOnceBody(delivery.payload, delivery.payloadBytes);
     if (delivery.txnId !== "") this.txnId = delivery.txnId;
     if (delivery.correlationId !== "") this.correlationId = delivery.correlationId;
@@ -226,10 +227,10 @@ export class Message implements QueueMessage {
   }
 
   nack(o?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void> {
-    const { error: lastError, delayMs } = callOptions(o);
+    const { error, delayMs } = callOptions(o);
     const { random } = this.#host.options;
     const pauseMs = delayMs ?? redeliveryPauseMs(this.failureAttempts + 1, random);
-    return this.#requeue("nack", o, pauseMs, { lastError });
+    return this.#requeue("nack", o, pauseMs, { lastError: copyOfLastError(error) });
   }
 
   defer(o?: Call<{ delayMs?: number | undefined }>): Promise<void> {

@@ -6,7 +6,7 @@ import type { ClientBase } from "../client-base.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import * as results from "../results.ts";
 import { deadLetterSteps, shownMessage } from "./bulk-calls.ts";
-import { damagedLetters, visibilityOf } from "./message-fields.ts";
+import { copyOfLastError, damagedLetters, visibilityOf } from "./message-fields.ts";
 import type { MessageIds, QueueAdmin } from "./queue-types.ts";
 
 /** Whole queues, dead letters, and deliveries known only by their ids. */
@@ -49,7 +49,8 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
     },
 
     async nack(ids, o) {
-      const { delayMs, error: lastError, intent } = callOptions(o);
+      const { delayMs, error, intent } = callOptions(o);
+      const lastError = copyOfLastError(error);
       const delaySeconds = secondsOf("delayMs", delayMs);
       const request = { ...messageOf(client, ids), delaySeconds, exact: true, lastError, intent };
       const { metaEtag } = await queues().nack(request, client.carrierCall(o));

@@ -7,6 +7,7 @@ import { callOptions, isStreamLost, secondsOf } from "../call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../call-types.ts";
 import { ClientBase } from "../client-base.ts";
 import { checkOptions, invalidOption, isJsonPayload, isObject } from "../guard/argument-checks.ts";
+import { copyOfBody, copyOfJson } from "../guard/copies.ts";
 import { newMessage } from "../guard/signatures.ts";
 import * as results from "../results.ts";
 import { CallLimit } from "../retry/call-limit.ts";
@@ -17,7 +18,7 @@ import {
   retryStream,
   StreamEnded,
 } from "../retry/retry.ts";
-import { isSmall, type OutgoingMessage } from "./enqueue-batches.ts";
+import type { OutgoingMessage } from "./enqueue-batches.ts";
 import { type Message, receivedMessage } from "./message.ts";
 import { consumerFields, maxDeliveriesDefault } from "./message-fields.ts";
 import { queueAdmin } from "./queue-admin.ts";
@@ -88,12 +89,10 @@ export class QueueCalls extends ClientBase implements QueueClient {
   ): OutgoingMessage {
     const { namespace = this.namespace, dedupeKey } = options;
     const isJson = isJsonPayload(given);
-    const contentType = options.contentType ?? (isJson ? "application/json" : undefined);
+    const contentType = contentTypeOf(isJson, options);
     const request = enqueueRequest(queue, options, { namespace, contentType });
     // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
-    const body = isJson ? jsonBody(given) : streamedBody((given ?? "") as BodyInput);
-    // The caller may reuse a small buffer before the message is sent.
-    const payload = body === given && isSmall(body) ? Buffer.from(body) : body;
+    const payload = isJson ? jsonBody(given) : streamedBody((given ?? "") as BodyInput);
     return { request, payload, isKeyed: dedupeKey !== false, call };
   }
 
@@ -163,6 +162,21 @@ export class QueueCalls extends ClientBase implements QueueClient {
   }
 }
 
+function contentTypeOf(isJson: boolean, { contentType }: EnqueueOptions): string | undefined {
+  return contentType ?? (isJson ? "application/json" : undefined);
+}
+
+/** The payload and options as they are now, for an `enqueue` that is called later. */
+export function copyOfMessage<Options extends EnqueueOptions>(
+  payload: Payload,
+  options: Options,
+): [Payload, Options] {
+  const isJson = isJsonPayload(payload);
+  const contentType = contentTypeOf(isJson, options);
+  const own = { ...options, contentType, attributes: copyOfJson(options.attributes) };
+  return [isJson ? jsonBody(payload) : copyOfBody(payload), own];
+}
+
 /** @throws LockdConfigError */
 function checkMessage(message: NewMessage, name: string): void {
   if (!isObject(message) || message.payload === undefined) {
@@ -194,7 +208,7 @@ function enqueueRequest(
     namespace,
     queue,
     maxAttempts: o.maxAttempts,
-    attributes: isObject(attributes) && isJsonPayload(attributes) ? { ...attributes } : attributes,
+    attributes: copyOfJson(attributes),
     priority: o.priority,
     group: o.group,
     txnId: o.txnId,

@@ -233,7 +233,7 @@ export interface DeadLetter
 export interface QueuedMessage extends Omit<DeadLetter, "diedAt"> {
   readonly state: protocol.MessageState;
   readonly priority: number;
-  /** The end of its delay, or of its delivery. */
+  /** The end of its delay or delivery; the end of 9999 if a prepared transaction holds it. */
   readonly notVisibleUntil: Date;
   readonly group?: string;
   /** The consumer that holds it. */

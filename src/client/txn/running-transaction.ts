@@ -14,9 +14,12 @@ import type { Call, CallOptions } from "../call-types.ts";
 import { type ClientBase, type ClientShared, internalsOf } from "../client-base.ts";
 import type { StoreTransaction } from "../database/participants.ts";
 import { isRetryable } from "../error-tests.ts";
+import { copyOfTree } from "../guard/copies.ts";
+import { guard } from "../guard/guard.ts";
+import { transactionSignatures } from "../guard/signatures.ts";
 import { type HeldLease, isOwnConflict } from "../held-lease.ts";
 import { asUnknown } from "../outcome.ts";
-import type { QueueCalls } from "../queue/queue-calls.ts";
+import { copyOfMessage, type QueueCalls } from "../queue/queue-calls.ts";
 import type { Transaction } from "../types.ts";
 import { decideTransaction } from "./decision.ts";
 import { OneCluster } from "./one-cluster.ts";
@@ -253,21 +256,29 @@ export class RunningTransaction implements Transaction {
       found.catch(() => this.#byName.delete(name));
       return found;
     };
-    return {
-      acquire: async (key, o) => await (await part(o)).acquire(key, o),
-      acquireAll: async (keys, o) => await (await part(o)).acquireAll(keys, o),
+    const calls: TransactionCalls = {
+      acquire: async (given, o) => {
+        const key = copyOfTree(given);
+        return await (await part(o)).acquire(key, o);
+      },
+      acquireAll: async (given, o) => {
+        const keys = copyOfTree(given);
+        return await (await part(o)).acquireAll(keys, o);
+      },
       dequeue: async (queue, o) => await (await part(o)).dequeue(queue, o),
       dequeueWithState: async (queue, o) => await (await part(o)).dequeueWithState(queue, o),
       enqueue: async (queue, payload, o) => {
+        const message = copyOfMessage(payload, callOptions(o));
         const found = part(o);
         this.#enqueueLookups.add(found);
         try {
-          return await (await found).enqueue(queue, payload, o);
+          return await (await found).enqueue(queue, ...message);
         } finally {
           this.#enqueueLookups.delete(found);
         }
       },
     };
+    return guard(calls, transactionSignatures);
   }
 
   #partOf(client: QueueCalls): TransactionPart {

@@ -16,7 +16,7 @@ import { type Hold, heldSince, LeaseKeeper } from "../lease-keeper.ts";
 import { loopExtender } from "../queue/extending-thread.ts";
 import { Message } from "../queue/message.ts";
 import { withCurrentEtag } from "../queue/message-fields.ts";
-import type { QueueCalls } from "../queue/queue-calls.ts";
+import { copyOfMessage, type QueueCalls } from "../queue/queue-calls.ts";
 import type {
   DequeueOptions,
   Payload,
@@ -114,10 +114,11 @@ export class TransactionMessages {
     const provided = callOptions(o);
     const signal = anySignal(provided.signal, this.#context.signal);
     const options = { ...provided, txnId, txnLocal: admit === undefined, signal };
+    const message = admit ? copyOfMessage(payload, options) : ([payload, options] as const);
     const send = (): Promise<EnqueuedInTransaction> => {
       // Count it first: an enqueue of unknown outcome needs a decision too.
       this.#sent += 1;
-      return this.#client.enqueue(queue, payload, options);
+      return this.#client.enqueue(queue, message[0], message[1]);
     };
     const sending = admit ? this.#admit("enqueue", options).then(send) : send();
     this.#enqueues.add(sending);

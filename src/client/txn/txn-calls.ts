@@ -2,6 +2,7 @@ import { LockdConfigError } from "../../api/errors.ts";
 import type { ApplyRequest } from "../../api/transactions.ts";
 import type { Call } from "../call-types.ts";
 import type { ClientBase } from "../client-base.ts";
+import { copyOfTree } from "../guard/copies.ts";
 import { txnInfo, txnStory, withoutEmpty } from "../results.ts";
 import { decideById } from "./by-id.ts";
 import type { TcApi, TxnApi, TxnApplied, TxnDecision } from "./txn-types.ts";
@@ -43,7 +44,8 @@ function checkedId(txnId: string): string {
 }
 
 function requestOf({ txnId, expiresAt, ...same }: TxnApplied): ApplyRequest {
-  const { participants, tcTerm, targetBackendHash } = same;
+  const { tcTerm, targetBackendHash } = same;
+  const participants = copyOfTree(same.participants);
   const expiresAtUnix = expiresAt && Math.ceil(expiresAt.getTime() / 1_000);
   return { txnId: checkedId(txnId), participants, expiresAtUnix, tcTerm, targetBackendHash };
 }
