@@ -28,6 +28,10 @@ export class ReadOnceBody implements OnceBody {
   }
 
   async bytes(): Promise<Uint8Array> {
+    return this.#body instanceof Uint8Array ? ownCopy(await this.#whole()) : await this.#whole();
+  }
+
+  async #whole(): Promise<Uint8Array> {
     if (this.#body instanceof Uint8Array) {
       this.#markTaken();
       return this.#body;
@@ -38,11 +42,11 @@ export class ReadOnceBody implements OnceBody {
   }
 
   async text(): Promise<string> {
-    return utf8Text(await this.bytes());
+    return utf8Text(await this.#whole());
   }
 
   async json<T = unknown>(): Promise<T> {
-    return JSON.parse(lenientText(await this.bytes(), "the body")) as T;
+    return JSON.parse(lenientText(await this.#whole(), "the body")) as T;
   }
 
   async pipeTo(dst: WritableStream<Uint8Array> | NodeJS.WritableStream): Promise<number> {
@@ -78,8 +82,13 @@ export class ReadOnceBody implements OnceBody {
 
   #take(): AsyncIterable<Uint8Array> {
     this.#markTaken();
-    return chunksOf(this.#body);
+    return chunksOf(this.#body instanceof Uint8Array ? ownCopy(this.#body) : this.#body);
   }
+}
+
+/** A program may change what it gets, and without a server these bytes may be the store's own. */
+function ownCopy(bytes: Uint8Array): Uint8Array {
+  return Uint8Array.prototype.slice.call(bytes);
 }
 
 /** A state as callers see it. */

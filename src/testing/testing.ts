@@ -33,7 +33,8 @@ class TestTime extends ManualClock {
 
   /** The engine yields with a delay of 0 in long calls, which must end without an `advance`. */
   override schedule(delayMs: number, run: () => void) {
-    const timer = super.schedule(delayMs, run);
+    // Like a real clock, this one shows whole milliseconds only: ids and records hold its time.
+    const timer = super.schedule(Math.ceil(delayMs), run);
     if (delayMs <= 0) nextTurn(() => void this.advance(0));
     return timer;
   }

@@ -95,3 +95,40 @@ test("a wrong time is refused, and the clock stays", async () => {
     await expect(openTestLockd({ now })).rejects.toThrow(LockdConfigError);
   }
 });
+
+test("under a rate the clock keeps whole milliseconds, and forwarded messages arrive", async () => {
+  const { lockd, clock } = await opened();
+  await lockd.queues.setRate("in", "7/s");
+  const arrivals: number[] = [];
+  const forward = async () => void (await lockd.enqueue("out", "job", { delayMs: 1_000 }));
+  startConsumers(lockd, [
+    { queue: "in", handler: forward },
+    { queue: "out", handler: () => void arrivals.push(clock.now().getTime() - startMs) },
+  ]);
+  await lockd.enqueueMany("in", Array(4).fill({ payload: "job" }));
+  await clock.advance(10_000);
+  expect(arrivals).toEqual([1_000, 1_126, 1_272, 1_418]);
+});
+
+test.each([10, 100_000])("a program may change the %i bytes that it has read", async (size) => {
+  const { lockd } = await opened();
+  const text = JSON.stringify({ a: "x".repeat(size) });
+  const lease = await lockd.acquire("key");
+  await lease.attachments.attach({ name: "file", body: text });
+  await lease.updateAndRelease(text);
+  await lockd.enqueue("q", text, { attributes: { user: { id: 1 } } });
+  const payload = async () => {
+    const message = await lockd.dequeue("q", { owner: "w", waitMs: 0 });
+    if (message === null) throw new Error("no message");
+    expect(message.attributes).toEqual({ user: { id: 1 } });
+    Object.assign(message.attributes.user as object, { id: 2 });
+    await message.defer();
+    return message.payload;
+  };
+  const file = () => lockd.publicAttachments("key").retrieve({ name: "file" });
+  for (const open of [payload, file, () => lockd.get("key")]) {
+    (await (await open()).bytes()).fill(0);
+    for await (const chunk of (await open()).stream()) chunk.fill(0);
+    expect(await (await open()).text()).toBe(text);
+  }
+});

@@ -257,7 +257,8 @@ export class MessageIds {
     if (other !== undefined && other.slice(0, 18) > this.#stamp) {
       this.#set(timeOfMessageId(other), Number.parseInt(other.slice(15, 18), 16));
     }
-    const wallMs = clock.wallMs();
+    // A program's own clock may have fractions, and a message with a malformed id is never found.
+    const wallMs = Math.floor(clock.wallMs());
     if (wallMs > this.#ms) this.#set(wallMs, Math.floor(random.fraction() * counterStartMax));
     else if (this.#counter < counterMax) this.#counter += 1;
     // A counter that is used up borrows the next millisecond.

@@ -42,7 +42,8 @@ export class MemoryStore extends RecordStore implements Store {
   async getStream(name: string): Promise<ObjectStream | undefined> {
     this.refuseWhenClosed();
     const chunks = this.#backend.streams.get(name);
-    return chunks && streamOf(chunks);
+    // The chunks of a stream belong to its reader.
+    return chunks && streamOf(chunks.map((chunk) => Buffer.from(chunk)));
   }
 
   async apply(batch: WriteBatch): Promise<ApplyResult> {

@@ -14,3 +14,9 @@ test("ids increase when the counter is used up, and after an id from a faster cl
   expect(made.every(isMessageId)).toBe(true);
   expect(new MessageIds({ clock, random: systemRandom() }).next(ahead) > ahead).toBe(true);
 });
+
+test("a clock with fractions of a millisecond gives well-formed ids", async () => {
+  const { clock } = testEngine();
+  await clock.advance(0.2);
+  expect(isMessageId(new MessageIds({ clock, random: systemRandom() }).next())).toBe(true);
+});
