@@ -19,6 +19,12 @@ const entriesMax = 16;
 
 type RequestFields = Readonly<Record<string, unknown>>;
 
+/**
+ * The last second of the year 9999, which stands for a time that never comes. Later ones are no
+ * dates in RFC 3339, nor in many languages.
+ */
+export const neverUnix = 253_402_300_799;
+
 /** Rounded, as 1.001 * 1000 is not 1001. */
 export function msOfSeconds(seconds: number): number {
   return Math.round(seconds * 1000);

@@ -5,6 +5,7 @@
  */
 
 import type { Decimal, LockdCall } from "./call.ts";
+import { neverUnix } from "./exact-seconds.ts";
 import type { IslandsStatus } from "./islands.ts";
 import type { StatusResult } from "./keys.ts";
 import type { DeadLetter, QueueAddress, QueueSummary } from "./queues.ts";
@@ -283,10 +284,15 @@ export interface QueuedMessage extends Omit<DeadLetter, "diedAtUnix"> {
   readonly priority?: number | undefined;
   /** The consumer that holds the message. */
   readonly owner: string | undefined;
-  /** The end of its delay, or of its delivery. */
+  /** The end of its delay or delivery; the end of 9999 if a prepared transaction holds it. */
   readonly notVisibleUntilUnix: number;
   /** With `messageId`: the first 256 KiB of the payload. */
   readonly payloadBase64?: string | undefined;
+}
+
+/** True for a message of a prepared transaction, whose delivery has no end. */
+export function isHeldUntilDecided({ state, notVisibleUntilUnix }: QueuedMessage): boolean {
+  return state === "in_flight" && notVisibleUntilUnix >= neverUnix;
 }
 
 export interface MessagesAnswer {

@@ -2,6 +2,7 @@
  * Converts responses to the library's types, which have dates, milliseconds and no empty fields.
  */
 import type { AttachmentInfo as ProtocolAttachment } from "../api/attachments.ts";
+import { neverUnix } from "../api/exact-seconds.ts";
 import { plainJson } from "../api/json-text.ts";
 import type { DescribeResult } from "../api/lockd.ts";
 import type { QueuedMessage as ProtocolMessage } from "../api/observation.ts";
@@ -32,7 +33,7 @@ export function withoutEmpty<Fields extends object>(fields: Fields): NonEmpty<Fi
 function dateOf(unix: number): Date;
 function dateOf(unix: number | undefined): Date | undefined;
 function dateOf(unix: number | undefined): Date | undefined {
-  return unix === undefined ? undefined : new Date(unix * 1_000);
+  return unix === undefined ? undefined : new Date(Math.min(unix, neverUnix) * 1_000);
 }
 
 function msOf(seconds: number | undefined): number | undefined {

@@ -1,6 +1,7 @@
 /** Values as they appear in messages: counts, times, shell words, and URLs without secrets. */
 import { controlCharacters } from "../api/control-characters.ts";
 import { LockdApiError, LockdError } from "../api/errors.ts";
+import { neverUnix } from "../api/exact-seconds.ts";
 import { isPostgresUrl, shownPostgresUrl } from "./postgres/url.ts";
 
 /** Replaces each control character by `?`, for a cell or a field whose width matters. */
@@ -14,6 +15,7 @@ export function plural(count: number, one: string, many = `${one}s`): string {
 }
 
 export function isoTime(unix: number): string {
+  if (unix >= neverUnix) return "never";
   return new Date(unix * 1000).toISOString().replace(".000Z", "Z");
 }
 

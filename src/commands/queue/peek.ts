@@ -1,5 +1,5 @@
 import { pagesOf } from "../../api/call.ts";
-import type { QueuedMessage } from "../../api/observation.ts";
+import { isHeldUntilDecided, type QueuedMessage } from "../../api/observation.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queuedMessage } from "../../api/operations/observation.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
@@ -14,7 +14,8 @@ export default class QueuePeek extends BaseCommand {
   static override summary = "List the messages of a queue, oldest first, without taking them";
   static override description =
     "UNTIL is the end of a message's delay or of its delivery, and OWNER the consumer that holds " +
-    "it. A ready message may still wait for an earlier one of its group.";
+    "it. UNTIL is 'decided' while a prepared transaction holds the message. A ready message may " +
+    "still wait for an earlier one of its group.";
   static override hiddenAliases = ["q:peek"];
   static override examples = [
     "lockd queue peek jobs",
@@ -49,13 +50,18 @@ export default class QueuePeek extends BaseCommand {
   }
 }
 
+function untilText(message: QueuedMessage): string {
+  if (message.state === "ready") return "-";
+  return isHeldUntilDecided(message) ? "decided" : isoTime(message.notVisibleUntilUnix);
+}
+
 function tableText(messages: readonly QueuedMessage[]): string {
   const head = ["MESSAGE", "STATE", "SENT", "UNTIL", "ATTEMPTS", "BYTES", "GROUP", "OWNER"];
   const rows = messages.map((one) => [
     one.messageId,
     one.state,
     isoTime(one.enqueuedAtUnix),
-    one.state === "ready" ? "-" : isoTime(one.notVisibleUntilUnix),
+    untilText(one),
     String(one.attempts),
     String(one.payloadBytes),
     one.group ?? "-",

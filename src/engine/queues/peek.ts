@@ -1,5 +1,6 @@
 /** Shows the messages of a queue without delivering them. */
 import { beginningOfBody } from "../../api/bodies.ts";
+import { neverUnix } from "../../api/exact-seconds.ts";
 import * as observation from "../../api/observation.ts";
 import type { MessageState } from "../../api/queues.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
@@ -60,7 +61,7 @@ function describeQueued(
     group: message.group,
     priority: message.priority || undefined,
     owner: state === "in_flight" ? message.lease?.owner : undefined,
-    notVisibleUntilUnix: toSeconds(message.notVisibleUntilMs),
+    notVisibleUntilUnix: Math.min(toSeconds(message.notVisibleUntilMs), neverUnix),
   };
 }
 

@@ -1,4 +1,5 @@
 /** Numbers and times, short enough for a column. */
+import { neverUnix } from "../../api/exact-seconds.ts";
 import type { QueueCounted, QueueSummary } from "../../api/queues.ts";
 import { spanText } from "../../platform/text.ts";
 
@@ -52,6 +53,7 @@ export function clockText(unixMs: number): string {
 
 /** The time of day, after its date unless that is today's. */
 export function momentText(unixMs: number, nowMs: number): string {
+  if (unixMs >= neverUnix * 1000) return "never";
   const dayOf = (ms: number): string =>
     new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toJSON()?.slice(0, -14) ?? "never";
   const day = dayOf(unixMs);

@@ -1,4 +1,5 @@
 /** Lays out the fields, headings, texts and links of a page in a given width. */
+import { neverUnix } from "../../api/exact-seconds.ts";
 import { cellWidth, wrapText } from "../../cli/output/cells.ts";
 import type { Content, Subject } from "../source/dashboard-source.ts";
 import { emptyLine, type Line, line, span, type Tone } from "./line.ts";
@@ -36,7 +37,7 @@ export class SheetWriter {
     if (!unix) return "-";
     const moment = this.moment(unix * 1000);
     const aheadMs = unix * 1000 - this.#nowMs;
-    if (this.isScreenReader) return moment;
+    if (this.isScreenReader || unix >= neverUnix) return moment;
     return `${moment} (${aheadMs >= 1000 ? `in ${ageText(aheadMs)}` : `${ageText(-aheadMs)} ago`})`;
   }
 

@@ -1,10 +1,12 @@
 /** The content of the detail and help pages. Long lines are wrapped, never truncated. */
+
 import { awaitedDecider, deciderName } from "../../api/deciders.ts";
 import { shortHash } from "../../api/island-health.ts";
 import { plainJson, printJson } from "../../api/json-text.ts";
 import { causeText, reasonText } from "../../api/last-error.ts";
 import type { StatusResult } from "../../api/lockd.ts";
 import type { QueuedMessage } from "../../api/observation.ts";
+import { isHeldUntilDecided } from "../../api/observation.ts";
 import type { DeadLetter } from "../../api/queues.ts";
 import { deliveryText } from "../../cli/queue/queue-output.ts";
 import { storedKeysPerPage } from "../limits.ts";
@@ -244,10 +246,11 @@ function messagePage(out: SheetWriter, { message, payload }: DetailOf<"message">
   const isDead = "diedAtUnix" in message;
   const failures = `${failureAttempts} of ${maxAttempts} failures`;
   const until = isDead || message.state === "ready" ? undefined : message.notVisibleUntilUnix;
+  const isPrepared = !isDead && isHeldUntilDecided(message);
   out.fields([
     lastError !== undefined && [isDead ? "cause" : "last error", causeText(lastError), "bad"],
     isDead ? ["died", out.time(message.diedAtUnix)] : ["state", stateText(message), "strong"],
-    until !== undefined && ["until", out.time(until)],
+    until !== undefined && ["until", isPrepared ? "its transaction is decided" : out.time(until)],
     ["enqueued", out.time(message.enqueuedAtUnix)],
     ["tried", `${counted(attempts, "delivery", "deliveries")}, ${failures}`],
     ["id", message.messageId],
