@@ -1,5 +1,6 @@
 /** The tables of servers, leases, queues, transactions and events. */
 import { awaitedDecider } from "../../api/deciders.ts";
+import { neverUnix } from "../../api/exact-seconds.ts";
 import type { OverviewLease, QrfState } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { appliedText, type TxnSummary } from "../../api/transactions.ts";
@@ -230,7 +231,7 @@ function transactionTable(
   const nowSeconds = serverNowMs(state) / 1000;
   const isNarrow = state.size.columns < 52;
   const expiresIn = (txn: TxnSummary) => {
-    if (awaitedDecider(txn) !== undefined) return "never";
+    if (awaitedDecider(txn) !== undefined || txn.expiresAtUnix >= neverUnix) return "never";
     const left = (txn.expiresAtUnix - nowSeconds) * 1000;
     return left <= 0 ? span("over", "caution") : ageText(left);
   };
