@@ -32,7 +32,7 @@ let store: Store;
 let records: Records;
 
 /** Writes the records a few minutes ago, so that the short leases are over without a wait. */
-async function serveEveryRecord(directory: string): Promise<void> {
+async function serveEveryRecord(directory: string, { stops = false } = {}): Promise<void> {
   const clock = new SystemClock();
   const past = vi.spyOn(clock, "wallMs");
   past.mockImplementation(() => (Date.now() - (short + 10) * 1_000) as Instant);
@@ -42,6 +42,7 @@ async function serveEveryRecord(directory: string): Promise<void> {
   };
   server = await startRealServer({ directory, around, clock });
   records = await fillWithEveryRecord(server.lockd);
+  if (stops) await server.stop();
   past.mockRestore();
 }
 
@@ -207,11 +208,15 @@ describe("through a server", () => {
 describe("without a server", () => {
   const directory = path.join(home, "unserved");
 
-  // A new store, because reading has removed some of what had expired.
+  // A new store, because a server soon removes or rolls back what has expired.
   beforeAll(async () => {
     await server.stop();
-    await serveEveryRecord(directory);
-    await server.stop();
+    await serveEveryRecord(directory, { stops: true });
+  });
+
+  test("one transaction is prepared, and one is overdue", async () => {
+    const { stdout } = await run("txn:list", ["--in-doubt", "--store", `disk://${directory}`]);
+    expect(stdout).toMatch(/^\w+ +prepared .*\n\w+ +pending .*IN DOUBT.*\n$/);
   });
 
   test.each(entries.filter(([, { only }]) => only !== "server"))("%s", async (id, reader) => {

@@ -47,6 +47,14 @@ const alarms = [1, 2];
 
 /** A dry run reads too. */
 export const readers: Readonly<Record<string, Reader>> = {
+  // First, because other reads may roll the overdue transaction back.
+  "txn:list": { runs: () => [[], ["--in-doubt"]] },
+  "txn:explain": eachTransaction(),
+  top: once("--once", "--limit", "200"),
+  tui: once("--once"),
+  "check:txn": { ...once(), codes: alarms },
+  "txn:commit": { ...eachTransaction("--dry-run"), codes: [conflict] },
+  "txn:rollback": { ...eachTransaction("--dry-run"), codes: [conflict] },
   "queue:peek": eachQueue(),
   "queue:show": eachMessage("messages"),
   "queue:ls": { runs: () => [[], ["-n", "default"]] },
@@ -79,25 +87,17 @@ export const readers: Readonly<Record<string, Reader>> = {
     hasLines: true,
   },
   "namespace:get": eachNamespace([]),
-  "txn:list": { runs: () => [[], ["--in-doubt"]] },
-  "txn:explain": eachTransaction(),
   watch: {
     ...eachNamespace(["--prefix", "a", "--from-version", "0", "--count", "1", "--for", "20s"]),
     hasLines: true,
   },
-  top: once("--once", "--limit", "200"),
-  tui: once("--once"),
   "check:key": { ...eachKey(), codes: alarms },
   "check:queue": { ...eachQueue(), codes: alarms },
-  "check:txn": { ...once(), codes: alarms },
   "check:server": once(),
   "tc:list": { ...once(), only: "server" },
   backup: { runs: () => [["every.backup", "--force"]] },
   doctor: once(),
   "verify:store": { ...once(), only: "store" },
-  // Last, because they end a transaction that is past its deadline.
-  "txn:commit": { ...eachTransaction("--dry-run"), codes: [conflict] },
-  "txn:rollback": { ...eachTransaction("--dry-run"), codes: [conflict] },
 };
 
 const changing = `
