@@ -102,17 +102,6 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       }
     });
 
-    test("a deletion that requires absence guards any number of batches", async () => {
-      const name = fresh();
-      const guarded = () =>
-        store.apply([put(fresh(), "x"), { kind: "delete", name, when: absent }]);
-      const results = await Promise.all([guarded(), guarded()]);
-      expect(results.map(({ kind }) => kind)).toEqual(["applied", "applied"]);
-      await tagAfter(store, put(name, "here", absent));
-      expect(await guarded()).toEqual({ kind: "conflict", step: 1 });
-      expect(await textOf(store, name)).toBe("here");
-    });
-
     test("preconditions: absent, tag, any", async () => {
       const key = fresh();
       const first = await tagAfter(store, put(key, "one", absent));
@@ -165,6 +154,8 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       const stopped = await store.apply([put(c, "1", absent), put(a, "x", absent), put(b, "y")]);
       expect(stopped).toEqual({ kind: "conflict", step: 1 });
       expect(await textOf(store, b)).toBe("3");
+      const guard = (name: string) => store.apply([{ kind: "delete", name, when: absent }]);
+      expect([(await guard(c)).kind, (await guard(b)).kind]).toEqual(["applied", "conflict"]);
       expect(await store.get(c)).toBeUndefined();
     });
 

@@ -24,5 +24,6 @@ test("a retry succeeds against a record of 0.3.0, which has no hash", async () =
 });
 
 test("the hash stays the same, or a retry across an upgrade would be refused", async () => {
-  expect((await storedBatch()).record.digest).toMatchInlineSnapshot(`"Kx3cgZ2XVCK+LkjvCPTRUH7wVh6JrzvRSWAXXO2Ehhg="`);
+  const { record } = await storedBatch();
+  expect(record.digest).toBe("Kx3cgZ2XVCK+LkjvCPTRUH7wVh6JrzvRSWAXXO2Ehhg=");
 });
