@@ -2,7 +2,6 @@
 import { expect, onTestFinished, test } from "vitest";
 import { clientOver } from "../../src/client/client.ts";
 import { internalsOf } from "../../src/client/client-base.ts";
-import type { ClusterIslands } from "../../src/client/cluster-islands.ts";
 import type { LeaseSession, LockdClient, Transaction } from "../../src/client/types.ts";
 import { openTestLockd } from "../../src/testing/testing.ts";
 import { founded } from "./txn/islands-fixture.ts";
@@ -69,7 +68,7 @@ test("enqueues in a transaction", async () => {
 test.each(["client", "name"])("enqueues on another island, by its %s", async (how) => {
   const { rig, here, there, other } = await founded();
   const islands = { reach: async () => there.client, close: async () => [] };
-  internalsOf(here.client, "test").shared.islands = islands as unknown as ClusterIslands;
+  internalsOf(here.client, "test").shared.islands = islands as never;
   const work = (tx: Transaction) => {
     const far = tx.on(how === "name" ? "far" : there.client);
     return sendReusing((payload, options) => far.enqueue("q", payload, options));
