@@ -20,6 +20,7 @@ import {
   ownWords,
 } from "./output/eval-output.ts";
 import { failureReport } from "./output/failure-report.ts";
+import { NewStoreNote } from "./output/new-store-note.ts";
 import { note, noteLines } from "./output/output.ts";
 
 type ParserInput = Interfaces.Input<
@@ -130,6 +131,7 @@ export abstract class BaseCommand {
   /** Connection settings from the command line and the environment; set by `parse`. */
   protected input: ConnectInput = { flags: {}, typed: new Set(), env: process.env };
   #connection: Connection | undefined;
+  #newStoreNote: NewStoreNote | undefined;
 
   constructor(argv: readonly string[], context: CommandContext) {
     this.argv = [...argv];
@@ -165,6 +167,7 @@ export abstract class BaseCommand {
       } finally {
         await this.#connection?.lockd.close();
       }
+      this.#newStoreNote?.write();
     } catch (error) {
       await this.reportFailure(error);
       if (isForShell) failEvaluation(Number(process.exitCode));
@@ -177,7 +180,9 @@ export abstract class BaseCommand {
     // What follows `--` belongs to another program.
     const asJson = this.argv.find((word) => word === "--json" || word === "--") === "--json";
     process.exitCode = exitCode ?? report.exitCode;
-    if (asJson) note(printJson({ ...report.json, exit_code: process.exitCode }));
+    if (!asJson) this.#newStoreNote?.write();
+    const json = { ...report.json, exit_code: process.exitCode, note: this.#newStoreNote?.take() };
+    if (asJson) note(printJson(json));
     else noteLines(report.text);
     const lacksSetting = /^invalid_store|^no_client_bundle|^usage --store is required/;
     if (!asJson && lacksSetting.test(`${report.json.error} ${report.json.detail}`)) {
@@ -229,11 +234,14 @@ export abstract class BaseCommand {
     if (!own.includes("--json")) warnOfEmpty(own, defined);
     const { id } = this.context;
     const retryMode = retryModeOf(id, typed);
+    const isLongRunning = longRunningCommands.has(id);
+    this.#newStoreNote = new NewStoreNote(id, own.includes("--json") && !isLongRunning);
     this.input = {
       flags,
       typed,
       env: process.env,
-      isLongRunning: longRunningCommands.has(id),
+      isLongRunning,
+      onNewStore: this.#newStoreNote.onNewStore,
       retryMode,
     };
     return { ...parsed, flags } as unknown as Interfaces.ParserOutput<F, B, A> & { argv: string[] };

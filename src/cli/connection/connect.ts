@@ -133,6 +133,7 @@ async function openInline(
   const lockd = new LocalLockd({
     ...shared?.options,
     onNotice: noteOnce,
+    onNewStore: input.onNewStore,
     store: mode.storeUrl,
     encryption,
     maxTtlSeconds: maxTtlSecondsOf(input.env, config),

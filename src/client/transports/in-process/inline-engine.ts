@@ -25,6 +25,8 @@ export interface InlineOptions {
   readonly log?: Pick<LogOptions, "settings" | "ports" | "stopsAtOwner" | "isCrowded"> | undefined;
   /** Called with what the user should know, as a sentence. */
   readonly onNotice?: ((text: string, isWarning?: boolean) => void) | undefined;
+  /** Called with the store's name if it did not exist until now. */
+  readonly onNewStore?: ((label: string) => void) | undefined;
   /** Called when this process's share of the sweep has failed, which fails no call. */
   readonly onSweepFailure?: ((error: unknown) => void) | undefined;
 }
@@ -114,6 +116,7 @@ async function createEngine(
   const { encryption } = options;
   const random = code.random.systemRandom(manualClockOf(options) && (() => clock.wallMs()));
   const isNew = (await opened.get(code.stores.backendIdName).catch(() => null)) === undefined;
+  if (isNew) options.onNewStore?.(code.urls.storeLabel(store));
   const firstSteps = isNew ? [code.sweeps.firstSweepStep(clock.wallMs())] : [];
   const island = await code.stores.backendHash({
     store: opened,
