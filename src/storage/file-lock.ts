@@ -6,6 +6,7 @@ import path from "node:path";
 import { failure } from "../api/errors.ts";
 import { StoreFailure } from "../engine/ports/store.ts";
 import { unwritable, writing } from "../platform/replace-file.ts";
+import { heldByText } from "./disk/lock-holder.ts";
 import { OwnerLock } from "./disk/ownership.ts";
 import { retryWhileBusy } from "./disk/sqlite-failure.ts";
 import { makeDirectory } from "./make-directory.ts";
@@ -31,7 +32,8 @@ export async function withFileLock<T>(directory: string, change: () => Promise<T
     (error, elapsedMs) => error === held && elapsedMs < lockWaitMsMax,
   ).catch((error: Error) => {
     if (error !== held) throw unwritable(file, error.cause ?? error);
-    throw failure("file_busy", `another process has held ${file} for ${lockWaitMsMax / 1_000} s`);
+    const detail = `another process has held ${file} for ${lockWaitMsMax / 1_000} s`;
+    throw failure("file_busy", detail + heldByText(file));
   });
   try {
     return await change();

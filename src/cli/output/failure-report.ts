@@ -2,6 +2,7 @@
 
 import { errorEntry } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
+import { lockHolderAdvice } from "../../api/lock-holder-advice.ts";
 import { foldKey } from "../../api/names.ts";
 import { repairCommand } from "../../api/revocations.ts";
 import { exitCodeOf } from "../../api/usage-error.ts";
@@ -66,9 +67,20 @@ export function failureReport(error: unknown): FailureReport {
   };
 }
 
+const fileLockCodes: ReadonlySet<string> = new Set([
+  "store_unavailable",
+  "store_unusable",
+  "file_busy",
+  "fence_unusable",
+]);
+
 /** What the registry advises for the code, unless the cause shows that it cannot help. */
 function nextStep(error: LockdError, detail: string): string | undefined {
   const { code, cause, outcomeUnknown } = error;
+  // The process that a server names is on that server's machine.
+  const isLocalFile = error.endpoint === undefined && fileLockCodes.has(code);
+  const holderAdvice = isLocalFile ? lockHolderAdvice(detail) : undefined;
+  if (holderAdvice !== undefined) return holderAdvice;
   if (code === "node_passive" && error instanceof LockdApiError && error.leaderEndpoint) {
     const servers = shellWord([error.endpoint ?? "STANDBY", error.leaderEndpoint].join());
     return plainText(`name the owner too, with --server ${servers} or lockd context set --server`);

@@ -5,10 +5,13 @@ import { once } from "node:events";
 import { statSync } from "node:fs";
 import { mkdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import Database from "better-sqlite3";
+import { lockHolderAdvice } from "../../api/lock-holder-advice.ts";
 import { syncDirectory } from "../../platform/replace-file.ts";
 import { tagOf } from "../common/entry-frame.ts";
 import { programFile } from "../common/worker-thread.ts";
+import { DirectoryMutex } from "../disk/directory-mutex.ts";
 import {
   brokenLocksAdvice,
   failingLocksReason,
@@ -19,6 +22,7 @@ import {
 } from "../disk/file-systems.ts";
 import { refuseGaps } from "../disk/journal/recovery.ts";
 import { segmentsIn } from "../disk/journal/segment-format.ts";
+import { holderText, lockHolderOf } from "../disk/lock-holder.ts";
 import { OwnerLock } from "../disk/ownership.ts";
 import { checkVersion } from "../disk/rows-schema.ts";
 import { codeOf, retryWhileBusy, storeFailureOf, unless } from "../disk/sqlite-failure.ts";
@@ -62,15 +66,35 @@ export async function diskChecks(directory: string): Promise<StoreCheck[]> {
     ["ConcurrentMetaCAS", () => checkSwap(other, database, 300)],
     ["ConcurrentStateCAS", () => checkSwap(other, database, 100_000)],
     ["ClockSkew", () => clockSkew(probe)],
-    ["StoredData", async () => checkStoredData(directory)],
+    ["StoredData", () => retryWhileBusy(() => checkStoredData(directory))],
     ["Cleanup", () => removeProbe(probe)],
   ];
-  return await runChecks(checks, (name, failed, { fix }) =>
+  const results = await runChecks(checks, (name, failed, { fix }) =>
     // The check of locks can also fail for other reasons, such as a full disk.
     fix === brokenLocksAdvice
       ? needingLocks.has(name)
       : prerequisites.has(failed) && !independent.has(name),
   );
+  return [...results, ...(await heldWriteLock(path.join(directory, "lockd.db")))];
+}
+
+/** A write holds the lock for milliseconds, so even a busy process is seen without it this often. */
+const holderSamples = 100;
+const holderSampleMs = 20;
+
+/** A failed check if one process keeps all others from writing; otherwise none. */
+async function heldWriteLock(database: string): Promise<StoreCheck[]> {
+  const holder = lockHolderOf(database);
+  if (holder === undefined) return [];
+  for (let sample = 0; !holder.isStopped && sample < holderSamples; sample += 1) {
+    await sleep(holderSampleMs);
+    if (lockHolderOf(database)?.pid !== holder.pid) return [];
+  }
+  const text = `nobody else can write, as ${database} is held by ${holderText(holder)}`;
+  const fix = lockHolderAdvice(text) ?? "";
+  // A running process may be in a long transaction, as when a store is encrypted.
+  const result = holder.isStopped ? { ok: false, error: text } : { ok: true, warning: text };
+  return [{ name: "WriteLock", ...result, fix }];
 }
 
 export async function rootExists(directory: string): Promise<undefined> {
@@ -157,6 +181,8 @@ function checkDatabase(file: string): number {
     db = new Database(file, { readonly: !isFull, timeout: busyMs });
     // Exclusive locking needs no shared memory, for which a full disk may have no space.
     if (isFull) db.pragma("locking_mode = EXCLUSIVE");
+    const opened = db;
+    new DirectoryMutex(path.dirname(file)).run("open", () => opened.pragma("schema_version"));
     const found: unknown = db.pragma("quick_check(1)", { simple: true });
     if (found !== "ok") throw new Error(`damaged: ${String(found)}`);
     const made = db.prepare("SELECT 1 FROM sqlite_master WHERE name = 'meta'").get();
@@ -236,7 +262,7 @@ async function checkLocks(directory: string): Promise<undefined> {
   const endsAt = performance.now() + releaseMsMax;
   while (!OwnerLock.isFree(directory)) {
     if (performance.now() > endsAt) throw new Error("the lock of a killed process is not free");
-    await new Promise((resolve) => setTimeout(resolve, 20));
+    await sleep(20);
   }
 }
 

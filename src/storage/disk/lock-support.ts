@@ -3,12 +3,13 @@
  * lock, so two processes could own a store. NFS without its lock service grants none.
  */
 import { randomUUID } from "node:crypto";
-import { readdirSync, readFileSync, readlinkSync, realpathSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { PersistentStoreOptions } from "../persistent-store.ts";
 import { brokenLocksAdvice, failingLocksReason } from "./file-systems.ts";
+import { databaseLock, isListed } from "./own-locks.ts";
 import { OwnerLock } from "./ownership.ts";
 
 /**
@@ -50,21 +51,12 @@ export async function isLockIgnored(
   onNotice?: PersistentStoreOptions["onNotice"],
 ): Promise<boolean> {
   try {
-    if (kernelListsLock(path.join(directory, "owner.db"))) return false;
+    // That saves starting a second process.
+    if (isListed(databaseLock(path.join(directory, "owner.db")))) return false;
     return await (await import("../checks/disk-checks.ts")).anotherProcessGetsLock(directory);
   } catch (error) {
     // A program that has bundled lockd, or may not start processes, cannot find out.
     onNotice?.("storage.disk.locks_unchecked", { directory, reason: String(error) });
     return false;
   }
-}
-
-/** Linux shows the locks that it enforces, which saves starting a second process. */
-function kernelListsLock(file: string): boolean {
-  const real = realpathSync(file);
-  const isLocked = (fd: string): boolean =>
-    readlinkSync(`/proc/self/fd/${fd}`) === real &&
-    /^lock:.* WRITE /m.test(readFileSync(`/proc/self/fdinfo/${fd}`, "utf8"));
-  const fds = orUndefined(() => readdirSync("/proc/self/fd")) ?? [];
-  return fds.some((fd) => orUndefined(() => isLocked(fd)));
 }

@@ -9,6 +9,7 @@ import { entriesOf } from "../files/atomic-file.ts";
 import { writeNewFile } from "../inherited-access.ts";
 import type { PersistentStore, PersistentStoreOptions } from "../persistent-store.ts";
 import { ContentFiles } from "./content-files.ts";
+import { DirectoryMutex } from "./directory-mutex.ts";
 import {
   fileSystemOf,
   freeBytesMin,
@@ -29,6 +30,7 @@ import { SharedRows, SharedStore } from "./shared-store.ts";
 import { codeOf, failureOfFile, onFile, retryWhileBusy, storeFailureOf } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 import { makeStoreDirectory, whyDenied } from "./store-directory.ts";
+import { locksLost } from "./watched-database.ts";
 
 type OpenDiskOptions = PersistentStoreOptions & { readonly directory: string };
 
@@ -82,7 +84,7 @@ function openRows(options: Parameters<typeof SqliteRows.open>[0]): Promise<Sqlit
     () => {
       attempt += 1;
       if (attempt === lockCheckAttempt) refuseFailingLocks(path.dirname(options.path));
-      return SqliteRows.open(options);
+      return SqliteRows.open({ ...options, isShared: true });
     },
     ({ kind, cause }, elapsedMs) =>
       kind === "read_only" && codeOf(cause).startsWith("SQLITE_") && elapsedMs < deniedMsMax,
@@ -114,15 +116,16 @@ async function openShared(
   rows: SqliteRows,
 ): Promise<PersistentStore> {
   // A live owner is no reason to refuse: reads work, and a write fails with the owner's name.
-  if (readClaim(rows) !== undefined || segmentsIn(directory).length > 0) {
-    await recoverFromDeadOwner(directory, rows).catch(ignoreDiskFull);
+  const claim = await retryWhileBusy(() => rows.inReadTransaction(() => readClaim(rows)));
+  if (claim !== undefined || segmentsIn(directory).length > 0) {
+    await recoverFromDeadOwner(directory, () => rows).catch(ignoreDiskFull);
   }
   return sharedStore(directory, new SharedRows(rows.path, rows));
 }
 
 async function sharedStore(directory: string, rows: SharedRows): Promise<PersistentStore> {
   const content = new ContentFiles(directory);
-  const takeOver = async (): Promise<boolean> => recoverFromDeadOwner(directory, rows.open());
+  const takeOver = (): Promise<boolean> => recoverFromDeadOwner(directory, () => rows.open());
   const encryptionMetadata = await retryWhileBusy(() =>
     rows.read((some) => some.encryptionMetadata()),
   );
@@ -135,21 +138,28 @@ function ignoreDiskFull(error: unknown): void {
 }
 
 /** Replays a dead owner's journal and clears its claim; false when the owner lives. */
-async function recoverFromDeadOwner(directory: string, rows: SqliteRows): Promise<boolean> {
-  const lock = OwnerLock.tryTake(directory);
-  if (lock === undefined) return false;
-  try {
-    await recover(directory, rows);
-    await retryWhileBusy(() => clearClaim(rows));
-    return true;
-  } finally {
-    lock.release();
-  }
-}
-
-async function recover(directory: string, rows: SqliteRows): Promise<void> {
-  const { recoverJournal } = await import("./journal/recovery.ts");
-  await retryWhileBusy(() => recoverJournal({ directory, rows }));
+async function recoverFromDeadOwner(directory: string, open: () => SqliteRows): Promise<boolean> {
+  return await retryWhileBusy(async () => {
+    const rows = open();
+    const lock = OwnerLock.tryTake(directory);
+    if (lock === undefined) return false;
+    // If this program has dropped the lock, the journal and the claim may be a new owner's. That
+    // owner needs the mutex for its claim, and so cannot come between the check and the step.
+    const mutex = onFile(directory, () => new DirectoryMutex(directory));
+    const whileLocked = <T>(step: () => T): T =>
+      mutex.run("write", () => {
+        if (lock.isLost()) throw locksLost(directory);
+        return step();
+      });
+    try {
+      const { recoverJournal } = await import("./journal/recovery.ts");
+      await whileLocked(() => recoverJournal({ directory, rows }));
+      whileLocked(() => clearClaim(rows));
+      return true;
+    } finally {
+      lock.release();
+    }
+  });
 }
 
 async function recoverAndClaim(
@@ -157,9 +167,13 @@ async function recoverAndClaim(
   rows: SqliteRows,
   { cas, node }: Pick<PersistentStoreOptions, "cas" | "node"> = {},
 ): Promise<void> {
-  await recover(directory, rows);
+  const { recoverJournal } = await import("./journal/recovery.ts");
+  await retryWhileBusy(() => recoverJournal({ directory, rows }));
   const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000), cas, node };
-  await retryWhileBusy(() => writeClaim(rows, claim));
+  await retryWhileBusy(() => {
+    writeClaim(rows, claim);
+    rows.stopSharing();
+  });
 }
 
 /**

@@ -10,6 +10,7 @@ import type Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
+import { checkOf, databaseLock, type LockCheck } from "./own-locks.ts";
 import { openPrivateLock } from "./private-database.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
@@ -29,6 +30,7 @@ export interface OwnerClaim {
 /** The lock that says a process is alive; held until `release` or the end of the process. */
 export class OwnerLock {
   readonly #db: Database.Database;
+  #check: LockCheck | null | undefined;
 
   private constructor(db: Database.Database) {
     this.#db = db;
@@ -56,7 +58,14 @@ export class OwnerLock {
     return lock !== undefined;
   }
 
+  /** True if a program has dropped the lock by reading its file, where the system tells. */
+  isLost(): boolean {
+    if (this.#check === undefined) this.#check = checkOf([databaseLock(this.#db.name)]) ?? null;
+    return this.#check?.isHeld() === false;
+  }
+
   release(): void {
+    this.#check?.close();
     this.#db.close();
   }
 }

@@ -14,6 +14,7 @@ import {
   StoreFailure,
   type WriteBatch,
 } from "../../engine/ports/store.ts";
+import type { JournalEntry } from "../common/entry-frame.ts";
 import { CachedRows } from "./cached-rows.ts";
 import { CommitWatcher } from "./commit-watcher.ts";
 import type { ContentFiles } from "./content-files.ts";
@@ -21,8 +22,9 @@ import { DiskStore, takeSnapshot } from "./disk-store.ts";
 import { JournalReader, overlayAfter } from "./journal/journal-reader.ts";
 import { OverlaidRows } from "./journal/overlay.ts";
 import { readClaim, refuseWhenOwned } from "./ownership.ts";
+import { CommitOutcomeUnknown } from "./rows-connection.ts";
 import { busyMsMax, retryWhileBusy } from "./sqlite-failure.ts";
-import { CommitOutcomeUnknown, SqliteRows } from "./sqlite-rows.ts";
+import { SqliteRows } from "./sqlite-rows.ts";
 
 /** How long to wait for a claim to clear: the lock's holder may be recovering for a dead owner. */
 const ownedMsMax = 500;
@@ -175,23 +177,34 @@ export class SharedStore extends DiskStore {
   /** If the store has an owner, its newest writes are read from its journal. */
   async #readGroup(group: readonly Queued<Read, unknown>[]): Promise<void> {
     const { rows } = this.#dependencies;
-    const isOwned = rows.read(readClaim) !== undefined && !(await this.#tryTakeOver());
-    const journal = isOwned ? this.#journal.read() : [];
-    rows.read((view) =>
-      view.inReadTransaction(() => {
-        const cached = this.#cacheOf(view);
-        cached.validate();
-        view.refuseRekeyed(this.#encryptionMetadata);
-        const records = new OverlaidRows(cached, overlayAfter(view.lastSeq(), journal), this.label);
-        for (const { request, resolve, reject } of group) {
-          try {
-            resolve(request(records));
-          } catch (error) {
-            reject(error);
-          }
-        }
-      }),
+    let responses = rows.read((view) =>
+      readClaim(view) === undefined ? this.#performReads(group, view, []) : undefined,
     );
+    if (responses === undefined) {
+      const journal = (await this.#tryTakeOver()) ? [] : this.#journal.read();
+      responses = rows.read((view) => this.#performReads(group, view, journal));
+    }
+    for (const respond of responses) respond();
+  }
+
+  /** Returns what settles each request: only the end of the transaction shows that it was valid. */
+  #performReads(
+    group: readonly Queued<Read, unknown>[],
+    view: SqliteRows,
+    journal: readonly JournalEntry[],
+  ): (() => void)[] {
+    const cached = this.#cacheOf(view);
+    cached.validate();
+    view.refuseRekeyed(this.#encryptionMetadata);
+    const records = new OverlaidRows(cached, overlayAfter(view.lastSeq(), journal), this.label);
+    return group.map(({ request, resolve, reject }) => {
+      try {
+        const result = request(records);
+        return () => resolve(result);
+      } catch (error) {
+        return () => reject(error);
+      }
+    });
   }
 
   /** A cache is valid for one connection only. */
@@ -225,8 +238,8 @@ export class SharedStore extends DiskStore {
       }
     } catch (error) {
       if (!(error instanceof CommitOutcomeUnknown)) throw error;
-      // The device failed and can no longer be trusted.
-      this.#failed = error.cause;
+      // A device that has failed can no longer be trusted.
+      if (error.cause.kind === "failed") this.#failed = error.cause;
       for (const { resolve } of group) resolve({ kind: "unknown", cause: error });
     }
   }
@@ -260,18 +273,24 @@ export class SharedRows {
 
   /** For writing. @throws StoreFailure "full" while there is no space */
   open(): SqliteRows {
-    this.#rows ??= SqliteRows.open({ path: this.path });
+    this.#rows ??= SqliteRows.open({ path: this.path, isShared: true });
     return this.#rows;
   }
 
-  /** @throws StoreFailure */
+  /** One read transaction; `use` must have no effect. @throws StoreFailure */
   read<T>(use: (rows: SqliteRows) => T): T {
-    if (this.#rows !== undefined) return use(this.#rows);
-    const locksExclusively = SqliteRows.open({ path: this.path, locksExclusively: true });
+    const lasting = this.#rows;
     try {
-      return use(locksExclusively);
+      if (lasting !== undefined) return lasting.inReadTransaction(() => use(lasting));
+    } catch (error) {
+      // The copy that has cost the connection its locks may also have filled the disk.
+      if (!(error instanceof StoreFailure) || error.kind !== "full") throw error;
+    }
+    const brief = SqliteRows.open({ path: this.path, locksExclusively: true, isShared: true });
+    try {
+      return brief.inReadTransaction(() => use(brief));
     } finally {
-      locksExclusively.close();
+      brief.close();
     }
   }
 

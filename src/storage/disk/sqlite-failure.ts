@@ -3,6 +3,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { StoreFailure, type StoreFailureKind } from "../../engine/ports/store.ts";
+import { heldByText } from "./lock-holder.ts";
 
 /** How SQLite's result codes and Node's errno codes begin, by kind. All others are "failed". */
 const kinds: readonly (readonly [RegExp, StoreFailureKind])[] = [
@@ -18,6 +19,16 @@ export function codeOf(error: unknown): string {
   return typeof code === "string" ? code : "";
 }
 
+/** Another connection holds a lock of the database `file`. */
+class DatabaseLocked extends StoreFailure {
+  readonly file: string;
+
+  constructor(file: string, message: string, cause: unknown) {
+    super("unavailable", message, { cause });
+    this.file = file;
+  }
+}
+
 /** Converts an SQLite or file system error to a `StoreFailure`; `what` names the file or store. */
 export function storeFailureOf(error: unknown, what: string): StoreFailure {
   if (error instanceof StoreFailure) return error;
@@ -28,6 +39,7 @@ export function storeFailureOf(error: unknown, what: string): StoreFailure {
   // it.
   const isBundled = code === "MODULE_NOT_FOUND";
   const message = isBundled ? `${bundledAdvice} (${reason.split("\n")[0]})` : `${what}: ${reason}`;
+  if (kind === "unavailable") return new DatabaseLocked(what, message, error);
   return new StoreFailure(kind, message, { cause: error });
 }
 
@@ -83,8 +95,16 @@ export async function retryWhileBusy<T>(
       if (!(error instanceof StoreFailure)) throw error;
       const elapsedMs = performance.now() - startedAt;
       const busy = error.kind === "unavailable" && elapsedMs < busyMsMax;
-      if (!busy && !(await shouldRetry(error, elapsedMs))) throw error;
+      if (!busy && !(await shouldRetry(error, elapsedMs))) throw withHolder(error);
     }
     await sleep(pauseMs * (0.5 + Math.random() / 2));
   }
+}
+
+/** Only for the last attempt: reading the system's list of locks can take milliseconds. */
+function withHolder(error: StoreFailure): StoreFailure {
+  if (!(error instanceof DatabaseLocked)) return error;
+  return new StoreFailure(error.kind, error.message + heldByText(error.file), {
+    cause: error.cause,
+  });
 }

@@ -4,7 +4,7 @@
  * "unavailable", and the caller retries.
  */
 
-import Database from "better-sqlite3";
+import type Database from "better-sqlite3";
 import {
   type ApplyResult,
   type NamedObject,
@@ -17,9 +17,9 @@ import {
 } from "../../engine/ports/store.ts";
 import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
 import { scanPage } from "../common/record-store.ts";
-import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "./file-systems.ts";
-import { openPrivate, refuseReadOnly, sameFileCheck } from "./private-database.ts";
+import { freeBytesMin } from "./file-systems.ts";
 import { knownAbsent, writeBatches, writeRows } from "./row-writes.ts";
+import { CommitOutcomeUnknown, type ConnectionOptions, RowsConnection } from "./rows-connection.ts";
 import {
   changeToEncrypted,
   changeToRetired,
@@ -27,12 +27,10 @@ import {
   encryptionMetaKey,
   type Format,
   pageParameters,
-  prepareForWriting,
-  prepareStatements,
   type Statements,
   successorKey,
 } from "./rows-schema.ts";
-import { codeOf, onFile, storeFailureOf } from "./sqlite-failure.ts";
+import { onFile } from "./sqlite-failure.ts";
 
 /**
  * Free bytes needed to checkpoint a journal segment: in the WAL and the database, with overhead.
@@ -54,82 +52,56 @@ export class SqliteRows {
   readonly path: string;
   /** @throws StoreFailure "replaced" once `path` no longer leads to this database */
   readonly refuseIfReplaced: () => void;
+  readonly #connection: RowsConnection;
+
+  private constructor(options: ConnectionOptions) {
+    this.path = options.path;
+    this.#connection = new RowsConnection(options);
+    this.refuseIfReplaced = this.#connection.refuseIfReplaced;
+  }
+
+  /** Opens or creates the database. @throws StoreFailure, store_version_unknown */
+  static open(options: ConnectionOptions): SqliteRows {
+    return new SqliteRows(options);
+  }
+
   /** How many commits this connection has attempted; `dataVersion` does not show them. */
-  commits = 0;
-  readonly #db: Database.Database;
-  readonly #locksExclusively: boolean;
-  #format: Format;
-  #statements: Statements;
-
-  private constructor(path: string, db: Database.Database, locksExclusively = false) {
-    this.path = path;
-    this.refuseIfReplaced = sameFileCheck(path);
-    this.#db = db;
-    this.#locksExclusively = locksExclusively;
-    this.#format = checkVersion(db, path);
-    this.#statements = prepareStatements(db, this.#format);
+  get commits(): number {
+    return this.#connection.commits;
   }
 
-  /**
-   * Opens or creates the database. `locksExclusively` opens it for reading under an exclusive lock,
-   * which needs no shared memory and therefore no free space. With `encryptionMetadata`, a new
-   * database is that of an encrypted store.
-   * @throws StoreFailure, store_version_unknown
-   */
-  static open(options: {
-    readonly path: string;
-    readonly readonly?: boolean;
-    readonly locksExclusively?: boolean;
-    readonly encryptionMetadata?: string | undefined;
-  }): SqliteRows {
-    const { path, locksExclusively = false } = options;
-    let db: Database.Database | undefined;
-    try {
-      if (locksExclusively) {
-        db = new Database(path, { fileMustExist: true, timeout: 0 });
-        db.pragma("locking_mode = EXCLUSIVE");
-      } else {
-        requireFreeSpace(path, freeBytesMin);
-        if (options.readonly === true) db = new Database(path, { readonly: true, timeout: 0 });
-        else {
-          db = openPrivate(path, { timeout: 0 });
-          prepareForWriting(db, path, options.encryptionMetadata);
-          refuseReadOnly(db);
-        }
-      }
-      return new SqliteRows(path, db, locksExclusively);
-    } catch (error) {
-      db?.close();
-      throw codeOf(error) === "store_version_unknown" ? error : storeFailureOf(error, path);
-    }
+  get #db(): Database.Database {
+    return this.#connection.current.db;
   }
 
-  /**
-   * Checkpoints SQLite's WAL into the database, so that closing needs no free space. What cannot be
-   * checkpointed now stays in the WAL, where it is durable. @throws StoreFailure "failed"
-   */
+  get #format(): Format {
+    return this.#connection.current.format;
+  }
+
+  get #statements(): Statements {
+    return this.#connection.current.statements;
+  }
+
+  /** See {@link RowsConnection.stopSharing}. @throws StoreFailure */
+  stopSharing(): void {
+    this.#connection.stopSharing();
+  }
+
+  /** See {@link RowsConnection.checkpointWal}. */
   checkpointWal(): void {
-    try {
-      this.#db.pragma("wal_checkpoint(PASSIVE)");
-    } catch (error) {
-      const translated = storeFailureOf(error, this.path);
-      if (translated.kind === "failed") throw translated;
-    }
+    this.#connection.checkpointWal();
   }
 
-  /** Runs `use` in one read transaction. */
+  /** See {@link RowsConnection.read}. */
   inReadTransaction<T>(use: () => T): T {
-    this.#call(() => this.#statements.beginRead.run());
-    try {
-      return use();
-    } finally {
-      this.#rollBack();
-    }
+    return this.#connection.read(use);
   }
 
   /** Changes whenever another connection has committed. */
   dataVersion(): number {
-    return this.#call(() => this.#statements.dataVersion.get() as number);
+    const version = this.#call(() => this.#statements.dataVersion.get() as number);
+    // SQLite counts anew for each connection.
+    return this.#connection.reconnects * 2 ** 32 + version;
   }
 
   get(name: string): StoredObject | undefined {
@@ -162,13 +134,14 @@ export class SqliteRows {
   /**
    * Applies write batches in one durable transaction, each all or nothing.
    * @param guard throws to refuse them, inside the transaction
-   * @throws StoreFailure when certainly nothing was written; what `guard` throws
+   * @throws StoreFailure when certainly nothing was written; CommitOutcomeUnknown; what `guard`
+   * throws
    */
   applyBatches(batches: readonly WriteBatch[], guard: () => void): ApplyResult[] {
-    return this.#write(() => {
+    return this.#connection.write(() => {
       guard();
       return writeBatches(this.#statements, batches, this.lastSeq());
-    });
+    }, freeBytesMin);
   }
 
   /**
@@ -222,8 +195,10 @@ export class SqliteRows {
 
   /** Writes a meta value durably; undefined deletes it. */
   setMeta(key: string, value: string | undefined): void {
-    const { deleteMeta, setMeta } = this.#statements;
-    this.#write(() => (value === undefined ? deleteMeta.run(key) : setMeta.run(key, value)));
+    this.#write(() => {
+      if (value === undefined) this.#statements.deleteMeta.run(key);
+      else this.#statements.setMeta.run(key, value);
+    });
   }
 
   /** The current metadata; undefined for a plaintext store. @throws StoreFailure */
@@ -251,8 +226,7 @@ export class SqliteRows {
       if (this.#format === 1) changeToEncrypted(this.#db);
       this.#statements.setMeta.run(encryptionMetaKey, metadata);
     });
-    this.#format = 2;
-    this.#statements = this.#call(() => prepareStatements(this.#db, this.#format));
+    this.#connection.useFormat(2);
   }
 
   /**
@@ -306,13 +280,8 @@ export class SqliteRows {
     }
   }
 
-  /** If closing might need free space that is missing, the database stays open until exit. */
   close(): void {
-    const isThread = () => !process.getBuiltinModule("node:worker_threads").isMainThread;
-    if (this.#locksExclusively || hasFreeSpace(this.path, freeBytesMin) || isThread())
-      this.#db.close();
-    // Exit before Node.js closes the database; the WAL is durable as it is.
-    else process.once("exit", () => process.exit());
+    this.#connection.close();
   }
 
   #changeMeta({ key, from, to }: MetaChange): void {
@@ -322,56 +291,20 @@ export class SqliteRows {
     this.#statements.setMeta.run(key, to);
   }
 
-  /** One durable transaction; what `run` throws undoes it. */
-  #write<T>(run: () => T, freeBytes = freeBytesMin): T {
-    this.#call(() => {
-      requireFreeSpace(this.path, freeBytes);
-      this.#statements.begin.run();
-    });
-    let result: T;
+  /** For a write that may be repeated, as callers do when only the file locks were lost. */
+  #write(run: () => void, freeBytes = freeBytesMin): void {
     try {
-      result = run();
+      this.#connection.write(run, freeBytes);
     } catch (error) {
-      this.#rollBack();
-      throw codeOf(error) === "" ? error : storeFailureOf(error, this.path);
-    }
-    this.#commit();
-    return result;
-  }
-
-  #rollBack(): void {
-    if (this.#db.inTransaction) this.#statements.rollback.run();
-  }
-
-  /** @throws StoreFailure when nothing is durable, CommitOutcomeUnknown when that is not known */
-  #commit(): void {
-    this.commits += 1;
-    try {
-      this.#statements.commit.run();
-    } catch (error) {
-      // A full disk or a busy file fails before anything is durable; a failed sync may not.
-      this.#rollBack();
-      const translated = storeFailureOf(error, this.path);
-      if (translated.kind !== "failed") throw translated;
-      throw new CommitOutcomeUnknown(translated.message, { cause: translated });
-    }
-    try {
-      // The first read after a write dirties SQLite's mapped file: do it while there is free space.
-      this.#statements.meta.get("seq");
-    } catch {
-      // The commit stands; the next read reports the error.
+      throw error instanceof CommitOutcomeUnknown && error.cause.kind === "unavailable"
+        ? error.cause
+        : error;
     }
   }
 
   #call<T>(run: () => T): T {
     return onFile(this.path, run);
   }
-}
-
-/** The device failed during a commit: it may or may not be durable. */
-export class CommitOutcomeUnknown extends Error {
-  override readonly name = "CommitOutcomeUnknown";
-  declare readonly cause: StoreFailure;
 }
 
 function* objectsOf(rows: Iterable<unknown>): Generator<NamedObject> {

@@ -19,6 +19,7 @@ import type Database from "better-sqlite3";
 import { failure, LockdError } from "../../api/errors.ts";
 import { syncDirectory } from "../../platform/replace-file.ts";
 import { fileSystemOf, whyUnreliableForSqlite } from "../disk/file-systems.ts";
+import { heldByText } from "../disk/lock-holder.ts";
 import { openPrivateLock } from "../disk/private-database.ts";
 import { codeOf } from "../disk/sqlite-failure.ts";
 
@@ -94,6 +95,9 @@ export async function checkFence(check: FenceCheck, now: Date): Promise<FenceRes
     const db = openPrivateLock(guard, { timeout: guardWaitMsMax });
     try {
       return await checkAt({ ...check, file }, { guard, db, now });
+    } catch (error) {
+      // Setting a pragma reads the guard, and so may be the first to wait for it.
+      throw codeOf(error).startsWith("SQLITE_BUSY") ? guardBusyError(guard, error) : error;
     } finally {
       db.close();
     }
@@ -161,10 +165,14 @@ function begin({ db, guard }: OpenGuard): void {
     } catch (error) {
       if (!codeOf(error).startsWith("SQLITE_BUSY")) throw error;
       if (performance.now() < endsAt) continue;
-      const detail = `${guard} was in use by another process for ${guardWaitMsMax / 1000} s`;
-      throw failure("fence_unusable", detail, { cause: error });
+      throw guardBusyError(guard, error);
     }
   }
+}
+
+function guardBusyError(guard: string, cause: unknown): Error {
+  const detail = `${guard} was in use by another process for ${guardWaitMsMax / 1000} s`;
+  return failure("fence_unusable", detail + heldByText(guard), { cause });
 }
 
 const newFileMode = 0o600;

@@ -9,6 +9,7 @@ import Database from "better-sqlite3";
 import { copiesOnWrite } from "../disk/file-systems.ts";
 import { openPrivate } from "../disk/private-database.ts";
 import { codeOf } from "../disk/sqlite-failure.ts";
+import { watchLocks } from "../disk/watched-database.ts";
 import { formatVersion, isCorruption } from "./index-files.ts";
 
 /** Page cache sizes of the writer and of each reader. */
@@ -152,9 +153,10 @@ function openChecked(
 ): Database.Database {
   let db: Database.Database | undefined;
   try {
-    db = open();
-    prepare(db);
-    return db;
+    const opened = open();
+    db = opened;
+    watchLocks(opened, () => prepare(opened));
+    return opened;
   } catch (error) {
     db?.close();
     if (!isUnusable(error)) throw error;

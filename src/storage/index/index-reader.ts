@@ -3,6 +3,7 @@
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type Database from "better-sqlite3";
 import { byBytes } from "../../platform/bytes/buffers.ts";
+import { closeDatabase, hasLocks } from "../disk/watched-database.ts";
 import {
   openForReading,
   prepareOnce,
@@ -122,8 +123,13 @@ export class IndexReader {
     return publicationOf(this.#namespace(namespace));
   }
 
+  /** False once the reader is closed, or must be: what it has read since may be wrong. */
+  hasLocks(): boolean {
+    return hasLocks(this.#db);
+  }
+
   close(): void {
-    this.#db.close();
+    closeDatabase(this.#db);
   }
 
   #namespace(name: string): NamespaceRow | undefined {

@@ -10,6 +10,7 @@ import { serveRequests, WorkerClient } from "../common/worker-thread.ts";
 import { ContentFiles } from "../disk/content-files.ts";
 import { requireFreeSpace } from "../disk/file-systems.ts";
 import { retryWhileBusy, storeFailureOf } from "../disk/sqlite-failure.ts";
+import { closeDatabase, hasLocks, locksLost } from "../disk/watched-database.ts";
 import type { OpenState } from "./document-terms.ts";
 import {
   metaOf,
@@ -55,7 +56,12 @@ export class IndexWriter {
   /** See `TermStore.apply`. A damaged file is replaced, and the caller starts over. */
   async apply(batch: RecordBatch): Promise<BatchOutcome> {
     try {
-      return await this.#applyTo(this.#use(), batch);
+      const index = this.#use();
+      const outcome = await this.#applyTo(index, batch).finally(() => this.#requireLocks(index));
+      if (outcome === "overtaken") return outcome;
+      if (batch.complete) deleteOlder(this.#directory, index.number);
+      if (isBloated([index.db])) this.renew();
+      return outcome;
     } catch (error) {
       if (!isCorruption(error)) throw error;
       this.renew();
@@ -71,35 +77,53 @@ export class IndexWriter {
   }
 
   claimRebuild(namespace: string, nowMs: number, untilMs: number): boolean {
-    const { db } = this.#use();
-    return db
-      .transaction(() => {
-        const row = db.prepare("SELECT until_ms FROM rebuilds WHERE ns = ?").get(namespace);
-        if (row !== undefined && (row as { until_ms: number }).until_ms > nowMs) return false;
-        db.prepare("INSERT OR REPLACE INTO rebuilds VALUES(?, ?)").run(namespace, untilMs);
-        return true;
-      })
-      .immediate();
+    return this.#write((db) => {
+      const row = db.prepare("SELECT until_ms FROM rebuilds WHERE ns = ?").get(namespace);
+      if (row !== undefined && (row as { until_ms: number }).until_ms > nowMs) return false;
+      db.prepare("INSERT OR REPLACE INTO rebuilds VALUES(?, ?)").run(namespace, untilMs);
+      return true;
+    });
   }
 
   endRebuild(namespace: string): void {
-    this.#use().db.prepare("DELETE FROM rebuilds WHERE ns = ?").run(namespace);
+    this.#write((db) => db.prepare("DELETE FROM rebuilds WHERE ns = ?").run(namespace));
   }
 
   close(): void {
     const db = this.#open?.db;
-    if (db !== undefined && metaOf(db, "dirty") === 1) setMeta(db, "dirty", 0);
+    if (db !== undefined && hasLocks(db) && metaOf(db, "dirty") === 1) setMeta(db, "dirty", 0);
     this.#close();
   }
 
+  #write<T>(run: (db: Database.Database) => T): T {
+    const index = this.#use();
+    try {
+      return index.db.transaction(run).immediate(index.db);
+    } finally {
+      this.#requireLocks(index);
+    }
+  }
+
+  /**
+   * After a write. Without the locks another process may have written at the same time, which need
+   * not show as damage, so the file is replaced. @throws `locksLost`; the request is then repeated
+   */
+  #requireLocks({ db, file, number }: OpenIndex): void {
+    if (hasLocks(db)) return;
+    this.renew();
+    deleteOlder(this.#directory, number + 1);
+    throw locksLost(file);
+  }
+
   #close(): void {
-    this.#open?.db.close();
+    if (this.#open !== undefined) closeDatabase(this.#open.db);
     this.#open = undefined;
   }
 
-  /** The newest usable file; reopens if the open one has been deleted. */
+  /** The newest usable file; reopens if the open one has been deleted, or has lost its locks. */
   #use(): OpenIndex {
-    if (this.#open !== undefined && existsSync(this.#open.file)) return this.#open;
+    const open = this.#open;
+    if (open !== undefined && existsSync(open.file) && hasLocks(open.db)) return open;
     this.#close();
     makeIndexDirectory(this.#directory);
     const newest = indexNumbers(this.#directory)[0] ?? 1;
@@ -119,7 +143,7 @@ export class IndexWriter {
   }
 
   async #applyTo(index: OpenIndex, batch: RecordBatch): Promise<BatchOutcome> {
-    const { db, number } = index;
+    const { db } = index;
     const isApplied = await inTransaction(index, async () => {
       if (cursorOf(db) !== batch.since) return false;
       const { records, force, nowMs } = batch;
@@ -133,10 +157,7 @@ export class IndexWriter {
       if (batch.complete) setMeta(db, "ready", 1);
       return true;
     });
-    if (!isApplied) return "overtaken";
-    if (batch.complete) deleteOlder(this.#directory, number);
-    if (isBloated([db])) this.renew();
-    return "applied";
+    return isApplied ? "applied" : "overtaken";
   }
 }
 

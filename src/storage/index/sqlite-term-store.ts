@@ -3,6 +3,7 @@
  * from the records and can be rebuilt at any time, so losing it loses no data.
  */
 import { existsSync } from "node:fs";
+import { StoreFailure } from "../../engine/ports/store.ts";
 import { codeOf } from "../disk/sqlite-failure.ts";
 import type { OpenState } from "./document-terms.ts";
 import { isCorruption } from "./index-files.ts";
@@ -38,6 +39,8 @@ export class SqliteTermStore implements TermStore {
   }
 
   cursor(): Promise<string | undefined> {
+    // This closes a reader that has lost its locks, which the writer would have to wait for.
+    this.#open?.reader.hasLocks();
     return this.#thread.call("cursor", []);
   }
 
@@ -76,12 +79,17 @@ export class SqliteTermStore implements TermStore {
 
   /** Undefined when there is no complete index file. */
   async #read<T>(run: (reader: IndexReader) => Promise<T>): Promise<T | undefined> {
+    let reader: IndexReader | undefined;
     try {
       // Imported lazily because it loads SQLite, which memory stores do not need.
       this.#newest ??= (await import("./index-reader.ts")).IndexReader.newest;
-      const reader = this.#reader(this.#newest);
-      return reader === undefined ? undefined : await run(reader);
+      reader = this.#reader(this.#newest);
+      const result = reader && (await run(reader));
+      return reader?.hasLocks() === true ? result : undefined;
     } catch (error) {
+      // The file locks are lost, and the writer's thread may not have noticed that yet.
+      if (reader?.hasLocks() === false) return undefined;
+      if (error instanceof StoreFailure && error.kind === "unavailable") return undefined;
       // Another process is opening or closing the file; do without the index for this call.
       if (codeOf(error).startsWith("SQLITE_BUSY")) return undefined;
       if (!isCorruption(error)) throw error;
@@ -92,6 +100,7 @@ export class SqliteTermStore implements TermStore {
   }
 
   #reader(newest: typeof IndexReader.newest): IndexReader | undefined {
+    if (this.#open?.reader.hasLocks() === false) this.#open = undefined;
     if (this.#open !== undefined && existsSync(this.#open.file)) return this.#open.reader;
     const wasOpen = this.#open !== undefined;
     this.#closeReader();

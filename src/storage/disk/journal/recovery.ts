@@ -11,7 +11,7 @@ import { journalDirectory, readSegment, segmentsIn } from "./segment-format.ts";
 /**
  * Writes everything that a dead owner acknowledged into SQLite, and leaves an empty journal.
  * Idempotent and crash-safe: a segment is removed only after its checkpoint is durable, oldest
- * first. The caller holds the owner's lock.
+ * first. The caller holds the owner's lock. All but the last sync is done before the first `await`.
  * @throws StoreFailure "corrupt" naming file and offset
  */
 export async function recoverJournal(dependencies: {

@@ -18,8 +18,10 @@ import {
   isTransient,
 } from "../../disk/journal/checkpointer.ts";
 import { OverlaidRows, Overlay } from "../../disk/journal/overlay.ts";
+import type { LockCheck } from "../../disk/own-locks.ts";
 import { retryWhileBusy, storeFailureOf } from "../../disk/sqlite-failure.ts";
 import { SqliteRows } from "../../disk/sqlite-rows.ts";
+import { locksLost } from "../../disk/watched-database.ts";
 import type { LogPosition } from "../log-frame.ts";
 import type { CheckpointBody, RecordsSnapshot, Replica } from "../replica.ts";
 import {
@@ -76,10 +78,19 @@ export class CacheCopy implements Omit<Replica, "replace"> {
    */
   #isConverting = false;
   #isDiscarded = false;
+  #locks: LockCheck | undefined;
   #closed: Promise<void> | undefined;
 
-  /** @param onDamage is called when the copy is damaged, and returns what to throw */
-  constructor(rows: SqliteRows, onDamage: (cause: StoreFailure) => StoreFailure) {
+  /**
+   * @param onDamage is called when the copy is damaged, and returns what to throw
+   * @param locks without them another process may use the copy, which then counts as damaged
+   */
+  constructor(
+    rows: SqliteRows,
+    onDamage: (cause: StoreFailure) => StoreFailure,
+    locks?: LockCheck,
+  ) {
+    this.#locks = locks;
     this.cache = { directory: path.dirname(rows.path), saved: () => this.#save() };
     this.#rows = rows;
     this.#onDamage = onDamage;
@@ -169,6 +180,8 @@ export class CacheCopy implements Omit<Replica, "replace"> {
       const thread = isSmall ? this.#segmentWorker : this.#checkpointWorker;
       const writing = this.#hasThreads ? thread.perform(job) : this.#performHere(job);
       const written = await this.#translatingErrors(writing);
+      // What was read without the locks must not get into the log.
+      this.#read(() => {});
       signal?.throwIfAborted();
       const { number, size } = written as WrittenCheckpoint;
       const body = fileBody(file, size, () => new Error("the checkpoint's file became shorter"));
@@ -197,8 +210,13 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   async #close(): Promise<void> {
     this.#seal();
     await Promise.all([this.#queue.close(), this.#checkpointWorker.stop()]);
+    const isLost = this.#locks?.isHeld() === false;
+    this.#locks?.close();
+    this.#locks = undefined;
+    // Deleted first, because closing would checkpoint into a file that another process may use.
+    if (isLost) await removeCopy(this.cache.directory);
     this.#rows.close();
-    if (this.#isDiscarded) await removeCopy(this.cache.directory);
+    if (this.#isDiscarded || isLost) await removeCopy(this.cache.directory);
     else markCleanlyClosed(this.cache.directory);
   }
 
@@ -239,10 +257,12 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     // Starting a thread takes longer than a short command's only segment.
     this.#isWorkerStarted ||= this.#hasThreads && this.#closed === undefined;
     try {
+      this.#refuseLostLocks();
       await (this.#isWorkerStarted ? this.#segmentWorker.perform(job) : this.#performHere(job));
       // If the file was deleted, the worker may have written to a new file of the same name.
       const isSame = existsSync(this.#rows.path) && stateOf(this.#rows).moves === to.moves;
       if (!isSame) throw this.#replacedError();
+      this.#refuseLostLocks();
     } catch (error) {
       const failure = storeFailureOf(error, this.#rows.path);
       throw isTransient(failure) ? failure : this.#onDamage(failure);
@@ -260,7 +280,9 @@ export class CacheCopy implements Omit<Replica, "replace"> {
 
   #translatingSync<T>(use: () => T): T {
     try {
-      return use();
+      const result = use();
+      this.#refuseLostLocks();
+      return result;
     } catch (error) {
       throw this.#translate(error);
     }
@@ -274,6 +296,11 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     const failure = storeFailureOf(error, this.#rows.path);
     if (failure.kind === "outdated" || failure.kind === "unavailable") return failure;
     return failure.kind === "full" ? cacheFullError(failure) : this.#onDamage(failure);
+  }
+
+  #refuseLostLocks(): void {
+    if (this.#locks?.isHeld() !== false) return;
+    throw new StoreFailure("corrupt", locksLost(this.#rows.path).message);
   }
 
   #replacedError(): StoreFailure {

@@ -150,6 +150,7 @@ class CachedReplica implements Replica {
     this.#files ??= new FileCache({
       store: this.#store,
       slots: this.#isCommand ? 1 : slotsMax,
+      mayLoseLocks: this.#isCommand,
       onDamage: (copy, cause) => this.#onDamage(copy, cause),
     });
     return use(this.#files);

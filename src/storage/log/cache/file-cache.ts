@@ -7,6 +7,7 @@ import path from "node:path";
 import { StoreFailure } from "../../../engine/ports/store.ts";
 import { fileSystemOf, whyUnreliableForSqlite } from "../../disk/file-systems.ts";
 import { isLockIgnored } from "../../disk/lock-support.ts";
+import { checkOf, databaseLock, type LockCheck, sharedMemoryLock } from "../../disk/own-locks.ts";
 import { OwnerLock } from "../../disk/ownership.ts";
 import { storeFailureOf } from "../../disk/sqlite-failure.ts";
 import type { SqliteRows } from "../../disk/sqlite-rows.ts";
@@ -21,6 +22,8 @@ interface FileCacheOptions {
   readonly store: string;
   /** How many of the store's slots may be tried. */
   readonly slots: number;
+  /** True outside a server: a program that reads the cache's files drops its locks on them. */
+  readonly mayLoseLocks: boolean;
   /** Called when a copy turns out to be damaged; returns what to throw. */
   onDamage(copy: CacheCopy, cause: StoreFailure): StoreFailure;
 }
@@ -39,7 +42,7 @@ export class FileCache {
     const slot = await this.#holdSlot();
     const [copy, ...others] = copiesIn(slot.directory);
     const rows = copy === undefined || others.length > 0 ? undefined : reopenCopy(copy);
-    if (rows !== undefined) return this.#use(rows);
+    if (rows !== undefined) return this.#use(rows, slot);
     await slot.empty();
     return undefined;
   }
@@ -51,7 +54,7 @@ export class FileCache {
     await slot.empty();
     await emptyUnusedSlots(path.dirname(this.#options.store));
     try {
-      return this.#use(await createCopy(slot.newCopy(), position, blocks));
+      return this.#use(await createCopy(slot.newCopy(), position, blocks), slot);
     } catch (error) {
       await slot.empty();
       throw storeFailureOf(error, slot.directory);
@@ -80,12 +83,13 @@ export class FileCache {
     return slot;
   }
 
-  #use(rows: SqliteRows): CacheCopy {
+  #use(rows: SqliteRows, slot: CacheSlot): CacheCopy {
     const onDamage = (cause: StoreFailure): StoreFailure => {
       void copy.discard();
       return this.#options.onDamage(copy, cause);
     };
-    const copy = new CacheCopy(rows, onDamage);
+    const locks = this.#options.mayLoseLocks ? slot.checkOf(rows.path) : undefined;
+    const copy = new CacheCopy(rows, onDamage, locks);
     this.#copy = copy;
     return copy;
   }
@@ -134,9 +138,15 @@ class CacheSlot {
     return new CacheSlot(directory, lock);
   }
 
-  /** False once the lock file was deleted, which lets another process take the slot. */
+  /** False once the lock or its file is gone, which lets another process take the slot. */
   get isHeld(): boolean {
-    return existsSync(lockFileOf(this.directory));
+    return existsSync(lockFileOf(this.directory)) && !this.#lock.isLost();
+  }
+
+  /** Checks the locks of the slot and of an open database in it; undefined if that cannot be. */
+  checkOf(database: string): LockCheck | undefined {
+    const check = checkOf([databaseLock(database), sharedMemoryLock(database)]);
+    return check && { ...check, isHeld: () => check.isHeld() && !this.#lock.isLost() };
   }
 
   /** Deletes all copies. Never fails: what remains is deleted by the next holder. */
