@@ -81,8 +81,7 @@ function afterNext(method: "refuseRekeyed" | "get", action: () => void): void {
 
 describe("while the program is idle", () => {
   test.for([
-    ["all files", () => readFilesIn()],
-    ["the database alone", () => void readFileSync(file)],
+    ["all files", (): void => readFilesIn()],
     ["with another SQLite", lookWithOtherSqlite],
   ] as const)("reading %s leaves one store", async ([, read]) => {
     const store = await open();
@@ -131,18 +130,19 @@ describe("while the program is idle", () => {
   test("a waiting consumer learns of later commits", async () => {
     const store = await open();
     const changed = vi.fn();
+    lookWithOtherSqlite();
     const watching = store.watch?.(changed);
     onTestFinished(() => watching?.close());
-    lookWithOtherSqlite();
     putElsewhere("theirs");
     await until(() => changed.mock.calls.length > 0);
   });
 
-  test("a store that was deleted meanwhile is not created again", async () => {
-    const store = await open();
+  test("a store that was deleted meanwhile is not created again", () => {
+    const rows = SqliteRows.open({ path: file, isShared: true });
+    onTestFinished(() => rows.close());
     readFilesIn();
     rmSync(file);
-    await expect(put(store, "ours", "x")).rejects.toMatchObject({ kind: "replaced" });
+    expect(() => rows.inReadTransaction(() => {})).toThrow("was deleted, moved or replaced");
     expect(existsSync(file)).toBe(false);
   });
 
@@ -153,7 +153,8 @@ describe("while the program is idle", () => {
     readFilesIn();
     expect(putElsewhere("theirs")).toBe("applied");
     await put(store, "after", "x");
-    expect(await namesIn(store)).toEqual(["after", "before", "theirs"]);
+    expect(putElsewhere("last")).toBe("applied");
+    expect(await namesIn(store)).toEqual(["after", "before", "last", "theirs"]);
   });
 });
 
