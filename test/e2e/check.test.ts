@@ -3,8 +3,10 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { Sandbox } from "./sandbox.ts";
 
 let sandbox: Sandbox;
-beforeAll(() => {
+beforeAll(async () => {
   sandbox = new Sandbox();
+  // Creates the store, which the first check would remark on.
+  await sandbox.run(["status", "k"]);
 });
 afterAll(() => sandbox.remove());
 

@@ -52,8 +52,9 @@ test("root with a user's HOME leaves nothing of its own, and others are told who
 test("only a default store in a missing home gets a note", async () => {
   const HOME = path.join(sandbox.directory, "missing");
   const env = { HOME, LOCKD_CONFIG_DIR: "", XDG_CACHE_HOME: "" };
-  const asked = await sandbox.run(["status", "k", "--store", `disk://${HOME}-not`], { env });
-  const made = await sandbox.run(["status", "k"], { env });
+  const enqueue = ["enqueue", "jobs", "-d", "x"];
+  const asked = await sandbox.run([...enqueue, "--store", `disk://${HOME}-not`], { env });
+  const made = await sandbox.run(enqueue, { env });
   expect([asked.stderr, made.stderr]).toEqual(["", expect.stringContaining("is a new store")]);
 });
 
