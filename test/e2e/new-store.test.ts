@@ -30,7 +30,14 @@ test.for([
 
 test("a failure's JSON stays the only thing on stderr, and has the note", async () => {
   const sandbox = newSandbox();
-  const { stderr } = await sandbox.run(["queue", "dlq", "show", "jobs", "9m4e2mr0ui3e8a215n50", "--json"]);
+  const { stderr } = await sandbox.run([
+    "queue",
+    "dlq",
+    "show",
+    "jobs",
+    "9m4e2mr0ui3e8a215n50",
+    "--json",
+  ]);
   expect(JSON.parse(stderr)).toMatchObject({ note: noteFor(sandbox.storeUrl) });
 });
 

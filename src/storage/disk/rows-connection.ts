@@ -120,6 +120,8 @@ export class RowsConnection {
         this.#refuseLostLocks();
         throw codeOf(error) === "" ? error : storeFailureOf(error, this.#options.path);
       }
+      // Nothing is in the WAL yet, so a loss up to here costs only another attempt.
+      this.#refuseLostLocks();
       this.#commit();
       return result;
     });

@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { Worker } from "node:worker_threads";
+import Database from "better-sqlite3";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Store, WriteBatch } from "../../../src/engine/ports/store.ts";
 import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
@@ -76,6 +77,22 @@ function afterNext(method: "refuseRekeyed" | "get", action: () => void): void {
     const result = real.call(this, given);
     action();
     return result;
+  });
+}
+
+/** Runs `action` once, after the last check that precedes a commit. */
+function beforeNextCommit(action: () => void): void {
+  const db = new Database(":memory:");
+  const statements = Object.getPrototypeOf(db.prepare("SELECT 1")) as Database.Statement;
+  db.close();
+  const { run } = statements;
+  const spy = vi.spyOn(statements, "run");
+  spy.mockImplementation(function (this: Database.Statement, ...given: unknown[]) {
+    if (this.source === "COMMIT") {
+      spy.mockRestore();
+      action();
+    }
+    return run.apply(this, given);
   });
 }
 
@@ -184,7 +201,7 @@ describe("inside a transaction", () => {
   test("no other process gets into a write, and its outcome is left to be found out", async () => {
     const store = await open();
     let theirs = "";
-    afterNext("refuseRekeyed", () => {
+    beforeNextCommit(() => {
       readFilesIn();
       theirs = putElsewhere("theirs");
     });
@@ -194,9 +211,19 @@ describe("inside a transaction", () => {
     expect(await namesIn(store)).toEqual(["next", "ours"]);
   });
 
-  test("a write into a WAL that a released version has deleted is not acknowledged", async () => {
+  test("a write is repeated if a released version gets in before the commit", async () => {
     const store = await open();
     afterNext("refuseRekeyed", () => {
+      readFilesIn();
+      putElsewhere("theirs", "released");
+    });
+    expect(await store.apply(batchOf("ours"))).toMatchObject({ kind: "applied" });
+    expect(await namesIn(store)).toEqual(["ours", "theirs"]);
+  });
+
+  test("a commit into a WAL that a released version has deleted is not acknowledged", async () => {
+    const store = await open();
+    beforeNextCommit(() => {
       readFilesIn();
       putElsewhere("theirs", "released");
     });
