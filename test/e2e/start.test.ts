@@ -50,7 +50,8 @@ test("a command that calls a server once loads neither cryptography nor compress
 test("an inline command loads neither HTTP nor threads", async () => {
   const loaded = await loadedBy(["acquire"]);
   expect(loaded).toContain("crypto");
-  const without = ["http", "_http_client", "tls", "child_process", ...threads];
+  // Node.js loads child_process to listen on any socket, such as the mutex of a store directory.
+  const without = ["http", "_http_client", "tls", ...threads];
   expect(loaded.filter((name) => without.includes(name))).toEqual([]);
 });
 

@@ -78,7 +78,7 @@ export async function diskChecks(directory: string): Promise<StoreCheck[]> {
   return [...results, ...(await heldWriteLock(path.join(directory, "lockd.db")))];
 }
 
-/** A write holds the lock for milliseconds, so even a busy process is seen without it this often. */
+/** A write holds the lock for milliseconds, so some sample finds a busy process without it. */
 const holderSamples = 100;
 const holderSampleMs = 20;
 

@@ -39,9 +39,6 @@ const forgetMs = 2_000;
 const held = new Set<string>();
 const waits = new Map<string, { readonly firstMs: number; readonly lastMs: number }>();
 
-/** True once a name was bound: a sandbox may forbid that. */
-let canBind = false;
-
 export class DirectoryMutex {
   readonly #directory: string;
   readonly #name: string;
@@ -78,8 +75,8 @@ export class DirectoryMutex {
         waits.delete(this.#name);
         return socket;
       }
-      if (!canBind) bind(`lockd-${randomUUID()}`)?.close();
-      if (!canBind || this.#waitedMs() >= waitMsMax) return undefined;
+      if (!waits.has(this.#name) && !canBind()) return undefined;
+      if (this.#waitedMs() >= waitMsMax) return undefined;
       if (performance.now() - startedMs >= blockMs) {
         throw new StoreFailure("unavailable", `${this.#directory} is busy with other writes`);
       }
@@ -97,11 +94,15 @@ export class DirectoryMutex {
   }
 }
 
+/** False in a sandbox that forbids such sockets. */
+function canBind(): boolean {
+  return bind(`lockd-${randomUUID()}`)?.close() !== undefined;
+}
+
 /** Binding and closing take effect at once; only their events come later. */
 function bind(name: string): Server | undefined {
   const socket = createServer().on("error", () => {});
   // Without `exclusive`, a worker of node:cluster would ask its primary to listen.
   orUndefined(() => socket.listen({ path: `\0${name}`, exclusive: true }));
-  canBind ||= socket.listening;
   return socket.listening ? socket : undefined;
 }

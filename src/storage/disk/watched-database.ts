@@ -26,11 +26,11 @@ const idleCheckMs = 1_000;
 
 interface Watch {
   readonly check: LockCheck;
+  readonly timer: NodeJS.Timeout;
   readonly onExit: (() => void) | undefined;
 }
 
 const watches = new Map<Database.Database, Watch>();
-let timer: NodeJS.Timeout | undefined;
 
 /** Reopening cures it, so it is retried like a busy database. */
 export function locksLost(file: string): StoreFailure {
@@ -55,11 +55,9 @@ export function watchLocks<T>(db: Database.Database, prepare: () => T, onExit?: 
     throw error;
   }
   if (db.pragma("journal_mode", { simple: true }) !== "wal") return prepared;
-  watches.set(db, { check: checkOfNew(db), onExit });
-  if (timer === undefined) {
-    timer = setInterval(closeAllLost, idleCheckMs).unref();
-    process.on("exit", closeAtExit);
-  }
+  const check = checkOfNew(db);
+  if (watches.size === 0) process.on("exit", closeAtExit);
+  watches.set(db, { check, timer: setInterval(() => hasLocks(db), idleCheckMs).unref(), onExit });
   return prepared;
 }
 
@@ -73,11 +71,9 @@ export function hasLocks(db: Database.Database): boolean {
 
 export function unwatch(db: Database.Database): void {
   watches.get(db)?.check.close();
+  clearInterval(watches.get(db)?.timer);
   watches.delete(db);
-  if (watches.size > 0) return;
-  clearInterval(timer);
-  timer = undefined;
-  process.off("exit", closeAtExit);
+  if (watches.size === 0) process.off("exit", closeAtExit);
 }
 
 /** Closes any connection; one that has lost its locks changes no file. */
