@@ -12,6 +12,9 @@ export const repeatWindowMs = 120_000;
 /** The last part of that window, in which clients repeat no more: a request may be under way. */
 export const repeatMarginMs = 30_000;
 
+/** Milliseconds for which a server remembers a dedupe key, unless the request names a window. */
+export const dedupeWindowMsDefault = 300_000;
+
 /** A message takes one record, its group another, and its dedupe key a third. */
 export function recordsOf(message: Pick<BatchMessage, "group" | "dedupeKey">): number {
   return 1 + (message.group ? 1 : 0) + (message.dedupeKey ? 1 : 0);

@@ -21,7 +21,7 @@ export function forItem<Result>(list: string, index: number, step: () => Result)
 /** A copy of a lockd error of any class, for one of several callers; other errors as they are. */
 export function copyOfError(
   error: unknown,
-  more: Partial<Pick<LockdError, "correlationId" | "enqueued">>,
+  more: Partial<Pick<LockdError, "correlationId" | "enqueued" | "outcomeUnknown">>,
 ): unknown {
   if (!(error instanceof LockdError)) return error;
   const copy = new Error(error.message, error.cause === undefined ? {} : { cause: error.cause });

@@ -88,7 +88,7 @@ export const globalFlags = inGlobalGroup({
   }),
   timeout: timeLimit("timeout", {
     env: "LOCKD_CLIENT_TIMEOUT",
-    description: "timeout of one HTTP attempt; default 15s",
+    description: "how long a server may be silent on a request; default 15s",
   }),
   "close-timeout": timeLimit("close-timeout", {
     env: "LOCKD_CLIENT_CLOSE_TIMEOUT",

@@ -142,9 +142,7 @@ class Client extends QueryCalls implements LockdClient {
   readonly describe: LockdClient["describe"] = async (key, o) => {
     const call = this.carrierCall(o);
     const { namespace = this.namespace } = callOptions(o);
-    // Unlike other calls, describe has no default timeout.
-    const { timeoutMs = Number.POSITIVE_INFINITY } = call;
-    return keyDescription(await this.lockd.describe({ namespace, key }, { ...call, timeoutMs }));
+    return keyDescription(await this.lockd.describe({ namespace, key }, call));
   };
 
   readonly attachSession: LockdClient["attachSession"] = (s) => {

@@ -3,6 +3,7 @@
  * home, and is cached, so that the other islands can be reached while the home is down. An island
  * is used only after it has reported the listed cluster id and backend hash.
  */
+
 import { endpointList } from "../api/endpoints.ts";
 import { LockdConfigError, LockdTransportError } from "../api/errors.ts";
 import { shortHash } from "../api/island-health.ts";
@@ -14,6 +15,7 @@ import type { ClientClock } from "../platform/client-ports.ts";
 import { describeFailure, plainText } from "../platform/text.ts";
 import { statusOf } from "./admin/cluster.ts";
 import { anySignal } from "./call-options.ts";
+import { CallLimit } from "./retry/call-limit.ts";
 import { OneCluster } from "./txn/one-cluster.ts";
 
 export interface ClusterIsland {
@@ -112,16 +114,19 @@ export class ClusterIslands<Client extends IslandClient> {
    * @throws invalid_option for an unknown or ambiguous name, not_one_cluster, transport errors
    */
   async reach(name: string, call: TransportCall, mayBeDown = false): Promise<Client> {
-    const briefly = { ...call, timeoutMs: Math.min(call.timeoutMs ?? Infinity, patienceMs.island) };
+    const limit = new CallLimit(this.#deps.clock, call);
     const ageMs = this.#deps.clock.wallMs() - (this.#known?.askedAtMs ?? -Infinity);
     if (this.#known !== undefined && Math.abs(ageMs) < listAgeMsMax) {
       // Any failure may be due to the list: the island can be new, or have moved.
-      const client = await this.#verified(this.#known, name, briefly).catch(() => undefined);
+      const client = await this.#verified(this.#known, name, limit.atMost(patienceMs.island)).catch(
+        () => undefined,
+      );
       if (client !== undefined) return client;
     }
-    const cluster = await this.list(call).catch(naming(name, "cannot be looked up"));
+    const cluster = await this.list(limit.left).catch(naming(name, "cannot be looked up"));
     try {
-      return await this.#verified(cluster, name, mayBeDown ? briefly : call);
+      const left = mayBeDown ? limit.atMost(patienceMs.island) : limit.left;
+      return await this.#verified(cluster, name, left);
     } catch (error) {
       // A TC client certificate without rights in any namespace may not read an island's status.
       const isUnreadable = describeFailure(error).code === "namespace_forbidden";
@@ -138,16 +143,17 @@ export class ClusterIslands<Client extends IslandClient> {
   async list(call: TransportCall): Promise<KnownCluster> {
     const { clock, home, save } = this.#deps;
     const known = this.#known;
-    const briefly = { ...call, timeoutMs: patienceMs.list };
+    const limit = new CallLimit(clock, call);
+    const briefly = () => limit.atMost(patienceMs.list);
     const status = await (known === undefined
       ? statusOf(home, call)
-      : statusOf(home, briefly).catch(() => undefined));
+      : statusOf(home, briefly()).catch(() => undefined));
     call.signal?.throwIfAborted();
     // A standby, and an island that waits for its admission, do not know the cluster.
     const isFinal = status && (status.config !== undefined || status.selfEndpoint === undefined);
     const fresh = isFinal
-      ? await this.#newest(status, briefly)
-      : known && (await this.#askOthers(known, briefly));
+      ? await this.#newest(status, briefly())
+      : known && (await this.#askOthers(known, briefly()));
     const askedAtMs = clock.wallMs();
     const cluster = fresh ? clusterOf(fresh, askedAtMs) : { ...(known ?? noCluster), askedAtMs };
     this.#known = cluster;

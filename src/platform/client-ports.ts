@@ -56,7 +56,10 @@ export interface ServerOptions {
    * has said that it has one, and for streams. `first`: from the first call on. `never`.
    */
   wire?: WireUse | undefined;
-  /** Timeout in milliseconds of ordinary requests. Default 15000; 3000 with several endpoints. */
+  /**
+   * Milliseconds for which a server may be silent on a request. Default 15000; for most calls on
+   * keys 3000 with several endpoints.
+   */
   httpTimeoutMs?: number | undefined;
   /**
    * Supplies the W3C trace context of requests. Default: the active OpenTelemetry context, if the

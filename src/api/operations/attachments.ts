@@ -76,7 +76,7 @@ const attach: Operation<api.AttachRequest, api.AttachResult> = {
   requestType: "application/octet-stream",
   path: "/v1/attachments",
   methods: ["POST"],
-  noTimeout: true,
+  timeout: "full",
   request: {
     ...lease,
     name: is.textInQuery,

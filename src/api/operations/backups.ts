@@ -39,7 +39,7 @@ const restore: Operation<Record<never, never>, RestoreResult> = {
   methods: ["POST"],
   access: () => [{ access: "write", namespace: allNamespaces }],
   changes: true,
-  noTimeout: true,
+  timeout: "long",
   repeatable: () => false,
   request: {},
   response: { ...counts, createdAtMs: { ...is.milliseconds, wire: "created_at_unix_ms" } },

@@ -21,6 +21,7 @@ import { type Hold, heldSince } from "../lease-keeper.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
+import { CallLimit } from "../retry/call-limit.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
 import { deliveryShortenedTo, warnOfShort } from "../short-lease.ts";
 import {
@@ -176,15 +177,16 @@ export class Message implements QueueMessage {
       const { queues } = this.#host.lockd;
       const stateEtag = this.#info.delivery.state?.etag || undefined;
       const request = { ...this.address(), stateEtag };
+      const limit = new CallLimit(this.#host.options.clock, call);
       try {
         await queues.ack(request, call).catch(async (error: unknown) => {
           if (!isStaleEtag(error)) throw error;
           // Our etag is stale if the response to an extension was lost. The lease id alone is
           // enough.
-          await queues.ack({ ...request, metaEtag: undefined }, call);
+          await queues.ack({ ...request, metaEtag: undefined }, limit.left);
         });
       } catch (error) {
-        if (!(await this.#isAckedDespite(error, call))) throw error;
+        if (!(await this.#isAckedDespite(error, limit.left))) throw error;
       }
     });
   }
@@ -247,7 +249,8 @@ export class Message implements QueueMessage {
       const delaySeconds = secondsOf("delayMs", delayMs);
       const { queues } = this.#host.lockd;
       const fields = { ...this.address(), delaySeconds, exact: true, ...why };
-      await withCurrentEtag(fields, (request) => queues.nack(request, call));
+      const limit = new CallLimit(this.#host.options.clock, call);
+      await withCurrentEtag(fields, (request) => queues.nack(request, limit.left));
     });
   }
 
@@ -266,8 +269,8 @@ export class Message implements QueueMessage {
       const extendBySeconds = secondsOf("byMs", byMs) ?? secondsOf("visibilityMs", ownMs);
       const fields = { ...this.address(), extendBySeconds, exact: true };
       const sentAt = this.#host.options.clock.monotonicMs();
-      const call = this.#carrierCall(o);
-      this.adopt(await withCurrentEtag(fields, (request) => queues.extend(request, call)), sentAt);
+      const limit = new CallLimit(this.#host.options.clock, this.#carrierCall(o));
+      this.adopt(await withCurrentEtag(fields, (one) => queues.extend(one, limit.left)), sentAt);
       return this.leaseExpiresAt;
     }, signal);
   }

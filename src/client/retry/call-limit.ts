@@ -21,6 +21,12 @@ export class CallLimit {
     return { ...this.#call, timeoutMs: Math.max(Math.min(1, timeoutMs), leftMs) };
   }
 
+  /** As `left`, for a request that is worth no more than `ms`. */
+  atMost(ms: number): TransportCall {
+    const { left } = this;
+    return { ...left, timeoutMs: Math.min(ms, left.timeoutMs ?? ms) };
+  }
+
   outlasts(ms: number): boolean {
     return this.#clock.monotonicMs() + ms < this.#endMs;
   }

@@ -3,7 +3,7 @@
  * connection. That is no failure of the server, so the call is made again for the time that is
  * left, and no retry is used up. An acquire also outlasts a held key and a failing server.
  */
-import { AlreadyExistsError, LockdApiError } from "../../api/errors.ts";
+import { AlreadyExistsError, LockdApiError, LockdTimeoutError } from "../../api/errors.ts";
 import { backoffPauseMs, doublingPauses } from "./backoff.ts";
 import { hintMsOf, isGatewayFailure, isLeaving, isUnreachable } from "./failures.ts";
 import { isExhausted, type RetryDecision, retryAfter, retryAtOnce } from "./retry.ts";
@@ -25,7 +25,7 @@ export const pollGapMsMin = 100;
 const proxyTimeoutShare = 0.8;
 
 /** Below the timeouts that proxies have by default, which begin at 30 s. */
-const cautiousSecondsMax = 20;
+export const cautiousSecondsMax = 20;
 
 /** While a proxy restarts: 3 s in all with the default of five retries. */
 const proxyRestartPauseMs = doublingPauses(100, 5_000);
@@ -85,10 +85,11 @@ export function pollAgain(input: RuleInput, error: Error): RetryDecision | undef
   const { call, history, current } = input;
   const { longPoll, settings } = call;
   const { poll } = history;
-  if (longPoll === undefined || poll === undefined || !settings.mayBeProxied) return undefined;
+  if (longPoll === undefined || poll === undefined) return undefined;
   const heldMs = current.nowMs - poll.startedMs;
   const isEmpty = error instanceof LockdApiError && error.code === "waiting";
   const isOver = poll.isShortened && isEmpty && heldMs >= (poll.seconds ?? 0) * heldMsMin;
+  if (!isOver && !settings.mayBeProxied) return undefined;
   const isCut = history.isLostInPoll && isUnreachable(error) && isProxyTimeout(error, heldMs);
   if (isCut && isGatewayTimeout(error)) {
     history.pollSecondsMax = Math.floor((heldMs * proxyTimeoutShare) / 1_000) || undefined;
@@ -112,17 +113,19 @@ export function acquireAgain(input: RuleInput, error: Error): RetryDecision | un
   const { call, history, current } = input;
   const { longPoll, settings } = call;
   if (longPoll?.waitsFor !== "lease" || history.isLastAcquire) return undefined;
+  const backoff = { ...settings.backoff, ...call.backoff };
+  // A silent server has had more time than the retries would give one that is down.
+  const outlastsSilence = error instanceof LockdTimeoutError && backoff.failureRetries < 0;
   if (error instanceof LockdApiError && isWorthWaiting(error)) {
     // A proxy that ends a long poll is no more of a failure than a held key.
     const counts = settings.command === "explicit" && ![409, 504].includes(error.status);
     history.acquireFailures = counts ? history.acquireFailures + 1 : 0;
-  } else if (isUnreachable(error)) history.acquireFailures += 1;
+  } else if (isUnreachable(error) || outlastsSilence) history.acquireFailures += 1;
   else return undefined;
-  const backoff = { ...settings.backoff, ...call.backoff };
   if (isExhausted(history.acquireFailures, backoff.failureRetries)) return undefined;
   if (error instanceof LockdApiError && error.status >= 500) history.rotation += 1;
   history.acquireError = error;
-  const isLost = history.isLostInAcquire && isUnreachable(error);
+  const isLost = history.isLostInAcquire && (isUnreachable(error) || outlastsSilence);
   history.lostAcquires = isLost ? history.lostAcquires + 1 : 0;
   // If only the response was lost, the lease is ours already and its time is running.
   const mayBeOurs = history.lostAcquires === 1 && isGatewayFailure(error);

@@ -1,6 +1,6 @@
 /** Idempotency keys and dedupe keys that the client adds, so that a request becomes repeatable. */
 import type { AcquireRequest } from "../../api/lockd.ts";
-import { repeatMarginMs, repeatWindowMs } from "../../api/message-batch.ts";
+import { dedupeWindowMsDefault, repeatMarginMs, repeatWindowMs } from "../../api/message-batch.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 
 /**
@@ -18,8 +18,14 @@ export function withIdempotencyKey(request: AcquireRequest): AcquireRequest {
   return { ...request, idempotencyKey: mintRepeatKey() };
 }
 
-/** How long an enqueue with such a key is retried. */
+/** How long a batch with an idempotency key is retried. */
 export const repeatMsMax = repeatWindowMs - repeatMarginMs;
+
+/** How long an enqueue with this dedupe key is retried: its caller may have chosen the window. */
+export function repeatMsOf({ dedupeWindowSeconds }: EnqueueRequest): number {
+  const windowMs = (dedupeWindowSeconds ?? 0) * 1_000 || dedupeWindowMsDefault;
+  return windowMs - Math.min(repeatMarginMs, windowMs / 2);
+}
 
 /** Adds the dedupe key that makes an enqueue safe to retry, unless it already has one. */
 export function withRepeatKey(

@@ -45,7 +45,7 @@ export interface ServerCallInfo {
   readonly startedMs: number;
   /** The end of the caller's timeout. */
   readonly deadlineMs: number | undefined;
-  /** The built-in timeout of one attempt, without the time that an acquire waits. */
+  /** How long the server may be silent in one attempt, besides the time that a call waits. */
   readonly attemptLimitMs: number | undefined;
   /** The caller's choices for this call, as in `TransportCall`. */
   readonly preferEndpoint: string | undefined;

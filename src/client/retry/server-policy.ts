@@ -21,7 +21,7 @@ import {
 } from "./failures.ts";
 import { acquireAgain, isProxyTimeout, newPoll, pollAgain, waitEndsMs } from "./long-polls.ts";
 import { mayResend } from "./may-resend.ts";
-import { giveUp, isExhausted, type RetryDecision, retryAfter } from "./retry.ts";
+import { giveUp, isExhausted, type RetryDecision, retryAfter, retryAtOnce } from "./retry.ts";
 import {
   type CallHistory,
   type CurrentState,
@@ -40,12 +40,20 @@ const commandHintMsMax = 5_000;
 /** An election takes at most 45 s, in a cluster of two servers. */
 const election = { msMax: 60_000, pollMs: 1_000 };
 
+/** Undefined means no limit. */
+export interface AttemptTimes {
+  /** For the whole attempt. */
+  readonly limitMs: number | undefined;
+  /** For the server's silence, unless the server is asked to wait. */
+  readonly silenceMs: number | undefined;
+}
+
 export type NextAttempt =
   | {
       readonly kind: "send";
       readonly history: Readonly<CallHistory>;
       readonly endpoint: string;
-      readonly limitMs: number | undefined;
+      readonly times: AttemptTimes;
       /** The request can be sent only once, so it is not spent on a passive or frozen server. */
       readonly probesFirst: boolean;
     }
@@ -83,7 +91,7 @@ export function nextAttempt(
     kind: "send",
     history,
     endpoint,
-    limitMs: limitMsOf(input, remaining.length),
+    times: timesOf(input, remaining.length),
     probesFirst,
   };
 }
@@ -92,22 +100,20 @@ export function nextAttempt(
  * The caller's timeout replaces the built-in one, but is divided among the endpoints that are left:
  * a hung first one must not use up the time of a healthy second.
  */
-function limitMsOf(input: RuleInput, endpointsLeft: number): number | undefined {
-  const { deadlineMs } = input.call;
-  const builtInMs = builtInLimitMs(input);
-  if (deadlineMs === undefined) return builtInMs;
-  if (deadlineMs === Infinity) return undefined;
-  const leftMs = Math.max(0, deadlineMs - input.current.nowMs);
-  if (endpointsLeft === 1 || builtInMs === undefined) return leftMs;
-  return Math.min(builtInMs, leftMs / endpointsLeft);
-}
-
-/** The timeout of an acquire is its wait plus the ordinary timeout. */
-function builtInLimitMs({ call, history }: RuleInput): number | undefined {
-  const { attemptLimitMs, longPoll } = call;
-  const seconds = history.poll?.seconds ?? 0;
-  if (longPoll?.waitsFor !== "lease" || seconds === -1) return attemptLimitMs;
-  return seconds === 0 ? undefined : Math.ceil(seconds) * 1_000 + (attemptLimitMs ?? 0);
+function timesOf({ call, history, current }: RuleInput, endpointsLeft: number): AttemptTimes {
+  const { deadlineMs, attemptLimitMs, longPoll } = call;
+  const leftMs = Math.max(0, (deadlineMs ?? Infinity) - current.nowMs);
+  const limitMs = leftMs === Infinity ? undefined : leftMs;
+  const shareOf = (builtInMs: number | undefined): number | undefined => {
+    if (deadlineMs === undefined || builtInMs === undefined) return builtInMs;
+    const isShared = endpointsLeft > 1 && limitMs !== undefined;
+    return isShared ? Math.min(builtInMs, limitMs / endpointsLeft) : undefined;
+  };
+  const seconds = (longPoll?.waitsFor === "lease" && history.poll?.seconds) || 0;
+  if (seconds <= 0) return { limitMs, silenceMs: shareOf(attemptLimitMs) };
+  // The timeout of an acquire is its wait plus the ordinary timeout.
+  const waitMs = Math.ceil(seconds) * 1_000 + (attemptLimitMs ?? 0);
+  return { limitMs: shareOf(waitMs) ?? limitMs, silenceMs: undefined };
 }
 
 export interface PolicyResult {
@@ -126,6 +132,7 @@ type Rule = (input: RuleInput, error: Error) => RetryDecision | undefined;
 const rules: readonly (readonly [Rule, Partial<CallHistory>])[] = [
   [retryChange, resets.failover],
   [retryCommand, resets.failover],
+  [retryEnqueue, resets.failover],
   [awaitLeader, resets.retries],
   [pollAgain, resets.poll],
   [acquireAgain, resets.acquire],
@@ -236,6 +243,16 @@ function retryCommand(input: RuleInput, error: Error): RetryDecision | undefined
   const hintMs = Math.min(hintMsOf(error) ?? 0, commandHintMsMax);
   const pauseMs = Math.max(commandPauseMs(history.retries), hintMs);
   return hasTimeFor(input, pauseMs) ? retryAfter(pauseMs) : undefined;
+}
+
+/** An enqueue with a key is sent again after its first timeout: the connection may be dead. */
+function retryEnqueue(input: RuleInput, error: Error): RetryDecision | undefined {
+  const { call, history, current } = input;
+  if (call.repeatableUntilMs === undefined || !call.repeatable) return undefined;
+  if (!(error instanceof LockdTimeoutError) || history.lostResponses !== 1) return undefined;
+  history.retries += 1;
+  if (isExhausted(history.retries, call.settings.failureRetries) || current.isClosing) return;
+  return hasTimeFor(input, 0) ? retryAtOnce : undefined;
 }
 
 /**

@@ -3,7 +3,7 @@
  * the store. Every attempt is routed anew, so a retry follows an owner that comes or goes.
  */
 import { LockdApiError, LockdError } from "../../api/errors.ts";
-import { withDetails } from "../../api/with-details.ts";
+import { copyOfError, withDetails } from "../../api/with-details.ts";
 import { updatePauseMs } from "./backoff.ts";
 import { mayResend, type ResendInfo } from "./may-resend.ts";
 import { giveUp, type RetryDecision, retryAfter, retryAtOnce } from "./retry.ts";
@@ -73,6 +73,9 @@ function retryFor(failure: RouteFailure, { breaks }: StoreCallHistory): RetryDec
 
 /** An earlier attempt may have succeeded, so a conflict may be with our own change. */
 function reported(error: unknown, { outcomeUnknown }: StoreCallHistory): unknown {
-  const isInDoubt = outcomeUnknown && error instanceof LockdApiError;
-  return isInDoubt ? withDetails(error, { outcomeUnknown }) : error;
+  if (!outcomeUnknown) return error;
+  const isResponse = error instanceof LockdApiError;
+  return isResponse
+    ? withDetails(error, { outcomeUnknown })
+    : copyOfError(error, { outcomeUnknown });
 }

@@ -2,6 +2,12 @@
 import { LockdProtocolError } from "../../api/errors.ts";
 import type { BodyOut } from "../../api/lockd.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
+import {
+  type Interruptible,
+  type SilenceLimit,
+  SilenceWatch,
+  timeoutAfter,
+} from "./silence-watch.ts";
 
 /** Names are in lower case. */
 export type ResponseHeaders = Readonly<Record<string, string | readonly string[] | undefined>>;
@@ -54,6 +60,10 @@ export interface AttemptLimits {
   readonly signal: AbortSignal | undefined;
   /** Timeout for the response; undefined for none. */
   readonly limitMs: number | undefined;
+  /** Limit of the server's silence until the response is complete, or is a stream. */
+  readonly silence?: SilenceLimit | undefined;
+  /** Called when the attempt's connection has broken or fallen silent. */
+  readonly onLost?: (() => void) | undefined;
   /** True when the timeout also holds while a stream is read. */
   readonly limitCoversStream: boolean;
   /** Registers a function that breaks the connection; returns one that unregisters it. */
@@ -61,7 +71,7 @@ export interface AttemptLimits {
 }
 
 /** The limits for the rest of an attempt that began at the monotonic time `startedMs`. */
-export function limitsLeft<Limits extends AttemptLimits>(
+export function limitsLeft<Limits extends Pick<AttemptLimits, "clock" | "limitMs">>(
   limits: Limits,
   startedMs: number,
 ): Limits {
@@ -70,31 +80,24 @@ export function limitsLeft<Limits extends AttemptLimits>(
   return { ...limits, limitMs: Math.max(1, limitMs - Math.floor(clock.monotonicMs() - startedMs)) };
 }
 
-/** An attempt that is under way. */
-export interface Interruptible {
-  /** Rejects the attempt with `reason`. */
-  giveUp(reason: unknown): void;
-  /** Ends the attempt with a `TransportFault`. */
-  cut(reason: "time" | "connection", cause: Error): void;
-}
-
 /** Interrupts an attempt when one of its limits says so. */
 export class LimitWatch {
+  /** Undefined while the server's silence has no limit. */
+  silence: SilenceWatch | undefined;
   readonly #limits: AttemptLimits;
   readonly #running: Interruptible;
   readonly #timer: { cancel(): void } | undefined;
   readonly #unwatch: (() => void) | undefined;
 
   constructor(limits: AttemptLimits, running: Interruptible) {
-    const { clock, limitMs, signal, watch } = limits;
+    const { clock, limitMs, silence, signal, watch } = limits;
     this.#limits = limits;
     this.#running = running;
     signal?.addEventListener("abort", this, { once: true });
     if (limitMs !== undefined) {
-      this.#timer = clock.schedule(limitMs, () =>
-        running.cut("time", new Error(`no complete answer within ${Math.round(limitMs)} ms`)),
-      );
+      this.#timer = clock.schedule(limitMs, () => running.cut("time", timeoutAfter(limitMs)));
     }
+    this.silence = silence && new SilenceWatch(clock, silence, running);
     this.#unwatch = watch?.((cause) => running.cut("connection", cause));
   }
 
@@ -103,13 +106,23 @@ export class LimitWatch {
     this.#running.giveUp(this.#limits.signal?.reason);
   }
 
-  /** The response has turned out to be a stream. */
-  streaming(): void {
-    if (!this.#limits.limitCoversStream) this.#timer?.cancel();
+  /** The response has turned out to be a stream, whose silence has this limit. */
+  streaming(limit?: SilenceLimit): void {
+    const { clock, limitCoversStream } = this.#limits;
+    if (!limitCoversStream) this.#timer?.cancel();
+    this.silence?.cancel();
+    this.silence = limit && new SilenceWatch(clock, limit, this.#running);
+    this.silence?.hold();
+  }
+
+  /** The attempt's connection has broken or fallen silent. */
+  lost(): void {
+    this.#limits.onLost?.();
   }
 
   release(): void {
     this.#timer?.cancel();
+    this.silence?.cancel();
     this.#unwatch?.();
     this.#limits.signal?.removeEventListener("abort", this);
   }

@@ -1,7 +1,7 @@
 /** The deliveries of a subscription, over HTTP and over the WebSocket. */
 import { LockdApiError, LockdProtocolError, LockdTransportError } from "../../api/errors.ts";
 import { deliveredState, jsonDelivery, queueCalls } from "../../api/operations/queues.ts";
-import type { Delivery, DeliveryStream } from "../../api/queues.ts";
+import type { Delivery, DeliveryStream, ExtendResult } from "../../api/queues.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import type { PairReader } from "./http/pair-reader.ts";
@@ -13,15 +13,43 @@ export type UnreadDelivery = Omit<Delivery, "payload">;
 
 export type GiveBack = (unread: readonly UnreadDelivery[]) => Promise<void>;
 
+/** For each queue that is subscribed to over HTTP: until when this client may hold a message. */
+export class HeldMessages {
+  readonly #clock: ClientClock;
+  readonly #untilMs = new Map<string, number>();
+
+  constructor(clock: ClientClock) {
+    this.#clock = clock;
+  }
+
+  delivered({
+    queue,
+    visibilityTimeoutSeconds,
+  }: Pick<Delivery, "queue" | "visibilityTimeoutSeconds">): void {
+    const untilMs = this.#clock.monotonicMs() + visibilityTimeoutSeconds * 1_000;
+    this.#untilMs.set(queue, Math.max(untilMs, this.#untilMs.get(queue) ?? untilMs));
+  }
+
+  extended(queue: string, { visibilityTimeoutSeconds }: ExtendResult): void {
+    if (this.#untilMs.has(queue)) this.delivered({ queue, visibilityTimeoutSeconds });
+  }
+
+  mayHold(queue: string): boolean {
+    return this.#clock.monotonicMs() < (this.#untilMs.get(queue) ?? -Infinity);
+  }
+}
+
 /** Deliveries over HTTP. Closing returns prefetched, unread messages to the queue. */
 export class HttpDeliveries implements DeliveryStream {
   readonly #reader: PairReader;
   readonly #giveBack: GiveBack;
+  readonly #onDelivery: (delivery: Delivery) => void;
   /** The next delivery, read or being read, but not yet handed to the consumer. */
   #next: Promise<Delivery | undefined> | undefined;
   #closed: Promise<void> | undefined;
 
-  constructor(reader: PairReader, giveBack: GiveBack) {
+  constructor(reader: PairReader, giveBack: GiveBack, onDelivery: (delivery: Delivery) => void) {
+    this.#onDelivery = onDelivery;
     this.#reader = reader;
     this.#giveBack = giveBack;
   }
@@ -50,6 +78,7 @@ export class HttpDeliveries implements DeliveryStream {
         // If the stream was closed meanwhile, `close` returns this delivery to the queue.
         if (delivery === undefined || this.#closed !== undefined) return;
         this.#next = undefined;
+        this.#onDelivery(delivery);
         yield delivery;
       }
     } catch (error) {

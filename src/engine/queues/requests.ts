@@ -11,6 +11,7 @@ import { acceptedCorrelationId } from "../../api/header-value.ts";
 import { printJson } from "../../api/json-text.ts";
 import { lastErrorOf } from "../../api/last-error.ts";
 import type { BatchAck } from "../../api/message-batch.ts";
+import { dedupeWindowMsDefault } from "../../api/message-batch.ts";
 import { type Key, normalizeNamespace, normalizeQueue, stateKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
 import { checkOwner, chosenTxnId, declaresDistributed, present } from "../keys/checked-requests.ts";
@@ -51,7 +52,7 @@ const groupBytesMax = 128;
 const dedupeKeyBytesMax = 256;
 
 /** Seconds a dedupe key is remembered: default, and longest. */
-const dedupeWindowSecondsDefault = 300;
+const dedupeWindowSecondsDefault = dedupeWindowMsDefault / 1_000;
 const dedupeWindowSecondsMax = 7 * 24 * 3600;
 
 /** Rows in a listing of queues or dead letters: default and maximum. */

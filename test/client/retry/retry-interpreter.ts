@@ -1,8 +1,9 @@
 /**
  * Runs the retry transcripts on virtual time.
  *
- * - `client [endpoints=a,b] [retries=N] [command[=explicit]] [websocket] [shuffle]` starts afresh.
- *   `command` selects the retries of the command line; `explicit` stands for `--retries`.
+ * - `client [endpoints=a,b] [retries=N] [command[=explicit]] [websocket] [shuffle] [timeout=MS]`
+ *   starts afresh. `command` selects the retries of the command line; `explicit` stands for
+ *   `--retries`.
  * - `store` starts afresh with a directory in place of endpoints; `owner comes|goes` changes who
  *   serves it. Its two routes are scripted as `owner` and `inline`.
  * - `CALL [timeout=MS] [abort=MS] [close=MS] ... | SERVER REPLY... | ...` makes a call, and prints
@@ -177,6 +178,7 @@ export class RetryInterpreter {
       endpoints: args.get("endpoints") ?? "a",
       disableMtls: true,
       shuffle: args.has("shuffle"),
+      httpTimeoutMs: args.has("timeout") ? Number(args.get("timeout")) : undefined,
       failureRetries: args.has("retries") ? Number(args.get("retries")) : undefined,
     };
     const isAsked = args.get("command") === "explicit";
@@ -235,6 +237,7 @@ export class RetryInterpreter {
     const [clock, opened, run] = [this.#clock, this.#opened, calls[verb]];
     if (opened === undefined || run === undefined) throw new Error(`cannot run ${verb}`);
     this.#lines = [];
+    this.#network.isAcquiring = verb === "acquire";
     this.#startedMs = clock.monotonicMs();
     const abort = new AbortController();
     const after = (name: string, act: () => void) =>

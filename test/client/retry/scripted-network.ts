@@ -32,7 +32,7 @@ const probeKinds = new Set(["down", "silent", "node_passive", "502"]);
 /** One object with the required fields of every response. */
 const success = {
   ...{ namespace: "default", key: "k", owner: "w", lease_id: "c5v9d0sl70b3m3q8ndg0", version: 1 },
-  ...{ fencing_token: 7 },
+  ...{ fencing_token: 7, waiters: 1 },
   ...{ new_version: 2, new_state_etag: "e2", bytes: 2, released: true, removed: true },
   ...{ queue: "q", message_id: "m1", meta_etag: "e1", duplicate: false, acked: true, changed: 1 },
   ...{ queues: [], held: false, available: true, kind: "ready", at_unix_ms: 1 },
@@ -49,6 +49,8 @@ export class ScriptedNetwork {
   readonly #clock: ClientClock;
   readonly #log: (line: string) => void;
   readonly #scripts = new Map<string, Reply[]>();
+  /** Set during an acquire, whose reads of the key's status count as probes. */
+  isAcquiring = false;
   #events = 0;
   /** Responses name the transaction that a request has named last. */
   #txnId = "c5v9d0sl70b3m3q8ndgg";
@@ -72,7 +74,8 @@ export class ScriptedNetwork {
   replyTo(server: string, request: string): Reply {
     const script = this.#scripts.get(server) ?? [];
     const ok = { kind: "ok", hintSeconds: undefined, delayMs: 0 };
-    const isUsed = request !== "probe" || probeKinds.has(script[0]?.kind ?? "");
+    const isProbe = request === "probe" || (request === "status" && this.isAcquiring);
+    const isUsed = !isProbe || probeKinds.has(script[0]?.kind ?? "");
     const reply = (isUsed && (script.length > 1 ? script.shift() : script[0])) || ok;
     const delay = reply.delayMs > 0 ? ` after ${reply.delayMs} ms` : "";
     this.#log(`${server} ${request}: ${reply.kind}${delay}`);
@@ -142,7 +145,12 @@ export class ScriptedNetwork {
 
   /** A connection that is open from the start. `down`: it ends before the call has begun. */
   #webSocketTo(server: string): WebSocketTransport {
-    const channel = { isDraining: false, cancel() {}, grantCredit() {} };
+    const channel = {
+      isDraining: false,
+      advancedMs: () => -Infinity,
+      cancel() {},
+      grantCredit() {},
+    };
     const call: NonNullable<WebSocketTransport["ready"]>["call"] = (packet, limits) => {
       const [name] = JSON.parse(`[${packet.text}]`);
       const reply = this.replyTo(server, `websocket ${name}${detailsOf(packet.text, [])}`);

@@ -25,6 +25,9 @@ const idleMsMax = 300_000;
 /** How long a failed call waits to learn whether its connection broke because of a TLS refusal. */
 const explainMsMax = 2_000;
 
+/** Connections that are younger than this are kept when another one is lost. */
+const freshMsMax = 1_000;
+
 const hangUpCodes = new Set(["ECONNRESET", "EPIPE"]);
 
 /** The HTTP and WebSocket connections to the endpoints, made when they are first needed. */
@@ -32,9 +35,11 @@ export class Connections {
   readonly #options: ResolvedHttpOptions;
   readonly #connectTimeoutMs: number;
   readonly #credentials: RenewedCredentials | undefined;
-  /** Ends the connections with an earlier certificate, each of which still finishes its calls. */
+  /** Ends the connections that take no more calls, each of which still finishes those it has. */
   readonly #retired = new Map<() => unknown, Promise<unknown>>();
   readonly #dispatchers = new Map<string, Promise<RequestDispatcher>>();
+  /** When the HTTP connections to an endpoint were last replaced. */
+  readonly #replacedMs = new Map<string, number>();
   readonly #tls = new Map<string, MutualTls>();
   readonly #webSockets = new Map<Endpoint, WebSocketTransport>();
   /** The sockets that undici is still connecting; destroying its pool does not close them. */
@@ -57,14 +62,32 @@ export class Connections {
    */
   renew(isUrgent = false): void {
     if (this.#isDestroyed || this.#credentials?.renew(isUrgent) !== true) return;
-    for (const one of [...this.#webSockets.values(), ...this.#dispatchers.values()]) {
-      const destroy = async () => (await one).destroy();
-      // Calls that have just chosen this connection must start first.
-      const closed = Promise.resolve(one).then((it) => nextTurn().then(() => it.close()));
-      const forget = () => this.#retired.delete(destroy);
-      this.#retired.set(destroy, closed.then(forget, forget));
-    }
+    for (const one of [...this.#webSockets.values(), ...this.#dispatchers.values()])
+      this.#retire(one);
     for (const map of [this.#webSockets, this.#dispatchers, this.#tls]) map.clear();
+  }
+
+  /**
+   * A connection to the endpoint is lost. Whatever has dropped it has probably dropped the idle
+   * ones too, so later calls get new connections.
+   */
+  distrust(endpoint: Endpoint): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    const replacedMs = this.#replacedMs.get(endpoint.url) ?? -Infinity;
+    if (this.#isDestroyed || nowMs - replacedMs < freshMsMax) return;
+    this.#replacedMs.set(endpoint.url, nowMs);
+    this.#webSockets.get(endpoint)?.suspect();
+    const dispatcher = this.#dispatchers.get(endpoint.url);
+    if (dispatcher !== undefined) this.#retire(dispatcher);
+    this.#dispatchers.delete(endpoint.url);
+  }
+
+  #retire(one: WebSocketTransport | Promise<RequestDispatcher>): void {
+    const destroy = async () => (await one).destroy();
+    // Calls that have just chosen this connection must start first.
+    const closed = Promise.resolve(one).then((it) => nextTurn().then(() => it.close()));
+    const forget = () => this.#retired.delete(destroy);
+    this.#retired.set(destroy, closed.then(forget, forget));
   }
 
   /** The connections to an endpoint; loads the HTTP library on its first use. */

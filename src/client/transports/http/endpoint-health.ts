@@ -1,7 +1,7 @@
 /**
  * What a client knows about the health of its endpoints. A frozen server keeps its connections open
- * and sends nothing, so a call without a timeout would wait there for ever while another server has
- * long taken over. Therefore an endpoint with open calls is probed while it is silent.
+ * and sends nothing, so a call would wait out its timeout there while another server has long
+ * taken over. Therefore an endpoint with open calls is probed while it is silent.
  */
 import { BusySet } from "../../../platform/bytes/busy-map.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";

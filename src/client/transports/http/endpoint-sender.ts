@@ -1,6 +1,7 @@
 import type { Operation } from "../../../api/operations/operation.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
 import { webSocketHeader, webSocketProtocol } from "../../../api/websocket/protocol.ts";
+import type { AttemptTimes } from "../../retry/server-policy.ts";
 import {
   type AttemptResult,
   headerText,
@@ -17,6 +18,7 @@ import type { Endpoint } from "./endpoints.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import { exchange, type HttpLimits } from "./http-transport.ts";
 import { OutgoingCall } from "./outgoing-call.ts";
+import { responseSilence, streamSilence } from "./silence-limits.ts";
 import { plainHttpRefusal } from "./tls-refusal.ts";
 
 /** Asks a server whether it serves calls. */
@@ -29,6 +31,9 @@ export const readiness: Operation<object, object> = {
   request: {},
   response: {},
 };
+
+/** Timeout of a probe that is repeated if it fails. */
+const briefProbeMs = 1_500;
 
 /** The caller's options for a call, validated. They hold for all its requests. */
 export interface CallScope {
@@ -66,7 +71,7 @@ export class EndpointSender {
     url: string,
     outgoing: OutgoingCall,
     scope: CallScope,
-    limitMs: number | undefined,
+    { limitMs, silenceMs }: AttemptTimes,
   ): Promise<AttemptResult> {
     const { clock, owner, endpoints } = this.#options;
     const { signal, deadlineMs, call } = scope;
@@ -78,7 +83,19 @@ export class EndpointSender {
         ? (cut: (cause: Error) => void) => this.health.during(url, cut)
         : undefined;
     const limitCoversStream = deadlineMs !== undefined;
-    let limits = { clock, signal, limitMs, collectBytesMax, mayStream, limitCoversStream, watch };
+    // On the WebSocket, pings watch over the calls that wait.
+    const isLimited = silenceMs !== undefined && outgoing.waitsFor === undefined;
+    let limits: HttpLimits = {
+      clock,
+      signal,
+      limitMs,
+      silence: isLimited ? { ms: silenceMs } : undefined,
+      onLost: () => this.connections.distrust(endpoint),
+      collectBytesMax,
+      mayStream,
+      limitCoversStream,
+      watch,
+    };
     this.connections.renew();
     const webSocket = this.connections.webSocketTo(endpoint);
     let result: WebSocketOutcome;
@@ -93,7 +110,8 @@ export class EndpointSender {
     }
     result ??= await this.#overHttp(endpoint, outgoing, limits, call);
     if ("kind" in result) {
-      const leftMs = deadlineMs === undefined ? limitMs : deadlineMs - clock.monotonicMs();
+      const leftMs =
+        deadlineMs === undefined ? (limitMs ?? silenceMs) : deadlineMs - clock.monotonicMs();
       result = await this.connections.explain(endpoint, result, { ...limits, limitMs: leftMs });
     } else result = this.#accept(url, result, call);
     result = (owner && notTheOwner(result, owner)) ?? result;
@@ -101,14 +119,20 @@ export class EndpointSender {
     return result;
   }
 
-  /** Probes an endpoint. @returns what speaks against sending a call there, if anything */
-  async refusalOf(
+  /** As `send`, unless a probe shows something that speaks against sending the call there. */
+  async sendAfterProbe(
     url: string,
-    { signal }: CallScope,
-    limitMs = Infinity,
-  ): Promise<AttemptResult | undefined> {
-    const probeLimitMs = Math.min(limitMs, this.#options.httpTimeoutMs);
-    return refusalIn(await this.#probe(url, probeLimitMs, signal));
+    outgoing: OutgoingCall,
+    scope: CallScope,
+    times: AttemptTimes,
+  ): Promise<AttemptResult> {
+    const { clock, httpTimeoutMs } = this.#options;
+    const { limitMs = Infinity, silenceMs = Infinity } = times;
+    const startedMs = clock.monotonicMs();
+    const probeLimitMs = Math.min(limitMs, silenceMs, httpTimeoutMs);
+    const refusal = refusalIn(await this.#probe(url, probeLimitMs, scope.signal));
+    if (refusal !== undefined) return refusal;
+    return await this.send(url, outgoing, scope, limitsLeft({ ...times, clock }, startedMs));
   }
 
   async #overHttp(
@@ -119,9 +143,16 @@ export class EndpointSender {
   ): Promise<AttemptResult> {
     const webSocket = this.connections.webSocketTo(endpoint);
     const dispatcher = await this.connections.to(endpoint);
+    outgoing.limitPoll();
     const request = outgoing.asHttp(this.connections.prefixAt(endpoint), correlationId);
     if (webSocket?.isAnnounced === false) request.headers.push(webSocketHeader, webSocketProtocol);
-    const result = await exchange(dispatcher, request, limits);
+    const { fullTimeoutMs, isStoreOwner } = this.#options;
+    const dependencies = { fullTimeoutMs, isStoreOwner, ask: this.#ask.bind(this, endpoint.url) };
+    const result = await exchange(dispatcher, request, {
+      ...limits,
+      silence: responseSilence(outgoing, limits.silence?.ms, dependencies),
+      streamSilence: streamSilence(outgoing, limits, dependencies),
+    });
     const isAnnounced = "headers" in result && webSocketHeader in result.headers;
     if (isAnnounced && webSocket !== undefined) webSocket.isAnnounced = true;
     return result;
@@ -150,9 +181,20 @@ export class EndpointSender {
     return result !== undefined && "status" in result && result.status === 200;
   }
 
-  #probe(url: string, limitMs: number, signal: AbortSignal | undefined): Promise<AttemptResult> {
+  /** The first attempt is brief: it may get a dead connection, after which all are replaced. */
+  async #ask(url: string, signal: AbortSignal, limitMs: number, read?: OutgoingCall) {
+    const first = await this.#probe(url, Math.min(limitMs, briefProbeMs), signal, read);
+    return "kind" in first ? await this.#probe(url, limitMs, signal, read) : first;
+  }
+
+  #probe(
+    url: string,
+    limitMs: number,
+    signal: AbortSignal | undefined,
+    read = new OutgoingCall(readiness, {}, {}),
+  ): Promise<AttemptResult> {
     const scope = { signal, deadlineMs: undefined, call: {} };
-    return this.send(url, new OutgoingCall(readiness, {}, {}), scope, limitMs);
+    return this.send(url, read, scope, { limitMs, silenceMs: undefined });
   }
 }
 

@@ -9,13 +9,16 @@ import { renewalPath } from "../../../api/endpoints.ts";
 import { LockdApiError, LockdProtocolError } from "../../../api/errors.ts";
 import type { Islands } from "../../../api/islands.ts";
 import type {
+  AcquireRequest,
   AcquireResult,
   DescribeResult,
+  KeyAddress,
   Lockd,
   MutateCounters,
   StateResult,
   StatusResult,
 } from "../../../api/lockd.ts";
+import { acquiredKeyText, type Namespace } from "../../../api/names.ts";
 import type { HaStatus, Observation } from "../../../api/observation.ts";
 import { attachmentCalls } from "../../../api/operations/attachments.ts";
 import { backupCalls } from "../../../api/operations/backups.ts";
@@ -32,6 +35,7 @@ import type { Queries } from "../../../api/queries.ts";
 import type { Transactions } from "../../../api/transactions.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
 import { isRepeatableMutate } from "../../../lql/mutation/repeatable.ts";
+import { CallLimit } from "../../retry/call-limit.ts";
 import { withIdempotencyKey } from "../../retry/repeats.ts";
 import { headerDecimal, headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
 import { OutgoingBody } from "../outgoing-body.ts";
@@ -89,7 +93,7 @@ export class HttpLockd implements Lockd {
   }
 
   readonly acquire: Lockd["acquire"] = async (provided, call: TransportCall = {}) => {
-    const { clock, isStoreOwner, httpTimeoutMs } = this.#caller.options;
+    const { clock, isStoreOwner } = this.#caller.options;
     const request = isStoreOwner ? provided : withIdempotencyKey(provided);
     const { blockSeconds = 0, idempotencyKey } = request;
     // A blank key is sent too, so that the server rejects it instead of running without one.
@@ -104,15 +108,16 @@ export class HttpLockd implements Lockd {
     const withWait = (seconds = 0) => ({ ...request, blockSeconds: seconds });
     const seconds = blockSeconds === Infinity ? 0 : blockSeconds;
     const startedMs = clock.monotonicMs();
+    const scope = this.#caller.begin(call, seconds !== -1);
+    const limit = new CallLimit(clock, call);
     const acquiring = this.#caller.prepare(keyCalls.acquire, withWait(Math.floor(seconds)), {
-      scope: this.#caller.begin(call, seconds !== -1),
+      scope,
       longPoll: seconds < 0 ? undefined : { waitsFor: "lease", seconds },
       withWait,
       headers,
       unwanted,
       read: acquireResult,
-      // Below -1 the server chooses how long it waits.
-      attemptLimitMs: seconds < -1 ? undefined : httpTimeoutMs,
+      awaitedKey: idempotencyKey === undefined ? undefined : awaitedKeyOf(request),
       collectBytesMax: jsonResponseBytesMax + collectedStateBytesMax,
     });
     try {
@@ -121,7 +126,7 @@ export class HttpLockd implements Lockd {
       if (!isFoundAgain || clock.monotonicMs() - startedMs < freshMsMax) return lease;
       // The lease has been running since its response was lost, but callers count from now.
       const { ttlSeconds, exact } = request;
-      return { ...lease, ...(await this.keepAlive({ ...lease, ttlSeconds, exact }, call)) };
+      return { ...lease, ...(await this.keepAlive({ ...lease, ttlSeconds, exact }, limit.left)) };
     } catch (error) {
       isGivenUp = true;
       throw error;
@@ -218,6 +223,12 @@ export class HttpLockd implements Lockd {
   close(): Promise<void> {
     return this.#caller.close();
   }
+}
+
+/** Unlike other calls, an acquire drops a leading `<namespace>/` from its key. */
+function awaitedKeyOf({ namespace, key }: AcquireRequest): KeyAddress | undefined {
+  if (typeof key !== "string") return undefined;
+  return { namespace, key: acquiredKeyText(key, (namespace ?? "default") as Namespace) };
 }
 
 /** Parses a grant, splitting off the state if the server appended it to the JSON. */

@@ -1,4 +1,3 @@
-import { LockdTransportError } from "../../../api/errors.ts";
 import type { BodyOut } from "../../../api/lockd.ts";
 import {
   type ChangeEvent,
@@ -8,14 +7,10 @@ import {
 } from "../../../api/observation.ts";
 import { observationCalls } from "../../../api/operations/observation.ts";
 import { methodsOf } from "../../../api/operations/operation.ts";
-import type { ClientClock } from "../../../platform/client-ports.ts";
 import type { PacketStream } from "../websocket/packet-stream.ts";
 import { EventDecoder } from "./event-decoder.ts";
 import { type Json, jsonObject, readFields } from "./read-response.ts";
 import type { RemoteCaller } from "./remote-caller.ts";
-
-/** A change stream that is silent for this long, keepalives included, counts as broken. */
-const changeSilenceMsMax = 60_000;
 
 /**
  * Servers without the monitoring endpoints respond with `not_found`. Few certificates may read all
@@ -40,8 +35,9 @@ export function httpObservation(caller: RemoteCaller): Observation {
       return await caller.send(observationCalls.changes, request, {
         scope: caller.begin(call, true),
         mayStream: true,
+        mayReopen: () => true,
         read: ({ body }) =>
-          changeStream(eventsIn(body, caller.options.clock), signal, async () => {
+          changeStream(eventsIn(body), signal, async () => {
             if (!(body instanceof Uint8Array)) await body.close();
           }),
         readPacket: (items: PacketStream) => changeStream(items, signal, async () => items.close()),
@@ -71,28 +67,11 @@ function changeStream(
   return { close, [Symbol.asyncIterator]: () => events };
 }
 
-/** The JSON of server-sent events, each with its id; throws if the connection falls silent. */
-async function* eventsIn(body: BodyOut, clock: ClientClock): AsyncGenerator<Json> {
+/** The JSON of server-sent events, each with its id. */
+async function* eventsIn(body: BodyOut): AsyncGenerator<Json> {
   if (body instanceof Uint8Array) return;
   const events = new EventDecoder();
-  let silent = false;
-  const watchSilence = () =>
-    clock.schedule(changeSilenceMsMax, () => {
-      silent = true;
-      void body.close();
-    });
-  let timer = watchSilence();
-  try {
-    for await (const chunk of body) {
-      timer.cancel();
-      for (const { id, data } of events.push(chunk)) yield { ...jsonObject(Buffer.from(data)), id };
-      timer = watchSilence();
-    }
-  } finally {
-    timer.cancel();
-    await body.close();
+  for await (const chunk of body) {
+    for (const { id, data } of events.push(chunk)) yield { ...jsonObject(Buffer.from(data)), id };
   }
-  if (!silent) return;
-  const message = `no sign of life on the stream of changes for ${changeSilenceMsMax} ms`;
-  throw new LockdTransportError("truncated", message, { operation: "changes" });
 }

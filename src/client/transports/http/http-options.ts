@@ -14,7 +14,7 @@ import {
 } from "../../common-options.ts";
 import { type Endpoint, parseEndpoints, socketEndpoint } from "./endpoints.ts";
 
-/** Timeout of one attempt of an ordinary request when there is only one endpoint. */
+/** How long a server may be silent on a request when there is only one endpoint. */
 const httpTimeoutMsDefault = 15_000;
 
 /** The same with several endpoints, where the next one may respond sooner than a slow one. */
@@ -73,6 +73,8 @@ export interface ResolvedHttpOptions
       "onDraining" | "traceContext" | "credentials" | "owner" | "insistence" | "logger"
     > {
   readonly endpoints: readonly Endpoint[];
+  /** `httpTimeoutMs`, but with the default of a single endpoint; see `Operation.timeout`. */
+  readonly fullTimeoutMs: number;
   /** The server was found through its store. After a failure `StoreCaller` chooses a new route. */
   readonly isStoreOwner: boolean;
 }
@@ -102,6 +104,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
     httpLibrary: options.httpLibrary ?? "undici",
     wire,
     httpTimeoutMs: timeLimit(options, "httpTimeoutMs") ?? several,
+    fullTimeoutMs: options.httpTimeoutMs ?? httpTimeoutMsDefault,
     backoff: { ...common.backoff, ...options.backoff },
     onDraining: options.onDraining,
     logger: options.logger,

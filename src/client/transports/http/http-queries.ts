@@ -10,6 +10,7 @@ import type {
   QueryEnd,
   QueryKeys,
 } from "../../../api/queries.ts";
+import { CallLimit } from "../../retry/call-limit.ts";
 import { headerDecimal, headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
 import { jsonObject, readFields, smallBody } from "./read-response.ts";
 import type { RemoteCaller } from "./remote-caller.ts";
@@ -23,7 +24,8 @@ export function httpQueries(caller: RemoteCaller): Queries {
   };
   const documents: Queries["documents"] = async (request, call) => {
     const requested = { ...request, returnMode: request.returnMode ?? "documents" };
-    const sameKeys = () => keys({ ...request, returnMode: "keys" }, call);
+    const limit = new CallLimit(caller.options.clock, call ?? {});
+    const sameKeys = () => keys({ ...request, returnMode: "keys" }, limit.left);
     return await caller.call(queryCalls.keys, requested, call, {
       mayStream: "always",
       // Ask for an end line: proxies drop trailers, and may end a truncated page like a whole one.

@@ -1,5 +1,10 @@
 import { chunksOf, isReplayable } from "../../../api/bodies.ts";
-import { LockdApiError, LockdError, LockdProtocolError } from "../../../api/errors.ts";
+import {
+  LockdApiError,
+  LockdError,
+  LockdProtocolError,
+  LockdTimeoutError,
+} from "../../../api/errors.ts";
 import { splitExact } from "../../../api/exact-seconds.ts";
 import { printJson } from "../../../api/json-text.ts";
 import type { BodyIn } from "../../../api/lockd.ts";
@@ -18,13 +23,14 @@ import type {
 import type { TransportCall } from "../../../api/transport-call.ts";
 import { anySignal } from "../../call-options.ts";
 import { isRepeatable, mayResend } from "../../retry/may-resend.ts";
-import { mintRepeatKey, repeatMsMax, withRepeatKey } from "../../retry/repeats.ts";
+import { mintRepeatKey, repeatMsMax, repeatMsOf, withRepeatKey } from "../../retry/repeats.ts";
 import { giveUp, type RetryPolicy, retry, retryAtOnce } from "../../retry/retry.ts";
 import type { LongPollInfo } from "../../retry/server-call.ts";
 import type { RawResponse } from "../attempt.ts";
 import {
   deliveryIn,
   deliveryInfoOf,
+  HeldMessages,
   HttpDeliveries,
   serverErrorCodeOf,
   type UnreadDelivery,
@@ -59,19 +65,27 @@ export function httpQueues(caller: RemoteCaller): HttpQueues {
       repeatableUntilMs: caller.options.clock.monotonicMs() + repeatMsMax,
     });
   };
-  return Object.assign(new StreamedCalls(caller, plain), plain, { enqueueMany });
+  const held = new HeldMessages(caller.options.clock);
+  const extend: Queues["extend"] = async (request, call) => {
+    const result = await plain.extend(request, call);
+    held.extended(request.queue ?? "", result);
+    return result;
+  };
+  return Object.assign(new StreamedCalls(caller, plain, held), plain, { enqueueMany, extend });
 }
 
 /** The calls that send or receive payloads or events. */
 class StreamedCalls {
   readonly #caller: RemoteCaller;
-  readonly #plain: Pick<Queues, "nack" | "list">;
+  readonly #plain: Pick<Queues, "nack">;
+  readonly #held: HeldMessages;
   /** Whether the servers support dedupe keys; undefined until a response shows it. */
   #dedupes: boolean | undefined;
 
-  constructor(caller: RemoteCaller, plain: Pick<Queues, "nack" | "list">) {
+  constructor(caller: RemoteCaller, plain: Pick<Queues, "nack">, held: HeldMessages) {
     this.#caller = caller;
     this.#plain = plain;
+    this.#held = held;
   }
 
   /** Retried after a lost response only with a dedupe key, and only if the server supports it. */
@@ -87,8 +101,7 @@ class StreamedCalls {
     const { repeatKey = mayFailOver || retriesAsCommand ? mintRepeatKey() : undefined } = call;
     const request = withRepeatKey(provided, this.#dedupes === false ? undefined : repeatKey);
     const isKeyOurs = request !== provided;
-    const repeatableUntilMs =
-      retriesAsCommand && isKeyOurs ? clock.monotonicMs() + repeatMsMax : undefined;
+    const repeatableUntilMs = clock.monotonicMs() + repeatMsOf(request);
     const body = new OutgoingBody(payload);
     const options = { ...this.#enqueueFormat(request, isKeyOurs), body, scope, repeatableUntilMs };
     const prepare = (repeatable: boolean, earlier?: SendOptions<unknown>["earlier"]) =>
@@ -105,14 +118,16 @@ class StreamedCalls {
     // The key makes the request repeatable only if the servers honour it. That is found out when
     // it matters: after a lost response.
     const policy: RetryPolicy = async (error, failures) => {
-      const { outcomeUnknown, takeoverEndsMs } = current.history;
+      const { outcomeUnknown, lostResponses, takeoverEndsMs } = current.history;
       const isLost = outcomeUnknown || (error instanceof LockdError && error.outcomeUnknown);
       const isAtHand = body.replayable || body.whole !== undefined;
-      if (failures > 1 || !isLost || !isAtHand) return giveUp(error);
+      const isOver = error instanceof LockdTimeoutError && failureRetries === 0;
+      if (failures > 1 || !isLost || !isAtHand || isOver) return giveUp(error);
       const repeatable =
-        (await this.#supportsDedupe()) && clock.monotonicMs() < (repeatableUntilMs ?? Infinity);
+        (await this.#supportsDedupe(scope)) &&
+        clock.monotonicMs() < Math.min(repeatableUntilMs, scope.deadlineMs ?? Infinity);
       if (!mayResend({ repeatable, body: body.state }, "unknown")) return giveUp(error);
-      current = prepare(true, { outcomeUnknown: true, takeoverEndsMs });
+      current = prepare(true, { outcomeUnknown: true, lostResponses, takeoverEndsMs });
       return retryAtOnce;
     };
     return await retry(() => current.run(), { clock, policy });
@@ -168,7 +183,7 @@ class StreamedCalls {
   readonly subscribe: Queues["subscribe"] = async (request, call) => {
     const scope = this.#caller.begin(call, true);
     const first = await this.#subscribe(request, scope, {});
-    if (request.txnId || (request.waitSeconds ?? 0) < 0) return first;
+    if (!isResumable(request)) return first;
     return this.#caller.resumeAfterCuts(first, scope, (next) =>
       this.#subscribe({ ...request, waitSeconds: 0 }, next, { isReopened: true }),
     );
@@ -189,6 +204,8 @@ class StreamedCalls {
       return this.#subscribe({ ...request, waitSeconds }, next, { onlyByHttp: true });
     };
     const { clock } = this.#caller.options;
+    /** As the server spells it. */
+    let queue = "";
     return this.#caller.send<TakeRequest, DeliveryStream>(operation, request, {
       ...streamedResponse,
       ...longPollOf(request, isReopened),
@@ -197,7 +214,13 @@ class StreamedCalls {
       unwanted: (delivery) => request.txnId || this.#deferUnwanted([delivery]),
       // The server then leases no more messages than the consumer has asked to prefetch.
       window: Math.max(1, request.pageSize ?? 1),
-      read: (response) => new HttpDeliveries(new PairReader(response), giveBack),
+      // A new subscription would deliver more than the consumer has asked to prefetch.
+      mayReopen: () => isResumable(request) && !this.#held.mayHold(queue),
+      read: (response) =>
+        new HttpDeliveries(new PairReader(response), giveBack, (delivery) => {
+          queue = delivery.queue;
+          this.#held.delivered(delivery);
+        }),
       readPacket: (packets: PacketStream) =>
         new WebSocketDeliveries(packets, { clock, giveBack, overHttp }),
       awaitFirst: (stream) => (stream instanceof HttpDeliveries ? stream.awaitFirst() : undefined),
@@ -213,6 +236,7 @@ class StreamedCalls {
         headers: ["accept", "text/event-stream"],
         scope,
         longPoll,
+        mayReopen: () => true,
         read: (response) => watchEvents(eventsIn(response), seen),
         readPacket: (packets: PacketStream) => watchEvents(packets, seen),
       });
@@ -252,10 +276,11 @@ class StreamedCalls {
   }
 
   /** Probes for dedupe support: servers that can list queues also support dedupe keys. */
-  async #supportsDedupe(): Promise<boolean> {
+  async #supportsDedupe({ signal, deadlineMs }: CallScope): Promise<boolean> {
     if (this.#dedupes !== undefined) return this.#dedupes;
     try {
-      await this.#plain.list({ limit: 1 });
+      const scope = { call: {}, signal, deadlineMs };
+      await this.#caller.call(queueCalls.list, { limit: 1 }, undefined, { scope });
       this.#dedupes = true;
     } catch (error) {
       if (!(error instanceof LockdApiError) || error.status !== 404) return false;
@@ -275,6 +300,11 @@ const pairsResponse = {
 };
 
 type TakeRequest = Omit<DequeueRequest, "withState">;
+
+/** True if a subscription is opened again after a cut. */
+function isResumable({ txnId, waitSeconds = 0 }: DequeueRequest): boolean {
+  return !txnId && waitSeconds >= 0;
+}
 
 /** The options that make a request for messages a long poll, unless it does not wait. */
 function longPollOf(

@@ -4,11 +4,11 @@ import {
   type AttemptLimits,
   type AttemptResult,
   headerText,
-  type Interruptible,
   LimitWatch,
   type ResponseHeaders,
   type TransportFault,
 } from "../attempt.ts";
+import type { Interruptible, SilenceLimit, SilenceWatch } from "../silence-watch.ts";
 import { type ResponseController, ResponseStream } from "./response-stream.ts";
 
 export interface OutgoingRequest {
@@ -44,7 +44,12 @@ export interface HttpLimits extends AttemptLimits {
   readonly collectBytesMax: number;
   /** `always`: stream short responses too, because even a truncated one is useful. */
   readonly mayStream: boolean | "always";
+  /** Limit of the server's silence while the reader of a streamed response waits. */
+  readonly streamSilence?: SilenceLimit | undefined;
 }
+
+/** A longer body is written in pieces of this size, so that its progress shows. */
+const pieceBytesMax = 1024 * 1024;
 
 /** Resolves with the response or a fault; rejects with the signal's reason or a protocol error. */
 export function exchange(
@@ -54,8 +59,26 @@ export function exchange(
 ): Promise<AttemptResult> {
   if (limits.signal?.aborted === true) return Promise.reject(limits.signal.reason);
   const running = new RunningExchange(limits);
-  dispatcher.dispatch(request, running);
+  dispatcher.dispatch(running.watching(request), running);
   return running.outcome.promise;
+}
+
+/** Only the time that the connection needs to take a piece counts, not that of the source. */
+async function* watchedPieces(
+  chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  silence: SilenceWatch,
+): AsyncGenerator<Uint8Array> {
+  silence.hold();
+  for await (const chunk of chunks) {
+    for (let at = 0; at < chunk.byteLength; at += pieceBytesMax) {
+      const piece = chunk.subarray(at, at + pieceBytesMax);
+      silence.restart();
+      silence.countSent(piece.byteLength);
+      yield piece;
+    }
+    silence.hold();
+  }
+  silence.restart();
 }
 
 /** Where the response goes: nowhere yet, into memory, or into a stream that the caller has. */
@@ -80,6 +103,21 @@ class RunningExchange implements ResponseHandler, Interruptible {
     this.#watch = new LimitWatch(limits, this);
   }
 
+  /** The request, with a body that reports its progress. */
+  watching(request: OutgoingRequest): OutgoingRequest {
+    const { body } = request;
+    const { silence } = this.#watch;
+    if (body === null || silence === undefined) return request;
+    if (!(body instanceof Uint8Array) || body.byteLength > pieceBytesMax) {
+      return {
+        ...request,
+        body: watchedPieces(body instanceof Uint8Array ? [body] : body, silence),
+      };
+    }
+    silence.countSent(body.byteLength);
+    return request;
+  }
+
   onRequestStart(controller: ResponseController): void {
     this.#controller = controller;
     // Aborted while connecting: stop before the first byte is sent.
@@ -94,11 +132,12 @@ class RunningExchange implements ResponseHandler, Interruptible {
     const short = (length <= collectBytesMax && mayStream !== "always") || status === 204;
     if (short || mayStream === false || status !== 200) {
       this.#mode = { kind: "collecting", status, headers };
+      this.#watch.silence?.restart();
       return;
     }
-    const stream = new ResponseStream(controller, () => this.#watch.release());
+    this.#watch.streaming(this.#limits.streamSilence);
+    const stream = new ResponseStream(controller, () => this.#watch.release(), this.#watch.silence);
     this.#mode = { kind: "streaming", stream };
-    this.#watch.streaming();
     this.outcome.resolve({ status, headers, body: stream });
   }
 
@@ -106,6 +145,7 @@ class RunningExchange implements ResponseHandler, Interruptible {
     if (this.#mode.kind === "streaming") this.#mode.stream.push(chunk);
     if (this.#mode.kind !== "collecting") return;
     const { collectBytesMax } = this.#limits;
+    this.#watch.silence?.restart();
     this.#bytes += chunk.byteLength;
     this.#chunks.push(chunk);
     if (this.#bytes <= collectBytesMax) return;
@@ -130,6 +170,8 @@ class RunningExchange implements ResponseHandler, Interruptible {
     if (mode.kind === "over") return;
     this.#mode = { kind: "over" };
     this.#watch.release();
+    // A reader that closes its stream breaks the connection itself.
+    if (this.#started && !(mode.kind === "streaming" && mode.stream.isOver)) this.#watch.lost();
     if (mode.kind === "streaming") {
       const message = "the answer broke off before its end";
       mode.stream.fail(new LockdTransportError("truncated", message, { cause }));
@@ -140,11 +182,12 @@ class RunningExchange implements ResponseHandler, Interruptible {
   }
 
   cut(reason: TransportFault["reason"], cause: Error): void {
+    if (this.#mode.kind === "over") return;
+    if (this.#started) this.#watch.lost();
     if (this.#mode.kind === "streaming") {
       this.giveUp(new LockdTransportError("truncated", cause.message));
       return;
     }
-    if (this.#mode.kind === "over") return;
     this.outcome.resolve({ kind: "fault", sent: this.#started, reason, cause });
     this.giveUp(cause);
   }

@@ -2,6 +2,7 @@
 import { exactHeader, splitExact } from "../../../api/exact-seconds.ts";
 import { headerValue } from "../../../api/header-value.ts";
 import { printJson, toJsonBytes } from "../../../api/json-text.ts";
+import type { KeyAddress } from "../../../api/lockd.ts";
 import {
   type FieldRow,
   type Json,
@@ -16,6 +17,7 @@ import {
   packetLengthMax,
   windowDefault,
 } from "../../../api/websocket/protocol.ts";
+import { cautiousSecondsMax } from "../../retry/long-polls.ts";
 import { isRepeatable } from "../../retry/may-resend.ts";
 import type { BodyWrapper, OutgoingBody } from "../outgoing-body.ts";
 import type { OutgoingPacket } from "../websocket/websocket-call.ts";
@@ -37,6 +39,10 @@ export interface CallDetails extends Partial<Pick<HttpLimits, "collectBytesMax" 
   /** How many items of a WebSocket stream the server may send ahead of their reader. */
   readonly window?: number | undefined;
   readonly unwanted?: OutgoingPacket["unwanted"];
+  /** For an acquire that the server recognises if it is sent again: the key that it waits for. */
+  readonly awaitedKey?: KeyAddress | undefined;
+  /** For a stream that may be idle: whether it may be cut now, since it is then opened again. */
+  readonly mayReopen?: () => boolean;
   /** For a long poll: the request for one poll that waits this long. */
   readonly withWait?: (seconds: number | undefined) => object;
 }
@@ -66,7 +72,7 @@ export class OutgoingCall {
   readonly persistent: boolean;
   /** True if the call can change something, so that a lost response leaves the outcome unknown. */
   readonly changes: boolean;
-  /** Timeout of one attempt; undefined for none. */
+  /** How long the server may be silent in one attempt; undefined for no limit. */
   readonly attemptLimitMs: number | undefined;
   readonly collectBytesMax: number;
   readonly mayStream: HttpLimits["mayStream"];
@@ -74,6 +80,8 @@ export class OutgoingCall {
   readonly form: PacketForm | undefined;
   /** The headers of the call's trace, as a flat list of names and values. */
   trace: readonly string[] = [];
+  /** True if `limitPoll` has shortened the wait of the current poll. */
+  isPollLimited = false;
   readonly #entry: Entry;
   #request: Json;
   readonly #details: CallDetails;
@@ -100,8 +108,41 @@ export class OutgoingCall {
     return this.#entry.stages === true && this.#request.release === undefined;
   }
 
+  /** What the server is now asked to wait for, if anything. */
+  get waitsFor(): "lease" | "messages" | undefined {
+    if (this.#details.withWait === undefined) return undefined;
+    const { blockSeconds, waitSeconds = 0 } = this.#request;
+    if (blockSeconds !== undefined) return blockSeconds === -1 ? undefined : "lease";
+    return Number(waitSeconds) >= 0 ? "messages" : undefined;
+  }
+
+  /** The wait for messages, in seconds. */
+  get pollSeconds(): number {
+    return Number(this.#request.waitSeconds) || Infinity;
+  }
+
+  get isLong(): boolean {
+    return this.#entry.timeout === "long";
+  }
+
+  get awaitedKey(): CallDetails["awaitedKey"] {
+    return this.#details.awaitedKey;
+  }
+
+  get mayReopen(): CallDetails["mayReopen"] {
+    return this.#details.mayReopen;
+  }
+
+  /** HTTP has no pings, so only the end of a poll for messages shows that its connection works. */
+  limitPoll(): void {
+    if (this.waitsFor !== "messages" || this.pollSeconds <= cautiousSecondsMax) return;
+    this.setWait(cautiousSecondsMax);
+    this.isPollLimited = true;
+  }
+
   /** Sets the wait for the next poll of a long poll. */
   setWait(seconds: number | undefined): void {
+    this.isPollLimited = false;
     this.#request = (this.#details.withWait?.(seconds) ?? this.#request) as Json;
   }
 

@@ -31,7 +31,9 @@ export interface SendOptions<Result> extends CallDetails {
   /** See `ServerCallInfo`. */
   readonly repeatableUntilMs?: number | undefined;
   /** What an earlier call with the same request has shown. */
-  readonly earlier?: Pick<CallHistory, "outcomeUnknown" | "takeoverEndsMs"> | undefined;
+  readonly earlier?:
+    | Pick<CallHistory, "outcomeUnknown" | "lostResponses" | "takeoverEndsMs">
+    | undefined;
 }
 
 /** What all calls of a client share. */
@@ -107,11 +109,16 @@ export class RemoteCall<Result> {
     if (next.kind === "too-late") {
       throw next.error ?? noTimeLeft(outgoing, scope.call, this.history.outcomeUnknown);
     }
-    const { history, endpoint, limitMs } = next;
+    const { history, endpoint, times } = next;
     if (history.poll !== this.history.poll) outgoing.setWait(history.poll?.seconds);
     this.history = history;
-    const refusal = next.probesFirst ? await sender.refusalOf(endpoint, scope, limitMs) : undefined;
-    const response = refusal ?? (await sender.send(endpoint, outgoing, scope, limitMs));
+    const response = await (next.probesFirst
+      ? sender.sendAfterProbe(endpoint, outgoing, scope, times)
+      : sender.send(endpoint, outgoing, scope, times));
+    if (outgoing.isPollLimited && history.poll !== undefined) {
+      const poll = { ...history.poll, seconds: outgoing.pollSeconds, isShortened: true };
+      this.history = { ...history, poll };
+    }
     if ("kind" in response && outgoing.body?.failure) throw outgoing.body.failure.cause;
     if ("kind" in response || response.status >= 300) {
       throw new AttemptFailed(failureOf(response, endpoint, outgoing, scope.call));

@@ -1,6 +1,10 @@
 import { LockdConfigError, LockdTransportError } from "../../../api/errors.ts";
 import { callerCorrelationId } from "../../../api/header-value.ts";
-import type { Operation, PlainCallSender } from "../../../api/operations/operation.ts";
+import type {
+  AnyOperation,
+  Operation,
+  PlainCallSender,
+} from "../../../api/operations/operation.ts";
 import { closedError, type TransportCall } from "../../../api/transport-call.ts";
 import { pause } from "../../../platform/pause.ts";
 import { anySignal } from "../../call-options.ts";
@@ -108,9 +112,15 @@ export class RemoteCaller {
     request: Request,
     options: SendOptions<Result>,
   ): RemoteCall<Result> {
-    const limitMs = operation.noTimeout ? undefined : this.options.httpTimeoutMs;
+    const limitMs = this.#timeoutMsOf(operation.timeout, options.scope);
     const outgoing = new OutgoingCall(operation, request, options, limitMs);
     return new RemoteCall(this.#shared, outgoing, options);
+  }
+
+  #timeoutMsOf(timeout: AnyOperation["timeout"], { deadlineMs }: CallScope): number | undefined {
+    if (timeout === undefined) return this.options.httpTimeoutMs;
+    // Such a call may spend the whole of its caller's timeout at one endpoint.
+    return timeout === "none" || deadlineMs !== undefined ? undefined : this.options.fullTimeoutMs;
   }
 
   /** The items of `first` and, whenever a connection is cut, those of the stream from `reopen`. */

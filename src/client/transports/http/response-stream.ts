@@ -1,5 +1,6 @@
 import type { BodyOutStream } from "../../../api/lockd.ts";
 import type { ResponseHeaders } from "../attempt.ts";
+import type { SilenceWatch } from "../silence-watch.ts";
 
 /** Bytes buffered for a slow reader before the connection is paused. */
 const streamBufferBytesMax = 128 * 1024;
@@ -19,6 +20,7 @@ export interface ResponseController {
 export class ResponseStream implements BodyOutStream {
   readonly #source: ResponseController;
   readonly #finished: () => void;
+  readonly #silence: SilenceWatch | undefined;
   readonly #chunks: Uint8Array[] = [];
   #bytes = 0;
   #paused = false;
@@ -28,10 +30,16 @@ export class ResponseStream implements BodyOutStream {
   /** Headers that came after the body; undefined until it arrived whole. */
   trailers: ResponseHeaders | undefined;
 
-  /** `finished` is called once when nothing more will come. */
-  constructor(source: ResponseController, finished: () => void) {
+  /** `finished` is called once when nothing more will come. `silence` runs while the reader waits. */
+  constructor(source: ResponseController, finished: () => void, silence?: SilenceWatch) {
     this.#source = source;
     this.#finished = finished;
+    this.#silence = silence;
+  }
+
+  /** True once nothing more will come. */
+  get isOver(): boolean {
+    return this.#end !== undefined;
   }
 
   push(chunk: Uint8Array): void {
@@ -85,9 +93,11 @@ export class ResponseStream implements BodyOutStream {
         } else if (this.#end !== undefined) {
           throw this.#end.failure;
         } else {
+          this.#silence?.restart();
           await new Promise<void>((resolve) => {
             this.#wake = resolve;
           });
+          this.#silence?.hold();
         }
       }
     } finally {

@@ -23,7 +23,13 @@ import type { Delivery, DeliveryStream, DequeueRequest, Queues } from "../../../
 import type { Transactions } from "../../../api/transactions.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
 import { anySignal } from "../../call-options.ts";
-import { mintRepeatKey, withIdempotencyKey, withRepeatKey } from "../../retry/repeats.ts";
+import {
+  mintRepeatKey,
+  repeatMsMax,
+  repeatMsOf,
+  withIdempotencyKey,
+  withRepeatKey,
+} from "../../retry/repeats.ts";
 import {
   giveUp,
   type RetryPolicy,
@@ -222,7 +228,7 @@ function localQueues(caller: StoreCaller): Queues {
       const call = { ...provided, repeatKey };
       const keyed = withRepeatKey(request, repeatKey);
       const attempt = keyedAfterLoss(request, keyed);
-      const options = { content: payload, call };
+      const options = { content: payload, call, repeatMs: repeatMsOf(keyed) };
       return await caller.upload(queueCalls.enqueue, keyed, options, ({ queues }, body, limited) =>
         attempt((sent) => queues.enqueue(sent, body, limited)),
       );
@@ -231,7 +237,8 @@ function localQueues(caller: StoreCaller): Queues {
     enqueueMany(request, call: TransportCall = {}) {
       const keyed = { ...request, idempotencyKey: request.idempotencyKey ?? call.repeatKey };
       const attempt = keyedAfterLoss(request, keyed);
-      return caller.call(queueCalls.enqueueMany, keyed, { call }, ({ queues }, limited) =>
+      const options = { call, repeatMs: repeatMsMax };
+      return caller.call(queueCalls.enqueueMany, keyed, options, ({ queues }, limited) =>
         attempt((sent) => queues.enqueueMany(sent, limited)),
       );
     },

@@ -47,6 +47,8 @@ interface StoreCallOptions {
   readonly call?: LockdCall | undefined;
   /** Default: as the operation table says. */
   readonly isRepeatable?: () => boolean;
+  /** For how long a server knows the key that makes the request repeatable; default: for ever. */
+  readonly repeatMs?: number | undefined;
   readonly body?: OutgoingBody | undefined;
   /** Set for a call that may wait: for this many seconds; 0 or undefined means for ever. */
   readonly waits?: (Exact & { readonly seconds: number | undefined }) | undefined;
@@ -56,7 +58,7 @@ interface StoreCallOptions {
 type Source<T> = AsyncIterable<T> & { readonly close?: () => Promise<void> };
 
 /** A call that is under way. */
-interface StoreCall extends Pick<StoreCallOptions, "body" | "waits"> {
+interface StoreCall extends Pick<StoreCallOptions, "body" | "waits" | "repeatMs"> {
   /** The verb, for messages. */
   readonly operation: string;
   readonly changes: boolean;
@@ -186,11 +188,11 @@ export class StoreCaller {
   upload<Request, T>(
     operation: StoreOperation<Request>,
     request: Request,
-    { content, call }: { readonly content: BodyIn; readonly call: LockdCall | undefined },
+    { content, call, repeatMs }: { readonly content: BodyIn } & StoreCallOptions,
     attempt: (lockd: Lockd, content: BodyIn, call: LockdCall) => Promise<T>,
   ): Promise<T> {
     const body = new OutgoingBody(content);
-    return this.call(operation, request, { call, body }, (lockd, limited) =>
+    return this.call(operation, request, { call, body, repeatMs }, (lockd, limited) =>
       attempt(lockd, body.replayable ? content : body.open(), limited),
     );
   }
@@ -201,13 +203,14 @@ export class StoreCaller {
     options: StoreCallOptions,
     attempt: Attempt<T>,
   ): Promise<T> {
-    const { body, waits } = options;
+    const { body, waits, repeatMs } = options;
     const call: StoreCall = {
       operation: operation.verb ?? operation.name,
       changes: operation.changes,
       isRepeatable: options.isRepeatable ?? (() => isRepeatable(operation, request, body)),
       body,
       waits,
+      repeatMs,
       options: options.call ?? {},
       startedMs: this.clock.monotonicMs(),
       history: emptyStoreHistory,
@@ -215,7 +218,7 @@ export class StoreCaller {
     return retry(() => this.#attempt(call, attempt), {
       clock: this.clock,
       signal: call.options.signal,
-      policy: (error) => decide(call, error),
+      policy: (error) => decide(call, error, this.#elapsedMs(call)),
     });
   }
 
@@ -349,10 +352,11 @@ export class StoreCaller {
   }
 }
 
-function decide(call: StoreCall, error: unknown): RetryDecision {
+function decide(call: StoreCall, error: unknown, elapsedMs: number): RetryDecision {
   const failure: RouteFailure =
     error instanceof AttemptFailed ? error.failure : { kind: "final", error };
-  const info = { repeatable: call.isRepeatable(), body: call.body?.state ?? "replayable" };
+  const repeatable = elapsedMs < (call.repeatMs ?? Infinity) && call.isRepeatable();
+  const info = { repeatable, body: call.body?.state ?? "replayable" };
   const { history, decision } = afterRouteFailure(info, call.history, failure);
   call.history = history;
   return decision;

@@ -5,11 +5,11 @@ import { isJsonObject } from "../../../api/json-text.ts";
 import type { Packet } from "../../../api/websocket/protocol.ts";
 import {
   type AttemptLimits,
-  type Interruptible,
   LimitWatch,
   type RawResponse,
   type TransportFault,
 } from "../attempt.ts";
+import type { Interruptible } from "../silence-watch.ts";
 import { PacketStream } from "./packet-stream.ts";
 
 /** Undefined: nothing was done, and the call is to be made over HTTP. */
@@ -18,6 +18,8 @@ export type WebSocketOutcome = RawResponse | TransportFault | undefined;
 /** The connection, as one of its calls sees it. */
 export interface CallChannel {
   readonly isDraining: boolean;
+  /** When the last call ended, if that was sent before `call`; otherwise -Infinity. */
+  advancedMs(call: WebSocketCall): number;
   cancel(call: WebSocketCall): void;
   /** Tells the server that there is room for `count` more items. */
   grantCredit(call: WebSocketCall, count: number): void;
@@ -90,13 +92,19 @@ export class WebSocketCall implements Interruptible {
   /** The connection has ended; `begun` is false if the server says that it never began the call. */
   lose(cause: Error, begun: boolean): void {
     this.#watch.release();
+    if (begun) this.#watch.lost();
     this.#stream?.end(truncatedError(cause));
     const fault = { kind: "fault", sent: true, reason: "connection", cause } as const;
     // A proxy may cut the WebSocket and let HTTP through, and repeating a read does no harm.
     this.outcome.resolve(begun && this.#changes ? fault : undefined);
   }
 
+  advancedMs(): number {
+    return this.#channel.advancedMs(this);
+  }
+
   cut(reason: TransportFault["reason"], cause: Error): void {
+    this.#watch.lost();
     this.outcome.resolve({ kind: "fault", sent: true, reason, cause });
     this.giveUp(new LockdTransportError("truncated", cause.message));
     this.#stream?.end();

@@ -73,9 +73,12 @@ export class WebSocketConnection implements CallChannel {
   #lastId = 0;
   /** The last call that was sent before the most recent traffic from the server. */
   #confirmedId = 0;
+  /** The call that has ended last, and when. */
+  #endedId = 0;
+  #endedMs = -Infinity;
   #callsMax = 0;
   #closing: CloseReason | undefined;
-  /** A call was given up, and nothing has arrived since it was sent: the connection may be dead. */
+  /** A call was given up or another connection was lost, and nothing has arrived since. */
   #isSuspect = false;
   #silentChecks = 0;
   #check: { cancel(): void };
@@ -126,6 +129,18 @@ export class WebSocketConnection implements CallChannel {
     return call.outcome.promise;
   }
 
+  /** Calls queue behind each other on a slow link, which is no silence of the server. */
+  advancedMs({ id }: WebSocketCall): number {
+    return this.#endedId < id ? this.#endedMs : -Infinity;
+  }
+
+  /** Takes no calls until the server has shown that this connection still works. */
+  suspect(): void {
+    if (this.#webSocket.readyState !== WebSocket.OPEN) return;
+    this.#isSuspect = true;
+    this.#webSocket.ping();
+  }
+
   cancel({ id }: WebSocketCall): void {
     if (this.#open.get(id) === undefined || this.#cancelled.has(id)) return;
     this.#cancelled.add(id);
@@ -162,14 +177,17 @@ export class WebSocketConnection implements CallChannel {
   #dispatch(count: number): void {
     const packets = this.#arrived.splice(0, count);
     if (this.#arrived.length > 0) setImmediate(() => this.#dispatch(packetsPerTick));
+    const endedId = this.#endedId;
     for (const packet of packets) {
       const [id, notice] = packet;
       if (id === 0 && isJsonObject(notice)) this.#onNotice(notice);
       else if (this.#open.get(id)?.take(packet) === true) {
         this.#open.delete(id);
         this.#cancelled.delete(id);
+        this.#endedId = id;
       }
     }
+    if (this.#endedId !== endedId) this.#endedMs = this.#dependencies.clock.monotonicMs();
     this.#releaseIfIdle();
   }
 

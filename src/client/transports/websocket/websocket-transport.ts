@@ -77,6 +77,11 @@ export class WebSocketTransport {
     await this.#lifetime;
   }
 
+  /** The connection takes no calls until it has responded to a ping. */
+  suspect(): void {
+    this.#connection?.suspect();
+  }
+
   destroy(): void {
     this.#isClosed = true;
     this.#connection?.destroy(new Error("the client was closed"));
@@ -84,8 +89,9 @@ export class WebSocketTransport {
 
   async #waitFor({ over, untilMs }: Opening, limits: Partial<AttemptLimits>): Promise<void> {
     const { clock } = this.#dependencies;
-    const { signal, limitMs = Infinity } = limits;
-    const waitMs = Math.min(untilMs - clock.monotonicMs(), limitMs / 4);
+    const { signal, limitMs = Infinity, silence } = limits;
+    const timeoutMs = Math.min(limitMs, silence?.ms ?? Infinity);
+    const waitMs = Math.min(untilMs - clock.monotonicMs(), timeoutMs / 4);
     if (waitMs <= 0) return;
     const either = signal === undefined ? over : AbortSignal.any([over, signal]);
     await pause(clock, waitMs, either).catch(() => {});
