@@ -2,6 +2,7 @@
 
 import type { Credentials } from "../../api/credentials.ts";
 import type { Lockd } from "../../api/lockd.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { homeStoreWarning } from "../../platform/home-directory.ts";
 import { describeFailure, plainText, withoutSecrets } from "../../platform/text.ts";
@@ -138,7 +139,7 @@ async function openInline(
     encryption,
     maxTtlSeconds: maxTtlSecondsOf(input.env, config),
     owner: {
-      ...(shared && timeLimits(input.flags, config)),
+      ...(shared ? timeLimits(input.flags, config) : socketTimeout(input, config)),
       ...transportOptions(input, config, shared === undefined || input.isLongRunning === true),
       traceContext,
     },
@@ -160,6 +161,11 @@ async function openInline(
   );
   const mayFailOver = shared !== undefined;
   return { lockd, mode: { ...mode, variables }, mayFailOver, worksInline: () => inline };
+}
+
+/** For the server of a directory. There may be none, so an invalid setting is no error here. */
+function socketTimeout({ flags }: ConnectInput, config: LoadedConfig) {
+  return { httpTimeoutMs: orUndefined(() => timeLimits(flags, config).httpTimeoutMs) };
 }
 
 interface EachOptions {

@@ -35,10 +35,10 @@ async function behindProxy(failureRetries = 5) {
     lockd,
     clock,
     put: () => engine.queues.enqueue(queue, Buffer.from("m")),
-    /** The proxy gives up on the open request after a minute, and the next one arrives. */
+    /** The proxy gives up on the open request after 10 s, and the next one arrives. */
     async outlast(how: "timeOut" | "cut", count: number) {
       await until(() => proxy.requests.length === count);
-      await clock.advance(60_000);
+      await clock.advance(10_000);
       proxy[how]();
       await until(() => proxy.requests.length === count + 1);
     },
@@ -59,9 +59,9 @@ describe.each(["timeOut", "cut"] as const)("%s: without a single retry", (how) =
 
   test("a dequeue waits for the rest of its time", async () => {
     const { lockd, outlast, waits, put, engine } = await behindProxy(0);
-    const waiting = lockd.queues.dequeue({ ...ask, waitSeconds: 100 });
+    const waiting = lockd.queues.dequeue({ ...ask, waitSeconds: 18 });
     await outlast(how, 1);
-    expect(waits()).toEqual([100, 40]);
+    expect(waits()).toEqual([18, 8]);
     await until(async () => (await engine.queues.stats(queue)).waitingConsumers === 1);
     await put();
     expect(await waiting).toMatchObject([{ attempts: 1 }]);
@@ -69,7 +69,7 @@ describe.each(["timeOut", "cut"] as const)("%s: without a single retry", (how) =
 
   test("a wait whose time is over ends as one on an empty queue", async () => {
     const { lockd, outlast } = await behindProxy(0);
-    const waiting = failureOf(lockd.queues.dequeue({ ...ask, waitSeconds: 60 }));
+    const waiting = failureOf(lockd.queues.dequeue({ ...ask, waitSeconds: 10 }));
     await outlast(how, 1);
     expect(await waiting).toMatchObject({ code: "waiting" });
   });
@@ -91,12 +91,12 @@ test("after a 504, waits for messages are short enough for the server to end the
   const server = await serve(({ body }) => {
     const seconds: number = JSON.parse(String(body)).wait_seconds;
     requestedSeconds.push(seconds);
-    clock.work(Math.min(seconds, 60) * 1_000);
-    return seconds < 60 ? failed(409, "waiting") : { kind: "answer", status: 504, body: "late" };
+    clock.work(Math.min(seconds, 10) * 1_000);
+    return seconds < 10 ? failed(409, "waiting") : { kind: "answer", status: 504, body: "late" };
   });
-  const waiting = httpLockdAt(server.url, { clock }).queues.dequeue({ ...ask, waitSeconds: 170 });
+  const waiting = httpLockdAt(server.url, { clock }).queues.dequeue({ ...ask, waitSeconds: 30 });
   expect(await failureOf(waiting)).toMatchObject({ code: "waiting" });
-  expect(requestedSeconds).toEqual([170, 48, 48, 14]);
+  expect(requestedSeconds).toEqual([20, 8, 8, 4]);
 });
 
 describe("a stream that is cut", () => {
