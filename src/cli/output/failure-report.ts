@@ -85,7 +85,7 @@ function nextStep(error: LockdError, detail: string): string | undefined {
     const servers = shellWord([error.endpoint ?? "STANDBY", error.leaderEndpoint].join());
     return plainText(`name the owner too, with --server ${servers} or lockd context set --server`);
   }
-  if (code === "transport" && outcomeUnknown) {
+  if ((code === "transport" || code === "timeout") && outcomeUnknown) {
     return "this may have been carried out; check before you repeat it";
   }
   // The server has named the invitation that this client needs.

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
-import { failure } from "../../../src/api/errors.ts";
+import { failure, LockdTimeoutError } from "../../../src/api/errors.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { emptyBackupText } from "../../../src/client/admin/backup-files.ts";
 import { TestCa } from "../../support/certificates.ts";
@@ -76,4 +76,9 @@ test("the probe of a server uses a namespace that it may read, or is UNKNOWN", a
   expect(await codeOf(...orders, "-n", "other")).toBe(3);
   expect(await codeOf(...(await holding({ ALL: "r", inbox: "w" })))).toBe(0);
   expect(await codeOf(...(await holding({ orders: "w" })))).toBe(3);
+});
+
+test("a change that has timed out may have been carried out", () => {
+  const error = new LockdTimeoutError("timeout", "no answer", { outcomeUnknown: true });
+  expect(failureReport(error).text).toContain("next: this may have been carried out");
 });
