@@ -30,7 +30,7 @@ export class ResponseStream implements BodyOutStream {
   /** Headers that came after the body; undefined until it arrived whole. */
   trailers: ResponseHeaders | undefined;
 
-  /** `finished` is called once when nothing more will come. `silence` runs while the reader waits. */
+  /** `finished` is called once when nothing more will come. `silence` counts the reader's waits. */
   constructor(source: ResponseController, finished: () => void, silence?: SilenceWatch) {
     this.#source = source;
     this.#finished = finished;
