@@ -8,6 +8,8 @@ export function nearest(
   let best: string | undefined;
   let bestDistance = distanceMax + 1;
   for (const candidate of known) {
+    // The distance is at least this. Computing it for a long text would take seconds.
+    if (Math.abs(word.length - candidate.length) > distanceMax) continue;
     const distance = editDistance(word, candidate);
     // Typos rarely hit the first letter: with two edits and another initial, it is another word.
     if (distance > 1 && initial(word) !== initial(candidate)) continue;

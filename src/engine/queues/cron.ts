@@ -1,14 +1,13 @@
-/** Checks cron expressions and time zones, and finds their occurrences. Pure. */
+/** Checks cron expressions, and finds their occurrences. Pure. */
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
-import { nearest } from "../../api/nearest.ts";
-import { orUndefined } from "../../api/or-undefined.ts";
 import type { ScheduleDefinition } from "../../api/schedules.ts";
+import { earliestLocalTime, instantsOf, jumpOver, type OffsetAt, offsetsOf } from "./time-zone.ts";
 
 /**
  * Only five fields, because programs disagree on whether a sixth is the second or the year. As in
- * Vixie cron, a job without `*` in its minute and hour is neither skipped nor repeated when
- * daylight saving time begins or ends.
+ * Vixie cron, a job without `*` or a step in its minute and hour is neither skipped nor repeated
+ * when daylight saving time begins or ends.
  */
 const dialect = { mode: "5-part", fixedTimeRule: "no-wildcard" } as const;
 
@@ -23,6 +22,9 @@ const fields = [
 
 const nicknames = ["@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually"];
 
+/** A job whose local times are skipped in this many years in a row never runs. */
+const jumpsMax = 40;
+
 const example = '"0 3 * * *" is every day at 03:00';
 
 /** The first occurrence after `afterMs`. @throws invalid_schedule */
@@ -33,11 +35,11 @@ export type NextOccurrence = (
 
 /** Loads the cron library, which only processes that handle a schedule need. */
 export async function loadCron(): Promise<NextOccurrence> {
-  const { Cron } = await import("croner");
+  const { Cron, CronPattern } = await import("croner");
   return ({ cron, timeZone }, afterMs) => {
     const wrong = (why: string) =>
       failure("invalid_schedule", `cron expression "${shown(cron)}" ${why}; ${example}`);
-    checkTimeZone(timeZone);
+    const offsetAt = offsetsOf(timeZone);
     const words = cron.split(" ").filter(Boolean);
     if (words.length !== fields.length && !nicknames.includes(cron)) {
       if (cron.startsWith("@")) throw wrong(`is none of ${nicknames.join(", ")}`);
@@ -53,18 +55,47 @@ export async function loadCron(): Promise<NextOccurrence> {
       const forms = `${values}, or *, a list a,b, a rising range a-b, a step */n or a-b/n`;
       throw wrong(`has "${shown(words[at] ?? "")}" in field ${at + 1}, the ${name} (${forms})`);
     }
-    const next = new Cron(cron, { ...dialect, timezone: timeZone }).nextRun(new Date(afterMs));
-    if (next === null) throw wrong("never matches: its months have no such day");
-    return next.getTime();
+    // croner gets no zone: it would drop a skipped time if the clocks jump into the next day, and
+    // keep a formatter for each spelling of a zone's name.
+    const local = new Cron(cron, { ...dialect, utcOffset: 0 });
+    const { isFixedTime } = new CronPattern(cron, undefined, dialect);
+    const nextLocal = (localMs: number): number => {
+      const next = local.nextRun(new Date(localMs));
+      if (next === null) throw wrong("never matches: its months have no such day");
+      return next.getTime();
+    };
+    const nextMs = nextInZone({ nextLocal, isFixedTime }, offsetAt, afterMs);
+    if (nextMs === undefined) throw wrong(`never matches: ${timeZone} skips all of its times`);
+    return nextMs;
   };
 }
 
-/** Refuses abbreviations and offsets: `BST` would mean Bangladesh, and `EST` has no summer time. */
-function checkTimeZone(timeZone: string): void {
-  const isName = /^(utc$|[a-z]+\/)/i.test(timeZone);
-  if (isName && orUndefined(() => new Intl.DateTimeFormat("en", { timeZone }))) return;
-  const zones = Intl.supportedValuesOf("timeZone");
-  const ofCity = zones.find((zone) => zone.toLowerCase().endsWith(`/${timeZone.toLowerCase()}`));
-  const advice = `write a name such as ${ofCity ?? nearest(timeZone, zones) ?? "Europe/Berlin"}`;
-  throw failure("invalid_schedule", `time zone "${shown(timeZone)}" is unknown; ${advice}`);
+interface LocalTimes {
+  /** The first matching local time after the given one. */
+  readonly nextLocal: (localMs: number) => number;
+  readonly isFixedTime: boolean;
+}
+
+function nextInZone(
+  { nextLocal, isFixedTime }: LocalTimes,
+  offsetAt: OffsetAt,
+  afterMs: number,
+): number | undefined {
+  let localMs = earliestLocalTime(offsetAt, afterMs);
+  // The second pass of a doubled time comes after the first pass of later ones.
+  let repeatedMs = Number.POSITIVE_INFINITY;
+  for (let jumps = 0; jumps < jumpsMax; ) {
+    localMs = nextLocal(localMs);
+    const [firstMs, secondMs] = instantsOf(offsetAt, localMs);
+    if (firstMs === undefined) {
+      const jumpMs = jumpOver(offsetAt, localMs);
+      if (isFixedTime && jumpMs > afterMs) return jumpMs;
+      localMs = jumpMs + offsetAt(jumpMs) - 1;
+      jumps += 1;
+    } else if (firstMs > afterMs) return Math.min(firstMs, repeatedMs);
+    else if (!isFixedTime && secondMs !== undefined && secondMs > afterMs) {
+      repeatedMs = Math.min(repeatedMs, secondMs);
+    }
+  }
+  return undefined;
 }

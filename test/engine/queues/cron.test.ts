@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { loadCron } from "../../../src/engine/queues/cron.ts";
+import { finishes, hugeSize } from "../../lql/not-quadratic.ts";
 
 const next = await loadCron();
 
@@ -19,6 +20,11 @@ test.each([
   ["30 2,14 * * *", "Europe/Berlin", "03-27T23:00", "03-28T01:00 03-28T12:30"],
   ["15 2 * * *", "Australia/Lord_Howe", "10-01T20:00", "10-02T15:30 10-03T15:15"],
   ["0 0 * * *", "America/Santiago", "09-04T12:00", "09-05T04:00 09-06T03:00"],
+  // Also if the clocks jump into the next day, and whatever changes lie before that.
+  ["45 23 * * *", "America/Nuuk", "03-27T12:00", "03-28T01:00 03-29T00:45"],
+  ["0,45 0,23 * * *", "America/Scoresbysund", "03-27T12:00", "03-28T01:00 03-28T01:45"],
+  ["0 23 * * sat", "America/Nuuk", "03-22T00:00", "03-28T01:00 04-04T00:00"],
+  ["45 23 * 3,10 sat#l", "America/Nuuk", "10-31T01:10", "03-26T01:00"],
   // A doubled time runs the first time, also for a consumer that comes between the two.
   ["30 2 * * *", "Europe/Berlin", "10-30T12:00", "10-31T00:30 11-01T01:30"],
   ["30 2 * * *", "Europe/Berlin", "10-31T01:10", "11-01T01:30"],
@@ -29,6 +35,8 @@ test.each([
   // With a wildcard, the job keeps its interval.
   ["0 * * * *", "Europe/Berlin", "10-30T23:30", "10-31T00:00 10-31T01:00 10-31T02:00"],
   ["0 * * * *", "Europe/Berlin", "03-27T23:30", "03-28T00:00 03-28T01:00 03-28T02:00"],
+  ["*/30 23 * * *", "America/Nuuk", "03-27T12:00", "03-29T00:00 03-29T00:30"],
+  ["*/40 2 * * *", "Europe/Berlin", "10-31T00:10", "10-31T00:40 10-31T01:00 10-31T01:40"],
   ["0 0 l * *", "UTC", "02-01T00:00", "02-28T00:00 03-31T00:00"],
   ["0 0 * * fri#2", "UTC", "01-01T00:00", "01-08T00:00 02-12T00:00"],
   ["0 0 5 * mon", "UTC", "01-01T00:00", "01-04T00:00 01-05T00:00"],
@@ -46,10 +54,16 @@ test.each([
   ["@reboot", "UTC", "is none of @hourly, @daily"],
   ["0 0 30 2 *", "UTC", "never matches"],
   ["0 0 31 4,6 *", "UTC", '"0 3 * * *" is every day at 03:00'],
+  ["* 2 * 3 sun#l", "Europe/Berlin", "Europe/Berlin skips all of its times"],
   ["@daily", "Europe/Berln", "such as Europe/Berlin"],
   ["@daily", "tokyo", "such as Asia/Tokyo"],
   ["@daily", "BST", 'time zone "BST" is unknown'],
   ["@daily", "+02:00", 'time zone "+02:00" is unknown'],
 ])("%s in %s is refused", (cron, timeZone, detail) => {
-  expect(() => next({ cron, timeZone }, 0)).toThrow(detail);
+  expect(() => next({ cron, timeZone }, Date.UTC(2027, 0))).toThrow(detail);
+});
+
+test("a huge name of a zone is refused without comparing it to every zone", () => {
+  const when = { cron: "@daily", timeZone: `Europe/${"x".repeat(4 * hugeSize)}` };
+  expect(() => finishes(() => next(when, 0))).toThrow("is unknown; write a name such as");
 });
