@@ -22,7 +22,7 @@ test.each([
   ["0 0 * * *", "America/Santiago", "09-04T12:00", "09-05T04:00 09-06T03:00"],
   // Also if the clocks jump into the next day, and whatever changes lie before that.
   ["45 23 * * *", "America/Nuuk", "03-27T12:00", "03-28T01:00 03-29T00:45"],
-  ["0,45 0,23 * * *", "America/Scoresbysund", "03-27T12:00", "03-28T01:00 03-28T01:45"],
+  ["30 12,23 * * *", "America/Scoresbysund", "03-27T12:00", "03-27T14:30 03-28T01:00"],
   ["0 23 * * sat", "America/Nuuk", "03-22T00:00", "03-28T01:00 04-04T00:00"],
   ["45 23 * 3,10 sat#l", "America/Nuuk", "10-31T01:10", "03-26T01:00"],
   // A doubled time runs the first time, also for a consumer that comes between the two.
