@@ -8,6 +8,7 @@ import { acceptorStateCodec, acceptorStateName } from "../consensus/vote-records
 import { isAlone } from "../consensus/voters.ts";
 import { recordPrefix } from "../keys/key-record.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
+import type { SteppedClock } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { NamedObject, ObjectStream, Snapshot, Store } from "../ports/store.ts";
 import { configName } from "../query/config-codec.ts";
@@ -57,8 +58,12 @@ export class EngineBackups implements Backups {
       const stored = await callStore(() => store.get(revokedName));
       const revoked = unlessDamaged(() => serialsIn(stored?.bytes));
       const damaged = "damage" in revoked ? [revokedName] : [];
-      const bytes = writeBackup({ snapshot, source, damaged }, new FrameWriter(cipher), {
-        createdAtMs: clock.wallMs(),
+      const createdAtMs = clock.wallMs();
+      // A step during the backup is already part of its age at the restore.
+      const atSnapshot = { wallMs: () => createdAtMs, steps: clock.steps ?? [] };
+      const input = { snapshot, source, damaged, clock: atSnapshot };
+      const bytes = writeBackup(input, new FrameWriter(cipher), {
+        createdAtMs,
         ...(version === undefined ? {} : { lockd: version }),
         ...(keyId === undefined ? { encoding: "plain" } : { encoding: "encrypted", keyId }),
         ...(chosen.length === 0 ? {} : { namespaces: chosen }),
@@ -113,9 +118,16 @@ function withoutReadAhead(snapshot: Snapshot): BackupSource {
   return { records: (all) => all, getStream: (name) => snapshot.getStream(name) };
 }
 
+interface BackupInput {
+  readonly clock: SteppedClock;
+  readonly snapshot: Snapshot;
+  readonly source: BackupSource;
+  readonly damaged: string[];
+}
+
 /** @throws not_found for a namespace that has nothing, store errors */
 async function* writeBackup(
-  { snapshot, source, damaged }: { snapshot: Snapshot; source: BackupSource; damaged: string[] },
+  { snapshot, source, damaged, clock }: BackupInput,
   frames: FrameWriter,
   header: BackupHeader,
 ): AsyncGenerator<Uint8Array> {
@@ -123,8 +135,12 @@ async function* writeBackup(
   const counts = { keys: 0, messages: 0, deadLetters: 0, bodies: 0, bodyBytes: 0 };
   frames.add("H", Buffer.from(JSON.stringify(header)));
   for await (const object of source.records(chosen(snapshot, header.namespaces))) {
-    const { name, bytes } = object;
-    const read = unlessDamaged(() => kindOf(name)?.bodies(object) ?? []);
+    const { name } = object;
+    const kind = kindOf(name);
+    const read = unlessDamaged(() => ({
+      bodies: kind?.bodies(object) ?? [],
+      bytes: kind?.saved(object, clock) ?? object.bytes,
+    }));
     if ("damage" in read) {
       damaged.push(name);
       continue;
@@ -134,9 +150,9 @@ async function* writeBackup(
     if (name.startsWith(messagePrefix)) counts.messages += 1;
     else if (name.startsWith(deadLetterPrefix)) counts.deadLetters += 1;
     else if (name.startsWith(recordPrefix) && stateOwnerOf(name) === undefined) counts.keys += 1;
-    frames.add("R", encodeName(name), bytes);
+    frames.add("R", encodeName(name), read.value.bytes);
     if (frames.isFull) yield frames.take();
-    for (const bodyName of read.value) {
+    for (const bodyName of read.value.bodies) {
       try {
         const size = yield* writeBody(source, frames, bodyName);
         // The body was lost before the backup; reading it through its record reports that.

@@ -11,6 +11,7 @@
 import { type KeyRecord, recordPrefix, referencedObjects } from "../keys/key-record.ts";
 import { rolledBack } from "../keys/leases/lease-rules.ts";
 import { keyCodec } from "../keys/record-codec.ts";
+import type { SteppedClock } from "../ports/clock.ts";
 import { StoreFailure } from "../ports/store.ts";
 import { configCodec, configPrefix } from "../query/config-codec.ts";
 import { type DedupeRecord, dedupeCodec, groupCodec } from "../queues/groups-and-dedupe.ts";
@@ -30,7 +31,7 @@ import { messageCodec } from "../queues/message-codec.ts";
 import { queueConfigCodec, queueConfigPrefix } from "../queues/queue-config.ts";
 import { scheduleCodec, schedulePrefix } from "../queues/schedules.ts";
 import { requeued } from "../queues/transitions.ts";
-import type { Codec } from "../records/record-kind.ts";
+import { afterClockSteps, type Codec } from "../records/record-kind.ts";
 import { ceilToSecond } from "../time/seconds.ts";
 import { txnSettings } from "../transactions/dependencies.ts";
 import {
@@ -93,6 +94,8 @@ function restoredMessage(message: Message, options: RestoreOptions): Message | u
   const next: Message = {
     ...message,
     fencingToken,
+    // The old store's clock may have been ahead.
+    enqueuedAtMs: Math.min(message.enqueuedAtMs, options.nowMs),
     notVisibleUntilMs: later(message.notVisibleUntilMs, options),
     expiresAtMs:
       expiresAtMs === undefined || isCancelled(message) ? expiresAtMs : later(expiresAtMs, options),
@@ -182,6 +185,11 @@ interface StoredKind {
   readonly prefix: string;
   /** The bodies that belong to a record. @throws StoreFailure "corrupt" */
   readonly bodies: (record: NamedBytes) => readonly string[];
+  /**
+   * The record as a backup holds it. The clock's steps are applied, because the restored store will
+   * not know them. @throws StoreFailure "corrupt"
+   */
+  readonly saved: (record: NamedBytes, clock: SteppedClock) => Uint8Array;
   /** Undefined when the restore drops the record. @throws StoreFailure "corrupt" */
   readonly restored: (
     record: NamedBytes,
@@ -201,6 +209,12 @@ function kind<T>(
   return {
     prefix,
     bodies: (record) => unlessMalformed(record.name, () => bodies(read(record))),
+    saved: ({ name, bytes }, clock) =>
+      unlessMalformed(name, () => {
+        if (!clock.steps?.length || codec.shiftTimes === undefined) return bytes;
+        const { value, writeId } = codec.decode(name, bytes);
+        return codec.encode(afterClockSteps(codec, value, clock), writeId);
+      }),
     restored: (record, options, writeId) =>
       unlessMalformed(record.name, () => {
         const next = restored(read(record), options);

@@ -33,6 +33,9 @@ export interface Clock {
   schedule(delayMs: number, run: () => void): ScheduledCall;
 }
 
+/** What it takes to adjust stored times for a clock's steps. */
+export type SteppedClock = Pick<Clock, "wallMs" | "steps">;
+
 /** The clocks of a machine at one moment. */
 export interface MachineTime {
   /** Identifies the machine and its current boot; empty if the system does not provide it. */

@@ -14,9 +14,10 @@
  */
 
 import { JsonText, jsonString, parseJson, printJson } from "../../api/json-text.ts";
+import type { Clock } from "../ports/clock.ts";
 import { StoreFailure } from "../ports/store.ts";
 import { checkEnvelope, newRecord, writeEnvelope } from "../records/envelope.ts";
-import type { Codec } from "../records/record-kind.ts";
+import { afterClockSteps, type Codec } from "../records/record-kind.ts";
 import { toSeconds, toSecondsUp } from "../time/seconds.ts";
 import {
   isExhausted,
@@ -260,4 +261,9 @@ function isConsistent(message: Message): boolean {
     return false;
   }
   return payload.location.kind !== "inline" || payload.location.bytes.length === payload.size;
+}
+
+/** A message from a scan, with its times on the present clock. @throws StoreFailure "corrupt" */
+export function currentMessage(name: string, stored: Uint8Array, clock: Clock): Message {
+  return afterClockSteps(messageCodec, decodeMessage(name, stored), clock).message;
 }

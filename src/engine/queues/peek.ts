@@ -7,7 +7,7 @@ import type { EnginePorts } from "../ports/engine-ports.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { isLeased, isQueued, type Message, messagePrefix, nameOf } from "./message.ts";
-import { decodeMessage } from "./message-codec.ts";
+import { currentMessage } from "./message-codec.ts";
 import { checkMessageId, checkQueue, rowLimit } from "./requests.ts";
 
 interface PeekDependencies extends Pick<EnginePorts, "store" | "clock"> {
@@ -26,7 +26,7 @@ export async function queuedMessages(
     const { objects, more } = await callStore(() => store.scan(prefix, { limit, after }));
     const messages = objects.flatMap(({ name, bytes }) => {
       // The queue's own scan reports damaged records.
-      const read = unlessDamaged(() => decodeMessage(name, bytes).message);
+      const read = unlessDamaged(() => currentMessage(name, bytes, clock));
       if ("damage" in read || !isQueued(read.value)) return [];
       return [describeQueued(name.slice(prefix.length), read.value, clock.wallMs())];
     });
@@ -35,7 +35,7 @@ export async function queuedMessages(
   const messageId = checkMessageId(request.messageId);
   return callStore(async () => {
     const stored = await store.get(prefix + messageId);
-    const message = stored && decodeMessage(prefix + messageId, stored.bytes).message;
+    const message = stored && currentMessage(prefix + messageId, stored.bytes, clock);
     if (!isQueued(message)) return { messages: [], more: false };
     const { location } = message.payload;
     const body =
