@@ -125,15 +125,15 @@ async function rollBack(
 }
 
 /**
- * Purges one page. The cursor also carries an id made by the first call: messages that were sent
- * after it stay, so a purge ends however fast the producers are.
+ * Purges one page. The cursor also carries an id and the time of the first call: messages that were
+ * sent after it stay, so a purge ends however fast the producers are.
  */
 export async function purgeMessages(
   deps: CancelDependencies,
   request: api.PurgeRequest,
 ): Promise<api.PurgeResult> {
   const target = checkQueue(request, deps.defaultNamespace);
-  const [lastId = "", endId = ""] = request.cursor
+  const [lastId = "", endId = "", beganAt = deps.clock.wallMs()] = request.cursor
     ? request.cursor.split("/")
     : ["", deps.ids.next()];
   if (!isMessageId(endId)) {
@@ -145,16 +145,18 @@ export async function purgeMessages(
   const prefix = nameOf(messagePrefix, target);
   const options = { limit: listLimitMax, after: prefix + lastId };
   const { objects, more } = await callStore(() => deps.store.scan(prefix, options));
-  const page = objects.filter(({ name }) => name < prefix + endId);
+  // A commit adds a message later than its id says. A restore from a store whose clock was ahead
+  // brings old messages with ids of the future.
+  const isOld = (id: string, { enqueuedAtMs }: Message): boolean =>
+    id < endId ? enqueuedAtMs <= timeOfMessageId(endId) : enqueuedAtMs < Number(beganAt);
   const waiting: MessageLocator[] = [];
   const damaged: api.DamagedLetter[] = [];
   let inFlight = 0;
-  for (const { name, bytes } of page) {
+  for (const { name, bytes } of objects) {
     const messageId = name.slice(prefix.length);
     const read = unlessDamaged(() => decodeMessage(name, bytes).message);
     if ("damage" in read) damaged.push({ messageId, detail: read.damage });
-    // A commit adds a message later than its id says.
-    else if (!isQueued(read.value) || read.value.enqueuedAtMs > timeOfMessageId(endId)) continue;
+    else if (!isQueued(read.value) || !isOld(messageId, read.value)) continue;
     else if (isLeased(read.value, deps.clock.wallMs())) inFlight += 1;
     else waiting.push({ ...target, messageId });
   }
@@ -164,8 +166,10 @@ export async function purgeMessages(
     outcomes.push(...(await purgeBatch(deps, batch, damaged)));
   }
   const count = (kind: Purged): number => outcomes.filter((one) => one === kind).length;
-  const last = more && page.length === objects.length ? page.at(-1) : undefined;
-  const cursor = last && `${last.name.slice(prefix.length)}/${endId}`;
+  let last = more ? objects.at(-1)?.name.slice(prefix.length) : undefined;
+  // Skips what was sent since the purge began.
+  if (last !== undefined && last > endId) last = [last, deps.ids.next()].sort()[1];
+  const cursor = last && `${last}/${endId}/${beganAt}`;
   return { purged: count("removed"), inFlight: inFlight + count("held"), damaged, cursor };
 }
 
