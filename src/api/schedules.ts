@@ -63,6 +63,8 @@ export interface ScheduleListRequest {
 export interface ScheduleList {
   readonly schedules: readonly Schedule[];
   readonly cursor: string | undefined;
+  /** The store's clock, which occurrences follow. Servers of 0.3.0 do not send it. */
+  readonly nowUnixMs?: number | undefined;
 }
 
 export interface RemoveScheduleResult {

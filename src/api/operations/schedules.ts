@@ -54,6 +54,7 @@ export const scheduleCalls = plainOperations("schedules", {
     response: {
       schedules: { ...is.listOf(scheduleFields), required: true },
       cursor: is.optionalText,
+      nowUnixMs: is.optionalInteger,
     },
   },
 

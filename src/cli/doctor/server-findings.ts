@@ -18,12 +18,10 @@ import { isLinkedSocket, socketName } from "../../client/transports/in-process/o
 import { usableSocketPath } from "../../platform/socket-path.ts";
 import { plural, shellWord, spanText } from "../../platform/text.ts";
 import { haStatusOf, isAboutStore } from "../observe/ha-report.ts";
+import { clockAdvice, clockProblem, leadOf } from "../observe/store-clock.ts";
 import { statOf } from "./config-findings.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 import { islandVersionFindings, serverVersionFindings } from "./version-findings.ts";
-
-/** Tolerated difference between a server's clock and this machine's. */
-const clockOffsetMsWarn = 2_000;
 
 /** Above this latency, lease requests are likely to take longer than the work they guard. */
 const latencyMsWarn = 250;
@@ -190,13 +188,15 @@ export function preparedFindings(transactions: readonly TxnSummary[]): Finding[]
   });
 }
 
-function clockFinding(label: string, { overview, sentAtMs, receivedAtMs }: ServerSample): Finding {
-  const offsetMs = overview.nowUnixMs - (sentAtMs + receivedAtMs) / 2;
-  const surelyMs = Math.abs(offsetMs) - (receivedAtMs - sentAtMs) / 2;
-  const side = offsetMs < 0 ? "behind" : "ahead of";
-  const text = `${label} is ${Math.round(Math.abs(offsetMs))} ms ${side} this machine`;
-  if (surelyMs <= clockOffsetMsWarn) return okFinding("server clock", text);
-  return warnFinding("server clock", text, "timedatectl set-ntp true, on both machines");
+function clockFinding(label: string, { overview, ...times }: ServerSample): Finding {
+  const sample = { nowUnixMs: overview.nowUnixMs, ...times };
+  const problem = clockProblem(sample);
+  if (problem !== undefined)
+    return warnFinding("server clock", `${label}: ${problem}`, clockAdvice);
+  const leadMs = leadOf(sample);
+  const side = leadMs < 0 ? "behind" : "ahead of";
+  const text = `${label} is ${Math.round(Math.abs(leadMs))} ms ${side} this machine`;
+  return okFinding("server clock", text);
 }
 
 const connectMsMax = 2_000;

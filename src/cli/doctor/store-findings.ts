@@ -10,6 +10,7 @@ import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { StoreCheck } from "../../storage/verify.ts";
+import { clockAdvice, storeClockProblem } from "../observe/store-clock.ts";
 import { lostPayloadLines } from "../queue/queue-output.ts";
 import { namesIn, statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
@@ -159,7 +160,7 @@ export function checkFindings(storeUrl: string, checks: readonly StoreCheck[]): 
   return [...passed, ...problems];
 }
 
-/** Looks for lost payloads, transactions that wait for a database, and a failed sweep. */
+/** Looks for a wrong clock, lost payloads, prepared transactions, and a failed sweep. */
 export async function payloadFindings({ store, encryption, log }: StoreTarget): Promise<Finding[]> {
   const { storeExists } = await import("../../storage/open.ts");
   if (!(await storeExists(store, log).catch(() => false))) return [];
@@ -169,7 +170,9 @@ export async function payloadFindings({ store, encryption, log }: StoreTarget): 
     const fix = "restore them from a backup, or lockd queue dlq purge";
     const lost = lostPayloadLines(await checkedQueues(lockd.queues, {}));
     const { transactions } = await lockd.transactions.list({ inDoubt: true });
+    const clock = await storeClockProblem(lockd);
     return [
+      ...(clock === undefined ? [] : [warnFinding("store clock", clock, clockAdvice)]),
       ...lost.map((line) => failFinding("payloads", line, fix)),
       ...preparedFindings(transactions),
       ...(await sweepFindings({ store, encryption, log }).catch(() => [])),

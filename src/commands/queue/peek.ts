@@ -4,6 +4,7 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { queuedMessage } from "../../api/operations/observation.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
+import { warnOfStoreClock } from "../../cli/observe/store-clock.ts";
 import { note, writeList } from "../../cli/output/output.ts";
 import { table } from "../../cli/output/plain-text.ts";
 import { onlyQueue, operateFlags } from "../../cli/queue/operate.ts";
@@ -32,11 +33,11 @@ export default class QueuePeek extends BaseCommand {
     const address = onlyQueue(flags, argv);
     const limit = wholeInput(flags.limit, "--limit", 1) ?? 100;
     const call = this.interruptibleCall();
-    const { observation } = (await this.connect()).lockd;
+    const { lockd } = await this.connect();
     const all: QueuedMessage[] = [];
     let hasMore = false;
     const read = (cursor: string | undefined) =>
-      observation.messages(
+      lockd.observation.messages(
         { ...address, cursor, limit: Math.min(1_000, limit - all.length) },
         call,
       );
@@ -47,6 +48,7 @@ export default class QueuePeek extends BaseCommand {
     const json = all.map((one) => writeFields(queuedMessage, one));
     await writeList(flags, json, tableText(all), `no messages in ${address.queue}`);
     if (hasMore) note("there are more; see --limit");
+    await warnOfStoreClock(lockd, address.namespace, call);
   }
 }
 

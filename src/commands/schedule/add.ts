@@ -4,6 +4,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputFlag, requiredArg } from "../../cli/flags.ts";
 import { fileText } from "../../cli/input/input-text.ts";
+import { warnOfStoreClock } from "../../cli/observe/store-clock.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { enqueueFlags, enqueueOptionsOf, payloadInput } from "../../cli/queue/enqueue-input.ts";
@@ -58,5 +59,6 @@ export default class ScheduleAdd extends BaseCommand {
     const { name, outcome, nextAtUnix } = added;
     const text = `schedule=${name} outcome=${outcome} next=${isoTime(nextAtUnix)}`;
     await writeResult(flags, writeFields(scheduleCalls.add.response, added), asLines(text));
+    await warnOfStoreClock(lockd, namespace, this.call);
   }
 }

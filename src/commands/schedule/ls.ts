@@ -3,6 +3,7 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { scheduleFields } from "../../api/operations/schedules.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { outputFlag } from "../../cli/flags.ts";
+import { warnOfStoreClock } from "../../cli/observe/store-clock.ts";
 import { writeList } from "../../cli/output/output.ts";
 import { table } from "../../cli/output/plain-text.ts";
 import { queueFlags, queueNamespace } from "../../cli/queue/queue-input.ts";
@@ -28,5 +29,6 @@ export default class ScheduleLs extends BaseCommand {
     const text = table(["NAME", "CRON", "TIME ZONE", "QUEUE", "NEXT"], rows);
     const json = all.map((one) => writeFields(scheduleFields, one));
     await writeList(flags, json, text, "this namespace has no schedules");
+    await warnOfStoreClock(lockd, namespace, this.call);
   }
 }

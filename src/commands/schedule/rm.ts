@@ -1,5 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { outputFlag, requiredArg } from "../../cli/flags.ts";
+import { warnOfStoreClock } from "../../cli/observe/store-clock.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { queueFlags, queueNamespace } from "../../cli/queue/queue-input.ts";
@@ -20,5 +21,6 @@ export default class ScheduleRm extends BaseCommand {
     const { removed } = await lockd.schedules.remove(request, this.call);
     if (!removed) note(`note: there is no schedule ${args.name}; see lockd schedule ls`);
     await writeResult(flags, { removed }, asLines(`removed=${removed}`));
+    await warnOfStoreClock(lockd, request.namespace, this.call);
   }
 }

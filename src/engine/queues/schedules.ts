@@ -48,7 +48,7 @@ const pageSize = 100;
 /** Characters of a cron expression; enough to list every minute and hour. */
 const cronLengthMax = 512;
 
-interface ScheduleDependencies extends Pick<EnginePorts, "store" | "random"> {
+interface ScheduleDependencies extends Pick<EnginePorts, "store" | "clock" | "random"> {
   readonly defaultNamespace: string;
   readonly records: QueueRecords;
   readonly ids: MessageIds;
@@ -91,7 +91,7 @@ export class EngineSchedules implements api.Schedules {
   }
 
   async list({ cursor, ...request }: api.ScheduleListRequest): Promise<api.ScheduleList> {
-    const { store, defaultNamespace } = this.#deps;
+    const { store, clock, defaultNamespace } = this.#deps;
     const namespace = normalizeNamespace(request.namespace, defaultNamespace);
     const prefix = `${schedulePrefix}${namespace}/`;
     const after = cursor ? prefix + checkName(cursor, "cursor") : undefined;
@@ -101,7 +101,8 @@ export class EngineSchedules implements api.Schedules {
         const id = { namespace, name: name.slice(prefix.length) };
         return describe(id, scheduleCodec.decode(name, bytes).value);
       });
-      return { schedules, cursor: more ? schedules.at(-1)?.name : undefined };
+      const next = more ? schedules.at(-1)?.name : undefined;
+      return { schedules, cursor: next, nowUnixMs: clock.wallMs() };
     });
   }
 
