@@ -14,13 +14,18 @@ import { LeaseClock } from "./lease-clock.ts";
 
 /**
  * Longest single timer. Timers stop while the machine sleeps, so a longer delay is split up and the
- * remaining time is recomputed after each part.
+ * remaining time is recomputed after each part. A call that fell due during a sleep thus runs up to
+ * this long after waking: Node.js is not told of a sleep.
  */
 const timeoutMsMax = 1_000;
 
 export class SystemClock implements MachineClock {
-  readonly #leaseClock = new LeaseClock();
+  readonly #leaseClock: LeaseClock;
   #boot: string | undefined;
+
+  constructor(leaseClock: LeaseClock = new LeaseClock()) {
+    this.#leaseClock = leaseClock;
+  }
 
   wallMs(): Instant {
     return Date.now() as Instant;

@@ -29,7 +29,7 @@ describe("keepalive", () => {
     expect(lockd.requests("keepAlive")).toHaveLength(4);
   });
 
-  it("aborts the signal at once when the machine slept through the lease", async () => {
+  it("aborts the signal without a renewal when the machine slept through the lease", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire({ ...request, autoKeepAlive: true });
     lockd.next("keepAlive", () => new Promise(() => {}));
