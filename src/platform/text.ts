@@ -34,12 +34,12 @@ export function withoutSecrets(text: string): string {
     text
       // PostgreSQL's user is no secret, and its password may contain any character.
       .replace(/\bpostgres(?:ql)?:\/\/\S*/gi, (url) =>
-        shownPostgresUrl(url) === url ? url : url.replace(/(\/\/[^:]*:).*@/, "$1***@"),
+        shownPostgresUrl(url) === url ? url : url.replace(/^(\w+:\/\/[^:]*:).*@/, "$1***@"),
       )
       // A URL whose scheme is missing or mistyped.
       .replace(/^(?!postgres(?:ql)?:\/\/)((?:p\w+:\/\/)?[\w.-]+:)(?!\/\/)\S*@/i, "$1***@")
       // A secret key of S3 may contain a slash.
-      .replace(/\b((?:s3|aws|azure):\/\/)[^\s?]*@/gi, "$1***@")
+      .replace(/\b(?:s3|aws|azure):\/\/[^\s?]*/gi, (url) => url.replace(/^(\w+:\/\/).*@/, "$1***@"))
       .replace(/(?<!postgres|postgresql)(:\/\/)[^/@\s,]*@/gi, "$1***@")
       .replace(/([?&]sas=)[^\s"']*?(?=&endpoint=|[\s"']|$)/gi, "$1***")
       .replace(/((?:\b|%26|%3F)sig(?:=|%3D))[^\s&"']+/gi, "$1***")

@@ -52,6 +52,9 @@ export type StoreUrl = { readonly kind: "memory" } | LogUrl;
 
 type Refuse = (why: string) => Error;
 
+/** Far above a real URL with its SAS token. Some patterns here are slow for a longer text. */
+const urlLengthMax = 8_192;
+
 const examples =
   "for example disk:///var/lib/lockd, s3://host/bucket, aws://bucket, azure://account/container, " +
   "postgres://user@host/database or mem://";
@@ -80,6 +83,8 @@ const optionsOf: Readonly<Record<string, readonly string[]>> = {
   aws: ["region", "endpoint", "insecure", "path-style", "kms-key-id"],
   azure: ["endpoint", "sas"],
 };
+
+const noCredentials = "credentials belong in the environment, not in the URL";
 
 const notGoogle =
   "Google Cloud Storage is not supported: its S3 interface does not take the conditional writes " +
@@ -113,25 +118,44 @@ export function storeLabel(text: string): string {
   return /^disk:/i.test(bare) ? bare : bare.replace(/:\/\/.*@/s, "://");
 }
 
+/** The label of a text that is refused, in which a password may have any character. */
+function refusedLabel(text: string): string {
+  const end = text.lastIndexOf("@") + 1;
+  const login = text.slice(0, end);
+  if (!login.includes(":") || /^\s*disk:/i.test(text)) return storeLabel(withoutSecrets(text));
+  if (isPostgresUrl(text)) return storeLabel(text);
+  const scheme = /^\s*(\w+:\/\/)/.exec(login)?.[1] ?? "***@";
+  // The @ may be part of a secret among the options.
+  return /[?#]/.test(login) ? `${scheme}…` : storeLabel(withoutSecrets(scheme + text.slice(end)));
+}
+
 /**
  * @throws invalid_store with an example of a valid URL
  * @example parseStoreUrl("disk:///var/lib/lockd") // { kind: "disk", directory: "/var/lib/lockd" }
  */
 export function parseStoreUrl(text: string): StoreUrl {
+  if (text.length > urlLengthMax) {
+    throw failure("invalid_store", `the store URL has more than ${urlLengthMax} characters`);
+  }
   const match = /^([a-z0-9+.-]+):\/\/([^?#]*)([?#].*)?$/i.exec(text.trim());
   if (match === null) {
-    const shown = storeLabel(withoutSecrets(text));
+    const shown = refusedLabel(text);
     throw failure("invalid_store", `"${shown}" is not a store URL; ${adviceFor(shown)}`);
   }
   const [, written = "", rest = "", query] = match;
   const scheme = written.toLowerCase();
-  const refuse: Refuse = (why) => failure("invalid_store", `"${storeLabel(text)}": ${why}`);
+  const refuse: Refuse = (why) => {
+    // A ? or # in a password makes the rest of it look like options, which `why` may quote.
+    const isLogin = /^(s3|aws|azure)$/.test(scheme) && text.includes("@");
+    const detail = `"${refusedLabel(text)}": ${isLogin ? noCredentials : withoutSecrets(why)}`;
+    return failure("invalid_store", detail);
+  };
   if (isPostgresUrl(text)) return postgresUrl(text, refuse);
   if (scheme === "gs" || scheme === "gcs") throw refuse(notGoogle);
-  if (scheme === "https" || scheme === "http") refuseGoogle(rest, storeLabel(text));
+  if (scheme === "https" || scheme === "http") refuseGoogle(rest, refusedLabel(text));
   const known = Object.hasOwn(optionsOf, scheme) ? optionsOf[scheme] : undefined;
   if (known === undefined) {
-    const shown = storeLabel(withoutSecrets(text));
+    const shown = refusedLabel(text);
     const why = `the scheme ${scheme}:// is unknown; ${adviceFor(shown)}`;
     throw failure("invalid_store", `"${shown}": ${why}`);
   }
@@ -265,7 +289,7 @@ function placeOf(
 
 /** The first part may be empty; empty ones after it are dropped. */
 function partsOf(rest: string, refuse: Refuse): string[] {
-  if (rest.includes("@")) throw refuse("credentials belong in the environment, not in the URL");
+  if (rest.includes("@")) throw refuse(noCredentials);
   const parts = decoded(rest, refuse).split("/");
   if (parts.some((part) => part === "." || part === "..")) {
     throw refuse("the path must not contain . or ..");

@@ -10,7 +10,7 @@ export function isPostgresUrl(text: string): boolean {
 const noHost = "none.invalid";
 
 function parsed(text: string): URL | undefined {
-  const url = URL.parse(text.replace(/(?<=\/\/[^/]*@)(?=\/)/, noHost));
+  const url = URL.parse(text.replace(/(?=\/)(?<=\/\/[^/]*@)/, noHost));
   if (url === null || !isPostgresUrl(text)) return undefined;
   // These show that a character of the password has cut it in two.
   const afterHost = [url.pathname, ...url.searchParams.keys()].join();
