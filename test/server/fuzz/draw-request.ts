@@ -26,7 +26,7 @@ export function print(value: unknown): string {
 const nested = (open: string, inner: string, close: string, levels: number): Raw =>
   new Raw(open.repeat(levels) + inner + close.repeat(levels));
 
-const oddTexts = [
+export const oddTexts = [
   ...[
     "",
     " ",
@@ -92,6 +92,9 @@ const usual: Readonly<Record<string, readonly unknown[]>> = {
   ttl_seconds: [1, 30],
   mutations: [["/a++"], ["/b{/c=1,rm:/d}", "time:/t=NOW"], ["/.../*=x"], ["/a{"], ["file:/a=b"]],
   selector: [{}, { eq: clause }, { or: [{ contains: clause }, { not: { exists: "/.../b" } }] }],
+  cron: ["0 3 * * *", "*/5 * l * *", "@daily"],
+  time_zone: ["UTC", "America/Nuuk"],
+  rate: ["1000/s", "none"],
   attributes: [{ a: 1 }, new Raw('{"a": 1.0}')],
   last_error: ["failed", { message: "failed" }],
   ballot: [[0], [1, "a"], [2, "b"]],
