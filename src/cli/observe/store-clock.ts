@@ -42,9 +42,9 @@ export async function storeClockProblem(
   call?: LockdCall,
 ): Promise<string | undefined> {
   const sentAtMs = Date.now();
-  const { nowUnixMs } = (await lockd.schedules.list({ namespace }, call).catch(() => {})) ?? {};
-  if (nowUnixMs === undefined) return undefined;
-  return clockProblem({ nowUnixMs, sentAtMs, receivedAtMs: Date.now() });
+  const list = await lockd.schedules.list({ namespace }, call).catch(() => undefined);
+  if (list?.nowUnixMs === undefined) return undefined;
+  return clockProblem({ nowUnixMs: list.nowUnixMs, sentAtMs, receivedAtMs: Date.now() });
 }
 
 /** For the commands that print or depend on times of the store's clock. */
