@@ -11,6 +11,8 @@ export interface ChaosDependencies {
   readonly scheduler: Scheduler;
   readonly faults: Faults;
   readonly rng: Rng;
+  /** False: nodes start no sweeps meanwhile. */
+  readonly sweeps?: boolean | undefined;
 }
 
 /** Milliseconds between two rounds of fault draws. */
@@ -20,6 +22,7 @@ const jumpsMs = [1_000, -1_000, 5_000, -5_000, 60_000, -60_000, 3_600_000, 86_40
 export class Chaos {
   readonly #deps: ChaosDependencies;
   #stopped = false;
+  #isOutage = false;
 
   constructor(deps: ChaosDependencies) {
     this.#deps = deps;
@@ -39,12 +42,22 @@ export class Chaos {
     }
   }
 
+  /** Kills all nodes, and starts them again when `during` is done. */
+  async outage(during: () => Promise<void>): Promise<void> {
+    const { nodes } = this.#deps;
+    this.#isOutage = true;
+    for (const node of nodes) if (node.process.up) node.crash();
+    await during();
+    this.#isOutage = false;
+    for (const node of nodes) node.restart();
+  }
+
   #drawFaults(node: SimNode): void {
-    const { scheduler, rng } = this.#deps;
+    const { scheduler, rng, sweeps = true } = this.#deps;
     scheduler.after(rng.between(0, roundMs * 2), () => {
       if (this.#stopped) return;
       this.#strike(node);
-      if (node.process.up && rng.chance(0.05)) this.#sweep(node);
+      if (sweeps && node.process.up && rng.chance(0.05)) this.#sweep(node);
       this.#drawFaults(node);
     });
   }
@@ -58,7 +71,7 @@ export class Chaos {
     }
     if (process.up && faults.strikes("node-crash")) {
       node.crash();
-      this.#later(rng.between(0, 4_000), () => !process.up && node.restart());
+      this.#later(rng.between(0, 4_000), () => !process.up && !this.#isOutage && node.restart());
     }
     if (faults.strikes("clock-jump")) node.hardware.jump(rng.pick(jumpsMs));
     const cutTo = faults.strikes("net-partition-to-node");

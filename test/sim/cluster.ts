@@ -3,6 +3,7 @@
  * which add their own clients and checks.
  */
 import { Chaos } from "./chaos.ts";
+import { decryptedTruth } from "./encryption.ts";
 import { canHappen, type FaultKind, type Faults } from "./faults.ts";
 import { LogCluster, type OnLog } from "./log/log-cluster.ts";
 import type { Mutant } from "./mutant.ts";
@@ -10,6 +11,7 @@ import { SimNode } from "./node.ts";
 import { QueueNetwork } from "./queue/queue-network.ts";
 import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
+import { epochMs } from "./sim-clock.ts";
 import { StoreTruth } from "./store-truth.ts";
 import type { Trace } from "./trace.ts";
 import type { Violation } from "./violation.ts";
@@ -33,10 +35,17 @@ export interface ClusterDependencies {
   readonly nodes?: number;
   readonly mutant: Mutant | undefined;
   readonly log?: OnLog | undefined;
+  readonly isEncrypted?: boolean;
+  /** False: nodes start no sweeps of their own while the faults last. */
+  readonly sweeps?: boolean;
+  /** How long decisions are remembered; for ever when absent. */
+  readonly retentionSeconds?: number;
 }
 
 export class Cluster {
-  readonly truth = new StoreTruth();
+  /** What the store holds, and the same without its encryption, for the checks. */
+  readonly stored = new StoreTruth();
+  readonly truth: StoreTruth;
   readonly network: QueueNetwork;
   readonly nodes: readonly SimNode[];
   readonly violations: Violation[] = [];
@@ -47,6 +56,8 @@ export class Cluster {
   constructor(deps: ClusterDependencies) {
     this.#deps = deps;
     const { rng, scheduler, faults, trace, exclusive, clockFaults, mutant } = deps;
+    const { isEncrypted, retentionSeconds } = deps;
+    this.truth = isEncrypted ? decryptedTruth(this.stored) : this.stored;
     this.network = new QueueNetwork({ scheduler, faults, rng: rng.fork("network"), trace });
     const healed = new Promise<void>((resolve) => {
       this.#heal = resolve;
@@ -59,7 +70,8 @@ export class Cluster {
       { length },
       (_, number) =>
         new SimNode({
-          ...{ name: `n${number}`, number: number + 1, truth: this.truth, exclusive },
+          ...{ name: `n${number}`, number: number + 1, truth: this.stored, exclusive },
+          ...{ isEncrypted, retentionSeconds },
           ...{ scheduler, faults, trace, healed, clockFaults, mutant, log },
           rng: rng.fork(`node ${number}`),
           onPoint: () => {},
@@ -67,17 +79,28 @@ export class Cluster {
     );
   }
 
+  /** The true time. */
+  get nowUnix(): number {
+    return (epochMs + this.#deps.scheduler.now) / 1000;
+  }
+
   /** Starts the faults: from now on nodes die and the network breaks. */
   startFaults(): void {
-    const { rng, scheduler, faults } = this.#deps;
+    const { rng, scheduler, faults, sweeps } = this.#deps;
     const { nodes, network } = this;
     this.#chaos = new Chaos({
       nodes,
       links: network.links,
       scheduler,
       faults,
+      sweeps,
       rng: rng.fork("chaos"),
     });
+  }
+
+  /** Keeps all nodes down while `during` runs; only between the start and the end of the faults. */
+  async outage(during: () => Promise<void>): Promise<void> {
+    await this.#chaos?.outage(during);
   }
 
   async runAll(clients: readonly { run(): Promise<void> }[], msMax: number): Promise<void> {

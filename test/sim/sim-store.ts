@@ -182,7 +182,7 @@ export class SimStore implements Store {
     }
     if (this.#deps.faults.strikes("store-stream-broken")) throw this.#unavailable(name);
     const bytes = Buffer.concat(chunks);
-    this.#deps.truth.streams.set(name, bytes);
+    this.#deps.truth.setStream(name, bytes);
     this.#note(`put ${name}`);
     await this.#travel(undefined, "stream-durable");
     return { size: bytes.length };
@@ -192,7 +192,7 @@ export class SimStore implements Store {
     this.calls += 1;
     await this.#travel(undefined, "delete-sent");
     if (this.#deps.faults.strikes("store-unavailable")) throw this.#unavailable(name);
-    this.#deps.truth.streams.delete(name);
+    this.#deps.truth.setStream(name, undefined);
     this.#note(`deleted ${name}`);
     await this.#travel(undefined, "deleted");
   }
@@ -264,8 +264,9 @@ export class SimStore implements Store {
   /** The write takes effect some time after its sender got an unknown outcome. */
   #landLate(batch: WriteBatch): void {
     const { scheduler, truth, rng } = this.#deps;
+    const { generation } = truth;
     scheduler.after(rng.between(1, storeTimeoutMs * 2), () => {
-      if (truth.stage(batch).kind === "conflict") return;
+      if (truth.generation !== generation || truth.stage(batch).kind === "conflict") return;
       truth.sync();
       for (const { name } of batch) this.#note(`late ${name}`);
     });

@@ -18,16 +18,49 @@ interface PendingWrite {
   readonly object: StoredObject | undefined;
 }
 
+/** `object` is undefined for a deletion. `isRestored`: a restore writes it, and no engine. */
+type Watcher = (name: string, object: StoredObject | undefined, isRestored: boolean) => void;
+
 export class StoreTruth {
   readonly durable = new Map<string, StoredObject>();
   readonly streams = new Map<string, Uint8Array>();
-  /** Called just before each object lands; `object` is undefined for a deletion. */
-  onLanding: ((name: string, object: StoredObject | undefined) => void) | undefined;
+  /** Called after each change of a stream by `setStream`. */
+  onStream: ((name: string, bytes: Uint8Array | undefined) => void) | undefined;
+  /** Raised when the store is given up; writes that were under way by then never land. */
+  generation = 0;
+  readonly #watchers: Watcher[] = [];
   /** Write batches in the volatile cache. */
   #pending: (readonly PendingWrite[])[] = [];
   #sequence = 0;
   /** Newest write that is durable. */
   #landed = 0;
+
+  /** Calls `watcher` just before each object lands. */
+  watch(watcher: Watcher): void {
+    this.#watchers.push(watcher);
+  }
+
+  /** Deletes the stream if `bytes` is undefined. */
+  setStream(name: string, bytes: Uint8Array | undefined): void {
+    if (bytes === undefined) this.streams.delete(name);
+    else this.streams.set(name, bytes);
+    this.onStream?.(name, bytes);
+  }
+
+  /** Makes one object durable at once, or deletes it. */
+  set(name: string, bytes: Uint8Array | undefined, isRestored: boolean): void {
+    this.#land([{ name, object: bytes && this.#tagged(bytes) }], isRestored);
+  }
+
+  /** Takes over the content of a restored store, so that the watchers see what has changed. */
+  replaceWith({ durable, streams }: StoreTruth): void {
+    for (const name of new Set([...this.durable.keys(), ...durable.keys()])) {
+      this.set(name, durable.get(name)?.bytes, true);
+    }
+    for (const name of new Set([...this.streams.keys(), ...streams.keys()])) {
+      this.setStream(name, streams.get(name));
+    }
+  }
 
   /** Puts a batch into the volatile cache if its preconditions hold there. */
   stage(batch: WriteBatch): Exclude<ApplyResult, { kind: "unknown" }> {
@@ -111,9 +144,9 @@ export class StoreTruth {
     return staged === undefined ? this.durable.get(name) : staged.object;
   }
 
-  #land(batch: readonly PendingWrite[]): void {
+  #land(batch: readonly PendingWrite[], isRestored = false): void {
     for (const { name, object } of batch) {
-      this.onLanding?.(name, object);
+      for (const watcher of this.#watchers) watcher(name, object, isRestored);
       if (object === undefined) this.durable.delete(name);
       else {
         this.durable.set(name, object);

@@ -44,11 +44,11 @@ export class Oracle {
       database.onRow = (mark) => this.#onRow(name, mark);
     }
     for (const { truth } of Object.values(world.stores)) {
-      truth.onLanding = (name, object) => {
+      truth.watch((name, object) => {
         if (object === undefined || !isIn("mails", name)) return;
         const { mark, isStaged } = messageIn(name, object.bytes);
         if (!isStaged) this.#onMessage(mark);
-      };
+      });
     }
   }
 

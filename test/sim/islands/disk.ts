@@ -34,10 +34,10 @@ export class Disk {
     this.truth = truth;
     this.#oracle = oracle;
     for (const [stored, { bytes }] of truth.durable) this.#keep(stored, bytes);
-    truth.onLanding = (stored, object) => {
+    truth.watch((stored, object) => {
       this.#keep(stored, object?.bytes);
       if (object !== undefined) this.#report(stored, object.bytes);
-    };
+    });
   }
 
   /** Ids of the transactions that it holds undecided. */

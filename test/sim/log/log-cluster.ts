@@ -3,13 +3,11 @@
  * `StoreTruth`, so its checks see the records as they would on any other store.
  */
 import type { BatchStep, Store } from "../../../src/engine/ports/store.ts";
-import type { StorageKeys } from "../../../src/security/storage-keys.ts";
-import { BodyCipher } from "../../../src/storage/encryption/body-cipher.ts";
 import { partsOfStoredName } from "../../../src/storage/encryption/encrypted-bodies.ts";
-import { encryptedStore } from "../../../src/storage/encryption/encrypted-store.ts";
 import { ValueCipher } from "../../../src/storage/encryption/value-cipher.ts";
 import { type BodyParts, partCountOf, partName } from "../../../src/storage/log/body-parts.ts";
 import { internalPrefix } from "../../../src/storage/log/log-bodies.ts";
+import { decryptedBody, encrypted, storageKeys } from "../encryption.ts";
 import type { Faults } from "../faults.ts";
 import { wholeBody } from "../response.ts";
 import type { Rng } from "../rng.ts";
@@ -38,11 +36,6 @@ export interface LogClusterDependencies {
 
 const bodyPrefix = `${internalPrefix}body/`;
 
-const keys: StorageKeys = {
-  active: { id: "0".repeat(16), bytes: Buffer.alloc(32, 7) },
-  retired: [],
-};
-
 export class LogCluster {
   readonly code: LogCode;
   readonly bucket: Bucket;
@@ -55,7 +48,7 @@ export class LogCluster {
   isAtRest: boolean;
   readonly #truth: StoreTruth;
   readonly #isEncrypted: boolean;
-  readonly #values = new ValueCipher(keys, {});
+  readonly #values = new ValueCipher(storageKeys, {});
 
   constructor({ code = product }: OnLog, parts: LogClusterDependencies) {
     const { scheduler, truth, faults, violate } = parts;
@@ -87,7 +80,7 @@ export class LogCluster {
 
   /** The store as an engine gets it. */
   withEncryption(store: Store): Store {
-    return this.#isEncrypted ? encryptedStore(store, { keys, rootKeys: keys }) : store;
+    return this.#isEncrypted ? encrypted(store) : store;
   }
 
   async #mirror({ entries }: TrueFrame): Promise<void> {
@@ -115,9 +108,7 @@ export class LogCluster {
         yield objects.get(partName(parts.id, part))?.bytes ?? Buffer.alloc(0);
       }
     }
-    const body = { [Symbol.asyncIterator]: chunks, close: async () => {} };
-    const stored = { size: parts.size, body };
-    const plain = this.#isEncrypted ? await new BodyCipher(keys, {}).decrypt(name, stored) : stored;
-    this.#truth.streams.set(name, await wholeBody(plain.body));
+    const stored = await wholeBody(chunks());
+    this.#truth.streams.set(name, this.#isEncrypted ? await decryptedBody(name, stored) : stored);
   }
 }

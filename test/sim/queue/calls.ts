@@ -15,24 +15,25 @@ export function enqueueCall(
   bytes: Uint8Array = Buffer.from(payload),
 ): QueueCall {
   return {
-    verb: "enqueue",
+    verb: request.txnId === undefined ? "enqueue" : "stage",
     about: { ...request, payload },
     run: (queues, signal) => queues.enqueue(request, bytes, { signal }),
   };
 }
 
-/** `batch` is the idempotency key. */
+/** `batch` is its name in the checks. */
 export function batchCall(
   queue: string,
   batch: string,
   parts: readonly (Omit<BatchMessage, "payload"> & { readonly payload: string })[],
+  idempotencyKey: string = batch,
 ): QueueCall {
   const messages = parts.map((one) => ({ ...one, payload: Buffer.from(one.payload) }));
-  const request = { queue, messages, idempotencyKey: batch };
+  const request = { queue, messages, idempotencyKey };
   return {
     verb: "enqueue",
     about: {},
-    parts: parts.map((one) => ({ ...one, queue, batch })),
+    parts: parts.map((one) => ({ ...one, queue, batch, delaySeconds: (one.delayMs ?? 0) / 1000 })),
     run: async (queues, signal) => (await queues.enqueueMany(request, { signal })).messages,
   };
 }
@@ -42,14 +43,17 @@ export interface DequeueOptions {
   readonly pageSize: number;
   readonly visibilitySeconds: number;
   readonly withState?: boolean;
+  /** The transaction to which the delivery is bound. */
+  readonly txnId?: string;
 }
 
 export function dequeueCall(queue: string, owner: string, ask: DequeueOptions): QueueCall {
-  const { waitSeconds, pageSize, visibilitySeconds, withState } = ask;
-  const request = { queue, owner, waitSeconds, pageSize, withState };
+  const { waitSeconds, pageSize, visibilitySeconds, withState, txnId } = ask;
+  const bound = txnId === undefined ? {} : { txnId, txnBound: true };
+  const request = { queue, owner, waitSeconds, pageSize, withState, ...bound };
   return {
     verb: "dequeue",
-    about: { queue, owner, waitSeconds, withState },
+    about: { queue, owner, waitSeconds, withState, txnId },
     run: async (queues, signal) => {
       const page = await queues.dequeue(
         { ...request, visibilityTimeoutSeconds: visibilitySeconds },

@@ -6,8 +6,9 @@ import { epochMs } from "../sim-clock.ts";
 import type { Violation } from "../violation.ts";
 import { checkControls } from "./controller.ts";
 import { checkDeliveries } from "./delivery-checks.ts";
-import { checkDepartures } from "./departures.ts";
+import { checkDepartures, isAcked } from "./departures.ts";
 import { add, type Enqueued, type Handed, type QueueHistory, textOf } from "./history.ts";
+import { checkLeases } from "./lease-checks.ts";
 import type { QueueLedger } from "./ledger.ts";
 import type { QueueOperation } from "./queue-network.ts";
 import { StateChecks } from "./state-checks.ts";
@@ -60,6 +61,7 @@ export class QueueChecks {
     this.#groups();
     checkDepartures(this.#evidence, this.#report);
     checkDeliveries(this.#evidence, this.#report);
+    checkLeases(this.#evidence, this.#report);
     checkControls(this.#evidence, this.#report);
     new StateChecks(this.#evidence, this.#report).run();
     return this.#violations;
@@ -82,6 +84,9 @@ export class QueueChecks {
       const operation = this.#history.made(messageId) ?? firstCall ?? first;
       if (dead.has(messageId) || left.has(messageId)) continue;
       if (this.#history.maybeAcked(messageId, Number.POSITIVE_INFINITY)) continue;
+      const removals = ledger.removals.filter((one) => one.messageId === messageId);
+      if (removals.some((one) => one.message.lease?.explicit && isAcked(this.#evidence, one)))
+        continue;
       if (operation !== undefined && this.#mayGo(messageId, operation)) continue;
       this.#report("P08 lost", messageId, "acknowledged, never acked, and gone");
     }
@@ -96,11 +101,18 @@ export class QueueChecks {
     return ledger.idsOf(ledger.payloadOf(messageId) ?? "").length > 1;
   }
 
-  /** A message is delivered as its producer enqueued it. */
+  /** A message is stored and delivered as its producer enqueued it. */
   #payloads(): void {
     for (const messageId of this.#history.enqueues.keys()) {
       const made = this.#history.made(messageId);
       if (made === undefined) continue;
+      for (const call of this.#history.enqueues.get(messageId) ?? []) {
+        const payload = textOf(call, "payload");
+        const isDuplicate =
+          call.outcome?.kind === "ok" && (call.outcome.response as Enqueued).duplicate;
+        if (isDuplicate || this.#evidence.ledger.payloadOf(messageId) === payload) continue;
+        this.#report("P08 lost", messageId, `was confirmed for ${payload}, which it does not hold`);
+      }
       for (const { payload } of this.#history.handed.get(messageId) ?? []) {
         if (payload === textOf(made, "payload")) continue;
         this.#report("P08 payload", messageId, `delivered with the payload of ${payload}`);
@@ -247,11 +259,14 @@ export class QueueChecks {
       const shortened = (this.#history.settles.get(one) ?? []).some(
         ({ about, verb }) => about.leaseId === held.leaseId && verb === "extend",
       );
-      if (shortened) continue;
+      // The end of its transaction ends a lease too.
+      if (shortened || held.operation.about.txnId !== undefined) continue;
       for (const { operation } of this.#history.handed.get(other) ?? []) {
         const inside = operation.invokedAt > from && operation.returnedAt < until;
         const alive = operation.returnedMs < held.leaseExpiresAtUnix * 1000 - epochMs;
         if (!inside || !alive) continue;
+        const { ledger } = this.#evidence;
+        if (ledger.isRestoredBetween(held.operation.returnedMs, operation.returnedMs)) continue;
         const holder = `${one} (op ${held.operation.id})`;
         const text = `${other} (op ${operation.id}) while ${holder} was held`;
         this.#report("P08 group in flight", group, text);

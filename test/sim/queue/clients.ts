@@ -1,4 +1,6 @@
 /** Seeded producers and consumers of queues. */
+import { inlinePayloadBytesMax } from "../../../src/api/message-batch.ts";
+import type { Rng } from "../rng.ts";
 import { batchCall, dequeueCall, enqueueCall } from "./calls.ts";
 import type { SeenDelivery } from "./delivery.ts";
 import { isUncertain } from "./queue-network.ts";
@@ -6,6 +8,25 @@ import { type ClientDependencies, callTimeoutMs, Worker } from "./worker.ts";
 
 /** Ids that differ only in case, or begin with one another. */
 const groupNames = ["Ann+1@x: é", "ann+1@x: é", "ann+1@x: é/請"];
+
+/** Draws the options that a message can have however it is sent. */
+export function messageOptions({ scenario, rng }: ClientDependencies, payload: string) {
+  const { groups, dedupeShare, extras } = scenario;
+  const dedupeKey = rng.chance(0.5) ? `k${rng.below(4)}` : payload;
+  return {
+    group: groups > 0 && rng.chance(0.6) ? groupNames[rng.below(groups)] : undefined,
+    dedupeKey: rng.chance(dedupeShare) ? dedupeKey : undefined,
+    dedupeWindowSeconds: 7 * 24 * 3600,
+    delaySeconds: rng.chance(extras.delayShare) ? rng.pick([1, 3]) : 0,
+    maxAttempts: rng.pick([1, 3, 5, 5]),
+    priority: rng.chance(extras.priorityShare) ? rng.pick([-1, 5]) : 0,
+  };
+}
+
+/** One payload in ten is too large for its message's record. */
+export function payloadBytes(rng: Rng, payload: string): Uint8Array {
+  return Buffer.from(rng.chance(0.1) ? `${payload}|`.padEnd(inlinePayloadBytesMax + 1) : payload);
+}
 
 export class Producer {
   readonly #deps: ClientDependencies;
@@ -25,27 +46,10 @@ export class Producer {
   async #produce(payload: string): Promise<void> {
     const { scenario, network, rng, nodes } = this.#deps;
     const queue = `q${rng.below(scenario.queues)}`;
-    const grouped = scenario.groups > 0 && rng.chance(0.6);
-    const group = grouped ? groupNames[rng.below(scenario.groups)] : undefined;
-    const dedupeKey = rng.chance(scenario.dedupeShare)
-      ? rng.chance(0.5)
-        ? `k${rng.below(4)}`
-        : payload
-      : undefined;
-    const options = {
-      queue,
-      group,
-      dedupeKey,
-      dedupeWindowSeconds: 7 * 24 * 3600,
-      delaySeconds: rng.chance(0.1) ? rng.pick([1, 3]) : 0,
-      maxAttempts: rng.pick([1, 3, 5, 5]),
-      priority: rng.chance(0.2) ? rng.pick([-1, 5]) : 0,
-      ...this.#limits(),
-    };
-    const bytes = rng.chance(0.1) ? Buffer.from(`${payload}|`.repeat(1_000)) : Buffer.from(payload);
-    const call = enqueueCall(options, payload, bytes);
+    const options = { queue, ...messageOptions(this.#deps, payload), ...this.#limits() };
+    const call = enqueueCall(options, payload, payloadBytes(rng, payload));
     let outcome = await network.call(rng.pick(nodes), call, callTimeoutMs);
-    const retries = dedupeKey === undefined ? 0 : 3;
+    const retries = options.dedupeKey === undefined ? 0 : 3;
     for (let retry = 0; retry < retries && isUncertain(outcome); retry += 1) {
       outcome = await network.call(rng.pick(nodes), call, callTimeoutMs);
     }
@@ -74,17 +78,15 @@ export class BatchProducer {
     const { scenario, scheduler, network, rng, name, nodes } = this.#deps;
     for (let batch = 0; batch < 5; batch += 1) {
       await scheduler.sleep(rng.between(0, scenario.pauseMs * 6));
-      const parts = Array.from({ length: 2 + rng.below(3) }, (_, at) => ({
-        payload: `${name}.${batch}.${at}`,
-        group:
-          scenario.groups > 0 && rng.chance(0.6)
-            ? groupNames[rng.below(scenario.groups)]
-            : undefined,
-        dedupeKey: rng.chance(scenario.dedupeShare) ? `k${rng.below(4)}` : undefined,
-        dedupeWindowMs: 7 * 24 * 3_600_000,
-        maxAttempts: rng.pick([1, 3, 5]),
-      }));
-      const call = batchCall(`q${rng.below(scenario.queues)}`, `${name}.${batch}`, parts);
+      const parts = Array.from({ length: 2 + rng.below(3) }, (_, at) => {
+        const payload = `${name}.${batch}.${at}`;
+        const { delaySeconds, dedupeWindowSeconds, ...rest } = messageOptions(this.#deps, payload);
+        const times = { delayMs: delaySeconds * 1000, dedupeWindowMs: dedupeWindowSeconds * 1000 };
+        return { payload, ...rest, ...times };
+      });
+      // By mistake, the key may be that of the batch before.
+      const key = `${name}.${rng.chance(0.15) ? batch - 1 : batch}`;
+      const call = batchCall(`q${rng.below(scenario.queues)}`, `${name}.${batch}`, parts, key);
       for (let attempt = 0; attempt < 4; attempt += 1) {
         if (!isUncertain(await network.call(rng.pick(nodes), call, callTimeoutMs))) break;
       }

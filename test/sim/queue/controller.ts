@@ -2,29 +2,36 @@
 import type { ConfigureRequest } from "../../../src/api/queues.ts";
 import type { Evidence, Report } from "./checks.ts";
 import { textOf } from "./history.ts";
+import type { Written } from "./ledger.ts";
 import { isUncertain, type QueueCall, type QueueOperation } from "./queue-network.ts";
 import { type ClientDependencies, callTimeoutMs } from "./worker.ts";
 
-const rounds = 5;
 const perSecond = 2;
+/** By this much a delivery under a rate may follow a late one too soon. */
+const rateSlackMs = 25;
 
 export function configureCall(request: ConfigureRequest): QueueCall {
   return { verb: "configure", about: { ...request }, run: (queues) => queues.configure(request) };
 }
 
+type Control = "pause" | "rate" | "cancel" | "purge";
+
 export class Controller {
   readonly #deps: ClientDependencies;
+  readonly #only: Control | undefined;
 
-  constructor(deps: ClientDependencies) {
+  constructor(deps: ClientDependencies, only?: Control) {
     this.#deps = deps;
+    this.#only = only;
   }
 
   async run(): Promise<void> {
     const { scenario, scheduler, rng } = this.#deps;
+    const rounds = this.#only === undefined ? 5 : 3;
     for (let round = 0; round < rounds; round += 1) {
       await scheduler.sleep(rng.between(0, scenario.pauseMs * 4));
       const queue = `q${rng.below(scenario.queues)}`;
-      const what = rng.weighted({ pause: 2, rate: 2, cancel: 5, purge: 1 });
+      const what = this.#only ?? rng.weighted({ pause: 2, rate: 2, cancel: 5, purge: 1 });
       if (what === "cancel") await this.#cancelSome(queue);
       else if (what === "purge") {
         const run: QueueCall["run"] = (queues) => queues.purgeMessages({ queue });
@@ -33,7 +40,8 @@ export class Controller {
         const change = what === "pause" ? { paused: true } : { rate: `${perSecond}/s` };
         await this.#call(configureCall({ queue, ...change }));
         await scheduler.sleep(rng.between(0, 3_000));
-        await this.#call(configureCall({ queue, paused: false, rate: "none" }));
+        const lift = what === "pause" ? { paused: false } : { rate: "none" };
+        await this.#call(configureCall({ queue, ...lift }));
       }
     }
   }
@@ -55,36 +63,63 @@ export class Controller {
   }
 }
 
-export function checkControls(evidence: Evidence, report: Report): void {
-  const { operations, handed } = evidence.history;
-  // A stream hands out what it has leased earlier.
-  const taken = [...handed.values()].flat().filter((one) => !("window" in one.operation.about));
-  for (const call of operations) {
-    if (call.outcome?.kind !== "ok") continue;
-    const { queue = "", messageId, paused, rate } = call.about as Record<string, string | boolean>;
-    const later = taken.filter(
-      (one) => one.queue === queue && one.operation.invokedAt > call.returnedAt,
-    );
-    if (call.verb === "cancel" && later.some((one) => one.messageId === messageId)) {
-      report("P08 cancel", String(messageId), `delivered after cancel ${call.id}`);
-    }
-    if (call.verb !== "configure" || paused === false || evidence.clockFaults) continue;
-    const endAt = liftedAt(operations, call);
-    const during = later.filter(({ operation }) => operation.returnedAt < endAt);
-    const spanMs = Math.max(...during.map((one) => one.operation.returnedMs)) - call.returnedMs;
-    const allowed = rate === undefined ? 0 : perSecond * (Math.floor(spanMs / 1000) + 1);
-    if (during.length === 0 || during.length <= allowed) continue;
-    report("P08 held back", String(queue), `${during.length} deliveries despite op ${call.id}`);
-  }
+/** The time in which a pause or a rate was certainly in force, and the leases written in it. */
+export interface Restriction {
+  readonly call: QueueOperation;
+  readonly queue: string;
+  readonly untilMs: number;
+  readonly leases: readonly Written[];
 }
 
-/** From when a call may have lifted the pause or rate that `set` has set. */
-function liftedAt(operations: readonly QueueOperation[], set: QueueOperation): number {
-  const lifts = operations.filter(
-    (one) =>
-      one.about.paused === false &&
-      textOf(one, "queue") === textOf(set, "queue") &&
-      (one.returnedAt > set.invokedAt || isUncertain(one.outcome)),
+export function restrictions(evidence: Evidence, field: "paused" | "rate"): readonly Restriction[] {
+  const { history, ledger } = evidence;
+  const calls = history.operations.filter(
+    ({ verb, about }) => verb === "configure" && field in about,
   );
-  return Math.min(...lifts.map(({ invokedAt }) => invokedAt));
+  const isLift = ({ about }: QueueOperation): boolean =>
+    about[field] === false || about[field] === "none";
+  return calls.flatMap((call) => {
+    if (isLift(call) || call.outcome?.kind !== "ok") return [];
+    const queue = textOf(call, "queue") ?? "";
+    const lifts = calls.filter(
+      (one) =>
+        isLift(one) &&
+        one.about.queue === queue &&
+        (one.returnedAt > call.invokedAt || isUncertain(one.outcome)),
+    );
+    const untilMs = Math.min(...lifts.map(({ invokedMs }) => invokedMs));
+    const leases = ledger.leases.filter(
+      (one) => one.queue === queue && call.returnedMs < one.atMs && one.atMs < untilMs,
+    );
+    return [{ call, queue, untilMs, leases }];
+  });
+}
+
+export function checkControls(evidence: Evidence, report: Report): void {
+  const { history, ledger, clockFaults } = evidence;
+  for (const { id, verb, about, outcome, returnedMs } of history.operations) {
+    if (verb !== "cancel" || outcome?.kind !== "ok") continue;
+    const isLate = ({ messageId, atMs }: Written) =>
+      messageId === about.messageId && atMs > returnedMs;
+    if (ledger.leases.some(isLate)) {
+      report("P08 cancel", String(about.messageId), `leased after cancel ${id}`);
+    }
+  }
+  for (const { call, queue, leases } of restrictions(evidence, "paused")) {
+    for (const { messageId, atMs } of leases) {
+      report("P08 pause", queue, `${messageId} leased at ${atMs.toFixed(1)} despite op ${call.id}`);
+    }
+  }
+  for (const { call, queue, leases } of clockFaults ? [] : restrictions(evidence, "rate")) {
+    // The write of the first lease may have been slow, so only those after it are counted.
+    const isTooFast = leases.some((first, at) =>
+      leases.slice(at + 2).some(({ atMs }, between) => {
+        const leastMs = ((between + 1) * 1000) / perSecond - rateSlackMs;
+        return atMs - first.atMs < leastMs && !ledger.isRestoredBetween(first.atMs, atMs);
+      }),
+    );
+    if (!isTooFast) continue;
+    const times = leases.map(({ atMs }) => atMs.toFixed(0)).join(", ");
+    report("P08 rate", queue, `leases at ${times} despite op ${call.id}`);
+  }
 }

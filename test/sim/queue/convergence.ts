@@ -10,6 +10,7 @@ import {
   ownerOf,
   stateOwnerOf,
 } from "../../../src/engine/queues/message.ts";
+import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
 import type { Cluster } from "../cluster.ts";
 import { leftoversIn } from "../leftovers.ts";
 import type { SimNode } from "../node.ts";
@@ -139,7 +140,9 @@ export class Convergence {
   inventory(): FinalState {
     const { truth } = this.#cluster;
     const left = new Set<string>();
-    for (const { name } of truth.objects(messagePrefix)) {
+    for (const { name, bytes } of truth.objects(messagePrefix)) {
+      // The sweep may be the first to roll back an abandoned transaction.
+      if (decodeMessage(name, bytes).message.staged !== undefined) continue;
       left.add(ownerOf(name).messageId);
       this.#cluster.violate("P11 progress", `${name} is never delivered`);
     }
@@ -190,10 +193,15 @@ export class Convergence {
     const cluster = this.#cluster;
     await cluster.sweepAll(5, sweepPauseMs);
     const objects = cluster.truth.objects("");
-    for (const text of leftoversIn({ objects, streams: cluster.truth.streamNames("") })) {
+    const sweptUnix = cluster.nowUnix - (2 * sweepPauseMs) / 1000;
+    for (const text of leftoversIn(
+      { objects, streams: cluster.truth.streamNames("") },
+      sweptUnix,
+    )) {
       cluster.violate("P11 leftover", text);
     }
     for (const { name } of objects) {
+      if (name.startsWith(messagePrefix)) cluster.violate("P11 leftover", `${name} is still there`);
       if (!name.startsWith(recordPrefix) || stateOwnerOf(name) === undefined) continue;
       cluster.violate("P11 leftover", `${name}: the state of a message that is gone`);
     }

@@ -4,6 +4,9 @@ import type { Evidence, Report } from "./checks.ts";
 import { add, type Handed, numberOf, textOf } from "./history.ts";
 import { isUncertain, type QueueOperation } from "./queue-network.ts";
 
+/** Longest time from a backup to its restore. */
+export const backupAgeMsMax = 3_000;
+
 export function checkDeliveries(evidence: Evidence, report: Report): void {
   for (const [messageId, handed] of evidence.history.handed) {
     for (const delivery of handed) {
@@ -50,13 +53,15 @@ function checkOutlived({ history, ledger }: Evidence, delivery: Handed, report: 
   const givenUnix = delivery.leaseExpiresAtUnix - delivery.visibilityTimeoutSeconds - 1;
   const givenMs = givenUnix * 1000 - epochMs;
   const endMs = Math.max(...ends, 0);
-  if (endMs === 0 || givenMs < endMs) return;
+  // A time to live stands still between a backup and its restore.
+  const stillMs = ledger.isRestoredBetween(0, operation.returnedMs) ? backupAgeMsMax : 0;
+  if (endMs === 0 || givenMs < endMs + stillMs) return;
   const text = `delivered (op ${operation.id}) ${givenMs - endMs} ms after its time to live`;
   report("P08 time to live", messageId, text);
 }
 
 /** A holder's ack succeeds if its lease still runs and no other call tried to end it. */
-function checkHolder({ history }: Evidence, messageId: string, report: Report): void {
+function checkHolder({ history, ledger }: Evidence, messageId: string, report: Report): void {
   const settles = history.settles.get(messageId) ?? [];
   if (history.removalsOf(undefined, messageId).length > 0) return;
   for (const ack of settles) {
@@ -68,6 +73,7 @@ function checkHolder({ history }: Evidence, messageId: string, report: Report): 
     if (settles.some((other) => other !== ack && other.about.leaseId === about.leaseId)) continue;
     const held = history.handed.get(messageId)?.find(({ leaseId }) => leaseId === about.leaseId);
     if (held === undefined || !isLive(held, ack.returnedMs)) continue;
+    if (ledger.isRestoredBetween(held.operation.returnedMs, ack.returnedMs)) continue;
     report("P08 holder", messageId, `ack ${ack.id} in time was answered ${outcome.code}`);
   }
 }

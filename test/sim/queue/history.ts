@@ -36,7 +36,7 @@ export class QueueHistory {
   readonly enqueues = new Map<string, QueueOperation[]>();
   readonly handed = new Map<string, Handed[]>();
   readonly settles = new Map<string, QueueOperation[]>();
-  /** By payload: every call that enqueued it, whether or not it returned. */
+  /** By payload: every call that enqueued or staged it, whether or not it returned. */
   readonly enqueueCalls = new Map<string, QueueOperation[]>();
   /** Redrives and purges. */
   readonly changes: QueueOperation[] = [];
@@ -48,9 +48,9 @@ export class QueueHistory {
 
   #sort(operation: QueueOperation): void {
     const { verb, outcome } = operation;
-    if (verb === "enqueue") {
+    if (verb === "enqueue" || verb === "stage") {
       add(this.enqueueCalls, textOf(operation, "payload") ?? "", operation);
-      if (outcome?.kind !== "ok") return;
+      if (outcome?.kind !== "ok" || verb === "stage") return;
       add(this.enqueues, (outcome.response as Enqueued).messageId, operation);
     }
     if (verb === "dequeue" && outcome?.kind === "ok") {
@@ -76,6 +76,14 @@ export class QueueHistory {
       ({ verb, outcome, invokedAt }) =>
         verb === "ack" && invokedAt < before && (outcome?.kind === "ok" || isUncertain(outcome)),
     );
+  }
+
+  /** When a node was first asked to commit the transaction; infinity if never. */
+  commitAskedMs(txnId: string | undefined): number {
+    const asked = this.operations.find(
+      ({ verb, about }) => verb === "decide" && about.txnId === txnId && about.state === "commit",
+    );
+    return asked?.invokedMs ?? Number.POSITIVE_INFINITY;
   }
 
   /** Cancels of this message, and purges of its queue. */

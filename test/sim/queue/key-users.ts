@@ -11,7 +11,7 @@ import { type ClientDependencies, callTimeoutMs } from "./worker.ts";
 const namespaces = ["a", "b", "c"];
 const keys = ["Ann+1@x: é/請", "aNN+1@x: é/請"];
 
-interface KeyAnswer {
+export interface KeyAnswer {
   readonly namespace: string;
   readonly isExact: boolean;
   /** The key that was taken, and the spelling that its previous holder had left in its state. */
@@ -27,10 +27,11 @@ export class KeyUser {
   }
 
   async run(): Promise<void> {
-    const { name, network, nodes, rng, scheduler } = this.#deps;
+    const { name, network, nodes, rng, scenario, scheduler } = this.#deps;
     for (const [at, namespace] of [...namespaces, ...namespaces].entries()) {
       // All of them reach a namespace at about the same time.
-      await scheduler.sleep(Math.max(0, at * 1_000 - scheduler.now) + rng.between(0, 60));
+      const dueMs = scenario.startMs + at * 1_000;
+      await scheduler.sleep(Math.max(0, dueMs - scheduler.now) + rng.between(0, 60));
       const key = rng.pick(keys);
       const run: QueueCall["run"] = (_queues, _signal, lockd) =>
         name.endsWith("0") ? makeExact(lockd, namespace) : useKey(lockd, namespace, key);

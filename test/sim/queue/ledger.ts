@@ -39,7 +39,24 @@ export interface Death {
   readonly wasThere: boolean;
 }
 
+/** A message as it was written at some time. */
+export interface Written {
+  readonly queue: string;
+  readonly messageId: string;
+  readonly atMs: number;
+  readonly message: Message;
+  /** What it has replaced. */
+  readonly before: Message | undefined;
+  readonly payload: string;
+}
+
 export class QueueLedger {
+  /** The writes that put a message into its queue: enqueues, commits and redrives. */
+  readonly arrivals: Written[] = [];
+  /** The writes that gave a message a new lease, whether or not a consumer heard of it. */
+  readonly leases: Written[] = [];
+  /** When a restore has replaced the store. */
+  readonly restoresMs = new Set<number>();
   readonly removals: Removal[] = [];
   /** Every letter as it was written, also when it was written again. */
   readonly deaths: Death[] = [];
@@ -54,7 +71,10 @@ export class QueueLedger {
   constructor(truth: StoreTruth, scheduler: Scheduler) {
     this.#truth = truth;
     this.#scheduler = scheduler;
-    truth.onLanding = (name, object) => this.#landing(name, object);
+    truth.watch((name, object, isRestored) => {
+      if (isRestored) this.restoresMs.add(scheduler.now);
+      if (!isRestored || object === undefined) this.#landing(name, object);
+    });
   }
 
   /**
@@ -74,6 +94,11 @@ export class QueueLedger {
     return this.#goneMs.get(messageId) ?? Number.POSITIVE_INFINITY;
   }
 
+  /** Whether a restore, which ends all leases, came between these times. */
+  isRestoredBetween(fromMs: number, toMs: number): boolean {
+    return [...this.restoresMs].some((atMs) => fromMs <= atMs && atMs <= toMs);
+  }
+
   #landing(name: string, object: StoredObject | undefined): void {
     const isMessage = name.startsWith(messagePrefix);
     if (!isMessage && !name.startsWith(deadLetterPrefix)) return;
@@ -81,15 +106,14 @@ export class QueueLedger {
     const { queue, messageId } = at;
     const before = this.#truth.durable.get(name);
     if (object !== undefined) {
-      if (isMessage && this.#payloads.has(messageId)) return;
       const { message } = decodeMessage(name, object.bytes);
       const payload = this.#payloadOf(message);
+      const atMs = this.#scheduler.now;
       if (isMessage) {
-        this.#payloads.set(messageId, payload);
-        this.#ids.set(payload, [...this.idsOf(payload), messageId]);
+        const old = before && decodeMessage(name, before.bytes).message;
+        this.#written({ queue, messageId, atMs, message, before: old, payload });
         return;
       }
-      const atMs = this.#scheduler.now;
       const wasThere = this.#truth.durable.has(nameOf(messagePrefix, at, messageId));
       this.deaths.push({ messageId, queue, atMs, letter: message, payload, wasThere });
       return;
@@ -104,6 +128,16 @@ export class QueueLedger {
       hasOther: this.#truth.durable.has(nameOf(otherPrefix, at, messageId)),
       payload: this.#payloadOf(message),
     });
+  }
+
+  #written(written: Written): void {
+    const { messageId, message, before, payload } = written;
+    const wasHidden = before === undefined || before.staged !== undefined;
+    if (wasHidden && message.staged === undefined) this.arrivals.push(written);
+    if (message.lease && message.lease.id !== before?.lease?.id) this.leases.push(written);
+    if (this.#payloads.has(messageId)) return;
+    this.#payloads.set(messageId, payload);
+    this.#ids.set(payload, [...this.idsOf(payload), messageId]);
   }
 
   #payloadOf({ payload: { location: place } }: Message): string {

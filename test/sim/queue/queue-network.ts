@@ -17,6 +17,9 @@ export type QueueOutcome =
 export type QueueVerb =
   | "enqueue"
   | "dequeue"
+  /** An enqueue in a transaction, and any call that prepares or ends one. */
+  | "stage"
+  | "decide"
   | "subscribe"
   | "ack"
   | "nack"
@@ -29,6 +32,9 @@ export type QueueVerb =
   | "purge"
   | "configure"
   | "peek"
+  | "read"
+  | "sweep"
+  | "restore"
   | "cancel"
   | "purgeMessages"
   | "schedule"

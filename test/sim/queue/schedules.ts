@@ -4,13 +4,7 @@
  */
 import type { ServedLockd } from "../../../src/api/lockd.ts";
 import { loadCron } from "../../../src/engine/queues/cron.ts";
-import { messagePrefix, ownerOf } from "../../../src/engine/queues/message.ts";
-import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
-import {
-  EngineSchedules,
-  scheduleCodec,
-  schedulePrefix,
-} from "../../../src/engine/queues/schedules.ts";
+import { EngineSchedules, schedulePrefix } from "../../../src/engine/queues/schedules.ts";
 import { Cluster } from "../cluster.ts";
 import { Faults } from "../faults.ts";
 import type { OnLog } from "../log/log-cluster.ts";
@@ -21,6 +15,7 @@ import { Scheduler } from "../scheduler.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
 import { withApply } from "../with-apply.ts";
+import { Occurrences } from "./occurrences.ts";
 import type { QueueScenario } from "./scenario.ts";
 import { callTimeoutMs } from "./worker.ts";
 
@@ -51,8 +46,7 @@ class ScheduleRun {
   readonly #rng: Rng;
   readonly #scheduler: Scheduler;
   readonly #cluster: Cluster;
-  /** By the time of an occurrence of `kept`: its message, once that has become an ordinary one. */
-  readonly #sent = new Map<unknown, string>();
+  readonly #occurrences: Occurrences;
 
   constructor(scenario: QueueScenario, options: ScheduleOptions) {
     const { seed, exclusive, clockFaults, nodes, rates } = scenario;
@@ -64,9 +58,7 @@ class ScheduleRun {
     this.#rng = rng;
     this.#scheduler = scheduler;
     this.#cluster = new Cluster({ rng, scheduler, faults, trace, ...kind });
-    this.#cluster.truth.onLanding = (name, object) => {
-      if (object !== undefined && name.startsWith(messagePrefix)) this.#landing(name, object.bytes);
-    };
+    this.#occurrences = new Occurrences(this.#cluster, kept.name);
   }
 
   async run(): Promise<ScheduleReport> {
@@ -76,7 +68,7 @@ class ScheduleRun {
     const running = all.map((rng) => ({ run: () => this.#client(rng) }));
     await cluster.runAll(running, 60 * minuteMs);
     await cluster.stopFaults(90_000);
-    this.#checkStore();
+    this.#occurrences.checkStore();
     await this.#checkProgress();
     cluster.checkOutcomes();
     return { violations: cluster.violations, ...cluster.summary() };
@@ -100,7 +92,7 @@ class ScheduleRun {
         const [one] = (await schedules.list({})).schedules;
         return one && queues.cancel({ queue, messageId: one.nextMessageId });
       });
-      this.#checkStore();
+      this.#occurrences.checkStore();
       // The clients wake together, so that they race for what has fallen due.
       await this.#scheduler.sleep(30_000 - (this.#scheduler.now % 30_000) + rng.between(0, 5));
     }
@@ -113,28 +105,6 @@ class ScheduleRun {
       { verb: "schedule", about: {}, run: (_queues, _signal, lockd) => run(lockd) },
       callTimeoutMs,
     );
-  }
-
-  #landing(name: string, bytes: Uint8Array): void {
-    const { nextOf, attributes = {} } = decodeMessage(name, bytes).message;
-    if (nextOf !== undefined || attributes.lockd_schedule !== kept.name) return;
-    const time = attributes.lockd_scheduled_at;
-    if ((this.#sent.get(time) ?? name) !== name) this.#violate(`two messages for ${time}`);
-    this.#sent.set(time, name);
-  }
-
-  /** Each schedule has exactly one message for its next occurrence, at every moment. */
-  #checkStore(): void {
-    const { truth } = this.#cluster;
-    const named = truth
-      .objects(schedulePrefix)
-      .map(({ name, bytes }) => scheduleCodec.decode(name, bytes).value.messageId);
-    const marked = truth
-      .objects(messagePrefix)
-      .filter(({ name, bytes }) => decodeMessage(name, bytes).message.nextOf !== undefined)
-      .map(({ name }) => ownerOf(name).messageId);
-    if (named.sort().join() === marked.join()) return;
-    this.#violate(`the schedules name [${named}], but [${marked}] are marked`);
   }
 
   /** Without faults, a consumer that comes every half minute gets every occurrence. */
@@ -170,8 +140,13 @@ export async function runSchedules(
   scenario: QueueScenario,
   options: ScheduleOptions,
 ): Promise<ScheduleReport> {
+  return await withCron(() => new ScheduleRun(scenario, options).run());
+}
+
+/** Every run with schedules goes through this. */
+export async function withCron<Result>(run: () => Promise<Result>): Promise<Result> {
   const restore = replaced(EngineSchedules.prototype, "cron", () => async () => cron);
-  return await new ScheduleRun(scenario, options).run().finally(restore);
+  return await run().finally(restore);
 }
 
 export const scheduleMutants: readonly Mutant[] = [

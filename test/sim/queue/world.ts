@@ -7,11 +7,12 @@ import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
-import { type FinalState, QueueChecks } from "./checks.ts";
+import { type Evidence, type FinalState, QueueChecks, type Report } from "./checks.ts";
 import { BatchProducer, Consumer, Producer } from "./clients.ts";
 import { Controller } from "./controller.ts";
 import { Convergence } from "./convergence.ts";
 import { QueueHistory } from "./history.ts";
+import { watchKeyLeases } from "./key-leases.ts";
 import { KeyUser, keyCaseFaults } from "./key-users.ts";
 import { QueueLedger } from "./ledger.ts";
 import { Operator } from "./operator.ts";
@@ -39,6 +40,26 @@ const settleMs = 90_000;
 /** One seed in this many also runs schedules, which need many minutes of virtual time. */
 const scheduleSeedsEvery = 7;
 
+/** How long outcomes are kept, so that the last sweeps must delete them. Clocks jump further. */
+const retentionSeconds = 86_400;
+
+/** A client that another world adds to those of the scenario. */
+export interface Actor {
+  /** Its work under faults. */
+  run(): Promise<void>;
+  /** After the faults, before the queues are drained. */
+  finish?(): Promise<void>;
+  check?(evidence: Evidence, report: Report): void;
+}
+
+export interface ActorDependencies extends ClientDependencies {
+  /** Unique among the actors of a run. */
+  readonly number: number;
+  readonly cluster: Cluster;
+}
+
+export type MakeActor = (deps: ActorDependencies) => Actor;
+
 export interface QueueOptions {
   readonly mutant?: Mutant;
   readonly trace?: boolean;
@@ -52,9 +73,10 @@ export class QueueWorld {
   readonly #cluster: Cluster;
   readonly #ledger: QueueLedger;
   readonly #aftermath: Convergence;
+  readonly #actors: readonly Actor[];
   #final: FinalState = { dead: new Set(), left: new Set() };
 
-  constructor(scenario: QueueScenario, options: QueueOptions) {
+  constructor(scenario: QueueScenario, options: QueueOptions, actors: readonly MakeActor[] = []) {
     this.#scenario = scenario;
     const rng = new Rng(scenario.seed, "queue world");
     this.#rng = rng;
@@ -62,16 +84,25 @@ export class QueueWorld {
     const scheduler = new Scheduler(rng.fork("ties"));
     this.#scheduler = scheduler;
     const faults = new Faults(rng.fork("faults"), scenario.rates);
-    const { exclusive, clockFaults, nodes } = scenario;
-    const kind = { exclusive, clockFaults, nodes, mutant: options.mutant, log: options.log };
-    this.#cluster = new Cluster({ rng, scheduler, faults, trace, ...kind });
+    const { exclusive, clockFaults, nodes, isEncrypted, sweeps } = scenario;
+    const cluster = new Cluster({
+      ...{ rng, scheduler, faults, trace, exclusive, clockFaults, nodes, isEncrypted, sweeps },
+      ...{ mutant: options.mutant, log: options.log },
+      ...(clockFaults ? {} : { retentionSeconds }),
+    });
+    this.#cluster = cluster;
     this.#ledger = new QueueLedger(this.#cluster.truth, scheduler);
+    watchKeyLeases(cluster, clockFaults);
     const queues = Array.from({ length: scenario.queues }, (_, queue) => `q${queue}`);
     this.#aftermath = new Convergence(this.#cluster, queues);
+    this.#actors = actors.map((make, number) =>
+      make({ ...this.#dependencies(`x${number}`), number, cluster }),
+    );
   }
 
   async work(): Promise<void> {
     const cluster = this.#cluster;
+    await cluster.pass(this.#scenario.startMs);
     cluster.startFaults();
     const { producers, consumers, extras } = this.#scenario;
     const streams = new StreamWatch(
@@ -91,6 +122,7 @@ export class QueueWorld {
         ...this.#started("k", extras.operators, (deps) => new Operator(deps)),
         ...this.#started("o", extras.controllers, (deps) => new Controller(deps)),
         ...this.#started("y", extras.keyUsers, (deps) => new KeyUser(deps)),
+        ...this.#actors,
       ],
       workMsMax,
     );
@@ -102,40 +134,59 @@ export class QueueWorld {
     count: number,
     make: (deps: ClientDependencies) => Client,
   ): readonly Client[] {
-    const [scenario, scheduler] = [this.#scenario, this.#scheduler];
-    const { nodes, network } = this.#cluster;
-    return Array.from({ length: count }, (_, at) => {
-      const name = `${letter}${at}`;
-      return make({ name, scenario, nodes, network, scheduler, rng: this.#rng.fork(name) });
-    });
+    return Array.from({ length: count }, (_, at) => make(this.#dependencies(`${letter}${at}`)));
   }
 
-  async settle(): Promise<void> {
-    if (this.#scenario.extras.controllers > 0) await this.#aftermath.resumeAll();
+  #dependencies(name: string): ClientDependencies {
+    const [scenario, scheduler] = [this.#scenario, this.#scheduler];
+    const { nodes, network } = this.#cluster;
+    return { name, scenario, nodes, network, scheduler, rng: this.#rng.fork(name) };
+  }
+
+  /** Takes all remaining messages. */
+  async drain(): Promise<void> {
+    const finishing = this.#actors.map((actor) => ({ run: async () => actor.finish?.() }));
+    await this.#cluster.runAll(finishing, settleMs);
+    const { operations } = this.#cluster.network;
+    if (operations.some(({ verb }) => verb === "configure")) await this.#aftermath.resumeAll();
     await this.#aftermath.drain();
     this.#final = this.#aftermath.inventory();
+  }
+
+  /** Fixed sequences of calls on the empty queues, which chance would seldom bring about. */
+  async playScenes(): Promise<void> {
     await this.#aftermath.serveWaiting();
     await this.#aftermath.loseAck();
     await this.#aftermath.leaveStream();
+  }
+
+  async cleanUp(): Promise<void> {
     await this.#aftermath.redriveAll(this.#ledger);
     await this.#aftermath.leaveNothing();
   }
 
-  report(): QueueReport {
+  evidence(): Evidence {
+    const { clockFaults, exclusive } = this.#scenario;
+    const ledger = this.#ledger;
+    return {
+      history: new QueueHistory(this.#cluster.network.operations),
+      ...{ ledger, final: this.#final, clockFaults, exclusive },
+      isFaultFree: hasNoServerFaults(this.#scenario) && ledger.restoresMs.size === 0,
+    };
+  }
+
+  report(evidence: Evidence = this.evidence()): QueueReport {
     const cluster = this.#cluster;
     const { operations } = cluster.network;
-    const { clockFaults, exclusive, seed } = this.#scenario;
     const names = cluster.truth.objects("").map(({ name }) => name);
     for (const text of keyCaseFaults(operations, names)) cluster.violate("P01 key case", text);
-    const checks = new QueueChecks({
-      history: new QueueHistory(operations),
-      ledger: this.#ledger,
-      final: this.#final,
-      ...{ clockFaults, exclusive, isFaultFree: hasNoServerFaults(this.#scenario) },
-    });
+    const violations = [...cluster.violations, ...new QueueChecks(evidence).run()];
+    const report: Report = (property, key, text) =>
+      violations.push({ property, key, text, atMs: 0 });
+    for (const actor of this.#actors) actor.check?.(evidence, report);
     return {
-      seed,
-      violations: [...cluster.violations, ...checks.run()],
+      seed: this.#scenario.seed,
+      violations,
       ...cluster.summary(),
       delivered: operations.filter(
         ({ verb, outcome }) => verb === "dequeue" && outcome?.kind === "ok",
@@ -153,7 +204,9 @@ export async function runQueueScenario(
   try {
     const world = new QueueWorld(scenario, options);
     await world.work();
-    await world.settle();
+    await world.drain();
+    await world.playScenes();
+    await world.cleanUp();
     const report = world.report();
     if (scenario.seed % scheduleSeedsEvery !== 0) return report;
     const timed = await runSchedules(scenario, options);
