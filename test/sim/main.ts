@@ -15,6 +15,7 @@ import { runLogSeed } from "./log/world.ts";
 import { plainWorld } from "./plain-world.ts";
 import { queueCampaign, replayQueues } from "./queue/main.ts";
 import type { SimWorld } from "./seed-selection.ts";
+import { swarmWorld } from "./swarm/main.ts";
 import { runTxnSeed } from "./txn/world.ts";
 import { runMoveSeed } from "./txn-move/world.ts";
 
@@ -29,6 +30,8 @@ const { values } = parseArgs({
     steps: { type: "string" },
     queues: { type: "boolean", default: false },
     "queue-seeds": { type: "string", default: "220" },
+    swarm: { type: "boolean", default: false },
+    "swarm-seeds": { type: "string", default: "240" },
     bank: { type: "boolean", default: false },
     "bank-seeds": { type: "string", default: "50" },
     txn: { type: "boolean", default: false },
@@ -87,6 +90,7 @@ const others: readonly WorldEntry[] = [
     isChosen: values.queues,
     seeds: values["queue-seeds"],
   },
+  { flag: "swarm", world: swarmWorld, isChosen: values.swarm, seeds: values["swarm-seeds"] },
   {
     flag: "bank",
     world: { campaign: bankCampaign, replay: replayBank },

@@ -1,0 +1,30 @@
+/** Swarm testing as `npm run sim` runs and replays it. */
+import { plainWorld } from "../plain-world.ts";
+import { describeQueueScenario } from "../queue/scenario.ts";
+import { type SimWorld, showReplayed } from "../seed-selection.ts";
+import { Coverage } from "./coverage.ts";
+import { runSwarmSeed } from "./world.ts";
+
+export const swarmWorld: SimWorld = {
+  async campaign(selection) {
+    const coverage = new Coverage();
+    const world = plainWorld({
+      flag: "swarm",
+      async run(seed) {
+        const report = await runSwarmSeed(seed);
+        coverage.add(report);
+        return report;
+      },
+      counts: ({ operations, storeCalls }) => ({ operations, "store calls": storeCalls }),
+    });
+    const isGood = await world.campaign(selection);
+    console.log(coverage.describe());
+    return isGood;
+  },
+
+  async replay(seed, trace) {
+    const report = await runSwarmSeed(seed, { trace: true });
+    console.log(`features: ${report.on.join(", ")}\n${describeQueueScenario(report.scenario)}`);
+    return showReplayed(report, trace);
+  },
+};

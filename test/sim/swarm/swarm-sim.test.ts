@@ -1,0 +1,38 @@
+/** Swarm testing is deterministic, combines all features, and finds bugs between two of them. */
+import { expect, test } from "vitest";
+import { seedsFrom } from "../campaign.ts";
+import { expectSameTraces } from "../same-traces.ts";
+import { Coverage } from "./coverage.ts";
+import { featureNames } from "./features.ts";
+import { swarmMutants } from "./mutants.ts";
+import { runSwarmSeed, type SwarmOptions } from "./world.ts";
+
+const first = 40_000;
+
+test("the same seed gives the same trace", async () => {
+  await expectSameTraces(1, {
+    run: (seed: number) => runSwarmSeed(seed, { on: featureNames }),
+    isBusy: ({ exercised }) => exercised.length > featureNames.length / 2,
+  });
+});
+
+test("the seeds exercise every feature, and every pair of features", async () => {
+  const coverage = new Coverage();
+  for (const seed of seedsFrom(first, 240)) {
+    coverage.add(await runSwarmSeed(seed));
+    if (coverage.missing().length === 0) break;
+  }
+  expect(coverage.missing()).toEqual([]);
+});
+
+test.each(swarmMutants)("only two features together show the bug: $name", async (mutant) => {
+  let seed = first;
+  const violations = async (options: SwarmOptions) =>
+    (await runSwarmSeed(seed, { ...options, withoutFaults: true })).violations;
+  while ((await violations({ mutant, on: mutant.needs })).length === 0) {
+    seed += 1;
+    expect(seed, "the end of the search").toBeLessThan(first + 200);
+  }
+  expect(await violations({ on: mutant.needs })).toEqual([]);
+  for (const one of mutant.needs) expect(await violations({ mutant, on: [one] }), one).toEqual([]);
+});
