@@ -31,8 +31,22 @@ mutantTests({
   run: (seed, options) => runQueueScenario({ ...queueScenarioOf(seed), ...faultFree }, options),
 });
 
+/** A stale copy of a pause needs a second writer and somebody who pauses. */
+const ofPause = mutants.filter(({ name }) => name.startsWith("pause "));
+
 mutantTests({
-  mutants: mutants.filter((mutant) => !ofPriority.includes(mutant)),
+  mutants: ofPause,
+  first,
+  budget,
+  run(seed, options) {
+    const scenario = queueScenarioOf(seed, false);
+    const extras = { ...scenario.extras, controllers: 3 };
+    return runQueueScenario({ ...scenario, nodes: 3, pauseMs: 200, extras }, options);
+  },
+});
+
+mutantTests({
+  mutants: mutants.filter((mutant) => ![...ofPriority, ...ofPause].includes(mutant)),
   first,
   budget,
   hints: {
