@@ -18,7 +18,7 @@ import type {
   StateResult,
   StatusResult,
 } from "../../../api/lockd.ts";
-import { acquiredKeyText, type Namespace } from "../../../api/names.ts";
+import { acquiredKey } from "../../../api/names.ts";
 import type { HaStatus, Observation } from "../../../api/observation.ts";
 import { attachmentCalls } from "../../../api/operations/attachments.ts";
 import { backupCalls } from "../../../api/operations/backups.ts";
@@ -31,6 +31,7 @@ import { methodsOf, type Operation } from "../../../api/operations/operation.ts"
 import { revocationCalls } from "../../../api/operations/revocations.ts";
 import { scheduleCalls } from "../../../api/operations/schedules.ts";
 import { transactionMethodsOf } from "../../../api/operations/transactions.ts";
+import { orUndefined } from "../../../api/or-undefined.ts";
 import type { Queries } from "../../../api/queries.ts";
 import type { Transactions } from "../../../api/transactions.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
@@ -225,10 +226,10 @@ export class HttpLockd implements Lockd {
   }
 }
 
-/** Unlike other calls, an acquire drops a leading `<namespace>/` from its key. */
+/** Undefined for a request that the server will refuse, or whose key it chooses. */
 function awaitedKeyOf({ namespace, key }: AcquireRequest): KeyAddress | undefined {
   if (typeof key !== "string") return undefined;
-  return { namespace, key: acquiredKeyText(key, (namespace ?? "default") as Namespace) };
+  return orUndefined(() => ({ namespace, key: acquiredKey({ namespace, key }) }));
 }
 
 /** Parses a grant, splitting off the state if the server appended it to the JSON. */
