@@ -26,6 +26,7 @@ export const slowFiles = [
   "test/cli/serve/bootstrap.test.ts",
   "test/cli/tc/init.test.ts",
   "test/client/transports/in-process/inline-sweep.test.ts",
+  "test/conformance/awkward-names.test.ts",
   "test/conformance/other-set-ups.test.ts",
   "test/conformance/stores.test.ts",
   "test/conformance/http/raw-http.test.ts",
