@@ -1,4 +1,4 @@
-/** Checks in the store that each transaction took effect on all its keys and messages, or on none. */
+/** Checks in the store that a transaction took effect on all its keys and messages, or none. */
 import { foldKey } from "../../../src/api/names.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
 import { recordName } from "../../../src/engine/keys/key-record.ts";
