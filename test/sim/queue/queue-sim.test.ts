@@ -52,7 +52,6 @@ mutantTests({
   hints: {
     "batch without its key": 40_004,
     "lives too long": 40_083,
-    "pause not checked by the write": 40_036,
     "folded without a trace": 40_018,
   },
   run: (seed, options) => runQueueScenario(queueScenarioOf(seed), options),
