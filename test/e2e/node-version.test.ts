@@ -32,8 +32,8 @@ test("short and long-running commands start with this version and its flags", as
   const env = { NODE_OPTIONS: `--require ${telling}` };
   const stdout = expect.stringMatching(`^${process.version}\n`);
   for (const words of [
-    ["status", "k"],
     ["run", "k", "--", "true"],
+    ["status", "k"],
   ]) {
     expect(await sandbox.runProgram([lockd, ...words], { env })).toEqual({
       code: 0,
