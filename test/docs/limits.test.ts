@@ -105,6 +105,12 @@ the bodies of one certificate's | server/http/body-budgets heldBytesMax
 Brotli bodies of one | server/http/body-budgets decodersMax
 one certificate's share of what | engine/pool certificateShare
 time that a query | engine/pool stalledMsMax
+an upload | client/transports/http/silence-limits uploadBytesPerMsMin longWorkMsMax
+a change of a cluster's | client/transports/http/silence-limits longWorkMsMax
+a download | client/transports/http/silence-limits longWorkMsMax
+an acquire that waits | client/transports/http/silence-limits waiterCheckMsMin
+a dequeue or subscription | client/retry/long-polls cautiousSecondsMax
+a subscription or watch | client/transports/http/silence-limits idleStreamMsMax
 `;
 
 /** In the units of the constants; bits are a property of the number types, and have none. */
