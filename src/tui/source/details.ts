@@ -3,6 +3,7 @@ import { isUtf8 } from "node:buffer";
 import { beginningOfBody } from "../../api/bodies.ts";
 import { ForbiddenError, failure } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import { literalKey } from "../../api/names.ts";
 import { namesMax, shownBytesMax } from "../../api/observation.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { QueueSummary } from "../../api/queues.ts";
@@ -72,7 +73,9 @@ async function keyDetail(
 ): Promise<Detail> {
   const address = namespace === "" ? { key } : { namespace, key };
   const status = await lockd.status(address, call);
-  const { exists, body, size } = await lockd.get({ ...address, public: true }, call);
+  // With a namespace prefix, a read could choose another key than the status did.
+  const read = { ...address, key: literalKey(status), public: true };
+  const { exists, body, size } = await lockd.get(read, call);
   const beginning = await beginningOfBody(body, shownBytesMax);
   return { kind: "key", status, state: exists ? contentOf(beginning, size) : undefined };
 }

@@ -54,6 +54,15 @@ test("the page of a key that was never acquired", async () => {
   expect(detail).toMatchObject({ status: { held: false }, state: undefined });
 });
 
+test("a held key with a namespace prefix does not show the state of the key without it", async () => {
+  const { engine, source } = made();
+  const short = await engine.acquire({ namespace: "orders", key: "7", owner: "web-7" });
+  await engine.update({ ...short, release: "commit" }, Buffer.from("{}"));
+  await engine.acquire({ namespace: "orders", key: "/orders/7", owner: "web-8" });
+  const detail = await source.detail({ kind: "key", namespace: "orders", key: "orders/7" }, signal);
+  expect(detail).toMatchObject({ status: { key: "orders/7", owner: "web-8" }, state: undefined });
+});
+
 test("a release takes the lease away and throws away what it staged", async () => {
   const { engine, source } = made();
   const lease = await engine.acquire({ key: "orders", owner: "web-7" });
