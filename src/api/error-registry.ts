@@ -314,7 +314,7 @@ export const errorRegistry = {
   timeout: local(
     exitCodes.timeout,
     "the call timed out",
-    "raise the limit: --timeout, or --wait-timeout and --for of `lockd watch`",
+    "check the server with `lockd doctor`, or raise --timeout (in `lockd watch`: --wait-timeout, --for)",
   ),
   acquire_timeout: local(
     exitCodes.wouldBlock,

@@ -86,7 +86,11 @@ function nextStep(error: LockdError, detail: string): string | undefined {
     return plainText(`name the owner too, with --server ${servers} or lockd context set --server`);
   }
   if ((code === "transport" || code === "timeout") && outcomeUnknown) {
-    return "this may have been carried out; check before you repeat it";
+    const check = "check the server with `lockd doctor`, and the effect before you repeat it";
+    return `this request may have been carried out; ${check}`;
+  }
+  if (code === "not_found" && /^there is no \S+ message \S+$/.test(detail)) {
+    return "the message was acknowledged already, or is dead, cancelled or expired";
   }
   // The server has named the invitation that this client needs.
   if (code === "namespace_forbidden" && detail.includes("lockd tc invite")) return undefined;

@@ -9,6 +9,7 @@ import { emptyBackupText } from "../../../src/client/admin/backup-files.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { at, run, useAuthPlace } from "../auth/auth-sandbox.ts";
+import { testEngine } from "../../support/test-engine.ts";
 
 const ca = await TestCa.make();
 const server = await startRealServer({ tls: { server: await ca.server() } });
@@ -80,5 +81,16 @@ test("the probe of a server uses a namespace that it may read, or is UNKNOWN", a
 
 test("a change that has timed out may have been carried out", () => {
   const error = new LockdTimeoutError("timeout", "no answer", { outcomeUnknown: true });
-  expect(failureReport(error).text).toContain("next: this may have been carried out");
+  expect(failureReport(error).text).toContain("next: this request may have been carried out");
+});
+
+test("an ack that is repeated is told that the first may have succeeded", async () => {
+  const { engine } = testEngine();
+  await engine.queues.enqueue({ queue: "jobs" }, Buffer.from("a"));
+  const [first] = await engine.queues.dequeue({ queue: "jobs", owner: "web-7" });
+  const delivery = { ...first };
+  await engine.queues.ack(delivery);
+  const error = await engine.queues.ack(delivery).catch((thrown: unknown) => thrown);
+  expect(failureReport(error).text).toContain("next: the message was acknowledged already");
+  await engine.close();
 });
