@@ -196,7 +196,9 @@ export class QueueRecords {
     const isHeld = before !== undefined && isLeased(before, view.nowMs);
     const untilMs = isHeld ? before.notVisibleUntilMs : Number.POSITIVE_INFINITY;
     const oursUntilMs = "isCancel" in decision ? 0 : untilMs;
-    const writes: Write[] = [{ ref, next: undefined, oursUntilMs, done }];
+    // The holder may also have sent a nack to another process, which made a dead letter.
+    const movedTo = isHeld ? () => this.letter(at) : undefined;
+    const writes: Write[] = [{ ref, next: undefined, oursUntilMs, movedTo, done }];
     if (decision.kind === "dead letter") {
       writes.unshift(overwrite(this.letter(at), { message: decision.letter, etag }));
     } else if (before?.stateEtag !== undefined) {

@@ -221,7 +221,7 @@ export class Change<Result> implements View {
     let finding: ReadBack = "overtaken";
     let isGone = true;
     for (const [at, write] of (decision.writes ?? []).entries()) {
-      const { ref, next, unseen, oursUntilMs = 0 } = write;
+      const { ref, next, unseen, oursUntilMs = 0, movedTo } = write;
       if (unseen === "absent") continue;
       const current = await this.#current(ref);
       if (current.damage !== undefined) throw current.damage;
@@ -232,6 +232,7 @@ export class Change<Result> implements View {
       if (unseen === undefined && isUntouched(ref, current, steps[at])) finding = "pending";
       const isOurs = this.#ports.clock.wallMs() < oursUntilMs;
       isGone &&= next === undefined && current.value === undefined && isOurs;
+      if (isGone && movedTo) isGone = (await this.#current(movedTo())).tag === undefined;
     }
     return isGone ? "applied" : finding;
   }

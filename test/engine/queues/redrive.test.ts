@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { Namespace } from "../../../src/api/names.ts";
 import { Engine } from "../../../src/engine/engine.ts";
-import type { ApplyResult, WriteBatch } from "../../../src/engine/ports/store.ts";
+import { type ApplyResult, StoreFailure, type WriteBatch } from "../../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { LiveQueue } from "../../../src/engine/queues/live-queue.ts";
 import type { Message, QueueName } from "../../../src/engine/queues/message.ts";
@@ -117,6 +117,22 @@ test("a redrive waits for a concurrent read that found the message gone", async 
   expect(await late).toMatchObject({ code: "not_found" });
   expect(await back).toMatchObject({ changed: 1 });
   expect((await take(engine)).messageId).toBe(messageId);
+});
+
+test("an ack of unknown outcome is not confirmed if its message became a dead letter", async () => {
+  const { store, engine, other } = world();
+  await engine.queues.enqueue({ queue, maxAttempts: 1 }, Buffer.from("job"));
+  const delivery = identityOf(await take(engine));
+  store.instead = {
+    shape: "delete m",
+    async run() {
+      await other.queues.nack(delivery);
+      await settled();
+      return { kind: "unknown", cause: new StoreFailure("unavailable", "no response") };
+    },
+  };
+  await expect(engine.queues.ack(delivery)).rejects.toMatchObject({ outcomeUnknown: true });
+  expect(namesIn(store, "x/")).toHaveLength(1);
 });
 
 test("a late report of dead-lettering does not drop the redriven message from memory", () => {
