@@ -20,7 +20,7 @@ afterAll(() => user.remove());
 
 /** The version of Node.js on which the command runs, and what it prints on stderr. */
 function versionOfCommand(): readonly string[] {
-  const { stdout, stderr } = user.run('NODE_OPTIONS="-r ./tell.cjs" lockd status k');
+  const { stdout, stderr } = user.run('NODE_OPTIONS="-r ./tell.cjs" lockd enqueue jobs 1');
   return [stdout.split("\n")[0] ?? "", stderr];
 }
 
