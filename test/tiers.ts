@@ -113,6 +113,7 @@ export const rotatedGroups = [
     ],
     minutes: 4,
   },
+  { files: ["test/e2e/island-certificates.test.ts", "test/docs/backup.test.ts"], minutes: 2 },
 ];
 
 export const rotatedFiles = rotatedGroups.flatMap(({ files }) => files);
