@@ -314,7 +314,7 @@ export const errorRegistry = {
   timeout: local(
     exitCodes.timeout,
     "the call timed out",
-    "check the server with `lockd doctor`, or raise --timeout (in `lockd watch`: --wait-timeout, --for)",
+    "run `lockd doctor`, or raise the limit: --timeout, or --wait-timeout and --for of `watch`",
   ),
   acquire_timeout: local(
     exitCodes.wouldBlock,

@@ -8,8 +8,8 @@ import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { emptyBackupText } from "../../../src/client/admin/backup-files.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { startRealServer } from "../../support/real-server.ts";
-import { at, run, useAuthPlace } from "../auth/auth-sandbox.ts";
 import { testEngine } from "../../support/test-engine.ts";
+import { at, run, useAuthPlace } from "../auth/auth-sandbox.ts";
 
 const ca = await TestCa.make();
 const server = await startRealServer({ tls: { server: await ca.server() } });

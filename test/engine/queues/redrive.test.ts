@@ -2,7 +2,11 @@
 import { expect, test } from "vitest";
 import type { Namespace } from "../../../src/api/names.ts";
 import { Engine } from "../../../src/engine/engine.ts";
-import { type ApplyResult, StoreFailure, type WriteBatch } from "../../../src/engine/ports/store.ts";
+import {
+  type ApplyResult,
+  StoreFailure,
+  type WriteBatch,
+} from "../../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { LiveQueue } from "../../../src/engine/queues/live-queue.ts";
 import type { Message, QueueName } from "../../../src/engine/queues/message.ts";

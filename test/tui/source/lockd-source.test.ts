@@ -54,7 +54,7 @@ test("the page of a key that was never acquired", async () => {
   expect(detail).toMatchObject({ status: { held: false }, state: undefined });
 });
 
-test("a held key with a namespace prefix does not show the state of the key without it", async () => {
+test("a held key with a namespace prefix does not show the state of another key", async () => {
   const { engine, source } = made();
   const short = await engine.acquire({ namespace: "orders", key: "7", owner: "web-7" });
   await engine.update({ ...short, release: "commit" }, Buffer.from("{}"));
