@@ -314,7 +314,7 @@ export const errorRegistry = {
   timeout: local(
     exitCodes.timeout,
     "the call timed out",
-    "run `lockd doctor`, or raise the limit: --timeout, or --wait-timeout and --for of `watch`",
+    "run `lockd doctor`, or raise --timeout, or --wait-timeout and --for of `lockd watch`",
   ),
   acquire_timeout: local(
     exitCodes.wouldBlock,
