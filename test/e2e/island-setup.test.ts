@@ -237,6 +237,8 @@ test(
     ];
     await us.output(...prepare(await eu.token("us"), us));
     const token = await eu.token("ap");
+    // The running server adds its cluster to this file some seconds after its start.
+    await until(() => eu.files()["islands.json"]?.includes('"epoch"'));
     for (const [machine, text] of [
       [us, "belongs to another island"],
       [other, "another CA"],
