@@ -32,6 +32,7 @@ const survey = `SELECT current_database()::text AS name, quote_ident(current_use
   current_setting('server_version') AS version, current_setting('fsync') AS fsync,
   current_setting('transaction_read_only') AS frozen, pg_is_in_recovery()::text AS standby,
   current_setting('max_prepared_transactions') AS slots, to_regnamespace('lockd')::text AS schema,
+  has_function_privilege('pg_control_system()', 'EXECUTE')::text AS control,
   coalesce(has_schema_privilege(to_regnamespace('lockd')::oid, 'CREATE'),
     has_database_privilege(current_database(), 'CREATE'))::text AS creates,
   (SELECT count(*) ${ourTables})::text AS tables,
@@ -125,8 +126,18 @@ export class Identity {
    * would own a prepared transaction that nobody else can finish.
    */
   readonly afterProgram: readonly string[];
+  /**
+   * An expression for the database's fingerprint: the numbers of its cluster, of itself and of
+   * lockd's table. A standby has the same ones, while restoring a dump gives new ones. It is read
+   * in each transaction, so a program keeps working when its database is moved or upgraded.
+   */
+  readonly fingerprint: string;
 
-  constructor({ name: database, role }: Row, id: string) {
+  constructor({ name: database, role, control }: Row, id: string) {
+    // A hosted service may withhold the cluster's number.
+    const cluster = control === "true" ? "(pg_control_system()).system_identifier" : "0";
+    this.fingerprint = `(SELECT concat_ws('/', ${cluster}, oid, 'lockd.identity'::regclass::oid)
+      FROM pg_database WHERE datname = current_database())`;
     this.afterProgram = ["SET CONSTRAINTS ALL IMMEDIATE", `SET LOCAL ROLE ${role}`];
     this.name = `postgres:${encodeURIComponent(database ?? "").slice(0, 64)}:${id}`;
     const isSame = `id = ${literal(id)} AND current_database()::text = ${literal(database ?? "")}`;
