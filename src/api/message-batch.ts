@@ -15,9 +15,12 @@ export const repeatMarginMs = 30_000;
 /** Milliseconds for which a server remembers a dedupe key, unless the request names a window. */
 export const dedupeWindowMsDefault = 300_000;
 
-/** A message takes one record, its group another, and its dedupe key a third. */
-export function recordsOf(message: Pick<BatchMessage, "group" | "dedupeKey">): number {
-  return 1 + (message.group ? 1 : 0) + (message.dedupeKey ? 1 : 0);
+/** Milliseconds for which a server remembers the source id of a message. */
+export const sourceWindowMs = 3_600_000;
+
+/** A message takes one record, and its group, dedupe key and source id one more each. */
+export function recordsOf(message: Pick<BatchMessage, "group" | "dedupeKey" | "sourceId">): number {
+  return 1 + (message.group ? 1 : 0) + (message.dedupeKey ? 1 : 0) + (message.sourceId ? 1 : 0);
 }
 
 /** A payload with the options of `EnqueueRequest`; durations are milliseconds. */
@@ -35,6 +38,7 @@ export interface BatchMessage {
   readonly group?: string | undefined;
   readonly dedupeKey?: string | undefined;
   readonly dedupeWindowMs?: number | undefined;
+  readonly sourceId?: string | undefined;
   /** Default: that of the call. */
   readonly correlationId?: string | undefined;
 }

@@ -28,6 +28,12 @@ export interface EnqueueRequest extends QueueAddress, Exact {
   readonly dedupeKey?: string | undefined;
   /** Seconds for which the dedupe key is remembered; default 300. */
   readonly dedupeWindowSeconds?: number | undefined;
+  /**
+   * Names the message where it comes from, such as a row of an outbox. For `sourceWindowMs`,
+   * another enqueue into the queue with this id is a duplicate, whatever became of the first. It is
+   * independent of the dedupe key, and not allowed in a transaction.
+   */
+  readonly sourceId?: string | undefined;
   /** Id (an xid) of a transaction; the message appears when that commits. */
   readonly txnId?: string | undefined;
   /** See `DecideRequest.txnLocal`. */
@@ -60,7 +66,7 @@ interface ExactVisibility {
 }
 
 export interface EnqueueResult extends LiveMessage {
-  /** True if the dedupe key was seen before; `messageId` is then that of the first message. */
+  /** True if the dedupe key or source id was seen before; `messageId` is then the first one's. */
   readonly duplicate: boolean;
   /** The transaction that must commit before the message appears; absent: already enqueued. */
   readonly txnId?: string | undefined;

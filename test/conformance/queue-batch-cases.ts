@@ -83,6 +83,7 @@ export function batchCases(fixture: LockdFixture): void {
       { priority: 1 },
       { group: "g" },
       { dedupeKey: "d" },
+      { sourceId: "s" },
     ];
     const shifted = [message("ab"), { ...b, payload: Buffer.from("") }];
     for (const other of [[b, a], shifted, ...changes.map((change) => [a, { ...b, ...change }])]) {
@@ -107,6 +108,57 @@ export function batchCases(fixture: LockdFixture): void {
     expect(await send([])).toEqual({ messages: [] });
     await q.expectEmpty();
     expect((await send(full)).messages).toHaveLength(125);
+  });
+}
+
+export function sourceIdCases(fixture: LockdFixture): void {
+  test("a source id adds one message, even if that is acked, cancelled or purged", async () => {
+    const q = new QueueFixture(fixture);
+    const { queue } = q;
+    const send = async (sourceId: string) => await q.put(sourceId, { sourceId });
+    const first = [await send("acked"), await send("cancelled"), await send("purged")];
+    expect(first.map(({ duplicate }) => duplicate)).toEqual([false, false, false]);
+    await q.ack(await q.take());
+    await q.queues.cancel({ queue, messageId: first[1]?.messageId });
+    expect(await q.queues.purgeMessages({ queue })).toMatchObject({ purged: 1 });
+    const duplicates = first.map((result) => ({ messageId: result.messageId, duplicate: true }));
+    const again = [await send("acked"), await send("cancelled"), await send("purged")];
+    expect(again).toMatchObject(duplicates);
+    const messages = ["acked", "cancelled", "purged"].map((sourceId) => message("", { sourceId }));
+    expect(await q.queues.enqueueMany({ queue, messages })).toMatchObject({ messages: duplicates });
+    expect(await q.put("x".repeat(9_000), { sourceId: "acked" })).toMatchObject(
+      duplicates[0] ?? {},
+    );
+    await q.expectEmpty();
+    expect((await new QueueFixture(fixture).put("", { sourceId: "acked" })).duplicate).toBe(false);
+  });
+
+  test("a source id is no dedupe key or idempotency key, and changes neither", async () => {
+    const q = new QueueFixture(fixture);
+    const messages = [
+      message("a", { dedupeKey: "k" }),
+      message("b", { sourceId: "k" }),
+      message("same key", { sourceId: "s", dedupeKey: "k" }),
+      message("same source", { sourceId: "s", dedupeKey: "free" }),
+      message("c", { dedupeKey: "  k!", sourceId: "k!" }),
+      message("d", { dedupeKey: "free" }),
+    ];
+    const request = { queue: q.queue, messages, idempotencyKey: " k" };
+    const first = await q.queues.enqueueMany(request);
+    const ofFirst = { duplicate: true, messageId: first.messages[0]?.messageId };
+    expect(first.messages.slice(2, 4)).toMatchObject([ofFirst, ofFirst]);
+    expect(await q.queues.enqueueMany(request)).toEqual(first);
+    expect(await texts(q)).toEqual(["a", "b", "c", "d"]);
+  });
+
+  test("a source id is refused in a transaction, if it is long, or in a full batch", async () => {
+    const q = new QueueFixture(fixture);
+    const txnId = "0000000000000000000g";
+    expect(await refusal(q.put("", { sourceId: "s", txnId }))).toBe("invalid_queue_option");
+    expect(await refusal(q.put("", { sourceId: "s".repeat(257) }))).toBe("invalid_queue_option");
+    const messages = Array.from({ length: 126 }, (_, at) => message("", { sourceId: `s${at}` }));
+    expect(await refusal(q.queues.enqueueMany({ queue: q.queue, messages }))).toBe("invalid_body");
+    await q.expectEmpty();
   });
 }
 

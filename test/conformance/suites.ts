@@ -9,7 +9,7 @@ import { namesCases } from "./names-cases.ts";
 import { changeCases, overviewCases, queueChangeCases } from "./observation-cases.ts";
 import { namespaceCases, queryCases } from "./query-cases.ts";
 import { queryTxnCases } from "./query-txn-cases.ts";
-import { ackBatchCases, batchCases } from "./queue-batch-cases.ts";
+import { ackBatchCases, batchCases, sourceIdCases } from "./queue-batch-cases.ts";
 import { dequeueCases, enqueueCases, observerCases } from "./queue-delivery-cases.ts";
 import { handlerCases } from "./queue-handler-cases.ts";
 import { cancelCases, pauseCases } from "./queue-operator-cases.ts";
@@ -51,6 +51,7 @@ export const suites = {
     enqueueCases,
     batchCases,
     ackBatchCases,
+    sourceIdCases,
     dequeueCases,
     observerCases,
     settleCases,

@@ -35,7 +35,7 @@ a dedupe key | engine/queues/requests dedupeKeyBytesMax
 a dedupe window | engine/queues/requests dedupeWindowSecondsMax
 a priority | engine/queues/requests priorityMax
 time that a stalled server | api/message-batch repeatWindowMs-30000 repeatMarginMs
-messages, groups and dedupe keys | api/message-batch batchRecordsMax
+messages, groups, dedupe keys and source ids | api/message-batch batchRecordsMax
 acks in one batch | api/message-batch ackBatchMax
 a payload in a batch | api/message-batch inlinePayloadBytesMax
 a message's last error | api/last-error lastErrorBytesMax

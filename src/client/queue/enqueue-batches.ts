@@ -152,10 +152,10 @@ function isSmall(payload: BodyIn): payload is Uint8Array {
 /** Infinite for a message that must be sent alone, such as one whose attributes are not JSON. */
 function bytesInBatch({ request, payload, call: { correlationId } }: OutgoingMessage): number {
   if (!isSmall(payload) || request.txnId !== undefined) return Number.POSITIVE_INFINITY;
-  const { attributes, group, dedupeKey, payloadContentType } = request;
+  const { attributes, group, dedupeKey, sourceId, payloadContentType } = request;
   const json = attributes === undefined ? "" : (orUndefined(() => printJson(attributes)) ?? null);
   let bytes = optionBytes + payload.length;
-  for (const text of [json, group, dedupeKey, payloadContentType, correlationId]) {
+  for (const text of [json, group, dedupeKey, sourceId, payloadContentType, correlationId]) {
     if (typeof text === "string") bytes += text.length;
     else if (text !== undefined) return Number.POSITIVE_INFINITY;
   }
@@ -177,6 +177,7 @@ function inBatch({ request, payload }: OutgoingMessage, correlationId?: string):
     group: request.group,
     dedupeKey: request.dedupeKey,
     dedupeWindowMs: msOf(request.dedupeWindowSeconds),
+    sourceId: request.sourceId,
     correlationId,
   };
 }

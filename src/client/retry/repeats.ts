@@ -1,6 +1,11 @@
 /** Idempotency keys and dedupe keys that the client adds, so that a request becomes repeatable. */
 import type { AcquireRequest } from "../../api/lockd.ts";
-import { dedupeWindowMsDefault, repeatMarginMs, repeatWindowMs } from "../../api/message-batch.ts";
+import {
+  dedupeWindowMsDefault,
+  repeatMarginMs,
+  repeatWindowMs,
+  sourceWindowMs,
+} from "../../api/message-batch.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 
 /**
@@ -21,8 +26,9 @@ export function withIdempotencyKey(request: AcquireRequest): AcquireRequest {
 /** How long a batch with an idempotency key is retried. */
 export const repeatMsMax = repeatWindowMs - repeatMarginMs;
 
-/** How long an enqueue with this dedupe key is retried: its caller may have chosen the window. */
-export function repeatMsOf({ dedupeWindowSeconds }: EnqueueRequest): number {
+/** How long an enqueue is retried: within the window of its source id, or else its dedupe key. */
+export function repeatMsOf({ dedupeWindowSeconds, sourceId }: EnqueueRequest): number {
+  if (sourceId?.trim()) return sourceWindowMs - repeatMarginMs;
   const windowMs = (dedupeWindowSeconds ?? 0) * 1_000 || dedupeWindowMsDefault;
   return windowMs - Math.min(repeatMarginMs, windowMs / 2);
 }

@@ -31,7 +31,7 @@ export async function enqueueMany(
   if (given === undefined) throw failure("missing_fields", "missing: messages");
   const records = given.reduce((sum, one) => sum + recordsOf(one), 0);
   if (records > batchRecordsMax) {
-    const limit = `${batchRecordsMax} messages, groups and dedupe keys together`;
+    const limit = `${batchRecordsMax} messages, groups, dedupe keys and source ids together`;
     throw failure("invalid_body", `a batch may have at most ${limit}`);
   }
   // A cached message needs a copy of its payload, which does not pay in a queue without consumers.
@@ -53,6 +53,7 @@ export async function enqueueMany(
   const batch = key === "" ? undefined : { key, correlationId, digest: digestOf(given, options) };
   const { entries, earlier } = await writeMessages(deps, target, messages, {
     ids: messages.map(() => deps.ids.next()),
+    sourceIds: options.map(({ sourceId }) => sourceId),
     isUncached,
     batch,
   });
@@ -85,6 +86,7 @@ function digestOf(given: readonly BatchMessage[], options: readonly CheckedEnque
     one.group,
     one.dedupe?.key,
     one.dedupe?.windowMs,
+    ...(one.sourceId === undefined ? [] : [one.sourceId]),
   ]);
   const parts = [Buffer.from(JSON.stringify(fields)), ...given.map(({ payload }) => payload)];
   return hash("sha256", Buffer.concat(parts), "base64");
@@ -108,5 +110,6 @@ function checkMessage(target: QueueId, one: BatchMessage): CheckedEnqueue {
     group: one.group,
     dedupeKey: one.dedupeKey,
     dedupeWindowSeconds: one.dedupeWindowMs && one.dedupeWindowMs / 1_000,
+    sourceId: one.sourceId,
   });
 }

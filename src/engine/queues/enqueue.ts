@@ -71,7 +71,7 @@ export async function enqueue(
       const staging = { txnId, stagedMessageIds, shared, caller: call.caller, checkAge };
       return await stage(deps, at, message, staging);
     }
-    const options = { ids: [at.messageId], check: checkAge };
+    const options = { ids: [at.messageId], sourceIds: [request.sourceId], check: checkAge };
     return (await writeMessages(deps, target, [message], options)).entries[0] as BatchEntry;
   };
   const entry = await writeOrDiscard(deps, object, record, (one) => typeof one === "string");

@@ -252,6 +252,11 @@ export class QueueRecords {
     return this.#key(at, ` ${key}`);
   }
 
+  /** So is a source id, behind two spaces: idempotency keys are trimmed, like dedupe keys. */
+  sourceKey(at: QueueId, sourceId: string): Ref<DedupeRecord> {
+    return this.#key(at, `  ${sourceId}`);
+  }
+
   /** The write that creates a message, without group or dedupe records. */
   created(view: View, at: MessageLocator, message: Message, isUncached = false): Write {
     return {

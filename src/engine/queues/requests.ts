@@ -47,7 +47,7 @@ const deliveryPageMax = 64;
 /** Priorities range from -priorityMax to priorityMax. */
 const priorityMax = 100;
 
-/** Bytes of the name of a message group, and of a dedupe key. */
+/** Bytes of the name of a message group, and of a dedupe key or source id. */
 const groupBytesMax = 128;
 const dedupeKeyBytesMax = 256;
 
@@ -287,6 +287,7 @@ export function checkEnqueueOptions(target: QueueId, request: api.EnqueueRequest
     priority: checkPriority(request.priority),
     group: checkName(request.group, groupBytesMax, "group"),
     dedupe: checkDedupe(request),
+    sourceId: checkSourceId(request),
   };
 }
 
@@ -345,6 +346,12 @@ function checkDedupe(request: api.EnqueueRequest) {
     throw option("dedupe_window_seconds", `at most ${dedupeWindowSecondsMax} (7 days)`);
   }
   return { key, windowMs: msOfSeconds(seconds <= 0 ? dedupeWindowSecondsDefault : seconds) };
+}
+
+function checkSourceId({ sourceId, txnId }: api.EnqueueRequest): string | undefined {
+  const id = checkName(sourceId, dedupeKeyBytesMax, "source_id");
+  if (id === undefined || present(txnId) === "") return id;
+  throw option("source_id", "not allowed in a transaction");
 }
 
 /** The page size of a listing. @throws invalid_queue_option */

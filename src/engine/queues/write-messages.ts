@@ -1,12 +1,13 @@
 /**
- * The write of every enqueue outside a transaction: one message or a batch, with their groups and
- * dedupe keys. One more record makes a whole batch repeatable.
+ * The write of every enqueue outside a transaction: one message or a batch, with their groups,
+ * dedupe keys and source ids. One more record makes a whole batch repeatable.
  */
 
 import { failure } from "../../api/errors.ts";
-import { repeatMarginMs, repeatWindowMs } from "../../api/message-batch.ts";
+import { repeatMarginMs, repeatWindowMs, sourceWindowMs } from "../../api/message-batch.ts";
 import type { Publish } from "../ports/engine-ports.ts";
 import { BatchBuilder, type Decide, put, type Write, writesOf } from "../records/decision.ts";
+import type { Ref } from "../records/record-kind.ts";
 import type { DeliveryDependencies } from "./deliver.ts";
 import { DirectDelivery } from "./direct-delivery.ts";
 import {
@@ -31,8 +32,10 @@ interface BatchKey extends Required<Pick<DedupeRecord, "correlationId" | "digest
 interface WriteOptions {
   /** One for each message, made when the call came, so that concurrent calls keep their order. */
   readonly ids: readonly string[];
+  /** One for each message. */
+  readonly sourceIds: readonly (string | undefined)[];
   readonly batch?: BatchKey | undefined;
-  /** For messages without groups and dedupe keys: see `Write`. */
+  /** For messages without groups, dedupe keys and source ids: see `Write`. */
   readonly isUncached?: boolean;
   /** Runs before each attempt, and may throw. */
   readonly check?: () => void;
@@ -74,11 +77,32 @@ export async function writeMessages(
 
 /**
  * How long the write of a message may take. A server that was stalled for longer may find its
- * dedupe key expired, although a retry has stored the message.
+ * source id or dedupe key expired, although a retry has stored the message.
  */
-function writeLimitMs({ dedupe, enqueuedAtMs }: Message): number {
-  const windowMs = (dedupe?.untilMs ?? Number.POSITIVE_INFINITY) - enqueuedAtMs;
+function writeLimitMs({ dedupe, enqueuedAtMs }: Message, sourceId: string | undefined): number {
+  const keyWindowMs = (dedupe?.untilMs ?? Number.POSITIVE_INFINITY) - enqueuedAtMs;
+  const windowMs = sourceId === undefined ? keyWindowMs : sourceWindowMs;
   return repeatMarginMs + Math.max(0, windowMs - repeatWindowMs);
+}
+
+/**
+ * Runs `add` unless the message's source id is taken. A duplicate by its dedupe key takes the id
+ * too, or sending it again after the key's window would add it after all.
+ */
+function oncePerSource(
+  builder: BatchBuilder,
+  source: Ref<DedupeRecord> | undefined,
+  message: Message,
+  add: () => BatchEntry,
+): BatchEntry {
+  if (source === undefined) return add();
+  const { nowMs } = builder;
+  const earlier = builder.read(source);
+  if (isTaken(earlier, nowMs)) return earlier;
+  const entry = add();
+  const of = typeof entry === "string" ? dedupeRecordOf({ messageId: entry }, message, 0) : entry;
+  builder.add([put(source, { ...of, enteredMs: nowMs, untilMs: nowMs + sourceWindowMs })]);
+  return entry;
 }
 
 interface Storing {
@@ -90,14 +114,19 @@ interface Storing {
 
 function storing(
   deps: WriteDependencies,
-  { namespace, queue }: QueueId,
+  target: QueueId,
   messages: readonly Message[],
-  { options: { ids, batch, check, isUncached }, direct, startedMs }: Storing,
+  { options: { ids, sourceIds, batch, check, isUncached }, direct, startedMs }: Storing,
 ): Decide<Written> {
   const { records, clock } = deps;
-  const limitMs = batch === undefined ? Math.min(...messages.map(writeLimitMs)) : repeatMarginMs;
-  const keyRef = batch && records.batchKey({ namespace, queue }, batch.key);
-  const needed = records.readByEnqueue({ namespace, queue }, messages);
+  const { namespace, queue } = target;
+  const limitMs = batch
+    ? repeatMarginMs
+    : Math.min(...messages.map((one, index) => writeLimitMs(one, sourceIds[index])));
+  const keyRef = batch && records.batchKey(target, batch.key);
+  const needed = records.readByEnqueue(target, messages);
+  const sources = sourceIds.map((id) => (id ? records.sourceKey(target, id) : undefined));
+  for (const ref of sources) if (ref !== undefined) needed.push(ref);
   const isPlain = needed.length === 0;
   if (keyRef !== undefined) needed.push(keyRef);
   let attempts = 0;
@@ -118,7 +147,7 @@ function storing(
     const builder = new BatchBuilder(view);
     const writes: Write[] = [];
     const leased: ReturnType<DirectDelivery["lease"]>[] = [];
-    const entries = messages.map((message, index): BatchEntry => {
+    const add = (message: Message, index: number): BatchEntry => {
       const at = { namespace, queue, messageId: own[index] ?? deps.ids.next() };
       const lease = direct.lease(view, at, message, index);
       if (isPlain) {
@@ -132,12 +161,13 @@ function storing(
       }
       if (lease !== undefined) leased[index] = lease;
       return at.messageId;
-    });
+    };
+    const entries = messages.map((message, index) =>
+      oncePerSource(builder, sources[index], message, () => add(message, index)),
+    );
     const [first] = messages;
     const messageId = entries.find((entry) => typeof entry === "string");
-    if (first === undefined || messageId === undefined)
-      return { kind: "keep", result: { entries } };
-    if (batch && keyRef) {
+    if (batch && keyRef && first && messageId) {
       const key = {
         ...dedupeRecordOf({ messageId }, first, first.enqueuedAtMs),
         untilMs: view.nowMs + repeatWindowMs,
@@ -148,6 +178,7 @@ function storing(
       writes.unshift(put(keyRef, key));
     }
     if (leased.length > 0) builder.add(direct.preconditions);
-    return { kind: "write", writes: [...writes, ...builder.writes], result: { entries, leased } };
+    writes.push(...builder.writes);
+    return { kind: writes.length > 0 ? "write" : "keep", writes, result: { entries, leased } };
   };
 }

@@ -48,8 +48,8 @@ async function enqueueMessage(exchange: Exchange, request: EnqueueRequest, paylo
   const { queues } = exchange.lockdFor(queueCalls.enqueue, request);
   const result = await queues.enqueue(request, payload, exchange);
   const json = writeFields(queueCalls.enqueue.response, result);
-  // `duplicate` is sent only to clients that gave a dedupe key; Go clients do not know it.
-  if (request.dedupeKey === undefined) json.duplicate = undefined;
+  // `duplicate` is sent only to clients that gave a key for it; Go clients do not know it.
+  if ((request.dedupeKey ?? request.sourceId) === undefined) json.duplicate = undefined;
   exchange.responseCorrelationId = result.correlationId;
   exchange.json(200, `${JSON.stringify(json)}\n`, []);
 }

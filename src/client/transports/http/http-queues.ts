@@ -135,9 +135,11 @@ class StreamedCalls {
 
   /** How an enqueue is written, and how its response is read. */
   #enqueueFormat(request: EnqueueRequest, isKeyOurs: boolean) {
-    // A retry that finds its own first attempt is no duplicate to the caller.
+    // A retry that finds its own first attempt is no duplicate to the caller. With a source id, it
+    // may have found that of another call.
+    const isOwn = isKeyOurs && !request.sourceId;
     const forCaller = (result: EnqueueResult): EnqueueResult =>
-      result.duplicate && isKeyOurs ? { ...result, duplicate: false } : result;
+      result.duplicate && isOwn ? { ...result, duplicate: false } : result;
     return {
       wrapper: () => enqueueForm(request),
       read: (response: RawResponse): EnqueueResult => {
