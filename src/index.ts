@@ -50,6 +50,7 @@ export type {
   PostgresClient,
   PostgresDriver,
   PostgresPool,
+  PostgresTransaction,
 } from "./client/database/postgres/driver.ts";
 export { Document, type DocumentInput } from "./client/document.ts";
 export * from "./client/error-tests.ts";
@@ -135,7 +136,8 @@ function httpClient(options: ClientOptions, presented: Credentials | undefined):
   const mayFailOver = endpoints !== undefined && parseEndpoints(endpoints).length > 1;
   const clientAt = (others: string): Lockd =>
     httpClient({ ...options, endpoints: others, shuffle: false }, credentials);
-  return clientOver(open, { ...options, mayFailOver, clientAt }, extending);
+  const place = endpoints === undefined ? undefined : { endpoints };
+  return clientOver(open, { ...options, place, mayFailOver, clientAt }, extending);
 }
 
 export { createClient as connect };
@@ -254,7 +256,8 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
   const extending = { kind: "local" as const, store, encryption, log, owner: access };
   const { locationOf } = await import("./storage/store-location.ts");
   const mayFailOver = (await locationOf(store)).kind === "log";
-  const client = clientOver(open, { ...rest, mayFailOver }, isInMemory ? undefined : extending);
+  const info = { ...rest, place: { store }, mayFailOver };
+  const client = clientOver(open, info, isInMemory ? undefined : extending);
   try {
     await local?.open();
   } catch (error) {

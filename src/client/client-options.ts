@@ -11,7 +11,13 @@ const forUpdateTimeoutMsDefault = 900_000;
 /** The timeout of an automatic release that may have to wait for a failover. */
 const failoverReleaseMs = 20_000;
 
+/** Where a client sends its calls. */
+export type StorePlace =
+  | { readonly endpoints: string | readonly string[] }
+  | { readonly store: string };
+
 export interface TransportInfo {
+  readonly place?: StorePlace | undefined;
   /** True if another server, or this process, may take over when a server is lost. */
   readonly mayFailOver?: boolean;
   /** Creates a client of other servers, with the same options and credentials. */
@@ -23,6 +29,8 @@ export interface TransportInfo {
 export type ResolvedSessionOptions = Complete<SessionOptions> &
   ResolvedCommonOptions & {
     readonly mayFailOver: boolean;
+    /** Undefined for a transport of the program's own. */
+    readonly place: StorePlace | undefined;
     /** True if a call may belong to a trace of the program. */
     readonly isTraced: () => boolean;
     /** Timeout of an automatic release. */
@@ -41,6 +49,7 @@ export function resolveSessionOptions(
   return {
     ...common,
     mayFailOver,
+    place: options.place,
     isTraced: options.traceContext === undefined ? usesOpenTelemetry : () => true,
     releaseTimeoutMs: mayWaitForFailover ? failoverReleaseMs : common.closeTimeoutMs,
     forUpdateTimeoutMs: timeLimit(options, "forUpdateTimeoutMs") ?? forUpdateTimeoutMsDefault,

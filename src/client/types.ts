@@ -2,9 +2,14 @@
 import type { CertificateOptions } from "../api/credentials.ts";
 import type { Lockd } from "../api/lockd.ts";
 import type { CommonOptions, ServerOptions } from "../platform/client-ports.ts";
-import type { Call, InNamespace } from "./call-types.ts";
+import type { Call, CallOptions, InNamespace } from "./call-types.ts";
 import type { DatabaseAdapter, ResourceManager, SettleResult } from "./database/ports.ts";
-import type { ClientOf, PostgresDriver, PostgresPool } from "./database/postgres/driver.ts";
+import type {
+  ClientOf,
+  PostgresDriver,
+  PostgresPool,
+  PostgresTransaction,
+} from "./database/postgres/driver.ts";
 import type {
   AcquireRequest,
   AttachmentReader,
@@ -22,7 +27,7 @@ import type {
 } from "./lease-types.ts";
 import type { ObservationMethods } from "./observation/observation-types.ts";
 import type { QueryMethods } from "./query/query-types.ts";
-import type { QueueClient } from "./queue/queue-types.ts";
+import type { EnqueueOptions, Payload, QueueClient } from "./queue/queue-types.ts";
 import type { ScheduleApi } from "./queue/schedule-types.ts";
 import type { TcApi, TransactionCalls, TransactionOptions, TxnApi } from "./txn/txn-types.ts";
 
@@ -124,11 +129,29 @@ export interface TransactionMethods {
 
 /**
  * A database that decides transactions of one client. While it is open, it finishes the
- * transactions that other programs have left waiting for it. It closes with its client.
+ * transactions that other programs have left waiting for it, and forwards the messages in its
+ * outbox. It closes with its client.
  */
 export interface Database<Handle> extends AsyncDisposable {
   /** The name under which stores know the database. */
   readonly decider: string;
+  /**
+   * Adds a message to a transaction of PostgreSQL that your own code has begun. It commits and
+   * rolls back with your rows, also while lockd is down, and is forwarded to its queue after the
+   * commit. Its delay and TTL count from this call. A payload has at most 16 MiB.
+   *
+   * @example await db.transaction(async (t) => {
+   *   await t.insert(users).values(user);
+   *   await shop.enqueue(t, "mails", { to: user.email });
+   * });
+   * @throws as `client.enqueue` for a wrong argument; the driver's error if the statement fails
+   */
+  enqueue(
+    transaction: Handle | PostgresTransaction,
+    queue: string,
+    payload: Payload,
+    o?: Omit<EnqueueOptions, "txnId" | "txnLocal"> & Pick<CallOptions, "correlationId">,
+  ): Promise<void>;
   /**
    * As `client.transaction`, with SQL: rows, keys and messages commit together or not at all.
    * `retries` also covers serialization failures, deadlocks and lost connections.
@@ -152,9 +175,12 @@ export interface Database<Handle> extends AsyncDisposable {
   with<Pool extends PostgresPool>(pool: Pool): Promise<ResourceManager<ClientOf<Pool>>>;
   /** The same for any database that has a resource manager. */
   with<Other>(manager: ResourceManager<Other>): Promise<ResourceManager<Other>>;
-  /** Runs recovery once, now. It also runs by itself, every 5 s. */
+  /** Runs recovery and forwards the outbox once, now. Both also run by themselves. */
   settle(): Promise<SettleResult>;
-  /** Stops recovery, and deletes the outcome rows that are done with. The pool stays open. */
+  /**
+   * Forwards this program's last messages, stops recovery, and deletes the outcome rows that are
+   * done with. The pool stays open.
+   */
   close(): Promise<void>;
 }
 

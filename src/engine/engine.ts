@@ -41,6 +41,7 @@ import { EngineQueries } from "./query/engine-queries.ts";
 import { EngineQueues } from "./queues/engine-queues.ts";
 import { type Discard, GarbageCollector } from "./records/garbage.ts";
 import { StoredRevocations } from "./revocations/revoked-serials.ts";
+import { storeIdOf } from "./store-id.ts";
 import { Orphans } from "./sweep/orphans.ts";
 import { sweepShared } from "./sweep/shared-sweep.ts";
 import { type SweepBudget, Sweeper, type SweepSummary } from "./sweep/sweeper.ts";
@@ -285,6 +286,10 @@ export class Engine implements api.ServedLockd {
 
   status(request: api.KeyAddress): Promise<api.StatusResult> {
     return keyStatus(this.#deps, request);
+  }
+
+  storeId(): Promise<{ readonly storeId: string }> {
+    return storeIdOf(this.#deps.keys.records, this.#options.random);
   }
 
   /** Refuses new leases from now on, with `reason` if given and otherwise `shutdown_draining`. */

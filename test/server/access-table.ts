@@ -87,6 +87,7 @@ export const rules: readonly [route: string, needs: string, asking?: Call & { se
     ...each("POST", operator, "txn/resolve tc/cluster/vote tc/cluster/remove tc/cluster/recover"),
     ...each("POST", operator, "tc/cluster/depart tc/cluster/revoke tc/departure"),
     ["GET /v1/x/islands", "any somewhere"],
+    ["POST /v1/x/store-id", "any somewhere"],
     ["GET /v1/x/txn/list", "read in all"],
     ["GET /v1/x/txn/explain", "read in all"],
     ["GET /v1/x/backup", "read in all"],

@@ -3,7 +3,7 @@
  * are written by hand: the lease is sent in headers, and states are raw bytes.
  */
 
-import type { Permission } from "../access.ts";
+import { anyNamespace, type Permission } from "../access.ts";
 import type * as api from "../keys.ts";
 import type { Lockd } from "../lockd.ts";
 import * as is from "./fields.ts";
@@ -286,6 +286,20 @@ const updateMetadata: PlainOperation<api.UpdateMetadataRequest, api.UpdateMetada
   run: (lockd, request, call) => lockd.updateMetadata(request, call),
 };
 
+const storeId: PlainOperation<object, { readonly storeId: string }> = {
+  name: "x.store-id",
+  verb: "ask for the store's id",
+  path: "/v1/x/store-id",
+  methods: ["POST"],
+  access: () => [{ access: "any", namespace: anyNamespace }],
+  // Nobody can tell whether a call has chosen the id or has found it.
+  changes: false,
+  mayBeEmpty: true,
+  request: {},
+  response: { storeId: is.text },
+  run: (lockd, request, call) => lockd.storeId(request, call),
+};
+
 type NonKeyProperty =
   | "cluster"
   | "islands"
@@ -312,4 +326,5 @@ export const keyCalls = {
   updateMetadata,
   describe,
   status,
+  storeId,
 } satisfies Record<Exclude<keyof Lockd, NonKeyProperty>, AnyOperation>;

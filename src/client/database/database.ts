@@ -9,6 +9,10 @@ import type { RunOptions } from "../txn/running-transaction.ts";
 import type { Database } from "../types.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
 import { MessageTransactions } from "./message-transactions.ts";
+import { Forwarder } from "./outbox/forwarder.ts";
+import { rowOf } from "./outbox/outbox-rows.ts";
+import type { OutboxTable, WithOutbox } from "./outbox/outbox-table.ts";
+import { addressesOf } from "./outbox/store-addresses.ts";
 import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
 import type { PostgresPool } from "./postgres/driver.ts";
 import { Recovery } from "./recovery.ts";
@@ -23,7 +27,7 @@ export async function openDatabase<Handle>(
   }
   if (client.shared.closed !== undefined) throw closedError();
   const database = new ClientDatabase(client, adapter);
-  await database.recovery.start();
+  await Promise.all([database.recovery.start(), database.forwarder?.start()]);
   return database;
 }
 
@@ -31,6 +35,8 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
   readonly decider: string;
   readonly client: QueueCalls;
   readonly recovery: Recovery<Handle>;
+  /** Undefined for an adapter without an outbox. */
+  readonly forwarder: Forwarder | undefined;
   readonly managers = new Set<object>();
   readonly #unregister: () => void;
 
@@ -40,9 +46,20 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
     this.decider = adapter.decider;
     this.client = client;
     this.recovery = new Recovery({ transactions, clock, logger }, adapter);
+    const { outbox }: Partial<WithOutbox> = Object(adapter);
+    this.forwarder = outbox && forwarderOf(client, outbox);
     this.#unregister = client.atClose(() => this.close());
     guard<Database<Handle>>(this, databaseSignatures);
   }
+
+  readonly enqueue: Database<Handle>["enqueue"] = async (db, queue, payload, o) => {
+    const { client, forwarder } = this;
+    if (this.recovery.isClosed) throw invalidOption("this database was closed");
+    if (forwarder === undefined) throw invalidOption("enqueue needs a database of lockd.postgres");
+    const { namespace = client.namespace, correlationId = client.correlationId } = o ?? {};
+    const row = rowOf(queue, payload, { ...o, namespace, correlationId });
+    await forwarder.write(db, row instanceof Promise ? await row : row);
+  };
 
   readonly transaction: Database<Handle>["transaction"] = (work, o) =>
     runTransaction(
@@ -67,18 +84,24 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
     return manager;
   }
 
-  settle(): Promise<SettleResult> {
-    return this.recovery.settle();
+  async settle(): Promise<SettleResult> {
+    return await this.recovery.settle().finally(() => this.forwarder?.forwardAll());
   }
 
   async close(): Promise<void> {
     this.#unregister();
-    await this.recovery.close();
+    await Promise.all([this.recovery.close(), this.forwarder?.close()]);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
+}
+
+function forwarderOf({ lockd, shared, options }: QueueCalls, table: OutboxTable): Forwarder {
+  const { clock, logger, place } = options;
+  const addresses = addressesOf(place);
+  return new Forwarder({ lockd, enqueues: shared.enqueues, addresses, clock, logger }, table);
 }
 
 async function resourceManagerOf(source: object): Promise<ResourceManager<unknown>> {

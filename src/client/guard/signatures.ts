@@ -358,7 +358,12 @@ export const transactionSignatures = {
   dequeueWithState: [queue, ["options?", dequeue]],
 } as const satisfies Signatures<TransactionCalls>;
 
+const { txnId: _txnId, txnLocal: _txnLocal, ...ownEnqueue } = enqueue;
+
+export const outboxEnqueue = { ...ownEnqueue, correlationId: "text" } as const;
+
 export const databaseSignatures = {
+  enqueue: [["transaction", "any"], queue, ["payload", "payload"], ["options?", outboxEnqueue]],
   transaction: clientSignatures.transaction,
   with: [["pool", "any"]],
 } as const;

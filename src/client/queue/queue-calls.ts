@@ -46,7 +46,10 @@ export class QueueCalls extends ClientBase implements QueueClient {
 
   readonly enqueue: QueueClient["enqueue"] = async (queue, payload, o) => {
     const call = this.carrierCall(o);
-    const message = this.#outgoing(queue, payload, callOptions(o), call);
+    const message = outgoingMessage(queue, payload, callOptions(o), {
+      namespace: this.namespace,
+      call,
+    });
     const { enqueues, gatheredEnqueues } = this.shared;
     // A batch can belong to one trace only.
     const isAlone = message.request.txnId !== undefined || this.options.isTraced();
@@ -61,11 +64,12 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const limit = new CallLimit(this.options.clock, call);
     const common = callOptions(o);
     if (common.dedupeKey) throw invalidOption("enqueueMany: give each message its own dedupeKey");
+    const defaults = { namespace: this.namespace, call };
     const all = Array.from(given, (one, at) => {
       const name = `enqueueMany: messages[${at}]`;
       checkMessage(one, name);
       try {
-        return this.#outgoing(queue, one.payload, withDefaults(one, common), call);
+        return outgoingMessage(queue, one.payload, withDefaults(one, common), defaults);
       } catch (cause) {
         if (!(cause instanceof LockdConfigError)) throw cause;
         throw new LockdConfigError(cause.code, `${name}: ${cause.message}`, { cause });
@@ -80,21 +84,6 @@ export class QueueCalls extends ClientBase implements QueueClient {
     }
     return enqueued;
   };
-
-  #outgoing(
-    queue: string,
-    given: Payload,
-    options: EnqueueOptions,
-    call: TransportCall,
-  ): OutgoingMessage {
-    const { namespace = this.namespace, dedupeKey } = options;
-    const isJson = isJsonPayload(given);
-    const contentType = contentTypeOf(isJson, options);
-    const request = enqueueRequest(queue, options, { namespace, contentType });
-    // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
-    const payload = isJson ? jsonBody(given) : streamedBody((given ?? "") as BodyInput);
-    return { request, payload, isKeyed: dedupeKey !== false, call };
-  }
 
   readonly dequeue: QueueClient["dequeue"] = async (queue, o) => {
     const [message = null] = await this.#dequeue(queue, { ...o, pageSize: 1 }, false);
@@ -160,6 +149,22 @@ export class QueueCalls extends ClientBase implements QueueClient {
       throw error;
     }
   }
+}
+
+/** A message as the protocol has it. @throws LockdConfigError */
+export function outgoingMessage(
+  queue: string,
+  given: Payload,
+  options: EnqueueOptions,
+  from: { readonly namespace: string; readonly call: TransportCall },
+): OutgoingMessage {
+  const { namespace = from.namespace, dedupeKey } = options;
+  const isJson = isJsonPayload(given);
+  const contentType = contentTypeOf(isJson, options);
+  const request = enqueueRequest(queue, options, { namespace, contentType });
+  // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
+  const payload = isJson ? jsonBody(given) : streamedBody((given ?? "") as BodyInput);
+  return { request, payload, isKeyed: dedupeKey !== false, call: from.call };
 }
 
 function contentTypeOf(isJson: boolean, { contentType }: EnqueueOptions): string | undefined {

@@ -5,6 +5,10 @@ export function literal(text: string): string {
   return `E'${text.replace(/['\\]/g, "$&$&")}'`;
 }
 
+export function textArray(texts: readonly string[]): string {
+  return `ARRAY[${texts.map(literal).join()}]::text[]`;
+}
+
 /** A column that makes this transaction's commit wait for the disk, and keeps stricter settings. */
 export const synchronous = `CASE current_setting('synchronous_commit')
   WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END AS sync`;

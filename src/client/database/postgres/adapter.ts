@@ -3,7 +3,8 @@ import { randomUUID } from "node:crypto";
 import { failure, LockdConfigError } from "../../../api/errors.ts";
 import type { Outcome } from "../../../api/islands.ts";
 import { databaseFailure } from "../../../platform/postgres/failures.ts";
-import { literal, synchronous } from "../../../platform/postgres/statements.ts";
+import { literal, synchronous, textArray } from "../../../platform/postgres/statements.ts";
+import type { WithOutbox } from "../outbox/outbox-table.ts";
 import type { DatabaseAdapter, DecidingTransaction, OutcomeRow } from "../ports.ts";
 import { answerMsMax, type Connections, connectionsOf, openMark, type Row } from "./connections.ts";
 import {
@@ -13,6 +14,7 @@ import {
   type PostgresPool,
   type PostgresSource,
 } from "./driver.ts";
+import { PostgresOutbox } from "./outbox.ts";
 import {
   checkedColumns,
   constraintsTimeFactor,
@@ -36,32 +38,30 @@ const rowsPerPage = 1000;
 export function postgresAdapter<Pool extends PostgresPool>(
   pool: Pool,
   options?: PostgresOptions,
-): Promise<DatabaseAdapter<ClientOf<Pool>>>;
+): Promise<DatabaseAdapter<ClientOf<Pool>> & WithOutbox>;
 export function postgresAdapter<Handle>(
   driver: PostgresDriver<Handle>,
   options?: PostgresOptions,
-): Promise<DatabaseAdapter<Handle>>;
+): Promise<DatabaseAdapter<Handle> & WithOutbox>;
 export function postgresAdapter(
   source: PostgresSource,
   options?: PostgresOptions,
-): Promise<DatabaseAdapter<unknown>>;
+): Promise<DatabaseAdapter<unknown> & WithOutbox>;
 export async function postgresAdapter(
   source: PostgresSource,
   { timeoutMs = answerMsMax, idleMs = 30_000 }: PostgresOptions = {},
-): Promise<DatabaseAdapter<unknown>> {
+): Promise<DatabaseAdapter<unknown> & WithOutbox> {
   const connections = connectionsOf(source, timeoutMs);
   try {
     const identity = await openSchema(connections);
     const adapter = new PostgresAdapter(connections, identity, { timeoutMs, idleMs });
     if (!isPool(source)) await adapter.probe();
-    return adapter;
+    const outbox = new PostgresOutbox(source, connections, identity);
+    await outbox.open();
+    return Object.assign(adapter, { outbox });
   } catch (error) {
     throw databaseFailure(error);
   }
-}
-
-function textArray(texts: readonly string[]): string {
-  return `ARRAY[${texts.map(literal).join()}]::text[]`;
 }
 
 class PostgresAdapter implements DatabaseAdapter<unknown> {

@@ -12,10 +12,12 @@ export interface PostgresClient {
 /** A `Pool` of the package `pg`. */
 export interface PostgresPool {
   readonly totalCount: number;
+  readonly idleCount?: number;
   readonly waitingCount: number;
   readonly options?: {
     readonly max?: number | undefined;
     readonly connectionTimeoutMillis?: number | undefined;
+    readonly idleTimeoutMillis?: number | null | undefined;
   };
   connect(): Promise<PostgresClient>;
   on(event: "error", listener: (error: Error) => void): unknown;
@@ -46,6 +48,17 @@ export interface PostgresDriver<Handle> {
   query(db: Handle, text: string): PromiseLike<unknown>;
 }
 
+/**
+ * An open transaction that lockd recognises without help: a client of `pg` after `BEGIN`, or the
+ * transaction object of Drizzle, Kysely, postgres.js or Prisma.
+ */
+export type PostgresTransaction =
+  | { readonly escapeLiteral: unknown }
+  | { readonly rollback: unknown; readonly execute: unknown }
+  | { readonly isTransaction: true }
+  | { readonly savepoint: unknown }
+  | { readonly $queryRawUnsafe: unknown };
+
 /** A pool of `pg`, or the two functions of another driver. */
 export type PostgresSource = PostgresPool | PostgresDriver<unknown>;
 
@@ -53,7 +66,7 @@ export function isPool(source: unknown): source is PostgresPool {
   return has(source, "connect") && typeof (source as PostgresPool).totalCount === "number";
 }
 
-function has(source: unknown, ...methods: string[]): boolean {
+export function has(source: unknown, ...methods: string[]): boolean {
   return methods.every((name) => typeof Object(source)[name] === "function");
 }
 

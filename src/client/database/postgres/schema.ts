@@ -1,4 +1,4 @@
-/** lockd's two tables, and the checks that a database is usable and is still the same one. */
+/** lockd's tables, and the checks that a database is usable and is still the same one. */
 import { failure, LockdConfigError, type LockdError } from "../../../api/errors.ts";
 import {
   databaseFailure,
@@ -16,11 +16,18 @@ const createTables = [
   "CREATE TABLE IF NOT EXISTS lockd.outcomes " +
     '(txn_id text COLLATE "C" PRIMARY KEY, state text NOT NULL)',
 ];
+/** A database that 0.3.0 has set up lacks this table, and needs it only for `Database.enqueue`. */
+export const createOutbox =
+  "CREATE TABLE IF NOT EXISTS lockd.outbox (store text, " +
+  "position bigint GENERATED ALWAYS AS IDENTITY, id text NOT NULL, fingerprint text NOT NULL, " +
+  "namespace text NOT NULL, queue text NOT NULL, options text NOT NULL, payload bytea NOT NULL, " +
+  "written timestamptz NOT NULL DEFAULT clock_timestamp(), claimed_by text, " +
+  "claimed timestamptz, error text, PRIMARY KEY (store, position))";
 const insertIdentity =
   "INSERT INTO lockd.identity SELECT gen_random_uuid() WHERE NOT EXISTS (TABLE lockd.identity)";
 
 /** Lets one program at a time create the schema. The number is "lockd" in ASCII. */
-const creationLock = "SELECT pg_advisory_xact_lock(x'6c6f636b64'::bigint)::text AS locked";
+export const creationLock = "SELECT pg_advisory_xact_lock(x'6c6f636b64'::bigint)::text AS locked";
 
 const creationsMax = 3;
 
@@ -65,9 +72,9 @@ export function setupSql({ role }: Row): string {
   const grants = [
     "USAGE ON SCHEMA lockd",
     "SELECT ON lockd.identity",
-    "SELECT, INSERT, UPDATE, DELETE ON lockd.outcomes",
+    "SELECT, INSERT, UPDATE, DELETE ON lockd.outcomes, lockd.outbox",
   ].map((right) => `GRANT ${right} TO ${role}`);
-  return `${[createSchema, ...createTables, insertIdentity, ...grants].join("; ")};`;
+  return `${[createSchema, ...createTables, createOutbox, insertIdentity, ...grants].join("; ")};`;
 }
 
 /** Creates what is missing, and returns the database's identity. */

@@ -184,6 +184,9 @@ export class HttpLockd implements Lockd {
   readonly describe: Lockd["describe"] = (request, call) =>
     this.#caller.call(keyCalls.describe, request, call);
 
+  readonly storeId: Lockd["storeId"] = (request, call) =>
+    this.#caller.call(keyCalls.storeId, request, call);
+
   /** Falls back to describe if the server has no status endpoint. */
   readonly status: Lockd["status"] = async (request, call) => {
     const scope = this.#caller.begin(call);

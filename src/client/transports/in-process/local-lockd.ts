@@ -63,6 +63,7 @@ export class LocalLockd implements Lockd {
   declare readonly updateMetadata: Lockd["updateMetadata"];
   declare readonly describe: Lockd["describe"];
   declare readonly status: Lockd["status"];
+  declare readonly storeId: Lockd["storeId"];
   readonly #caller: StoreCaller;
 
   /** Opens nothing yet; the first call reports a wrong URL. */

@@ -1,0 +1,83 @@
+/** Runs a statement in a transaction that the application has begun with its own driver. */
+import { invalidOption } from "../../guard/argument-checks.ts";
+import type { Row } from "./connections.ts";
+import { has, isPool, type PostgresSource } from "./driver.ts";
+
+// biome-ignore lint/suspicious/noExplicitAny: the library imports no driver, and none of its types
+type Handle = any;
+
+interface Driver {
+  /** The methods by which its objects are known. */
+  readonly methods: readonly string[];
+  /** False for the object that stands for the whole pool, on which a statement commits alone. */
+  readonly isTransaction: (t: Handle) => boolean;
+  /** Resolves to the rows, or to a result that has them. */
+  readonly query: (t: Handle, text: string) => PromiseLike<unknown>;
+}
+
+const pgClient: Driver = {
+  methods: ["query", "escapeLiteral"],
+  isTransaction: () => true,
+  query: (t, text) => t.query(text),
+};
+
+const drivers: Readonly<Record<string, Driver>> = {
+  pg: pgClient,
+  Drizzle: {
+    methods: ["execute", "select", "transaction"],
+    isTransaction: (t) => has(t, "rollback"),
+    query: (t, text) => t.execute(text),
+  },
+  Kysely: {
+    methods: ["executeQuery", "selectFrom"],
+    isTransaction: (t) => t.isTransaction === true,
+    query: (t, sql) => {
+      const query = { kind: "RawNode", sqlFragments: [sql], parameters: [] };
+      return t.executeQuery({ sql, query, parameters: [], queryId: { queryId: "lockd" } });
+    },
+  },
+  "postgres.js": {
+    methods: ["unsafe", "file"],
+    isTransaction: (t) => !has(t, "begin"),
+    query: (t, text) => t.unsafe(text),
+  },
+  Prisma: {
+    methods: ["$queryRawUnsafe"],
+    isTransaction: (t) => !has(t, "$connect"),
+    query: (t, text) => t.$queryRawUnsafe(text),
+  },
+};
+
+export interface OpenTransaction {
+  query(text: string): Promise<Row[]>;
+  /** A condition in SQL that is false if the program has not sent `BEGIN`. */
+  readonly isBegun: string;
+}
+
+export function notInTransaction(): Error {
+  return invalidOption(
+    "enqueue takes an open transaction of the database: the t of db.transaction(async (t) => …), " +
+      "or a client of pg after BEGIN; lockd.enqueue sends a message without one",
+  );
+}
+
+/** `source` serves for a driver that lockd does not know. @throws LockdConfigError */
+export function transactionOf(t: unknown, source: PostgresSource): OpenTransaction {
+  const known = Object.values(drivers).find(({ methods }) => has(t, ...methods));
+  if (known?.isTransaction(t) === false || isPool(t) || Object(t) !== t) throw notInTransaction();
+  const driver = known ?? source;
+  if (isPool(driver)) {
+    throw invalidOption(
+      `enqueue takes a transaction of ${Object.keys(drivers).join(", ")}; for another driver, ` +
+        "open the database by lockd.postgres({ transaction, query })",
+    );
+  }
+  return {
+    // Outside a transaction, a statement without parameters begins one of its own at the same time.
+    isBegun: known === pgClient ? "statement_timestamp() <> transaction_timestamp()" : "true",
+    async query(text) {
+      const result = await driver.query(t, text);
+      return Array.isArray(result) ? result : Object(result).rows;
+    },
+  };
+}
