@@ -1,4 +1,4 @@
-/** The recipes of docs/guides/postgresql.md run as printed, on a PostgreSQL as it is installed. */
+/** The recipes for PostgreSQL without an ORM run as printed, on a server as it is installed. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
@@ -12,14 +12,16 @@ import { until } from "../support/until.ts";
 import { pages } from "./pages.ts";
 
 const root = path.join(import.meta.dirname, "../..");
-const page = pages().get("docs/guides/postgresql.md") ?? "";
+const page = ["docs/guides/postgresql.md", "docs/operations/databases.md"]
+  .map((name) => `\n${pages().get(name)}`)
+  .join("");
 
 let server: PostgresServer | undefined;
 afterAll(() => server?.stop());
 
 /** The first block of code below the heading. */
 function block(heading: string): string {
-  const section = page.slice(page.indexOf(`\n## ${heading}\n`));
+  const section = page.slice(page.indexOf(`# ${heading}\n`));
   return /```\w+\n([\s\S]*?)```/.exec(section)?.[1] ?? "";
 }
 
@@ -44,14 +46,14 @@ async function newUser(context: TestContext) {
 test("from a program: the row and the mail commit together, or neither does", async (context) => {
   const { database, sandbox, recipe } = await newUser(context);
   const run = (program: string) => {
-    writeFileSync(path.join(sandbox.directory, "signup.mjs"), program);
-    return sandbox.runProgram([process.execPath, "signup.mjs"]);
+    writeFileSync(path.join(sandbox.directory, "order.mjs"), program);
+    return sandbox.runProgram([process.execPath, "order.mjs"]);
   };
-  const program = recipe("From a program");
+  const program = recipe("Rows, keys and messages together");
   expect(await run(program)).toMatchObject({ code: 0, stderr: "" });
   const thrown = await run(program.replace("\n});", '\nthrow new Error("oops");\n});'));
   expect([thrown.code, thrown.stderr]).toEqual([1, expect.stringContaining("Error: oops")]);
-  expect(await database.query("TABLE users")).toEqual([{ name: "ada" }]);
+  expect(await database.query("TABLE orders")).toEqual([{ item: "tea" }]);
   const { stdout } = await sandbox.run(["queue", "ls", "--store", sandbox.storeUrl]);
   expect(stdout).toMatch(/default +mails +1 /);
 });
@@ -61,7 +63,7 @@ test("from a shell: the order becomes a row and a mail, and nothing waits", asyn
   const first = await sandbox.runScript(recipe("From a shell"));
   expect(first.code, first.stderr).toBe(0);
   expect(first.stdout).toMatch(/\{"item":"tea"\}\nthank you for buying tea$/);
-  const second = await sandbox.runScript(recipe("After a crash"));
+  const second = await sandbox.runScript(recipe("The database beside lockd"));
   expect(second.code, second.stderr).toBe(0);
   expect(second.stdout).toContain("no old outcome rows");
 });

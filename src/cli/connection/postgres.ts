@@ -3,10 +3,11 @@ import type { Pool, PoolClient } from "pg";
 import type { Lockd } from "../../api/lockd.ts";
 import type { TxnResult } from "../../api/transactions.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import type { Forwarder } from "../../client/database/outbox/forwarder.ts";
 import type { Recovery } from "../../client/database/recovery.ts";
 import { postgresVariable } from "../flags.ts";
 import { clientValue } from "./config-file.ts";
-import { type ConnectInput, clientConfig } from "./mode.ts";
+import { type ConnectInput, clientConfig, type Mode } from "./mode.ts";
 
 /** Turns off the database of the variable or the config file. */
 export const noDatabase = "none";
@@ -48,11 +49,14 @@ const recoveryConnections = 3;
 const warnings: Readonly<Record<string, string>> = {
   "client.database.recovery_failed": "what waits for the database cannot be settled now",
   "client.database.report_failed": "recovery will finish the transaction",
+  "client.outbox.forwarding_failed": "the messages in lockd.outbox cannot be forwarded now",
   "client.database.outcomes_differ": "the database has committed, but the store has rolled back",
 };
 
 export interface RecoveryUse {
-  readonly lockd: Pick<Lockd, "transactions">;
+  readonly lockd: Pick<Lockd, "transactions" | "queues" | "storeId">;
+  /** Where `lockd` sends its calls. */
+  readonly mode: Mode;
   /** The transactions that may run at once. */
   readonly transactions?: number;
   readonly say: (text: string) => void;
@@ -60,23 +64,29 @@ export interface RecoveryUse {
 }
 
 /**
- * Opens the database, and calls `use` with its recovery, which is not started yet.
+ * Opens the database, and calls `use` with its recovery and forwarder, which are not started yet.
  * @throws UsageError, database_unavailable, database_unusable
  */
 export async function withRecovery<T>(
   database: NamedDatabase,
-  { lockd, transactions, say, onSettled }: RecoveryUse,
-  use: (recovery: Recovery<PoolClient>) => Promise<T>,
+  { lockd, mode, transactions, say, onSettled }: RecoveryUse,
+  use: (recovery: Recovery<PoolClient>, forwarder: Forwarder) => Promise<T>,
 ): Promise<T> {
   const { postgresAdapter } = await import("../../client/database/postgres/adapter.ts");
   const { Recovery } = await import("../../client/database/recovery.ts");
   const { SystemClock } = await import("../../platform/clock.ts");
+  const { outboxWarnings } = await import("../../client/database/outbox/outbox-advice.ts");
   const warn = (event: string, { txn_id, error = "" }: Readonly<Record<string, unknown>> = {}) => {
-    const parts = [txn_id, warnings[event] ?? event, String(error).replace(/^\w*Error: /, "")];
+    const text = warnings[event] ?? outboxWarnings[event] ?? event;
+    const parts = [txn_id, text, String(error).replace(/^\w*Error: /, "")];
     say(parts.filter(Boolean).join(": "));
   };
   const deps = { clock: new SystemClock(), logger: { warn }, onSettled };
   const adapter = await postgresAdapter(await poolOf(database, transactions));
   const recovery = new Recovery({ ...deps, transactions: lockd.transactions }, adapter);
-  return await use(recovery).finally(() => recovery.close());
+  const { Forwarder } = await import("../../client/database/outbox/forwarder.ts");
+  const place = mode.kind === "inline" ? { store: mode.storeUrl } : { endpoints: mode.endpoints };
+  const forwarder = new Forwarder({ ...deps, lockd, place }, adapter.outbox);
+  const close = () => Promise.all([recovery.close(), forwarder.close()]);
+  return await use(recovery, forwarder).finally(close);
 }

@@ -58,9 +58,9 @@ export async function withConnections<T>(run: RunnerInput, commands: number, use
   const { CommandDatabase } = await import("../../runner/sql/command-database.ts");
   const onSettled = ({ txnId, state }: TxnResult) =>
     say(`settled transaction ${txnId}, which waited for the database: ${state}`);
-  const options = { lockd, transactions: commands, say, onSettled };
-  return await withRecovery(database, options, async (recovery) => {
-    await recovery.start();
+  const options = { lockd, mode, transactions: commands, say, onSettled };
+  return await withRecovery(database, options, async (recovery, forwarder) => {
+    await Promise.all([recovery.start(), forwarder.start()]);
     const opened = new CommandDatabase(recovery);
     return await use({ modes: new Map(), env, database: opened }).finally(() => opened.close());
   });

@@ -6,13 +6,13 @@ import { databaseSignatures } from "../guard/signatures.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { runTransaction } from "../txn/run-transaction.ts";
 import type { RunOptions } from "../txn/running-transaction.ts";
-import type { Database } from "../types.ts";
+import type { ClientLogger, Database } from "../types.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
 import { MessageTransactions } from "./message-transactions.ts";
 import { Forwarder } from "./outbox/forwarder.ts";
+import { outboxWarnings } from "./outbox/outbox-advice.ts";
 import { rowOf } from "./outbox/outbox-rows.ts";
 import type { OutboxTable, WithOutbox } from "./outbox/outbox-table.ts";
-import { addressesOf } from "./outbox/store-addresses.ts";
 import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
 import type { PostgresPool } from "./postgres/driver.ts";
 import { Recovery } from "./recovery.ts";
@@ -85,7 +85,12 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
   }
 
   async settle(): Promise<SettleResult> {
-    return await this.recovery.settle().finally(() => this.forwarder?.forwardAll());
+    const [result, outbox] = await Promise.all([
+      this.recovery.settle(),
+      this.forwarder?.forwardAll(),
+    ]);
+    for (const error of outbox?.failures ?? []) throw error;
+    return result;
   }
 
   async close(): Promise<void> {
@@ -98,10 +103,18 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
   }
 }
 
-function forwarderOf({ lockd, shared, options }: QueueCalls, table: OutboxTable): Forwarder {
-  const { clock, logger, place } = options;
-  const addresses = addressesOf(place);
-  return new Forwarder({ lockd, enqueues: shared.enqueues, addresses, clock, logger }, table);
+function forwarderOf({ lockd, options }: QueueCalls, table: OutboxTable): Forwarder {
+  const { clock, place } = options;
+  const announced = new Set<string>();
+  // The default logger prints nothing, and these messages would otherwise wait unnoticed.
+  const warn: ClientLogger["warn"] = (event, fields) => {
+    options.logger.warn(event, fields);
+    const text = announced.has(event) ? undefined : outboxWarnings[event];
+    announced.add(event);
+    if (text !== undefined)
+      process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_OUTBOX" });
+  };
+  return new Forwarder({ lockd, place, clock, logger: { warn } }, table);
 }
 
 async function resourceManagerOf(source: object): Promise<ResourceManager<unknown>> {

@@ -85,7 +85,8 @@ export class EnqueueBatches {
     const { request, payload, isKeyed } = message;
     const needsKey = isKeyed === true && request.dedupeKey === undefined && isReplayable(payload);
     const repeatKey = needsKey ? mintRepeatKey() : undefined;
-    const own: TransportCall = { ...call, repeatKey };
+    const correlationId = message.call.correlationId ?? call.correlationId;
+    const own: TransportCall = { ...call, correlationId, repeatKey };
     return await this.#lockd.queues.enqueue(request, payload, own);
   }
 

@@ -13,12 +13,14 @@ import { pause } from "../../../engine/ports/clock.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { keepAwake, withinGrace } from "../../../platform/pause.ts";
 import { describeFailure } from "../../../platform/text.ts";
-import type { EnqueueBatches } from "../../queue/enqueue-batches.ts";
+import type { StorePlace } from "../../client-options.ts";
+import { EnqueueBatches, type Producer } from "../../queue/enqueue-batches.ts";
 import { CallLimit } from "../../retry/call-limit.ts";
 import { mintTxnId } from "../../txn/own-txn.ts";
 import type { ClientLogger } from "../../types.ts";
 import { messageOf, type NewRow } from "./outbox-rows.ts";
 import type { ClaimedRow, ClaimOutcome, OutboxTable } from "./outbox-table.ts";
+import { addressesOf } from "./store-addresses.ts";
 
 /** Milliseconds between searches for rows that other programs have left, or that have failed. */
 const searchIntervalMs = 5_000;
@@ -47,10 +49,8 @@ const retryMs = 1_000;
 const waitMsMax = 5_000;
 
 export interface ForwarderDependencies {
-  readonly lockd: Pick<Lockd, "storeId">;
-  readonly enqueues: EnqueueBatches;
-  /** From `addressesOf`. */
-  readonly addresses: readonly string[];
+  readonly lockd: Pick<Lockd, "storeId"> & Producer;
+  readonly place: StorePlace | undefined;
   readonly clock: ClientClock;
   readonly logger: Pick<ClientLogger, "warn">;
 }
@@ -72,6 +72,8 @@ interface RoundOptions {
 export class Forwarder {
   readonly table: OutboxTable;
   readonly #deps: ForwarderDependencies;
+  readonly #enqueues: EnqueueBatches;
+  readonly #addresses: readonly string[];
   readonly #name: string;
   #written = 0;
   #storeId: string | undefined;
@@ -95,13 +97,14 @@ export class Forwarder {
   constructor(deps: ForwarderDependencies, table: OutboxTable) {
     this.table = table;
     this.#deps = deps;
+    this.#enqueues = new EnqueueBatches(deps.lockd, deps.clock);
+    this.#addresses = addressesOf(deps.place);
     this.#name = mintTxnId(deps.clock.wallMs());
   }
 
   /** The names under which rows wait for this program's store; the best one is first. */
   get stores(): readonly string[] {
-    const { addresses } = this.#deps;
-    return this.#storeId === undefined ? addresses : [this.#storeId, ...addresses];
+    return this.#storeId === undefined ? this.#addresses : [this.#storeId, ...this.#addresses];
   }
 
   /** Learns the store's id if it can, and goes on in the background. Never rejects. */
@@ -124,19 +127,21 @@ export class Forwarder {
     if (!this.#wake.signal.aborted) this.#wake.abort();
   }
 
-  /** Forwards all that it can, now. @returns their number @throws the first failure */
-  async forwardAll(): Promise<number> {
+  /**
+   * Forwards all that it can, now, without waiting for the claims of others to end.
+   * @throws if the store or the database cannot be used
+   */
+  async forwardAll(): Promise<{ readonly forwarded: number } & Pick<Round, "failures">> {
     await this.#beginSearch();
     const failures: unknown[] = [];
-    let count = 0;
+    let forwarded = 0;
     for (let canGoOn = true; canGoOn && !this.#closed.signal.aborted; ) {
       const round = await this.#round({ isSearch: false, ignoresClaims: true });
-      count += round.forwarded.length;
+      forwarded += round.forwarded.length;
       failures.push(...round.failures);
       ({ canGoOn } = round);
     }
-    if (failures.length > 0) throw failures[0];
-    return count;
+    return { forwarded, failures };
   }
 
   /** Stops, after a short attempt to forward what this program has written. Never rejects. */
@@ -146,7 +151,7 @@ export class Forwarder {
     const last = async (): Promise<void> => {
       await this.#loop;
       const hasOwnRows = this.#watched.size > 0 || (this.#written > 0 && this.#skipped.size > 0);
-      if (hasOwnRows) await this.forwardAll();
+      if (hasOwnRows) for (const error of (await this.forwardAll()).failures) throw error;
     };
     await this.#briefly(last().catch((error: unknown) => this.#warn(error)));
     this.#closed.abort();
@@ -252,7 +257,8 @@ export class Forwarder {
 
   /** Sends the rows of one queue in their order, up to the first failure that may pass. */
   async #send(queue: string, rows: readonly ClaimedRow[], round: Round): Promise<void> {
-    const { enqueues, clock } = this.#deps;
+    const { clock } = this.#deps;
+    const enqueues = this.#enqueues;
     const left = new Set(rows);
     const done = (row: ClaimedRow, refusal?: unknown): void => {
       left.delete(row);

@@ -67,6 +67,8 @@ export interface OutboxGroup {
   readonly store: string;
   /** `copied` rows were written in another database, of which this one has restored a dump. */
   readonly state: "waiting" | "refused" | "copied";
+  /** Of the database in which they were written. */
+  readonly fingerprint: string;
   readonly count: number;
   /** `queue` is `namespace/queue`. */
   readonly oldest: { readonly queue: string; readonly ageMs: number; readonly error: string };

@@ -38,7 +38,7 @@ const drivers: Readonly<Record<string, Driver>> = {
   },
   "postgres.js": {
     methods: ["unsafe", "file"],
-    isTransaction: (t) => !has(t, "begin"),
+    isTransaction: (t) => has(t, "savepoint"),
     query: (t, text) => t.unsafe(text),
   },
   Prisma: {

@@ -4,6 +4,7 @@ import { describeFailure, plural } from "../../../platform/text.ts";
 import { randomXid } from "../../../platform/xid.ts";
 import { answerMsMax, type Connections, connectionsOf, type Row } from "./connections.ts";
 import type { PostgresSource } from "./driver.ts";
+import { outboxFindings } from "./inspect-outbox.ts";
 import { Identity, idOf, refusalOf, setupSql, surveyOf } from "./schema.ts";
 
 export interface PostgresFinding {
@@ -30,6 +31,9 @@ export async function inspectPostgres(source: PostgresSource): Promise<PostgresF
     findings.push({ check: "postgres", level: "ok", text }, fsyncFinding(found));
     findings.push(await schemaFinding(connections, found));
     if (found.tables === "2" && found.rights === "true") findings.push(await oldRows(connections));
+    if (found.tables === "2" && found.rights === "true") {
+      findings.push(...(await outboxFindings(source, connections, found)));
+    }
     findings.push(await oldPrepared(connections, found));
   } catch (error) {
     const { detail } = describeFailure(databaseFailure(error));

@@ -35,7 +35,7 @@ const limits = `set_config('lock_timeout', '5s', true) AS wait,
 const claimLock = 0x6f757462;
 
 /** Needs no right on the table, and works without it. */
-export const outboxSurvey = `quote_ident(current_user) AS role, coalesce(
+const outboxSurvey = `quote_ident(current_user) AS role, coalesce(
   (SELECT CASE WHEN bool_and(has_table_privilege(oid, one)) THEN 'usable' ELSE 'forbidden' END
     FROM pg_class, unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) AS one
     WHERE relnamespace = to_regnamespace('lockd') AND relname = 'outbox' GROUP BY oid),
@@ -58,11 +58,11 @@ export class PostgresOutbox implements OutboxTable {
 
   /** Creates the table if it is missing and the role may do that. */
   async open(): Promise<void> {
-    if ((await this.#survey()) !== "creatable") return;
+    if ((await this.survey()) !== "creatable") return;
     await this.#connections.alone([creationLock, createOutbox]).catch((error: unknown) => {
       if (![...duplicateStates, "42501"].includes(sqlState(error) ?? "")) throw error;
     });
-    await this.#survey();
+    await this.survey();
   }
 
   /** An error of the statement stays the driver's own, which the application knows how to retry. */
@@ -123,21 +123,18 @@ export class PostgresOutbox implements OutboxTable {
 
   async groups(): Promise<readonly OutboxGroup[]> {
     if (!(await this.#exists())) return [];
-    const [, rows = []] = await this.#run(
-      [],
-      [
-        `SELECT store, state, count::text, namespace || '/' || queue AS queue, error,
-          ${ageMs} AS age
-        FROM (SELECT store, count(*), min(position) AS position, CASE
-            WHEN fingerprint <> ${this.#identity.fingerprint} THEN 'copied'
-            WHEN error IS NOT NULL THEN 'refused' ELSE 'waiting' END AS state
-          FROM lockd.outbox GROUP BY store, state) AS groups
-        JOIN lockd.outbox USING (store, position) ORDER BY written`,
-      ],
-    );
-    return rows.map(({ store, state, count, queue, error, age }) => ({
+    const select = `SELECT store, state, fingerprint, count::text, error, ${ageMs} AS age,
+        namespace || '/' || queue AS queue
+      FROM (SELECT store, count(*), min(position) AS position, CASE
+          WHEN fingerprint <> ${this.#identity.fingerprint} THEN 'copied'
+          WHEN error IS NOT NULL THEN 'refused' ELSE 'waiting' END AS state
+        FROM lockd.outbox GROUP BY store, fingerprint, state) AS groups
+      JOIN lockd.outbox USING (store, position) ORDER BY written`;
+    const [, rows = []] = await this.#run([], [select]);
+    return rows.map(({ store, state, fingerprint, count, queue, error, age }) => ({
       store: store ?? "",
       state: state as OutboxGroup["state"],
+      fingerprint: fingerprint ?? "",
       count: Number(count),
       oldest: { queue: queue ?? "", ageMs: Number(age), error: error ?? "" },
     }));
@@ -152,11 +149,12 @@ export class PostgresOutbox implements OutboxTable {
 
   /** An administrator may create the table while the program runs. */
   async #exists(): Promise<boolean> {
-    if (!this.#isUsable && (await this.#survey()) !== "usable") await this.#noteUse(false);
+    if (!this.#isUsable && (await this.survey()) !== "usable") await this.#noteUse(false);
     return this.#isUsable;
   }
 
-  async #survey(): Promise<Row[string]> {
+  /** `usable`, `forbidden` or `creatable`; nothing if the role cannot create the table. */
+  async survey(): Promise<Row[string]> {
     const [[found]] = await this.#run([outboxSurvey], []);
     this.#isUsable = found?.outbox === "usable";
     return found?.outbox;
