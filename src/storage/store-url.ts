@@ -1,6 +1,8 @@
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import { isPostgresUrl, parsePostgresUrl, wrongOption } from "../platform/postgres/url.ts";
+import { reasonOf } from "../api/usage-error.ts";
+import { wrongOption } from "../platform/postgres/options.ts";
+import { type Host, hostsOf, isPostgresUrl, parsePostgresUrl } from "../platform/postgres/url.ts";
 import { shellWord, withoutSecrets } from "../platform/text.ts";
 
 export interface DiskUrl {
@@ -35,9 +37,10 @@ export interface AzureUrl {
 
 export interface PostgresUrl {
   readonly kind: "postgres";
-  /** A host name, an address, or the directory of a socket. */
+  /** A host name, an address, or the directory of a socket; or several, sorted, with commas. */
   readonly host: string;
-  readonly port: number;
+  /** For several hosts, their ports with commas. */
+  readonly port: number | string;
   readonly database: string;
   readonly schema: string;
   readonly prefix: string;
@@ -112,7 +115,8 @@ export function identityOf(url: LogUrl): string {
 export function storeLabel(text: string): string {
   if (isPostgresUrl(text)) {
     const url = orUndefined(() => postgresUrl(text, Error));
-    return url === undefined ? "postgres://…" : `postgres://${placeOf(url, [])}`;
+    if (url === undefined) return "postgres://…";
+    return `postgres://${placeOf(hostsOf(url.host, `${url.port}`), url, [])}`;
   }
   const bare = text.trim().replace(/[?#].*$/s, "");
   return /^disk:/i.test(bare) ? bare : bare.replace(/:\/\/.*@/s, "://");
@@ -249,42 +253,59 @@ function postgresUrl(text: string, refuse: Refuse): PostgresUrl {
     throw refuse(`write ${form}, and in a password @ / ? # % as %40 %2F %3F %23 %25`);
   }
   const options = url.searchParams;
-  const wrong = wrongOption(url, ["schema", "prefix"]);
+  const wrong = wrongOption(url, ["dbname", "schema", "prefix"]);
   if (wrong !== undefined) throw refuse(wrong);
-  const host = options.get("host") || decodeURIComponent(url.hostname).replace(/^\[|\]$/g, "");
+  const host = options.get("host") || decodeURIComponent(url.hostname);
+  const database = options.get("dbname") || decodeURIComponent(url.pathname.slice(1));
+  if (host === "" || database === "") throw refuse(`name a host and a database: ${form}`);
+  const hosts = storeHosts(host, options.get("port") || url.port, refuse);
+  // The hosts are tried in the order given, but that order is no part of the store's name.
+  const byAddress = new Map(hosts.map((one) => [addressOf(one), one]));
+  const sorted = [...byAddress].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, one]) => one);
+  const ports = sorted.map(({ port }) => port).join();
   const place = {
-    host: host.startsWith("/") ? host : host.toLowerCase(),
-    port: Number(options.get("port") || url.port || 5432),
-    database: decodeURIComponent(url.pathname.slice(1)),
+    host: sorted.map((one) => one.host).join(),
+    port: sorted.length === 1 ? Number(ports) : ports,
+    database,
     schema: options.get("schema") ?? "lockd",
     prefix: (options.get("prefix")?.match(/[^/]+/g) ?? []).map((part) => `${part}/`).join(""),
   };
-  if (host === "" || place.database === "") throw refuse(`name a host and a database: ${form}`);
-  if (/^[^/]*,/.test(host)) throw refuse("name one host, which always leads to the primary");
-  if (!Number.isInteger(place.port) || place.port < 1 || place.port > 65_535) {
-    throw refuse("the port must be a number from 1 to 65535");
-  }
   // PostgreSQL would cut a longer name short.
   if (place.schema === "" || Buffer.byteLength(place.schema) > 63) {
     throw refuse("the name of the schema must have 1 to 63 bytes");
   }
   if (/\p{Cc}/u.test(Object.values(place).join())) throw refuse("it holds a control character");
   const login = url.username + (url.password && `:${url.password}`);
-  const more = [...options].filter(([name]) => !(name in place)).sort();
-  const connection = `postgres://${login && `${login}@`}${placeOf(place, more)}`;
+  const more = [...options].filter(([name]) => !(name in place) && name !== "dbname").sort();
+  const connection = `postgres://${login && `${login}@`}${placeOf(hosts, place, more)}`;
   return { kind: "postgres", ...place, connection };
+}
+
+function storeHosts(hostList: string, portList: string, refuse: Refuse): Host[] {
+  try {
+    return hostsOf(hostList, portList).map(({ host, port }) => ({
+      host: host.startsWith("/") ? host : host.toLowerCase(),
+      port,
+    }));
+  } catch (error) {
+    throw refuse(reasonOf(error));
+  }
+}
+
+function addressOf({ host, port }: Host): string {
+  return `${/^[^/]*:/.test(host) ? `[${host}]` : encodeURIComponent(host)}:${port}`;
 }
 
 /** What follows the user in a URL of PostgreSQL. */
 function placeOf(
-  { host, port, database, schema, prefix }: Omit<PostgresUrl, "kind" | "connection">,
+  hosts: readonly Host[],
+  { database, schema, prefix }: Pick<PostgresUrl, "database" | "schema" | "prefix">,
   more: readonly [string, string][],
 ): string {
   const options = [...Object.entries({ schema, prefix: prefix.slice(0, -1) }), ...more]
     .filter(([, value]) => value !== "")
     .map(([name, value]) => `${name}=${encodeURIComponent(value).replaceAll("%2F", "/")}`);
-  const server = /^[^/]*:/.test(host) ? `[${host}]` : encodeURIComponent(host);
-  return `${server}:${port}/${encodeURIComponent(database)}?${options.join("&")}`;
+  return `${hosts.map(addressOf).join()}/${encodeURIComponent(database)}?${options.join("&")}`;
 }
 
 /** The first part may be empty; empty ones after it are dropped. */

@@ -28,11 +28,15 @@ export async function namedDatabase(input: ConnectInput): Promise<NamedDatabase 
 
 /** A pool for this many transactions at once. It keeps no idle connection. @throws UsageError */
 export async function poolOf({ url, source }: NamedDatabase, transactions = 0): Promise<Pool> {
-  const { parsePostgresUrl, wrongOption } = await import("../../platform/postgres/url.ts");
+  const { parsePostgresUrl } = await import("../../platform/postgres/url.ts");
+  const { wrongOption } = await import("../../platform/postgres/options.ts");
   const { openPool } = await import("../../platform/postgres/pool.ts");
-  const wrong = wrongOption(parsePostgresUrl(url, source), ["dbname"]);
+  const parsed = parsePostgresUrl(url, source);
+  const wrong = wrongOption(parsed, ["dbname", "schema"]);
   if (wrong !== undefined) throw new UsageError(`the URL of ${source} is wrong: ${wrong}`);
   return await openPool(url, {
+    // As for Prisma, this is where the application's tables are.
+    schema: parsed.searchParams.get("schema") || undefined,
     max: transactions + recoveryConnections,
     // What one command sets in its session must not reach the next command, or recovery.
     maxUses: 1,

@@ -60,6 +60,21 @@ export interface Diagnosis {
   readonly text: string;
 }
 
+/** The server does not meet what the connection's options demand of a login. */
+export function refusedLogin(message: string): Error {
+  return Object.assign(new Error(message), { code: "LOGIN_REFUSED" });
+}
+
+/** A certificate that is not trusted, or a handshake in which the two sides did not agree. */
+const failedHandshake = new RegExp(
+  "^\\w*(CERT|SIGNATURE|CRL|INVALID_CA|INVALID_PURPOSE)|" +
+    "^(EPROTO|ERR_SSL\\w*) .*(protocol|unknown ca|certificate|handshake)",
+);
+
+export function isFailedHandshake(error: unknown): boolean {
+  return failedHandshake.test(signatureOf(error));
+}
+
 const fixes: readonly (readonly [RegExp, string])[] = [
   [
     /^28P01|^(08P01|NO_CODE) .*(authentication failed|password)/,
@@ -69,9 +84,15 @@ const fixes: readonly (readonly [RegExp, string])[] = [
   [/^3D000|^08P01 no such database/, "create the database, or correct its name"],
   [/^42501/, "grant that right, or connect as a role that has it"],
   [/^25006/, "connect to the primary, not to a standby or a read-only database"],
+  [/^LOGIN_REFUSED/, "check the address, and the server's ssl and pg_hba.conf"],
+  [/^NO_CODE .*support SSL/, "turn ssl on there, or check sslmode, sslrootcert and PGREQUIRESSL"],
   [
-    /^\w*(CERT|SIGNATURE)|^NO_CODE .*support SSL/,
-    "check sslmode, and name the server's CA with sslrootcert",
+    /^(EPROTO|ERR_SSL\w*) .*protocol/,
+    "check ssl_min_protocol_version and ssl_max_protocol_version, here and on the server",
+  ],
+  [
+    failedHandshake,
+    "check sslmode, the server's CA in sslrootcert, sslcrl, sslcert, and ~/.postgresql",
   ],
 ];
 

@@ -120,7 +120,8 @@ const parsers: Readonly<Record<string, Parser>> = {
         ["", "&endpoint=http://azurite"],
       ],
       [
-        ...[["postgres", "postgresql"], "://", logins, ["db", "[::1]", "%2Ftmp"], ":5432", "/shop"],
+        ...[["postgres", "postgresql"], "://", logins, ["", "one:1,", "[::2],two,"]],
+        ...[["db", "[::1]", "%2Ftmp"], ":5432", "/shop"],
         ["", "?schema=locks&prefix=a/b", ...secrets.map((one) => `?password=${one}`)],
       ],
     ],
