@@ -1,4 +1,6 @@
-import type { LogUrl } from "../store-url.ts";
+import { failure } from "../../api/errors.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { type LogUrl, type PostgresUrl, storeLabel } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import type { Blobs } from "./blobs.ts";
 
@@ -16,9 +18,20 @@ export async function openBlobs(url: LogUrl, settings: BlobSettings): Promise<Bl
       return (await import("./azure-blobs.ts")).openAzureBlobs(url, settings);
 
     case "postgres":
+      await checkConnection(url, settings);
       return new (await import("./postgres-blobs.ts")).PostgresBlobs(url, settings);
 
     case "disk":
       return (await import("../disk/log-directory.ts")).directoryBlobs(url.directory);
+  }
+}
+
+/** A wrong variable or file of the connection is the user's mistake, and no outage. */
+async function checkConnection(url: PostgresUrl, { env }: BlobSettings): Promise<void> {
+  const { Connector } = await import("../../platform/postgres/connector.ts");
+  try {
+    new Connector(url.connection, env ?? process.env);
+  } catch (error) {
+    throw failure("invalid_store", `${storeLabel(url.connection)}: ${reasonOf(error)}`);
   }
 }
