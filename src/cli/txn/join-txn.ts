@@ -2,6 +2,7 @@
 import { LockdConfigError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import { isPostgresUrl } from "../../platform/postgres/url.ts";
 import { withoutSecrets, withoutToken } from "../../platform/text.ts";
 import { firstGiven } from "../../platform/values.ts";
 import type { IslandAddress } from "../../runner/txn/keys-file.ts";
@@ -87,8 +88,11 @@ async function checkSameStore(
 ): Promise<void> {
   const usual = firstGiven(env.LOCKD_CLIENT_SERVER, env.LOCKD_CLIENT_STORE);
   if (usual === undefined || mode.source.startsWith("LOCKD_CLIENT_")) return;
+  // The commas in a URL of PostgreSQL separate the hosts of one store.
   const addresses = (text: string): string[] =>
-    text.split(",").map((one) => withoutToken(one.trim()).replace(/^https?:\/\/|\/+$/g, ""));
+    (isPostgresUrl(text) ? [text] : text.split(",")).map((one) =>
+      withoutToken(one.trim()).replace(/^https?:\/\/|\/+$/g, ""),
+    );
   const own = addresses(mode.kind === "server" ? mode.endpoints : mode.storeUrl);
   if (addresses(usual).some((address) => own.includes(address))) return;
   const holder = holderOf(txnId, env);

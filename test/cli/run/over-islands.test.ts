@@ -96,6 +96,14 @@ test("a store that is no island refuses an id over islands, and warns of a local
   expect(notes).toEqual([expect.stringContaining("is local to eu:9341")]);
 });
 
+test("two databases on one list of hosts are two stores", async () => {
+  const hosts = "postgres://app@one:1,two:2";
+  const mode = { kind: "inline", storeUrl: `${hosts}/shop`, source: "--store" } as const;
+  const env = { LOCKD_CLIENT_TXN_ID: txnId, LOCKD_CLIENT_STORE: `${hosts}/stock` };
+  await joinTxn({ lockd: testEngine().engine, mode }, txnId, env);
+  expect(notes).toEqual([expect.stringContaining(`is local to ${hosts}/stock`)]);
+});
+
 test.for([
   ["lockd run", { LOCKD_RUN_KEYS: `/notes/${txnId}.keys` }],
   ["lockd work", { LOCKD_WORK_TXN_ID: txnId }],
