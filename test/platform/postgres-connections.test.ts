@@ -216,6 +216,23 @@ test("the schema of --postgres is where statements find their tables", async (co
   expect((await pool.query("SELECT current_schema() AS s")).rows).toEqual([{ s: 'My "shop"' }]);
 });
 
+test("a silent host of a list is passed over, and tried again last", async (context) => {
+  const port = await tlsPort(context);
+  const proxy = await TcpProxy.before(`http://127.0.0.1:${port}`);
+  context.onTestFinished(() => proxy.close());
+  const silent = new URL(proxy.url).port;
+  // Without a limit of its own, the first connection would wait for ever.
+  const list = (other: number) =>
+    `host=127.0.0.1,127.0.0.1 port=${silent},${other} connect_timeout=0`;
+  proxy.decide = () => (proxy.faults === 0 ? "stall" : undefined);
+  expect(await outcome(port, list(port))).toBe("tls");
+  const refusing = await TcpProxy.before();
+  context.onTestFinished(() => refusing.close());
+  proxy.faults = 0;
+  expect(await outcome(port, list(Number(new URL(refusing.url).port)))).toBe("tls");
+  expect(proxy.faults).toBe(1);
+});
+
 test("a list of hosts leads to the primary, also after a failover", async (context) => {
   const primary = await PostgresServer.start(context);
   context.onTestFinished(() => primary.stop());

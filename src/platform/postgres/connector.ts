@@ -6,13 +6,19 @@ import type { Client, ClientConfig } from "pg";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { homeDirectory } from "../home-directory.ts";
-import { diagnose, isFailedHandshake, refusedLogin, sqlState } from "./failures.ts";
+import { diagnose, innermost, isFailedHandshake, refusedLogin, sqlState } from "./failures.ts";
 import { logIn, passwordInFile } from "./login.ts";
 import { type Options, optionsOf } from "./options.ts";
 import { type SslMode, sslModeOf, tlsSource } from "./tls.ts";
 import { type Host, hostsOf, parsePostgresUrl } from "./url.ts";
 
 type NewClient = (config: ClientConfig) => Client;
+
+/**
+ * How long a host of a list may be silent before the next one is tried. `connect_timeout` is too
+ * long for that: a command gives its store 10 s in all.
+ */
+const firstTryMs = 2_000;
 
 export class Connector {
   readonly #options: Options;
@@ -45,8 +51,6 @@ export class Connector {
       options: [searchPathOption(schema), options.options].filter(Boolean).join(" "),
       application_name:
         options.application_name ?? (env.PGAPPNAME || options.fallback_application_name || "lockd"),
-      // On the pool, this limit would also end waits for a busy pool.
-      connectionTimeoutMillis: 1000 * Number(options.connect_timeout ?? 10),
       keepAlive: Number(options.keepalives ?? 1) !== 0,
       keepAliveInitialDelayMillis: 1000 * Number(options.keepalives_idle ?? 10),
     };
@@ -54,22 +58,31 @@ export class Connector {
 
   async connect(newClient: NewClient): Promise<Client> {
     const hosts = this.#hosts;
-    const failures: { readonly host: Host; readonly error: unknown }[] = [];
-    for (const host of hosts) {
+    const timeoutMs = 1000 * Number(this.#options.connect_timeout ?? 10);
+    const firstMs = hosts.length === 1 ? timeoutMs : Math.min(timeoutMs || firstTryMs, firstTryMs);
+    const tries = hosts.map((host) => ({ host, limitMs: firstMs }));
+    const failures = new Map<Host, unknown>();
+    for (const { host, limitMs } of tries) {
+      // On the pool, this limit would also end waits for a busy pool.
+      const limited: NewClient = (config) =>
+        newClient({ ...config, connectionTimeoutMillis: limitMs });
       try {
-        const client = await this.#requirePrimary(await this.#connectTo(host, newClient));
+        const client = await this.#requirePrimary(await this.#connectTo(host, limited), limitMs);
         this.#hosts = [host, ...hosts.filter((other) => other !== host)];
         return client;
       } catch (error) {
-        failures.push({ host, error });
+        failures.set(host, error);
+        const isSlow = /^(timeout expired|Query read timeout)/.test(reasonOf(error));
+        if (isSlow && limitMs !== timeoutMs) tries.push({ host, limitMs: timeoutMs });
       }
     }
+    const errors = [...failures.values()];
     // A host that is down or a standby may be the primary in a moment, whatever the others say.
-    const mayPass = failures.some(({ error }) => diagnose(error).kind === "unavailable");
-    if (hosts.length === 1 || !mayPass) throw failures[0]?.error;
-    const causes = failures.map(({ host: { host, port }, error }) => {
-      return `${host}:${port}: ${reasonOf(error) || diagnose(error).text}`;
-    });
+    const mayPass = errors.some((error) => diagnose(error).kind === "unavailable");
+    if (hosts.length === 1 || !mayPass) throw errors[0];
+    const causes = [...failures].map(
+      ([{ host, port }, error]) => `${host}:${port}: ${innermost(error).message}`,
+    );
     throw Object.assign(new Error(`no primary (${causes.join("; ")})`), { code: "NO_PRIMARY" });
   }
 
@@ -108,12 +121,12 @@ export class Connector {
   }
 
   /** Of several hosts only the primary is of use to lockd, whatever `target_session_attrs` says. */
-  async #requirePrimary(client: Client): Promise<Client> {
+  async #requirePrimary(client: Client, limitMs: number): Promise<Client> {
     const wanted = this.#options.target_session_attrs;
     if (this.#hosts.length === 1 && wanted !== "primary" && wanted !== "read-write") return client;
     const query = {
       text: "SELECT pg_is_in_recovery() AS standby, current_setting('transaction_read_only') AS ro",
-      query_timeout: this.#config.connectionTimeoutMillis,
+      query_timeout: limitMs,
     };
     try {
       const { standby, ro } = (await client.query(query)).rows[0];
