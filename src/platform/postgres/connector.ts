@@ -20,6 +20,9 @@ type NewClient = (config: ClientConfig) => Client;
  */
 const firstTryMs = 2_000;
 
+/** How the driver and the server say that a certificate, such as one of Ed25519, has no binding. */
+const cannotBind = /^(SASL channel binding|could not find digest)/;
+
 export class Connector {
   readonly #options: Options;
   readonly #home: string;
@@ -101,8 +104,7 @@ export class Connector {
     const tls = this.#tls();
     try {
       return await attempt(tls, options.channel_binding !== "disable").catch((error: unknown) => {
-        // Binding is not defined for some certificates, such as those signed with Ed25519.
-        if (!reasonOf(error).startsWith("SASL channel binding")) throw error;
+        if (!cannotBind.test(reasonOf(error))) throw error;
         if (options.channel_binding === undefined) return attempt(tls);
         throw refusedLogin("channel_binding needs a server certificate signed with RSA or ECDSA");
       });
