@@ -1,7 +1,7 @@
 /**
  * One row and one message in a transaction, 16 at once, compared with the same work as two
- * separate commits. PostgreSQL has its default settings, and lockd a durable disk store, through a
- * server and inline. The ways alternate, so that noise on the machine affects all alike.
+ * separate commits and through the outbox. PostgreSQL has its default settings, and lockd a durable
+ * disk store, through a server and inline. The ways alternate, so that noise affects all alike.
  *
  * node bench/txn-postgres.ts [seconds of each run] [rounds]; needs `npm run build`
  */
@@ -18,6 +18,7 @@ const program = path.join(import.meta.dirname, "support/rows-and-messages.ts");
 
 const ways: Readonly<Record<Way, string>> = {
   jointly: "one transaction",
+  outbox: "the application's own transaction",
   apart: "a transaction in each",
   bare: "a bare INSERT and enqueue",
 };
@@ -33,7 +34,7 @@ async function measure(databaseUrl: string, isServed: boolean, way: Way): Promis
 }
 
 async function compare(databaseUrl: string, isServed: boolean): Promise<void> {
-  const results: Record<Way, RowsResult[]> = { jointly: [], apart: [], bare: [] };
+  const results: Record<Way, RowsResult[]> = { jointly: [], outbox: [], apart: [], bare: [] };
   const names = Object.keys(ways) as Way[];
   for (let round = 0; round < rounds; round += 1) {
     for (const way of names) results[way].push(await measure(databaseUrl, isServed, way));

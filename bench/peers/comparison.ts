@@ -5,6 +5,8 @@ import { median } from "../support/median.ts";
 export interface Figures {
   /** What ratios are taken of, in the unit of the row. */
   readonly value: number;
+  /** Beside a time: the load under which it was measured. */
+  readonly cyclesPerSecond?: number;
   /** CPU of one cycle, all threads. */
   readonly serverMicros?: number;
   readonly loadMicros?: number;
@@ -64,6 +66,7 @@ export function table(lines: readonly (readonly string[])[]): string {
 export function figureLines(row: Row, rounds: readonly Round[]): string[][] {
   const headings = {
     value: row.unit,
+    cyclesPerSecond: "cycles/s",
     serverMicros: "server µs a cycle",
     loadMicros: "load µs a cycle",
     totalMicros: "all µs a cycle",

@@ -28,6 +28,24 @@ export function rateOf(cycle: CycleName): Contender[1] {
   };
 }
 
+/** The rate of a backlog of transactions, which has a third of the usual size. */
+export function transactionsOf(cycle: CycleName, connections: number): Contender[1] {
+  return async (server, settings) => {
+    const messages = Math.ceil(settings.messages / 3);
+    const result = await loadInChild(server, { ...settings, cycle, connections, messages });
+    return { value: result.cyclesPerSecond, loadMicros: result.loadCpuMicros };
+  };
+}
+
+/** The median of the times that a load reports. */
+export function medianOf(cycle: CycleName, connections: number): Contender[1] {
+  return async (server, settings) => {
+    const { p50, cyclesPerSecond } = await loadInChild(server, { ...settings, cycle, connections });
+    assert(p50 > 0, `${cycle} finished no cycle`);
+    return { value: p50, cyclesPerSecond };
+  };
+}
+
 /** Server CPU of one of the calls of a cycle. */
 export function cpuOf(cycle: CycleName, calls: number): Contender[1] {
   return async (server, settings) => {

@@ -18,7 +18,7 @@ import {
 import { pad } from "../support/cycles.ts";
 import type { LoadOptions } from "../support/load.ts";
 import type { Figures } from "./comparison.ts";
-import { type Service, untilReady } from "./services.ts";
+import { lockd, type Service, untilReady } from "./services.ts";
 
 const cycle = `update lease set owner='me', token=token+1 where k=:client_id and owner is null
   returning body;
@@ -65,6 +65,15 @@ export const lockdOnPostgres: Service = async () => {
     cpuMicros: () => server.cpuMicros() + database.cpuMicros(),
     stop: () => server.stop().then(database.stop),
   };
+};
+
+/** That instance, and lockd with a store on disk. The URL has both, with a space between. */
+export const lockdBesidePostgres: Service = async () => {
+  const database = await postgres();
+  const server = database && (await lockd());
+  if (database === undefined || server === undefined) return undefined;
+  const url = `${database.url} ${server.url}`;
+  return { ...server, url, stop: () => server.stop().then(database.stop) };
 };
 
 async function startPostgres(): ReturnType<Service> {

@@ -4,9 +4,16 @@ import { indexedEquality } from "../support/indexed-documents.ts";
 import type { CycleName } from "../support/named-cycles.ts";
 import { startTimes } from "../support/start-times.ts";
 import type { Round, Row } from "./comparison.ts";
-import { type Contender, cpuOf, interleaved, rateOf } from "./interleaved.ts";
+import {
+  type Contender,
+  cpuOf,
+  interleaved,
+  medianOf,
+  rateOf,
+  transactionsOf,
+} from "./interleaved.ts";
 import { withPackages } from "./packages.ts";
-import { lockdOnPostgres, pgbench, postgres } from "./postgres.ts";
+import { lockdBesidePostgres, lockdOnPostgres, pgbench, postgres } from "./postgres.ts";
 import { beanstalkd, echo, embedded, etcd, lockd, redis } from "./services.ts";
 
 function roundOf(values: Readonly<Record<string, number>>): Round {
@@ -55,6 +62,32 @@ export const rows: Readonly<Record<string, Row>> = {
       "graphile-worker": [postgresForPackages, rateOf("graphileWorkOff")],
       bullmq: [redisForPackages, rateOf("bullMqWorkOff")],
     }),
+  },
+  "row-and-job": {
+    title: "BEGIN, INSERT, a job, COMMIT, 16 at once, until the last job is in its queue",
+    unit: "transactions/s",
+    measure: interleaved({
+      served: [lockdBesidePostgres, transactionsOf("lockdRowAndJob", 16)],
+      "graphile-worker": [postgresForPackages, transactionsOf("graphileRowAndJob", 16)],
+    }),
+    comparisons: [{ of: "served", to: "graphile-worker", atLeast: 1 }],
+  },
+  "commit-to-handler": {
+    title: "from the COMMIT of row-and-job to a handler: 16 at once at full speed, and one by one",
+    unit: "median ms",
+    measure: interleaved(
+      {
+        "served-16": [lockdBesidePostgres, medianOf("lockdToHandler", 16)],
+        "graphile-worker-16": [postgresForPackages, medianOf("graphileToHandler", 16)],
+        "served-1": [lockdBesidePostgres, medianOf("lockdToHandler", 1)],
+        "graphile-worker-1": [postgresForPackages, medianOf("graphileToHandler", 1)],
+      },
+      () => true,
+    ),
+    comparisons: [
+      { of: "served-16", atMost: 50 },
+      { of: "served-1", atMost: 50 },
+    ],
   },
   "lock-one": {
     title: "lock cycle in two calls, all jobs on one client; Redis has a connection a job",

@@ -33,6 +33,8 @@ export interface Lanes {
   readonly cycles: readonly ((round: number) => Promise<void>)[];
   /** Checks what is left, and closes the connections. */
   finish(): Promise<void> | void;
+  /** After `finish`: the milliseconds of what began in that period, in place of the cycles'. */
+  timesBetween?(firstMs: number, lastMs: number): number[];
 }
 
 export type Workload = (url: string, lanes: number) => Lanes | Promise<Lanes>;
@@ -135,10 +137,10 @@ export async function drive(
   const after = counters();
   await running;
   await lanes.finish();
-  const count = times.sort((a, b) => a - b).length;
+  const sorted = (lanes.timesBetween?.(before.ms, after.ms) ?? times).sort((a, b) => a - b);
   return {
-    ...perCycle(before, after, count),
-    p50: times[Math.floor(count / 2)] ?? 0,
-    p99: times[Math.floor(count * 0.99)] ?? 0,
+    ...perCycle(before, after, times.length),
+    p50: sorted[Math.floor(sorted.length / 2)] ?? 0,
+    p99: sorted[Math.floor(sorted.length * 0.99)] ?? 0,
   };
 }

@@ -1,7 +1,8 @@
 /** The cycles by name, so that a child process can be given one as an argument. */
 import { systemRandom } from "../../src/platform/random.ts";
-import { backlogs, everydayLoads } from "../peers/everyday-loads.ts";
+import { backlogs as everydayBacklogs, everydayLoads } from "../peers/everyday-loads.ts";
 import { libraryLoads } from "../peers/library-loads.ts";
+import { outboxBacklogs, outboxLoads } from "../peers/outbox-loads.ts";
 import { peerLoads } from "../peers/peer-loads.ts";
 import { webSocketLoads } from "../peers/websocket-loads.ts";
 import type { Measured } from "./children.ts";
@@ -32,7 +33,10 @@ export const namedCycles = {
   ...libraryLoads,
   ...webSocketLoads,
   ...peerLoads,
+  ...outboxLoads,
 } as const;
+
+const backlogs = { ...everydayBacklogs, ...outboxBacklogs } as const;
 
 export type CycleName = keyof typeof namedCycles | keyof typeof backlogs;
 

@@ -5,7 +5,7 @@ import pg from "pg";
 import { cpuMicrosOf } from "./children.ts";
 import { drive, type LoadResult } from "./load.ts";
 
-export type Way = "jointly" | "apart" | "bare";
+export type Way = "jointly" | "outbox" | "apart" | "bare";
 
 export interface RowsLoad {
   readonly way: Way;
@@ -54,6 +54,14 @@ const cycles: Readonly<Record<Way, () => Promise<void>>> = {
       await tx.sql(insert);
       await tx.enqueue("mails", name);
     }),
+  async outbox() {
+    const db = await pool.connect();
+    await db.query("BEGIN");
+    await insert(db);
+    await shop.enqueue(db, "mails", name);
+    await db.query("COMMIT");
+    db.release();
+  },
   async apart() {
     const db = await pool.connect();
     await db.query("BEGIN");
@@ -73,10 +81,14 @@ const result = await drive(
   () => ({ cycles: Array.from({ length: connections }, () => cycles[way]), finish() {} }),
   { connections, seconds, warmUpSeconds },
 );
+// Rows that pile up in the outbox would count as speed.
+const waiting = (await pool.query("SELECT count(*)::int FROM lockd.outbox")).rows[0].count;
+assert(waiting < result.cyclesPerSecond / 2, `${waiting} rows wait in the outbox`);
 const backendMicros = backends.reduce((sum, backend) => sum + cpuMicrosOf(backend).own, 0) / count;
 console.log(JSON.stringify({ ...result, statements: statements / count, backendMicros }));
 
 assert.equal((await pool.query("SELECT count(*)::int FROM users")).rows[0].count, count);
+await shop.settle();
 const [mails] = await Array.fromAsync(lockd.queues.list());
 assert(mails?.ready === count || mails?.atLeast !== undefined, "messages are missing");
 await lockd.close();
