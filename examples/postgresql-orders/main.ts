@@ -1,4 +1,7 @@
-/** Sixty orders, and a worker that is killed twice: sixty rows, a count of sixty, sixty mails. */
+/**
+ * Sixty orders, and a worker that is killed twice: sixty rows, a count of sixty, sixty mails. Then
+ * ten checkouts while the server is down, by a program that is killed: ten rows, ten receipts.
+ */
 import path from "node:path";
 import { createClient } from "lockd";
 import pg from "pg";
@@ -14,6 +17,7 @@ import {
 } from "../support/sandbox.ts";
 
 const worker = path.join(import.meta.dirname, "worker.ts");
+const checkout = path.join(import.meta.dirname, "checkout.ts");
 const items = ["tea", "coffee", "cocoa"];
 const orders = Array.from({ length: 60 }, (_, id) => ({ id, item: items[id % items.length] }));
 
@@ -28,7 +32,11 @@ await inSandbox(async (directory, use) => {
 
   const address = `127.0.0.1:${await freePort()}`;
   const serve = ["serve", "--store", `disk://${directory}/store`, "--listen", address];
-  use(new Program(lockdProgram, [...serve, "--log-level=error"], { LOCKD_CONFIG_DIR: directory }));
+  const startServer = () =>
+    use(
+      new Program(lockdProgram, [...serve, "--log-level=error"], { LOCKD_CONFIG_DIR: directory }),
+    );
+  const server = startServer();
   const endpoints = `http://${address}`;
   const lockd = use(createClient({ endpoints }));
   await untilReachable("the server", () => lockd.describe("sold/tea"));
@@ -41,7 +49,7 @@ await inSandbox(async (directory, use) => {
     mortal.send("SIGKILL");
     check((await mortal.end()) === "SIGKILL", "a worker was killed");
   }
-  start();
+  const last = start();
   const messagesIn = async (name: string): Promise<number> => {
     for await (const { queue, ready, delayed, inFlight } of lockd.queues.list()) {
       if (queue === name) return ready + delayed + inFlight;
@@ -56,4 +64,25 @@ await inSandbox(async (directory, use) => {
     check(count === orders.length / items.length, `${item} was sold ${count} times`);
   }
   check((await messagesIn("mails")) === orders.length, `${orders.length} mails are waiting`);
+  last.send("SIGTERM");
+  await last.end();
+
+  await pool.query("CREATE TABLE checkouts (id integer, item text)");
+  const port = String(await freePort());
+  const startCheckout = () => use(new Program(checkout, [endpoints, connectionString, port]));
+  const post = (order: unknown) =>
+    fetch(`http://127.0.0.1:${port}`, { method: "POST", body: JSON.stringify(order) });
+  const first = startCheckout();
+  await until("the first checkout", () => post(orders[0]).then(Boolean, () => false));
+  server.send("SIGKILL");
+  await server.end();
+  for (const order of orders.slice(1, 10)) await post(order);
+  check((await pool.query("TABLE checkouts")).rowCount === 10, "ten checkouts, nine without lockd");
+  first.send("SIGKILL");
+  await first.end();
+  startServer();
+  await untilReachable("the server", () => lockd.describe("sold/tea"));
+  startCheckout();
+  await until("an empty outbox", async () => !(await pool.query("TABLE lockd.outbox")).rowCount);
+  check((await messagesIn("receipts")) === 10, "the next program has forwarded ten receipts");
 });
