@@ -1,7 +1,8 @@
 /**
- * The sample application, while its workers, its server and its PostgreSQL are killed with -9:
+ * The sample application, while its programs, its server and its PostgreSQL are killed with -9:
  * first after each step of a commit, then at random. In the end each order has one row in a table
  * without a unique key, is counted once, and has one mail, which did not arrive before its row.
+ * The checkouts, which use the outbox, have the same ids in their rows and their receipts.
  */
 import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
@@ -14,8 +15,9 @@ import type pg from "pg";
 import { freePort } from "../../examples/support/free-port.ts";
 import { PostgresServer } from "../support/postgres.ts";
 import { until } from "../support/until.ts";
+import { CheckoutCustomers, createCheckouts } from "./order-checkouts.ts";
 import type { Step } from "./order-probe.ts";
-import { OrderShop, type Victim } from "./order-shop.ts";
+import { checkouts, OrderShop, type Victim } from "./order-shop.ts";
 
 interface OrderChaosOptions {
   /** The random ones. */
@@ -28,6 +30,7 @@ interface OrderChaosOptions {
 }
 
 const steps: readonly Step[] = ["statement", "row", "prepared", "committed", "reported"];
+const checkoutSteps: readonly Step[] = ["forwarded", "claimed", "prepared", "committed"];
 const itemCount = 40;
 /** New orders wait while so many have no mail. */
 const backlogMax = 100;
@@ -92,11 +95,11 @@ function unlessStalled<T>(what: string, work: Promise<T>): Promise<T> {
   return Promise.race([work, stalled.then(() => assert.fail(`waited in vain for ${what}`))]);
 }
 
-/** Waits until a worker has reached so many steps, so that a kill finds work in progress. */
-async function untilWorking(shop: OrderShop, worker: number, stepCount = 1): Promise<void> {
+/** Waits until a program has reached so many steps, so that a kill finds work in progress. */
+async function untilWorking(shop: OrderShop, at: number, stepCount = 1): Promise<void> {
   let left = stepCount;
-  const working = shop.next(worker, ({ kind }) => kind === "step" && --left === 0);
-  await unlessStalled(`worker ${worker} to work`, working);
+  const working = shop.next(at, ({ kind }) => kind === "step" && --left === 0);
+  await unlessStalled(`program ${at} to work`, working);
 }
 
 async function killAfter(shop: OrderShop, step: Step, victim: Victim): Promise<void> {
@@ -114,26 +117,55 @@ async function killAfter(shop: OrderShop, step: Step, victim: Victim): Promise<v
   assert.equal(state, isLost ? "rollback" : "commit", `the outcome after "${step}"`);
 }
 
+/** Kills a checkout program after a step, and starts it while the server is down. */
+async function killCheckoutAfter(shop: OrderShop, step: Step): Promise<void> {
+  const [at] = checkouts;
+  const stopped = shop.next(at, ({ kind }) => kind === "stopped");
+  shop.command(at, { stopAt: step });
+  await unlessStalled(`the step "${step}" of a checkout`, stopped);
+  await killAndStart(shop, [at, "server"]);
+}
+
+/** Starts them in their order. A program exits if PostgreSQL is down when it starts. */
+async function killAndStart(shop: OrderShop, victims: readonly Victim[]): Promise<void> {
+  await Promise.all(victims.map((victim) => shop.kill(victim)));
+  const starting: Promise<void>[] = [];
+  for (const victim of victims) {
+    // The checkouts before it in the list must take orders without it.
+    if (victim === "server") await Promise.all(starting);
+    await shop.start(victim);
+    if (typeof victim === "number") starting.push(untilWorking(shop, victim));
+  }
+  await Promise.all(starting);
+}
+
 /** Returns how often each kind of process was killed. */
 async function killAtRandom(shop: OrderShop, { kills, log }: OrderChaosOptions) {
-  const killed = { worker: 0, server: 0, postgres: 0, together: 0 };
+  const killed = new Map<string, number>();
   for (let round = 1; round <= kills; round += 1) {
-    const worker = randomInt(2);
-    const all: Victim[] = ["postgres", "server", worker];
+    const [worker, checkout] = [randomInt(2), checkouts[0] + randomInt(2)];
+    const single: [string, Victim[]][] = [
+      ["PostgreSQL", ["postgres"]],
+      ["the server", ["server"]],
+      ["a worker", [worker]],
+      ["a checkout program", [checkout]],
+    ];
+    const choices: typeof single = [
+      ...single,
+      ...single,
+      ["both checkout programs", [...checkouts]],
+      ["one of each", ["postgres", checkout, "server", worker]],
+    ];
     // The first rounds take one of each, so that a short run misses none.
-    const choice = round <= all.length ? round - 1 : randomInt(8);
-    const victims = choice < 7 ? all.slice(choice % 3, (choice % 3) + 1) : all;
-    await untilWorking(shop, worker, randomInt(1, 20));
+    const [kind = "", victims = []] =
+      choices[round <= single.length ? round - 1 : randomInt(choices.length)] ?? [];
+    await untilWorking(shop, victims.includes(checkout) ? checkout : worker, randomInt(1, 20));
     await sleep(randomInt(8));
-    await Promise.all(victims.map((victim) => shop.kill(victim)));
-    // A worker exits if PostgreSQL is down when it starts, so it comes last and is awaited.
-    for (const victim of victims) await shop.start(victim);
-    if (victims.includes(worker)) await untilWorking(shop, worker);
-    const [victim] = victims;
-    killed[victims === all ? "together" : typeof victim === "string" ? victim : "worker"] += 1;
+    await killAndStart(shop, victims);
+    killed.set(kind, (killed.get(kind) ?? 0) + 1);
     if (round % 25 === 0) log(`${round} kills, ${shop.lookups.size} outcomes looked up`);
   }
-  return killed;
+  return [...killed].map(([kind, count]) => `${count} of ${kind}`).join(", ");
 }
 
 /** @throws unless `ids` has each order once */
@@ -147,6 +179,8 @@ function assertOnce(what: string, ids: Iterable<number>, sent: number): void {
 async function checkResult(lockd: LockdClient, pool: pg.Pool, customers: Customers): Promise<void> {
   const { sent, mails, mailsBeforeRows } = customers;
   await patiently(async () => {
+    const waiting = await pool.query("SELECT id, claimed_by, error FROM lockd.outbox LIMIT 5");
+    assert.deepEqual(waiting.rows, [], "rows stay in the outbox");
     const { transactions } = await lockd.txn.list({ state: "pending" });
     assert.equal(transactions.filter(({ decider }) => decider).length, 0, "still prepared");
     for await (const { queue, ready, delayed, inFlight } of lockd.queues.list()) {
@@ -171,30 +205,37 @@ async function checkResult(lockd: LockdClient, pool: pg.Pool, customers: Custome
 
 async function run(shop: OrderShop, lockd: LockdClient, pool: pg.Pool, o: OrderChaosOptions) {
   await pool.query("CREATE TABLE orders (id integer, item text); CREATE INDEX ON orders (id)");
+  await pool.query(createCheckouts);
   await shop.start("server");
-  await shop.start(0);
+  for (const at of [0, ...checkouts]) await shop.start(at);
+  const checkoutCustomers = new CheckoutCustomers(lockd, shop.checkoutPorts);
   const customers = new Customers(lockd, pool);
+  await Promise.all([0, ...checkouts].map((at) => untilWorking(shop, at)));
   const aimed: (readonly [Step, Victim])[] = o.everyStep
     ? ([0, "server", "postgres"] as const).flatMap((one) => steps.map((at) => [at, one] as const))
     : [
         ["prepared", 0],
         ["committed", 0],
       ];
+  // First, so that the claim of the dead program ends while the others are killed.
+  const aimedAtCheckout = checkoutSteps.slice(0, o.everyStep ? undefined : 1);
+  for (const step of aimedAtCheckout) await killCheckoutAfter(shop, step);
   for (const [step, victim] of aimed) await killAfter(shop, step, victim);
   await shop.start(1);
   await untilWorking(shop, 1);
   const killed = await killAtRandom(shop, o);
-  await customers.stopOrdering();
+  await Promise.all([customers.stopOrdering(), checkoutCustomers.stopOrdering()]);
   await checkResult(lockd, pool, customers);
+  const checkedOut = await checkoutCustomers.check(pool);
 
   const lookups = [...shop.lookups.values()];
   const count = (isOrphan: boolean, state: string): number =>
     lookups.filter((one) => one.isOrphan === isOrphan && one.state === state).length;
   assert(count(true, "commit") > 0 && count(true, "rollback") > 0, "recovery had nothing to do");
   return (
-    `${aimed.length} kills after a step and ${o.kills} at random (${killed.worker} of a worker, ` +
-    `${killed.server} of the server, ${killed.postgres} of PostgreSQL, ${killed.together} of all ` +
-    `three); ${customers.sent} orders, each with one row, count and mail. For killed workers, ` +
+    `${aimed.length + aimedAtCheckout.length} kills after a step and ${o.kills} at random ` +
+    `(${killed}); ${checkedOut}; ` +
+    `${customers.sent} orders, each with one row, count and mail. For killed workers, ` +
     `recovery committed ${count(true, "commit")} prepared transactions and rolled back ` +
     `${count(true, "rollback")}; for living ones, the database was asked about ` +
     `${count(false, "commit")} commits and ${count(false, "rollback")} rollbacks`
@@ -207,13 +248,15 @@ async function inShop(postgres: PostgresServer, options: OrderChaosOptions): Pro
   const port = await freePort();
   const { separateCommits = false } = options;
   const databaseUrl = database.url;
-  const shop = new OrderShop({ directory, port, postgres, databaseUrl, separateCommits });
+  const ports = { port, checkoutPorts: [await freePort(), await freePort()] };
+  const shop = new OrderShop({ directory, ...ports, postgres, databaseUrl, separateCommits });
   const lockd = createClient({ endpoints: `http://127.0.0.1:${port}` });
   try {
     return await Promise.race([run(shop, lockd, database.pool(), options), shop.failed]);
   } finally {
     const complaints = options.everyStep ? shop.complaints : [];
-    for (const [line, count] of complaints) options.log(`the workers said ${count} times: ${line}`);
+    for (const [line, count] of complaints)
+      options.log(`the programs said ${count} times: ${line}`);
     await lockd.close();
     await shop.close();
     rmSync(directory, { recursive: true });

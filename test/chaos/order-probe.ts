@@ -1,11 +1,16 @@
 /**
- * Loaded before the sample's worker. It wraps the clients of `pg`, whose statements show how far
- * each transaction has come. It reports that to the test, and stops at a step when asked to.
+ * Loaded before the sample's programs. It wraps the clients of `pg`, whose statements show how
+ * far each transaction has come. It reports that to the test, and stops at a step when asked to.
  */
 import pg from "pg";
 
-/** What a transaction has just done. After `reported`, only its outcome row is left to delete. */
-export type Step = "statement" | "row" | "prepared" | "committed" | "reported";
+/**
+ * What a transaction has just done. After `reported`, only its outcome row is left to delete. Rows
+ * of the outbox are `claimed`, and after `forwarded` they are in their queue, but not yet deleted.
+ */
+export type Step =
+  | ("statement" | "row" | "prepared" | "committed" | "reported")
+  | ("claimed" | "forwarded");
 
 export type ProbeEvent =
   | { readonly kind: "step" | "stopped"; readonly step: Step; readonly txnId: string }
@@ -53,16 +58,20 @@ const watched: Query = async function (text, values) {
   const lookedUp = /SELECT E'(\w+)', 'rollback'/.exec(text)?.[1];
   if (text === "COMMIT") await reach("prepared", txnIds.get(this));
   if (text.includes("DELETE FROM lockd.outcomes")) await reach("reported");
+  if (text.includes("DELETE FROM lockd.outbox")) await reach("forwarded");
   const other = isOrder ? await separate?.connect() : undefined;
   const result = await query.call(other ?? this, text, values).finally(() => other?.release());
   if (isOrder) await reach("statement");
+  const isClaim = text.includes("UPDATE lockd.outbox SET claimed_by");
+  const results = [result].flat() as pg.QueryResult[];
+  if (isClaim && results.some(({ rows }) => rows[0]?.id)) await reach("claimed");
   if (written !== undefined) {
     txnIds.set(this, written);
     await reach("row", written);
   }
   if (text === "COMMIT") await reach("committed", txnIds.get(this));
   if (lookedUp !== undefined) {
-    const state = (result as pg.QueryResult[]).at(-1)?.rows[0]?.state;
+    const state = results.at(-1)?.rows[0]?.state;
     send({ kind: "lookup", txnId: lookedUp, state });
   }
   return result;

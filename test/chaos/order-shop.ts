@@ -10,15 +10,20 @@ import { until } from "../support/until.ts";
 import type { ProbeCommand, ProbeEvent } from "./order-probe.ts";
 import { startServer } from "./server-process.ts";
 
-const worker = path.join(import.meta.dirname, "../../examples/postgresql-orders/worker.ts");
+const sample = path.join(import.meta.dirname, "../../examples/postgresql-orders");
 const probe = path.join(import.meta.dirname, "order-probe.ts");
 
-/** A number is one of the workers. */
+/** The numbers of the checkout programs; 0 and 1 are the workers. */
+export const checkouts = [2, 3] as const;
+
+/** A number is one of the sample's programs. */
 export type Victim = number | "server" | "postgres";
 
 export interface ShopOptions {
   readonly directory: string;
   readonly port: number;
+  /** One for each checkout program. */
+  readonly checkoutPorts: readonly number[];
   readonly postgres: PostgresServer;
   readonly databaseUrl: string;
   readonly separateCommits: boolean;
@@ -31,12 +36,12 @@ export interface Lookup {
   readonly isOrphan: boolean;
 }
 
-export class OrderShop extends EventEmitter<{ probe: [event: ProbeEvent, worker: number] }> {
+export class OrderShop extends EventEmitter<{ probe: [event: ProbeEvent, at: number] }> {
   /** The first lookup of each transaction. Only a prepared one is ever looked up. */
   readonly lookups = new Map<string, Lookup>();
-  /** How often the workers have printed each line, with ids and numbers left out. */
+  /** How often the programs have printed each line, with ids and numbers left out. */
   readonly complaints = new Map<string, number>();
-  /** Rejects when a worker ends by itself with a failure. */
+  /** Rejects when a program ends by itself with a failure. */
   readonly failed: Promise<never>;
   readonly #fail: (error: Error) => void;
   readonly #options: ShopOptions;
@@ -51,11 +56,15 @@ export class OrderShop extends EventEmitter<{ probe: [event: ProbeEvent, worker:
     this.#fail = reject;
   }
 
-  /** Waits for the server and for PostgreSQL, but not for a worker. */
+  get checkoutPorts(): readonly number[] {
+    return this.#options.checkoutPorts;
+  }
+
+  /** Waits for the server and for PostgreSQL, but not for a program. */
   async start(victim: Victim): Promise<void> {
     const { directory, port, postgres } = this.#options;
     if (victim === "postgres") return await postgres.restart();
-    if (victim !== "server") return this.#startWorker(victim);
+    if (victim !== "server") return this.#startProgram(victim);
     this.#processes.set(victim, startServer(directory, port));
     await until(async () => {
       await sleep(50);
@@ -80,7 +89,7 @@ export class OrderShop extends EventEmitter<{ probe: [event: ProbeEvent, worker:
     if (child?.killed === false) child.send(command);
   }
 
-  /** The next event of a worker that is wanted. */
+  /** The next event of a program that is wanted. */
   next(at: number, isWanted: (event: ProbeEvent) => boolean): Promise<ProbeEvent> {
     return new Promise((resolve) => {
       const listener = (event: ProbeEvent, from: number): void => {
@@ -92,9 +101,11 @@ export class OrderShop extends EventEmitter<{ probe: [event: ProbeEvent, worker:
     });
   }
 
-  #startWorker(at: number): void {
-    const { port, databaseUrl, separateCommits } = this.#options;
-    const child = fork(worker, [`http://127.0.0.1:${port}`, databaseUrl], {
+  #startProgram(at: number): void {
+    const { port, checkoutPorts, databaseUrl, separateCommits } = this.#options;
+    const ownPort = checkoutPorts[at - checkouts[0]];
+    const [file, ...rest] = ownPort === undefined ? ["worker.ts"] : ["checkout.ts", `${ownPort}`];
+    const child = fork(`${sample}/${file}`, [`http://127.0.0.1:${port}`, databaseUrl, ...rest], {
       execArgv: ["--import", probe],
       env: { ...process.env, SEPARATE_COMMITS: separateCommits ? "1" : "" },
       stdio: ["ignore", "inherit", "pipe", "ipc"],
@@ -107,7 +118,7 @@ export class OrderShop extends EventEmitter<{ probe: [event: ProbeEvent, worker:
       this.complaints.set(kind, (this.complaints.get(kind) ?? 0) + 1);
     });
     child.on("close", (code) => {
-      if (code) this.#fail(new Error(`a worker has failed:\n${lines.slice(-40).join("\n")}`));
+      if (code) this.#fail(new Error(`${file} has failed:\n${lines.slice(-40).join("\n")}`));
     });
     child.on("message", (event: ProbeEvent) => {
       const { txnId } = event;
