@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 import { databaseMutants, databaseSources } from "./sim/databases/mutants.ts";
 import { islandMutants, islandSources } from "./sim/islands/mutants.ts";
 import { logMutants, logSources } from "./sim/log/mutants.ts";
+import { outboxMutants, outboxSources } from "./sim/outbox/mutants.ts";
 import { sourceOf } from "./sim/patched-source.ts";
 
 const named = Object.entries(databaseMutants).map(([name, mutant]) => ({ name, ...mutant }));
@@ -14,6 +15,7 @@ test.each([
   ["islands", islandSources, islandMutants],
   ["the shared log", logSources, logMutants],
   ["databases", databaseSources, named],
+  ["the outbox", outboxSources, outboxMutants],
 ])("each seeded bug of %s finds its text exactly once", (_world, sources, mutants) => {
   for (const { name, patches = [] } of mutants) {
     for (const [file] of patches) {

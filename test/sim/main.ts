@@ -12,6 +12,7 @@ import { runDatabasesSeed } from "./databases/world.ts";
 import { runIslandsSeed } from "./islands/world.ts";
 import { runEnginesSeed } from "./log/engine-worlds.ts";
 import { runLogSeed } from "./log/world.ts";
+import { runOutboxSeed } from "./outbox/world.ts";
 import { plainWorld } from "./plain-world.ts";
 import { queueCampaign, replayQueues } from "./queue/main.ts";
 import type { SimWorld } from "./seed-selection.ts";
@@ -48,6 +49,8 @@ const { values } = parseArgs({
     "islands-seeds": { type: "string", default: "60" },
     databases: { type: "boolean", default: false },
     "databases-seeds": { type: "string", default: "60" },
+    outbox: { type: "boolean", default: false },
+    "outbox-seeds": { type: "string", default: "60" },
     tier: { type: "string" },
     trace: { type: "boolean", default: false },
   },
@@ -154,6 +157,12 @@ const others: readonly WorldEntry[] = [
     world: plainWorld({ flag: "databases", run: runDatabasesSeed, counts: ({ counts }) => counts }),
     isChosen: values.databases,
     seeds: values["databases-seeds"],
+  },
+  {
+    flag: "outbox",
+    world: plainWorld({ flag: "outbox", run: runOutboxSeed, counts: ({ counts }) => counts }),
+    isChosen: values.outbox,
+    seeds: values["outbox-seeds"],
   },
 ];
 

@@ -57,7 +57,7 @@ async function playOut(stage: Stage): Promise<readonly Attempt[]> {
 }
 
 /** Replaces what the library takes from the process. The result puts it back. */
-function isolate(rng: Rng): () => void {
+export function isolate(rng: Rng): () => void {
   // Transaction ids are random.
   const fill = (bytes: Buffer) => bytes.map(() => rng.below(256));
   // A pause keeps the process awake by a real timer, which a killed program would never clear.

@@ -1,0 +1,43 @@
+/** Each rule of forwarding, taken away in a copy of the source. */
+import path from "node:path";
+import type { Patch, Sources } from "../patched-source.ts";
+
+export const outboxSources: Sources = {
+  folder: path.join(import.meta.dirname, "../../../src"),
+  roots: ["client/database/outbox/forwarder"],
+  isCopied: (file) => file.startsWith("client/database/outbox/"),
+};
+
+export interface OutboxMutant {
+  readonly name: string;
+  /** The check that must notice it. */
+  readonly property: string;
+  readonly patches: readonly Patch[];
+}
+
+const [forwarder, rows] = ["forwarder", "outbox-rows"].map(
+  (file) => `client/database/outbox/${file}`,
+) as [string, string];
+
+export const outboxMutants: readonly OutboxMutant[] = [
+  {
+    name: "a row gets no dedupe key",
+    property: "once",
+    patches: [[rows, "dedupeKey: key,", ""]],
+  },
+  {
+    name: "a row relies on its user's dedupe key",
+    property: "once",
+    patches: [[rows, "...request, sourceId", "...request"]],
+  },
+  {
+    name: "a queue goes on after a failed batch",
+    property: "order",
+    patches: [[forwarder, "throw refusal;", "continue;"]],
+  },
+  {
+    name: "any failure sets a row aside",
+    property: "no loss",
+    patches: [[forwarder, "!isBadMessage(refusal)", "false"]],
+  },
+];
