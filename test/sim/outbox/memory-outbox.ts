@@ -117,7 +117,8 @@ export class MemoryOutbox {
       rows.slice(0, 1).map((row) => {
         const ageMs = this.#scheduler.now - row.writtenMs;
         const oldest = { queue: queueOf(row), ageMs, error: row.error ?? "" };
-        return { store: row.store, state: stateOf(row), count: rows.length, oldest };
+        const fingerprint = row.isCopied ? "original" : this.name;
+        return { store: row.store, state: stateOf(row), fingerprint, count: rows.length, oldest };
       }),
     );
   }

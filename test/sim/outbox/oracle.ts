@@ -103,7 +103,7 @@ export class Oracle {
         if (this.#isDuplicate(row, order)) duplicates += 1;
         else this.violate("no loss", mark, "it has no message, and is not set aside");
       }
-      // A row that its author sets aside leaves the order, though another program may still send it.
+      // A row that its author sets aside leaves the order, though another may still send it.
       const late = after.find(
         (one) => !one.isRefusable && Number(order.get(one.mark)) > Number(at),
       );

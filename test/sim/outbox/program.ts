@@ -4,7 +4,7 @@ import type { LockdCall, ServedLockd } from "../../../src/api/lockd.ts";
 import type { Forwarder } from "../../../src/client/database/outbox/forwarder.ts";
 import type { OutboxTable } from "../../../src/client/database/outbox/outbox-table.ts";
 import { asUnknown } from "../../../src/client/outcome.ts";
-import { EnqueueBatches, type Producer } from "../../../src/client/queue/enqueue-batches.ts";
+import type { Producer } from "../../../src/client/queue/enqueue-batches.ts";
 import { untilAborted } from "../../../src/platform/pause.ts";
 import type { Reply, StoreName } from "../databases/stage.ts";
 import { SimProcess } from "../process.ts";
@@ -17,7 +17,7 @@ import type { Stage } from "./stage.ts";
 export interface Role {
   readonly table: MemoryOutbox;
   readonly store: StoreName;
-  /** The name under which it reaches that store. */
+  /** The URL under which it knows that store; nothing connects to it. */
   readonly address: string;
   /** The namespace to which it has no right. */
   readonly forbidden: string | undefined;
@@ -51,10 +51,10 @@ export class Program {
     };
     const storeId: ServedLockd["storeId"] = (request, call = {}) =>
       this.#call("storeId", call, (lockd, signal) => lockd.storeId(request, { signal }));
-    const enqueues = new EnqueueBatches({ queues: this.#queues() }, clock);
-    const deps = { lockd: { storeId }, enqueues, addresses: [role.address], logger: { warn } };
+    const lockd = { storeId, queues: this.#queues() };
+    const deps = { lockd, place: { endpoints: role.address }, clock, logger: { warn } };
     this.clock = clock;
-    this.forwarder = new stage.code.Forwarder({ ...deps, clock }, this.#table());
+    this.forwarder = new stage.code.Forwarder(deps, this.#table());
   }
 
   sleep(ms: number): Promise<void> {

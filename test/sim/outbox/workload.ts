@@ -27,7 +27,7 @@ export class Fleet {
   add(table: MemoryOutbox, more: number): void {
     const { rng } = this.#stage;
     for (const store of storeNames.slice(0, rng.pick([1, 1, 2]))) {
-      const full: Role = { table, store, address: `address-${store}`, forbidden: undefined };
+      const full: Role = { table, store, address: `http://${store}.invalid`, forbidden: undefined };
       const restricted = { ...full, forbidden: "billing" };
       const others = Array.from({ length: rng.below(more + 1) }, () =>
         rng.pick([full, full, restricted]),
