@@ -1,4 +1,4 @@
-/** Takes orders over HTTP: each gets a row and a receipt. checkout.ts LOCKD_URL POSTGRES_URL PORT */
+/** Takes orders over HTTP, and sends each a receipt. checkout.ts LOCKD_URL POSTGRES_URL PORT */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";

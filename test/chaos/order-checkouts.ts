@@ -50,7 +50,7 @@ export class CheckoutCustomers {
     assert(this.#confirmed.length > 0, "no checkout was confirmed");
     return (
       `${rows.length} of ${this.#sent} checkouts committed, each with one row and receipt ` +
-      `(${rows.length - this.#confirmed.length} unknown to their customers); the others have neither`
+      `(${rows.length - this.#confirmed.length} unknown to their customers); the rest have neither`
     );
   }
 
