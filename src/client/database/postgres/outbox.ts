@@ -1,6 +1,5 @@
 /** The outbox as the table `lockd.outbox`. */
 import { failure, type LockdError } from "../../../api/errors.ts";
-import { crc32 } from "../../../platform/bytes/checksums.ts";
 import { sqlState } from "../../../platform/postgres/failures.ts";
 import {
   duplicateStates,
@@ -31,8 +30,8 @@ const ageMs = "greatest(0, floor(date_part('epoch', clock_timestamp() - written)
 const limits = `set_config('lock_timeout', '5s', true) AS wait,
   set_config('idle_in_transaction_session_timeout', '5s', true) AS idle`;
 
-/** The first key of the advisory locks under which rows are claimed: "outb" in ASCII. */
-const claimLock = 0x6f757462;
+/** Forwarders change rows one at a time, and so cannot deadlock. The key is "outbox" in ASCII. */
+const rowsLock = "pg_advisory_xact_lock(x'6f7574626f78'::bigint)::text AS locked";
 
 /** Needs no right on the table, and works without it. */
 const outboxSurvey = `quote_ident(current_user) AS role, coalesce(
@@ -91,10 +90,9 @@ export class PostgresOutbox implements OutboxTable {
    */
   async claim(request: ClaimRequest): Promise<Claim> {
     if (!(await this.#exists())) return { rows: [], hasMore: false, ended: [] };
-    const store = crc32(request.stores[0] ?? "") | 0;
     const [[found], rows = []] = await this.#run(
       [
-        `pg_advisory_xact_lock(${claimLock}, ${store})::text AS locked`,
+        rowsLock,
         `(SELECT string_agg(name, ' ') FROM unnest(${textArray(request.transactions)}) AS name
           WHERE pg_visible_in_snapshot(name::xid8, pg_current_snapshot())) AS ended`,
       ],
@@ -118,7 +116,7 @@ export class PostgresOutbox implements OutboxTable {
     }
     if (forwarded.length > 0)
       statements.push(`DELETE FROM lockd.outbox WHERE ${matching(forwarded)}`);
-    await this.#run([], statements);
+    await this.#run([rowsLock], statements);
   }
 
   async groups(): Promise<readonly OutboxGroup[]> {
@@ -144,7 +142,7 @@ export class PostgresOutbox implements OutboxTable {
     if (!(await this.#exists())) return;
     const { fingerprint } = this.#identity;
     const update = `UPDATE lockd.outbox SET fingerprint = ${fingerprint}`;
-    await this.#run([], [`${update} WHERE fingerprint <> ${fingerprint}`]);
+    await this.#run([rowsLock], [`${update} WHERE fingerprint <> ${fingerprint}`]);
   }
 
   /** An administrator may create the table while the program runs. */
