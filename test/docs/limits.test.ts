@@ -41,7 +41,7 @@ a payload in a batch | api/message-batch inlinePayloadBytesMax
 a message's last error | api/last-error lastErrorBytesMax
 messages in one dequeue | engine/queues/requests deliveryPageMax
 rows in a list of queues | engine/queues/requests queueRowsMax
-participants of a transaction | engine/transactions/decide/decide-txn txnParticipantsMax
+participants of a transaction | api/participant-limit txnParticipantsMax
 unchanged keys in a transaction | engine/ports/store batchStepsMax-2 batchBytesMax
 a decider | api/deciders deciderLengthMax
 a backend hash | engine/transactions/checked-txn backendHashLengthMax

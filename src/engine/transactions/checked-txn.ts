@@ -3,6 +3,7 @@ import { deciderLengthMax, isDecider } from "../../api/deciders.ts";
 import { failure, type LockdApiError } from "../../api/errors.ts";
 import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { tooManyParticipants, txnParticipantsMax } from "../../api/participant-limit.ts";
 import type {
   ApplyRequest,
   DecideRequest,
@@ -13,7 +14,6 @@ import { checkTxnId } from "../consensus/txn-ids.ts";
 import { declaresDistributed, keyOf } from "../keys/checked-requests.ts";
 import { exists, type KeyRecord } from "../keys/key-record.ts";
 import { batchStepsMax } from "../ports/store.ts";
-import { tooManyParticipants, txnParticipantsMax } from "./decide/decide-txn.ts";
 import type { TxnServices } from "./dependencies.ts";
 import type { ApiRequest } from "./route/router.ts";
 import { isLocal, type Outcome, type Participant, type TxnState } from "./txn-record.ts";

@@ -2,6 +2,7 @@
 
 import { preparedError } from "../../../api/deciders.ts";
 import { failure, type LockdApiError } from "../../../api/errors.ts";
+import { tooManyParticipants, txnParticipantsMax } from "../../../api/participant-limit.ts";
 import { floorToSecond } from "../../time/seconds.ts";
 import {
   conflict,
@@ -19,9 +20,6 @@ import {
   type TxnRecord,
   type TxnState,
 } from "../txn-record.ts";
-
-/** Participants of one transaction: its record stays small enough to be written often. */
-export const txnParticipantsMax = 1_000;
 
 /** What a request wants the record to say. */
 export interface RecordUpdate {
@@ -167,11 +165,6 @@ function termError(known: KnownTerm, request: RecordUpdate): LockdApiError | und
     "tc_term_stale",
     `transaction ${txnId} is of term ${known.tcTerm}, the request of term ${tcTerm}`,
   );
-}
-
-export function tooManyParticipants(txnId: string): LockdApiError {
-  const detail = `transaction ${txnId} may have ${txnParticipantsMax} participants at most`;
-  return failure("invalid_body", detail);
 }
 
 /** Merges the request into the record. */

@@ -5,6 +5,7 @@
  */
 
 import { failure } from "../../../api/errors.ts";
+import { tooManyParticipants, txnParticipantsMax } from "../../../api/participant-limit.ts";
 import { Acceptor } from "../../consensus/acceptor.ts";
 import { notAnIsland } from "../../consensus/errors.ts";
 import type { Island } from "../../consensus/island.ts";
@@ -15,7 +16,6 @@ import type { TxnServices } from "../dependencies.ts";
 import { isLocal, mergedParticipants, type Outcome, type Participant } from "../txn-record.ts";
 import { requireRights, rightsFor } from "../txn-rights.ts";
 import type { TxnScope } from "../txn-scope.ts";
-import { tooManyParticipants, txnParticipantsMax } from "./decide-txn.ts";
 import type { DecisionRecorder, DecisionRequest, OutcomeRequest } from "./decision-recorder.ts";
 
 /**
