@@ -50,6 +50,20 @@ export class MessageParticipants {
     this.#deps = deps;
   }
 
+  readAhead(view: View, participants: readonly ParticipantAddress[], decided?: TxnDecision): void {
+    const { records } = this.#deps;
+    const messages = participants.flatMap((participant) => {
+      const found = parseParticipant(participant);
+      return found?.isMessage === true ? found.at : [];
+    });
+    const seen = records.readAllIn(view, messages);
+    if (decided?.state !== "commit") return;
+    const needed = seen.flatMap(({ at, current }) =>
+      current?.message.staged === undefined ? [] : records.readByEnqueue(at, [current.message]),
+    );
+    view.readAll(needed);
+  }
+
   applyOutcome(
     view: View,
     participant: ParticipantAddress,

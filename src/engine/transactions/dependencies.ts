@@ -44,6 +44,11 @@ export function txnSettings(options: TxnOptions = {}): TxnSettings {
 /** What transactions need of the queues. */
 export interface MessageApplier {
   /**
+   * Fetches the records of these messages together, and with `outcome` all that applying it reads.
+   * A change starts again at each record that it lacks, so one by one they take quadratic time.
+   */
+  readAhead(view: View, participants: readonly Participant[], outcome?: DecidedOutcome): void;
+  /**
    * The writes that apply the outcome to a message or its state; none if it is applied already,
    * because applying is repeated after a crash.
    * @throws queue_message_lease_mismatch when the message no longer belongs to the transaction

@@ -72,6 +72,7 @@ export class ParticipantApplier {
       const next = applyToKey(record, outcome, nowMs);
       if (next !== undefined) batch.add([repository.put(names[at] ?? "", record, next)]);
     }
+    this.#readAhead(batch, participants, outcome);
     // Messages after keys: a consumer woken by a message must see the keys committed with it.
     for (const participant of participants) {
       if (isKey(participant)) continue;
@@ -109,6 +110,7 @@ export class ParticipantApplier {
     const { keys: repository, settings } = this.#deps;
     const lost = ({ namespace, key }: Participant): Error =>
       failure("txn_conflict", `transaction ${txnId} does not hold ${namespace}/${key} any more`);
+    this.#readAhead(view, participants);
     for (const one of participants) {
       if (!isLocal(settings, one)) throw notLocal(txnId);
       const { now = "staged", explicit } = this.messageStatus(view, one, txnId) ?? {};
@@ -132,6 +134,7 @@ export class ParticipantApplier {
 
   /** The first message on this island that no longer belongs to the transaction. */
   firstLost(view: View, { txnId, participants }: TxnRecord): Participant | undefined {
+    this.#readAhead(view, participants);
     return participants.find((participant) => {
       if (!isLocal(this.#deps.settings, participant)) return false;
       const now = this.messageStatus(view, participant, txnId)?.now;
@@ -147,6 +150,11 @@ export class ParticipantApplier {
   ): ParticipantStatus | undefined {
     if (isKey(participant)) return undefined;
     return this.#deps.messages().statusOf(view, participant, txnId);
+  }
+
+  #readAhead(view: View, participants: readonly Participant[], outcome?: DecidedOutcome): void {
+    const messages = participants.filter((one) => !isKey(one) && isLocal(this.#deps.settings, one));
+    if (messages.length > 1) this.#deps.messages().readAhead(view, messages, outcome);
   }
 
   async #applyTogether(
