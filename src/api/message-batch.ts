@@ -52,6 +52,10 @@ export interface MessageBatch {
    * other messages with this key are refused.
    */
   readonly idempotencyKey?: string | undefined;
+  /** The messages appear when this transaction commits. Servers of 0.3.0 refuse the field. */
+  readonly txnId?: string | undefined;
+  /** See `DecideRequest.txnLocal`. */
+  readonly txnLocal?: boolean | undefined;
 }
 
 /** The acks of one batch. With their states and their next messages, they fit into one write. */

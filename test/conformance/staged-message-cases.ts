@@ -1,5 +1,6 @@
 /** Messages enqueued inside transactions, on every transport and store. */
 import { setTimeout as sleep } from "node:timers/promises";
+import type { BatchMessage } from "../../src/api/message-batch.ts";
 import type { EnqueueResult, QueueWatchEvent } from "../../src/api/queues.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { until, withGrowingTime } from "../support/until.ts";
@@ -10,6 +11,7 @@ import {
   json,
   type LockdFixture,
   longAgo,
+  refusal,
   test,
 } from "./lockd-suite.ts";
 import { identityOf, QueueFixture, textOf } from "./queue-fixture.ts";
@@ -52,6 +54,52 @@ async function drained(queue: QueueFixture): Promise<readonly string[]> {
     texts.push(await textOf(delivery));
     await queue.queues.ack(identityOf(delivery));
   }
+}
+
+export function stagedBatchCases(fixture: LockdFixture): void {
+  const batch = (texts: string, options: Partial<BatchMessage> = {}) =>
+    [...texts].map((text) => ({ payload: Buffer.from(text), visibilityMs: 600_000, ...options }));
+
+  test("a staged batch appears with the commit, once and in order, or never", async () => {
+    for (const state of ["commit", "rollback"] as const) {
+      const [q, txn] = [new QueueFixture(fixture), new Txn(fixture)];
+      const { txnId } = txn;
+      const request = { queue: q.queue, messages: batch("bc", { group: "g" }), txnId };
+      await txn.send(q, "a", { group: "g" });
+      const first = await q.queues.enqueueMany({ ...request, idempotencyKey: "k" });
+      expect(first.messages).toMatchObject(Array(2).fill({ txnId, duplicate: false }));
+      expect(await q.queues.enqueueMany({ ...request, idempotencyKey: "k" })).toEqual(first);
+      for (const other of [random.xid(), undefined]) {
+        const reused = q.queues.enqueueMany({ ...request, idempotencyKey: "k", txnId: other });
+        expect(await refusal(reused)).toBe("invalid_body");
+      }
+      await txn.send(q, "d", { group: "g" });
+      expect(await drained(q)).toEqual([]);
+      await txn.end(state);
+      expect(await refusal(q.queues.enqueueMany(request))).toBe("txn_conflict");
+      expect(await drained(q)).toEqual(state === "commit" ? [..."abcd"] : []);
+    }
+  });
+
+  test("a staged batch finds committed, staged and its own dedupe keys", async () => {
+    const [q, txn] = [new QueueFixture(fixture), new Txn(fixture)];
+    const committed = await q.put("a", { dedupeKey: "a" });
+    const staged = await txn.send(q, "b", { dedupeKey: "b" });
+    const messages = [..."abcc"].flatMap((text) => batch(text, { dedupeKey: text }));
+    const request = { queue: q.queue, messages, txnId: txn.txnId, idempotencyKey: "k" };
+    const first = await q.queues.enqueueMany(request);
+    expect(first.messages).toMatchObject([
+      { duplicate: true, messageId: committed.messageId },
+      { duplicate: true, messageId: staged.messageId },
+      { duplicate: false },
+      { duplicate: true, messageId: first.messages[2]?.messageId },
+    ]);
+    expect(await q.queues.enqueueMany(request)).toEqual(first);
+    const forwarded = { ...request, messages: batch("x", { sourceId: "s" }) };
+    expect(await refusal(q.queues.enqueueMany(forwarded))).toBe("invalid_queue_option");
+    await txn.end("commit");
+    expect(await drained(q)).toEqual([..."abc"]);
+  });
 }
 
 export function stagedMessageCases(fixture: LockdFixture): void {

@@ -17,7 +17,7 @@ import { deadLetterCases, settleCases } from "./queue-settle-cases.ts";
 import { extensionCases, stateCases, subscribeCases } from "./queue-state-cases.ts";
 import { scheduleCases } from "./schedule-cases.ts";
 import { indexedSelectorCases, selectorCases } from "./selector-cases.ts";
-import { stagedMessageCases } from "./staged-message-cases.ts";
+import { stagedBatchCases, stagedMessageCases } from "./staged-message-cases.ts";
 import { fusedCases, removalCases, updateCases } from "./state-cases.ts";
 import { txnApplyCases } from "./txn-apply-cases.ts";
 import { idempotencyCases, txnCommitCases, txnDecisionCases } from "./txn-cases.ts";
@@ -71,6 +71,7 @@ export const suites = {
     idempotencyCases,
     txnQueueCases,
     txnPreparedCases,
+    stagedBatchCases,
     stagedMessageCases,
     txnWatchCases,
   ],

@@ -354,6 +354,7 @@ export const transactionSignatures = {
   acquire: [["key", "any"], anyOptions],
   acquireAll: [["keys", "list"], anyOptions],
   enqueue: enqueueParameters,
+  enqueueMany: clientSignatures.enqueueMany,
   dequeue: [queue, ["options?", dequeue]],
   dequeueWithState: [queue, ["options?", dequeue]],
 } as const satisfies Signatures<TransactionCalls>;

@@ -38,7 +38,7 @@ export interface OutgoingMessage {
   readonly call: TransportCall;
 }
 
-/** Messages of one queue for one call. */
+/** Messages of one queue, and of one transaction or none, for one call. */
 export type Batch<Message> = readonly [Message, ...Message[]];
 
 /** What one call has done. */
@@ -61,7 +61,7 @@ export class EnqueueBatches {
     this.#clock = clock;
   }
 
-  /** Divides messages of one queue into batches, in their order. */
+  /** Divides messages of one queue and transaction into batches, in their order. */
   *split<Message extends OutgoingMessage>(messages: Iterable<Message>): Generator<Batch<Message>> {
     let batch: [Message, ...Message[]] | undefined;
     let records = 0;
@@ -92,16 +92,19 @@ export class EnqueueBatches {
 
   /**
    * Enqueues a batch in one call. Undefined if nothing was stored, and each message is to be sent
-   * alone: the server may be too old for batches, or one of the messages is at fault.
+   * alone: the server may be too old for batches, or for batches in a transaction, or one of the
+   * messages is at fault.
    */
   async together(batch: Batch<OutgoingMessage>, call: TransportCall) {
     if (batch.length === 1 || this.#isUnsupported) return undefined;
     const [{ request, isKeyed }] = batch;
-    const { namespace, queue } = request;
+    const { namespace, queue, txnId, txnLocal } = request;
+    const target =
+      txnId === undefined ? { namespace, queue } : { namespace, queue, txnId, txnLocal };
     const messages = batch.map((one) => inBatch(one, this.#ownId(one.call, call)));
     const keyed = { ...call, repeatKey: isKeyed === false ? undefined : mintRepeatKey() };
     try {
-      return (await this.#lockd.queues.enqueueMany({ namespace, queue, messages }, keyed)).messages;
+      return (await this.#lockd.queues.enqueueMany({ ...target, messages }, keyed)).messages;
     } catch (error) {
       if (!(error instanceof LockdApiError) || error.outcomeUnknown) throw error;
       const { status, code } = error;
@@ -152,7 +155,7 @@ function isSmall(payload: BodyIn): payload is Uint8Array {
 
 /** Infinite for a message that must be sent alone, such as one whose attributes are not JSON. */
 function bytesInBatch({ request, payload, call: { correlationId } }: OutgoingMessage): number {
-  if (!isSmall(payload) || request.txnId !== undefined) return Number.POSITIVE_INFINITY;
+  if (!isSmall(payload)) return Number.POSITIVE_INFINITY;
   const { attributes, group, dedupeKey, sourceId, payloadContentType } = request;
   const json = attributes === undefined ? "" : (orUndefined(() => printJson(attributes)) ?? null);
   let bytes = optionBytes + payload.length;

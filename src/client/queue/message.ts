@@ -109,6 +109,8 @@ export class Message implements QueueMessage {
   extender: Extender | undefined;
   /** True if a database decides its transaction, which an ack would commit without the SQL. */
   hasDatabase = false;
+  /** Set in a transaction, which an ack commits. It throws if that must not commit. */
+  beforeAck: (() => void) | undefined;
   readonly #host: MessageHost;
   readonly #info: MessageInfo;
   readonly #calls = new SerialQueue();
@@ -174,6 +176,7 @@ export class Message implements QueueMessage {
         const advice = "the commit of the database acks this message: return, or throw";
         throw new LockdConfigError("invalid_option", advice);
       }
+      this.beforeAck?.();
       const { queues } = this.#host.lockd;
       const stateEtag = this.#info.delivery.state?.etag || undefined;
       const request = { ...this.address(), stateEtag };

@@ -65,16 +65,9 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const common = callOptions(o);
     if (common.dedupeKey) throw invalidOption("enqueueMany: give each message its own dedupeKey");
     const defaults = { namespace: this.namespace, call };
-    const all = Array.from(given, (one, at) => {
-      const name = `enqueueMany: messages[${at}]`;
-      checkMessage(one, name);
-      try {
-        return outgoingMessage(queue, one.payload, withDefaults(one, common), defaults);
-      } catch (cause) {
-        if (!(cause instanceof LockdConfigError)) throw cause;
-        throw new LockdConfigError(cause.code, `${name}: ${cause.message}`, { cause });
-      }
-    });
+    const all = mapMessages(given, (one) =>
+      outgoingMessage(queue, one.payload, withDefaults(one, common), defaults),
+    );
     const enqueued: EnqueueResult[] = [];
     for (const batch of enqueues.split(all)) {
       for await (const sent of enqueues.inOrder(batch, limit)) {
@@ -180,6 +173,33 @@ export function copyOfMessage<Options extends EnqueueOptions>(
   const contentType = contentTypeOf(isJson, options);
   const own = { ...options, contentType, attributes: copyOfJson(options.attributes) };
   return [isJson ? jsonBody(payload) : copyOfBody(payload), own];
+}
+
+/** As `copyOfMessage`, for an `enqueueMany`. @throws LockdConfigError */
+export function copyOfMessages<Options extends EnqueueOptions>(
+  messages: readonly NewMessage[],
+  options: Options,
+): [NewMessage[], Options] {
+  const copies = mapMessages(messages, (one) => {
+    const contentType = one.contentType ?? options.contentType;
+    const [payload, own] = copyOfMessage(one.payload, { ...one, contentType });
+    return { ...own, payload };
+  });
+  return [copies, { ...options, attributes: copyOfJson(options.attributes) }];
+}
+
+/** Checks and converts each message. @throws LockdConfigError with the message's position */
+function mapMessages<T>(messages: readonly NewMessage[], convert: (one: NewMessage) => T): T[] {
+  return Array.from(messages, (one, at) => {
+    const name = `enqueueMany: messages[${at}]`;
+    checkMessage(one, name);
+    try {
+      return convert(one);
+    } catch (cause) {
+      if (!(cause instanceof LockdConfigError)) throw cause;
+      throw new LockdConfigError(cause.code, `${name}: ${cause.message}`, { cause });
+    }
+  });
 }
 
 /** @throws LockdConfigError */

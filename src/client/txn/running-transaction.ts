@@ -19,9 +19,10 @@ import { guard } from "../guard/guard.ts";
 import { transactionSignatures } from "../guard/signatures.ts";
 import { type HeldLease, isOwnConflict } from "../held-lease.ts";
 import { asUnknown } from "../outcome.ts";
-import { copyOfMessage, type QueueCalls } from "../queue/queue-calls.ts";
+import { copyOfMessage, copyOfMessages, type QueueCalls } from "../queue/queue-calls.ts";
 import type { Transaction } from "../types.ts";
 import { decideTransaction } from "./decision.ts";
+import { assertFinished } from "./failed-calls.ts";
 import { OneCluster } from "./one-cluster.ts";
 import { islandsCommitMsMax, isRefusal, mintTxnId } from "./own-txn.ts";
 import { transactionOverError } from "./transaction-messages.ts";
@@ -42,7 +43,7 @@ const rerunCodes: ReadonlySet<string> = new Set([
 const commitMsMax = 30_000;
 
 /** The options of one run of a transaction, with defaults filled in. */
-export interface RunOptions extends Omit<TransactionContext, "cluster" | "isOver"> {
+export interface RunOptions extends Omit<TransactionContext, "cluster" | "isOver" | "unfinished"> {
   readonly attempt: number;
   readonly islands: boolean;
 }
@@ -96,6 +97,7 @@ export class RunningTransaction implements Transaction {
       ...context,
       cluster: context.islands ? new OneCluster(clock) : undefined,
       isOver: () => this.#over,
+      unfinished: new Set(),
     };
     this.#home = this.#partOf(client);
   }
@@ -130,6 +132,9 @@ export class RunningTransaction implements Transaction {
   readonly enqueue: Transaction["enqueue"] = (queue, payload, o) =>
     this.#home.enqueue(queue, payload, o);
 
+  readonly enqueueMany: Transaction["enqueueMany"] = (queue, messages, o) =>
+    this.#home.enqueueMany(queue, messages, o);
+
   readonly on: Transaction["on"] = (client) => {
     if (typeof client === "string") return this.#onNamed(client);
     const other: ClientBase = internalsOf(client, "tx.on");
@@ -145,6 +150,7 @@ export class RunningTransaction implements Transaction {
     if (this.#enqueueLookups.size > 0) await Promise.all(this.#enqueueLookups);
     this.#over = true;
     await this.#each((part) => part.assertHeld());
+    assertFinished(this.txnId, this.#context.unfinished);
   }
 
   /**
@@ -256,6 +262,18 @@ export class RunningTransaction implements Transaction {
       found.catch(() => this.#byName.delete(name));
       return found;
     };
+    const send = async <T>(
+      o: Call<object> | undefined,
+      to: (part: TransactionPart) => Promise<T>,
+    ) => {
+      const found = part(o);
+      this.#enqueueLookups.add(found);
+      try {
+        return await to(await found);
+      } finally {
+        this.#enqueueLookups.delete(found);
+      }
+    };
     const calls: TransactionCalls = {
       acquire: async (given, o) => {
         const key = copyOfTree(given);
@@ -269,13 +287,11 @@ export class RunningTransaction implements Transaction {
       dequeueWithState: async (queue, o) => await (await part(o)).dequeueWithState(queue, o),
       enqueue: async (queue, payload, o) => {
         const message = copyOfMessage(payload, callOptions(o));
-        const found = part(o);
-        this.#enqueueLookups.add(found);
-        try {
-          return await (await found).enqueue(queue, ...message);
-        } finally {
-          this.#enqueueLookups.delete(found);
-        }
+        return await send(o, (found) => found.enqueue(queue, ...message));
+      },
+      enqueueMany: async (queue, given, o) => {
+        const messages = copyOfMessages(given, callOptions(o));
+        return await send(o, (found) => found.enqueueMany(queue, ...messages));
       },
     };
     return guard(calls, transactionSignatures);

@@ -1,13 +1,7 @@
-import {
-  ForbiddenError,
-  failure,
-  LockdApiError,
-  LockdConfigError,
-  type LockdError,
-  SessionClosedError,
-} from "../../api/errors.ts";
+import { ForbiddenError, failure, LockdApiError, SessionClosedError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/names.ts";
+import { tooManyParticipants, txnParticipantsMax } from "../../api/participant-limit.ts";
 import type { MessageAddress } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { anySignal, callOptions, ttlMsDefault } from "../call-options.ts";
@@ -16,14 +10,16 @@ import { type Hold, heldSince, LeaseKeeper } from "../lease-keeper.ts";
 import { loopExtender } from "../queue/extending-thread.ts";
 import { Message } from "../queue/message.ts";
 import { withCurrentEtag } from "../queue/message-fields.ts";
-import { copyOfMessage, type QueueCalls } from "../queue/queue-calls.ts";
+import { copyOfMessage, copyOfMessages, type QueueCalls } from "../queue/queue-calls.ts";
 import type {
   DequeueOptions,
+  NewMessage,
   Payload,
   QueueMessage,
   StatefulMessage,
 } from "../queue/queue-types.ts";
 import type { ReleaseOrAck } from "./decision.ts";
+import { assertFinished, hadNoEffect, lostDequeueError, type Unfinished } from "./failed-calls.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
 
 /** A delivery older than this fraction of its lease time is extended before a commit. */
@@ -42,6 +38,7 @@ export interface RunContext {
   readonly lost: (error: unknown) => void;
   /** True if a database decides the transaction. */
   readonly hasDatabase?: boolean;
+  readonly unfinished: Set<Unfinished>;
 }
 
 interface MessagesContext extends RunContext {
@@ -70,8 +67,8 @@ export class TransactionMessages {
   readonly #enqueues = new Set<Promise<unknown>>();
   readonly #dequeues = new Set<{ readonly queue: string; readonly cause: unknown }>();
   #sent = 0;
-  /** True once an enqueue has surely staged a message. */
-  #hasStaged = false;
+  /** How many messages are surely staged. */
+  #staged = 0;
   /** Named in a distributed decision, so that the leader knows to wait for this island. */
   #firstEnqueued: EnqueuedInTransaction | undefined;
   /** A server refused to bind the transaction to a delivery. */
@@ -110,24 +107,73 @@ export class TransactionMessages {
     payload: Payload,
     o: Call<TransactionEnqueue> = {},
   ): Promise<EnqueuedInTransaction> {
+    const options = this.#joining(o);
+    const message = this.#context.admit
+      ? copyOfMessage(payload, options)
+      : ([payload, options] as const);
+    const send = async () => [await this.#client.enqueue(queue, message[0], message[1])] as const;
+    return (await this.#stage("enqueue", options, send))[0];
+  }
+
+  async enqueueMany(
+    queue: string,
+    given: readonly NewMessage[],
+    o: Call<TransactionEnqueue> = {},
+  ): Promise<EnqueuedInTransaction[]> {
+    const { txnId, admit, unfinished } = this.#context;
+    const options = this.#joining(o);
+    if (given.length === 0) return await this.#client.enqueueMany(queue, given, options);
+    // A message with a dedupe key may be a duplicate, which takes no part.
+    const surelyNew = given.filter((one) => !one?.dedupeKey).length;
+    if (this.#staged + this.#held.length + surelyNew > txnParticipantsMax) {
+      throw tooManyParticipants(txnId);
+    }
+    const messages = admit ? copyOfMessages(given, options) : ([given, options] as const);
+    return await this.#stage("enqueueMany", options, async () => {
+      const call: Unfinished = { queue };
+      unfinished.add(call);
+      // The first messages must last while the others are sent.
+      if (!this.#isOver) this.#keepOpen();
+      try {
+        const sent = await this.#client.enqueueMany(queue, messages[0], messages[1]);
+        unfinished.delete(call);
+        return sent;
+      } catch (cause) {
+        if (!options.signal.aborted && hadNoEffect(cause)) unfinished.delete(call);
+        call.cause = cause;
+        throw cause;
+      }
+    });
+  }
+
+  #joining(o: Call<TransactionEnqueue>) {
     const { txnId, admit } = this.#context;
     const provided = callOptions(o);
     const signal = anySignal(provided.signal, this.#context.signal);
-    const options = { ...provided, txnId, txnLocal: admit === undefined, signal };
-    const message = admit ? copyOfMessage(payload, options) : ([payload, options] as const);
-    const send = (): Promise<EnqueuedInTransaction> => {
+    return { ...provided, txnId, txnLocal: admit === undefined, signal };
+  }
+
+  async #stage<Sent extends readonly EnqueuedInTransaction[]>(
+    operation: string,
+    options: CallOptions,
+    enqueue: () => Promise<Sent>,
+  ): Promise<Sent> {
+    const { txnId, admit, hasDatabase } = this.#context;
+    const send = (): Promise<Sent> => {
       // Count it first: an enqueue of unknown outcome needs a decision too.
       this.#sent += 1;
-      return this.#client.enqueue(queue, message[0], message[1]);
+      return enqueue();
     };
-    const sending = admit ? this.#admit("enqueue", options).then(send) : send();
+    const sending = admit ? this.#admit(operation, options).then(send) : send();
     this.#enqueues.add(sending);
     try {
       const sent = await sending;
-      if (admit && sent.txnId === txnId) this.#firstEnqueued ??= sent;
+      const staged = sent.filter(({ duplicate }) => !duplicate);
+      const first = staged[0] ?? sent[0];
+      if (admit && first?.txnId === txnId) this.#firstEnqueued ??= first;
       this.hasEnqueued = true;
-      this.#hasStaged ||= !sent.duplicate;
-      if ((!sent.duplicate || this.#context.hasDatabase) && !this.#isOver) this.#keepOpen();
+      this.#staged += staged.length;
+      if ((staged.length > 0 || hasDatabase) && !this.#isOver) this.#keepOpen();
       return sent;
     } finally {
       this.#enqueues.delete(sending);
@@ -193,7 +239,7 @@ export class TransactionMessages {
    * repetition of our own enqueue whose response was lost.
    */
   async ensureRecorded(): Promise<void> {
-    if (!this.hasEnqueued || this.#hasStaged) return;
+    if (!this.hasEnqueued || this.#staged > 0) return;
     await this.#postpone(ttlMsDefault, Number.POSITIVE_INFINITY);
   }
 
@@ -235,7 +281,7 @@ export class TransactionMessages {
     try {
       message = await this.#dequeueBound({ ...o, owner: o.owner ?? owner, ...joining }, dequeue);
     } catch (cause) {
-      if (signal.aborted || !tookNothing(cause)) {
+      if (signal.aborted || !hadNoEffect(cause)) {
         this.#unconfirmed = { queue, cause };
         this.#context.lost(lostDequeueError(txnId, this.#unconfirmed));
       }
@@ -254,6 +300,7 @@ export class TransactionMessages {
     }
     this.#held.push(message);
     message.hasDatabase = this.#context.hasDatabase === true;
+    message.beforeAck = () => assertFinished(txnId, this.#context.unfinished);
     message.extender = loopExtender(message, this.#client.options.clock, this.#context.lost);
     message.extender.start();
     return message;
@@ -328,20 +375,4 @@ export class TransactionMessages {
 export function transactionOverError(txnId: string, operation: string): SessionClosedError {
   const message = `transaction ${txnId} is over; nothing can join it any more`;
   return new SessionClosedError("session_closed", message, { operation });
-}
-
-/** True when a failed dequeue surely took no message: it was refused, or never sent. */
-function tookNothing(error: unknown): boolean {
-  if (error instanceof LockdApiError) return !error.outcomeUnknown;
-  return error instanceof LockdConfigError;
-}
-
-function lostDequeueError(
-  txnId: string,
-  { queue, cause }: { readonly queue: string; readonly cause: unknown },
-): LockdError {
-  const message =
-    `transaction ${txnId} was rolled back: the answer of a dequeue from ${queue} was lost, and ` +
-    "with it perhaps a message; run the transaction again";
-  return failure("txn_conflict", message, { operation: "commit", cause });
 }

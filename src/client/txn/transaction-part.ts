@@ -102,6 +102,9 @@ export class TransactionPart implements TransactionCalls {
   readonly enqueue: TransactionCalls["enqueue"] = async (queue, payload, o) =>
     await this.#openMessages("enqueue").enqueue(queue, payload, o);
 
+  readonly enqueueMany: TransactionCalls["enqueueMany"] = async (queue, messages, o) =>
+    await this.#openMessages("enqueueMany").enqueueMany(queue, messages, o);
+
   /** True if something may be staged or delivered, so that the transaction needs a decision. */
   get isDirty(): boolean {
     return this.messages.any || [...this.#granted.values()].some(({ lease }) => lease.dirty);

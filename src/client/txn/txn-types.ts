@@ -15,6 +15,7 @@ import type {
   DequeueOptions,
   EnqueueOptions,
   EnqueueResult,
+  NewMessage,
   Payload,
   QueueMessage,
   StatefulMessage,
@@ -221,6 +222,17 @@ export interface TransactionCalls {
     payload: Payload,
     o?: Call<TransactionEnqueue>,
   ): Promise<EnqueuedInTransaction>;
+  /**
+   * As `enqueue` for each message in order, but up to 250 in one write. A transaction has at most
+   * 1,000 messages and changed keys. If the call fails and may have staged some of the messages,
+   * the transaction can no longer commit.
+   * @example await tx.enqueueMany("mails", users.map((user) => ({ payload: user })));
+   */
+  enqueueMany(
+    queue: string,
+    messages: readonly NewMessage[],
+    o?: Call<TransactionEnqueue>,
+  ): Promise<EnqueuedInTransaction[]>;
 }
 
 /**

@@ -5,6 +5,7 @@
  *                       staged: invisible until the commit
  *     write-messages.ts writes that message, or the batch of enqueue-many.ts; for a waiting
  *                       consumer, together with its lease (direct-delivery.ts)
+ *     stage-messages.ts writes them in a transaction
  *     live-queue.ts     knows what is ready, and in what order (ready-set.ts)
  *     dequeue.ts        gives candidates to consumers, which may wait (waiting-consumers.ts)
  *     deliver.ts        turns a candidate into a delivery: a lease on the message

@@ -1,4 +1,4 @@
-/** Enqueues a batch of small messages in one write: all of them, or none. */
+/** Enqueues or stages a batch of small messages in one write: all of them, or none. */
 
 import { failure } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
@@ -14,10 +14,11 @@ import type { EnqueueManyResult } from "../../api/queues.ts";
 import { forItem } from "../../api/with-details.ts";
 import { ownedBytes } from "../../platform/bytes/buffers.ts";
 import { hash } from "../../platform/bytes/checksums.ts";
-import { present } from "../keys/checked-requests.ts";
+import { chosenTxnId, declaresDistributed, present } from "../keys/checked-requests.ts";
 import { type EnqueueDependencies, enqueueResultOf, messageOf } from "./enqueue.ts";
 import type { Message, QueueId } from "./message.ts";
 import { type CheckedEnqueue, checkEnqueueOptions, checkQueue, correlationOf } from "./requests.ts";
+import { beginStaging, stageMessages } from "./stage-messages.ts";
 import { writeMessages } from "./write-messages.ts";
 
 /** @throws as checkEnqueue, with the position of the message; store errors */
@@ -27,6 +28,7 @@ export async function enqueueMany(
   call: LockdCall,
 ): Promise<EnqueueManyResult> {
   const target = checkQueue(request, deps.defaultNamespace);
+  const txnId = chosenTxnId(request.txnId);
   const { messages: given } = request;
   if (given === undefined) throw failure("missing_fields", "missing: messages");
   const records = given.reduce((sum, one) => sum + recordsOf(one), 0);
@@ -36,8 +38,10 @@ export async function enqueueMany(
   }
   // A cached message needs a copy of its payload, which does not pay in a queue without consumers.
   const isBacklog = records === given.length && deps.directory.peek(target)?.isIdle !== false;
-  const isUncached = isBacklog || !deps.store.capabilities.exclusive;
-  const options = given.map((one, at) => forItem("messages", at, () => checkMessage(target, one)));
+  const isUncached = txnId === undefined && (isBacklog || !deps.store.capabilities.exclusive);
+  const options = given.map((one, at) =>
+    forItem("messages", at, () => checkMessage(target, one, txnId)),
+  );
   const messagesOf = (callId: string, nowMs: number) =>
     given.map((one, index) => {
       const checked = options[index] as CheckedEnqueue;
@@ -51,12 +55,14 @@ export async function enqueueMany(
   let messages = messagesOf(correlationId, deps.clock.wallMs());
   const key = present(request.idempotencyKey);
   const batch = key === "" ? undefined : { key, correlationId, digest: digestOf(given, options) };
-  const { entries, earlier } = await writeMessages(deps, target, messages, {
-    ids: messages.map(() => deps.ids.next()),
-    sourceIds: options.map(({ sourceId }) => sourceId),
-    isUncached,
-    batch,
-  });
+  const shared = declaresDistributed(request);
+  const joiner = txnId === undefined ? undefined : { txnId, shared, caller: call.caller };
+  const staging = joiner && (await beginStaging(deps, target, joiner));
+  const ids = messages.map(() => deps.ids.next(staging?.stagedMessageIds.at(-1)));
+  const sourceIds = options.map(({ sourceId }) => sourceId);
+  const { entries, earlier } = await (staging
+    ? stageMessages(deps, target, messages, { ...staging, ids, batch })
+    : writeMessages(deps, target, messages, { ids, sourceIds, isUncached, batch }));
   const isOther = earlier?.digest !== undefined && earlier.digest !== batch?.digest;
   if (isOther || entries.length !== messages.length) {
     const detail = "idempotency_key was used for another batch; give each batch a new key";
@@ -86,13 +92,17 @@ function digestOf(given: readonly BatchMessage[], options: readonly CheckedEnque
     one.group,
     one.dedupe?.key,
     one.dedupe?.windowMs,
-    ...(one.sourceId === undefined ? [] : [one.sourceId]),
+    ...((one.sourceId ?? one.txnId) === undefined ? [] : [one.sourceId, one.txnId]),
   ]);
   const parts = [Buffer.from(JSON.stringify(fields)), ...given.map(({ payload }) => payload)];
   return hash("sha256", Buffer.concat(parts), "base64");
 }
 
-function checkMessage(target: QueueId, one: BatchMessage): CheckedEnqueue {
+function checkMessage(
+  target: QueueId,
+  one: BatchMessage,
+  txnId: string | undefined,
+): CheckedEnqueue {
   if (one.payload.length > inlinePayloadBytesMax) {
     const detail = `a payload of over ${inlinePayloadBytesMax} bytes needs an enqueue of its own`;
     throw failure("invalid_body", detail);
@@ -111,5 +121,6 @@ function checkMessage(target: QueueId, one: BatchMessage): CheckedEnqueue {
     dedupeKey: one.dedupeKey,
     dedupeWindowSeconds: one.dedupeWindowMs && one.dedupeWindowMs / 1_000,
     sourceId: one.sourceId,
+    txnId,
   });
 }

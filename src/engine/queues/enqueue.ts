@@ -5,21 +5,17 @@
 
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import { inlinePayloadBytesMax } from "../../api/message-batch.ts";
-import { messageKeyOf } from "../../api/names.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
 import { ownedBytes } from "../../platform/bytes/buffers.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
 import type { Store } from "../ports/store.ts";
-import type { Decide } from "../records/decision.ts";
 import { type Discard, writeOrDiscard } from "../records/garbage.ts";
 import { callStore } from "../store-failure.ts";
 import { bodyAgeCheck } from "../sweep/orphans.ts";
-import { floorToSecond, toSeconds } from "../time/seconds.ts";
-import { type BatchEntry, type DedupeRecord, dedupeRecordOf } from "./groups-and-dedupe.ts";
+import { toSeconds } from "../time/seconds.ts";
+import { type BatchEntry, dedupeRecordOf } from "./groups-and-dedupe.ts";
 import {
   instantMsMax,
-  isMessageId,
-  isStagedBy,
   type Message,
   type MessageLocator,
   makeVisible,
@@ -28,23 +24,14 @@ import {
   payloadPrefix,
   type QueueId,
 } from "./message.ts";
-import type { JoinOptions } from "./message-transactions.ts";
-import type { QueueRecords } from "./queue-records.ts";
 import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts";
-import { type WriteDependencies, writeMessages } from "./write-messages.ts";
+import { beginStaging, type StageDependencies, stageMessages } from "./stage-messages.ts";
+import { writeMessages } from "./write-messages.ts";
 
-export interface EnqueueDependencies extends WriteDependencies {
+export interface EnqueueDependencies extends StageDependencies {
   readonly defaultNamespace: string;
   readonly discard: Discard;
-  /** Awaited before a certificate joins a transaction, whose leases may predate this process. */
-  readonly loadLeases: () => Promise<void> | undefined;
 }
-
-/**
- * Staged messages of the same transaction and queue that an enqueue checks for its dedupe key.
- * Duplicates among older ones are detected at commit.
- */
-const stagedKeyChecksMax = 100;
 
 /** @throws as checkEnqueue, txn_conflict, store errors */
 export async function enqueue(
@@ -54,9 +41,11 @@ export async function enqueue(
   call: LockdCall,
 ): Promise<EnqueueResult> {
   const request = checkEnqueue(raw, deps.defaultNamespace);
-  const { target, txnId, contentType } = request;
-  const stagedMessageIds = txnId === undefined ? [] : await stagedIds(deps, txnId, target);
-  const at: MessageLocator = { ...target, messageId: deps.ids.next(stagedMessageIds.at(-1)) };
+  const { target, txnId, shared, contentType } = request;
+  const joiner = txnId === undefined ? undefined : { txnId, shared, caller: call.caller };
+  const staging = joiner && (await beginStaging(deps, target, joiner));
+  const messageId = deps.ids.next(staging?.stagedMessageIds.at(-1));
+  const at: MessageLocator = { ...target, messageId };
   // Only a stream needs the signal, and reading `call.signal` may allocate one.
   const signal = body instanceof Uint8Array ? undefined : call.signal;
   const { size, location } = await storePayload(deps.store, at, body, signal);
@@ -66,17 +55,14 @@ export async function enqueue(
   const object = location.kind === "object" ? location.name : undefined;
   const checkAge = bodyAgeCheck(deps.clock, object);
   const record = async (): Promise<BatchEntry> => {
-    if (txnId !== undefined) {
-      const { shared } = request;
-      const staging = { txnId, stagedMessageIds, shared, caller: call.caller, checkAge };
-      return await stage(deps, at, message, staging);
-    }
     const options = { ids: [at.messageId], sourceIds: [request.sourceId], check: checkAge };
-    return (await writeMessages(deps, target, [message], options)).entries[0] as BatchEntry;
+    const { entries } = await (staging
+      ? stageMessages(deps, target, [message], { ...options, ...staging })
+      : writeMessages(deps, target, [message], options));
+    return entries[0] as BatchEntry;
   };
   const entry = await writeOrDiscard(deps, object, record, (one) => typeof one === "string");
-  const result = enqueueResultOf(deps, target, message, entry);
-  return txnId === undefined ? result : { ...result, txnId };
+  return enqueueResultOf(deps, target, message, entry);
 }
 
 export function enqueueResultOf(
@@ -87,7 +73,7 @@ export function enqueueResultOf(
 ): EnqueueResult {
   const isDuplicate = typeof entry !== "string";
   const of = isDuplicate ? entry : dedupeRecordOf({ messageId: entry }, message, 0);
-  return {
+  const result = {
     namespace,
     queue,
     messageId: of.messageId,
@@ -100,6 +86,7 @@ export function enqueueResultOf(
     correlationId: of.correlationId,
     duplicate: isDuplicate,
   };
+  return message.staged === undefined ? result : { ...result, txnId: message.staged.txnId };
 }
 
 /** A small payload stays in memory for the record, a large one streams into an object. */
@@ -178,79 +165,4 @@ export function messageOf(
     staged: { txnId: txnId ?? "", delayMs, ttlMs, dedupeWindowMs: dedupe?.windowMs ?? 0 },
   };
   return txnId === undefined ? { ...makeVisible(staged, nowMs), committedBy: undefined } : staged;
-}
-
-/**
- * Ids of the messages of one queue that take part in a transaction, oldest first.
- * @throws txn_conflict when it is decided already
- */
-async function stagedIds(
-  { transactions }: EnqueueDependencies,
-  txnId: string,
-  { namespace, queue }: QueueId,
-): Promise<readonly string[]> {
-  const prefix = messageKeyOf({ queue, messageId: "" });
-  const participants = await transactions().joining.participants(txnId);
-  return participants
-    .filter((one) => one.namespace === namespace && one.key.startsWith(prefix))
-    .map(({ key }) => key.slice(prefix.length))
-    .filter(isMessageId)
-    .sort();
-}
-
-/** A transaction, and the ids of its messages in the queue. */
-interface Staging {
-  readonly txnId: string;
-  readonly stagedMessageIds: readonly string[];
-}
-
-/**
- * Writes the staged message and its entry in the transaction's record in one write batch.
- * @throws txn_conflict, store errors
- */
-async function stage(
-  deps: EnqueueDependencies,
-  at: MessageLocator,
-  message: Message,
-  staging: Staging & Pick<JoinOptions, "shared" | "caller"> & { checkAge(): void },
-): Promise<BatchEntry> {
-  const { txnId, stagedMessageIds, shared, caller, checkAge } = staging;
-  const { transactions, records } = deps;
-  const { dedupe } = message;
-  const first = dedupe && (await holderOf(records, at, dedupe.key, { txnId, stagedMessageIds }));
-  if (first !== undefined) return first;
-  if (caller !== undefined) await deps.loadLeases();
-  const { joining } = transactions();
-  const staged: Decide<BatchEntry> = (view) => {
-    checkAge();
-    // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
-    const expiresAtMs = floorToSecond(view.nowMs) + deps.defaultTtlMs;
-    const addresses = [{ namespace: at.namespace, key: messageKeyOf(at), staged: true } as const];
-    const options = { addresses, expiresAtMs, shared, caller, sends: true } as const;
-    joining.admit(view, txnId, caller);
-    const enlisted = joining.joinWrites(view, txnId, options);
-    const writes = [records.created(view, at, message), ...enlisted];
-    return { kind: "write", writes, result: at.messageId };
-  };
-  return joining.withEnlistment(() => records.change(staged));
-}
-
-/**
- * The message that already holds the dedupe key: a committed one, or one of the same transaction.
- * Transactions do not see each other's keys; the first to commit wins.
- */
-async function holderOf(
-  records: QueueRecords,
-  target: QueueId,
-  key: string,
-  { txnId, stagedMessageIds }: Staging,
-): Promise<DedupeRecord | undefined> {
-  const committed = await records.keyHolder(target, key);
-  if (committed !== undefined) return committed;
-  for (const messageId of stagedMessageIds.slice(-stagedKeyChecksMax)) {
-    const other = (await records.read({ ...target, messageId }))?.message;
-    if (!isStagedBy(other, txnId) || other.dedupe?.key !== key) continue;
-    return dedupeRecordOf({ messageId }, other, other.enqueuedAtMs);
-  }
-  return undefined;
 }

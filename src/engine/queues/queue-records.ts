@@ -297,12 +297,15 @@ export class QueueRecords {
     return also(this.toWrites(view, seen, { kind: "put", next, result }), otherWrites);
   }
 
-  /** The message that currently holds a dedupe key. @throws store errors */
-  async keyHolder(target: QueueId, key: string): Promise<DedupeRecord | undefined> {
-    return this.change((view) => {
-      const held = view.read(this.#key(target, key));
-      return { kind: "keep", result: isTaken(held, view.nowMs) ? held : undefined };
-    });
+  /** By dedupe key, the messages that currently hold one of `keys`. */
+  keyHolders(view: View, target: QueueId, keys: readonly string[]): Map<string, DedupeRecord> {
+    const held = view.readAll(keys.map((key) => this.#key(target, key)));
+    const holders = new Map<string, DedupeRecord>();
+    for (const [at, key] of keys.entries()) {
+      const record = held[at];
+      if (isTaken(record, view.nowMs)) holders.set(key, record);
+    }
+    return holders;
   }
 
   /** After a durable write: updates memory, publishes the event, discards a deleted payload. */

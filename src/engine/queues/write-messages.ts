@@ -6,7 +6,14 @@
 import { failure } from "../../api/errors.ts";
 import { repeatMarginMs, repeatWindowMs, sourceWindowMs } from "../../api/message-batch.ts";
 import type { Publish } from "../ports/engine-ports.ts";
-import { BatchBuilder, type Decide, put, type Write, writesOf } from "../records/decision.ts";
+import {
+  BatchBuilder,
+  type Decide,
+  put,
+  type View,
+  type Write,
+  writesOf,
+} from "../records/decision.ts";
 import type { Ref } from "../records/record-kind.ts";
 import type { DeliveryDependencies } from "./deliver.ts";
 import { DirectDelivery } from "./direct-delivery.ts";
@@ -29,7 +36,7 @@ interface BatchKey extends Required<Pick<DedupeRecord, "correlationId" | "digest
   readonly key: string;
 }
 
-interface WriteOptions {
+export interface WriteOptions {
   /** One for each message, made when the call came, so that concurrent calls keep their order. */
   readonly ids: readonly string[];
   /** One for each message. */
@@ -41,7 +48,7 @@ interface WriteOptions {
   readonly check?: () => void;
 }
 
-interface Written {
+export interface Written {
   readonly entries: readonly BatchEntry[];
   /** The record of the idempotency key, if an earlier call has written this batch. */
   readonly earlier?: DedupeRecord;
@@ -83,6 +90,26 @@ function writeLimitMs({ dedupe, enqueuedAtMs }: Message, sourceId: string | unde
   const keyWindowMs = (dedupe?.untilMs ?? Number.POSITIVE_INFINITY) - enqueuedAtMs;
   const windowMs = sourceId === undefined ? keyWindowMs : sourceWindowMs;
   return repeatMarginMs + Math.max(0, windowMs - repeatWindowMs);
+}
+
+/** @throws store_unavailable */
+export function checkWriteTime(elapsedMs: number, limitMs: number): void {
+  if (elapsedMs <= limitMs) return;
+  throw failure("store_unavailable", `the enqueue was not written within ${limitMs / 1_000} s`);
+}
+
+/** Stores what became of a batch's messages under its idempotency key, unless none is new. */
+export function batchKeyWrites(
+  { nowMs }: View,
+  ref: Ref<DedupeRecord>,
+  { correlationId, digest }: BatchKey,
+  { messages: [first], entries }: Written & { readonly messages: readonly Message[] },
+): readonly Write[] {
+  const messageId = entries.find((entry) => typeof entry === "string");
+  if (first === undefined || messageId === undefined) return [];
+  const record = dedupeRecordOf({ messageId }, first, first.enqueuedAtMs);
+  const untilMs = nowMs + repeatWindowMs;
+  return [put(ref, { ...record, untilMs, correlationId, batch: entries, digest })];
 }
 
 /**
@@ -132,10 +159,7 @@ function storing(
   let attempts = 0;
   return (view) => {
     check?.();
-    if (clock.monotonicMs() - startedMs > limitMs) {
-      const detail = `the enqueue was not written within ${limitMs / 1_000} s`;
-      throw failure("store_unavailable", detail);
-    }
+    checkWriteTime(clock.monotonicMs() - startedMs, limitMs);
     view.readAll(needed);
     const earlier = keyRef && view.read(keyRef);
     if (isTaken(earlier, view.nowMs)) {
@@ -165,18 +189,8 @@ function storing(
     const entries = messages.map((message, index) =>
       oncePerSource(builder, sources[index], message, () => add(message, index)),
     );
-    const [first] = messages;
-    const messageId = entries.find((entry) => typeof entry === "string");
-    if (batch && keyRef && first && messageId) {
-      const key = {
-        ...dedupeRecordOf({ messageId }, first, first.enqueuedAtMs),
-        untilMs: view.nowMs + repeatWindowMs,
-        correlationId: batch.correlationId,
-        batch: entries,
-        digest: batch.digest,
-      };
-      writes.unshift(put(keyRef, key));
-    }
+    if (batch && keyRef)
+      writes.unshift(...batchKeyWrites(view, keyRef, batch, { messages, entries }));
     if (leased.length > 0) builder.add(direct.preconditions);
     writes.push(...builder.writes);
     return { kind: writes.length > 0 ? "write" : "keep", writes, result: { entries, leased } };

@@ -79,8 +79,10 @@ test("a client that knows one server uses all islands by name", { timeout: 90_00
   await lockd.transaction(async (tx) => {
     await (await tx.acquire("anna")).save({ balance: -20 });
     void tx.on("us").enqueue("mails", "not awaited");
+    void tx.on("us").enqueueMany("bills", [{ payload: "nor" }, { payload: "these" }]);
   }, options);
   expect(await west.dequeue("mails", { owner: "test", waitMs: 30_000 })).not.toBeNull();
+  expect(await west.dequeue("bills", { owner: "test", waitMs: 30_000 })).not.toBeNull();
   const onAsia = lockd.transaction((tx) => tx.on("asia").acquire("x"), options);
   await expect(onAsia).rejects.toMatchObject({ ...unknown, code: "invalid_option" });
   await expect(lockd.transaction(async (tx) => tx.on("us"))).rejects.toThrow("{ islands: true }");

@@ -57,6 +57,8 @@ function attemptsOn(id: string): readonly ((engine: Engine) => Promise<unknown>)
   return [
     (engine) => engine.acquire({ namespace: "a", key: "k", owner, txnId: id }, teamA),
     (engine) => engine.queues.enqueue({ ...mine, txnId: id }, body, teamA),
+    (engine) =>
+      engine.queues.enqueueMany({ ...mine, txnId: id, messages: [{ payload: body }] }, teamA),
     (engine) => take(engine, { ...mine, txnId: id }, teamA),
     ...["pending", "commit", "rollback"].map((state) => (engine: Engine) => {
       return engine.transactions.decide({ txnId: id, state, participants }, teamA);
