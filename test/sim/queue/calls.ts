@@ -1,5 +1,5 @@
 /** The calls that queue clients make, with the details that the checks need. */
-import type { BatchMessage } from "../../../src/api/message-batch.ts";
+import type { BatchMessage, MessageBatch } from "../../../src/api/message-batch.ts";
 import type {
   DeadLetterSelection,
   DeliveredState,
@@ -26,14 +26,20 @@ export function batchCall(
   queue: string,
   batch: string,
   parts: readonly (Omit<BatchMessage, "payload"> & { readonly payload: string })[],
-  idempotencyKey: string = batch,
+  { idempotencyKey = batch, txnId }: Pick<MessageBatch, "idempotencyKey" | "txnId"> = {},
 ): QueueCall {
   const messages = parts.map((one) => ({ ...one, payload: Buffer.from(one.payload) }));
-  const request = { queue, messages, idempotencyKey };
+  const request = { queue, messages, idempotencyKey, txnId };
   return {
-    verb: "enqueue",
+    verb: txnId === undefined ? "enqueue" : "stage",
     about: {},
-    parts: parts.map((one) => ({ ...one, queue, batch, delaySeconds: (one.delayMs ?? 0) / 1000 })),
+    parts: parts.map((one) => ({
+      ...one,
+      queue,
+      batch,
+      txnId,
+      delaySeconds: (one.delayMs ?? 0) / 1000,
+    })),
     run: async (queues, signal) => (await queues.enqueueMany(request, { signal })).messages,
   };
 }

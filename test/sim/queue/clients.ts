@@ -23,6 +23,16 @@ export function messageOptions({ scenario, rng }: ClientDependencies, payload: s
   };
 }
 
+/** Draws the messages of the batch with this name. */
+export function batchParts(deps: ClientDependencies, batch: string) {
+  return Array.from({ length: 2 + deps.rng.below(3) }, (_, at) => {
+    const payload = `${batch}.${at}`;
+    const { delaySeconds, dedupeWindowSeconds, ...rest } = messageOptions(deps, payload);
+    const times = { delayMs: delaySeconds * 1000, dedupeWindowMs: dedupeWindowSeconds * 1000 };
+    return { payload, ...rest, ...times };
+  });
+}
+
 /** One payload in ten is too large for its message's record. */
 export function payloadBytes(rng: Rng, payload: string): Uint8Array {
   return Buffer.from(rng.chance(0.1) ? `${payload}|`.padEnd(inlinePayloadBytesMax + 1) : payload);
@@ -78,15 +88,12 @@ export class BatchProducer {
     const { scenario, scheduler, network, rng, name, nodes } = this.#deps;
     for (let batch = 0; batch < 5; batch += 1) {
       await scheduler.sleep(rng.between(0, scenario.pauseMs * 6));
-      const parts = Array.from({ length: 2 + rng.below(3) }, (_, at) => {
-        const payload = `${name}.${batch}.${at}`;
-        const { delaySeconds, dedupeWindowSeconds, ...rest } = messageOptions(this.#deps, payload);
-        const times = { delayMs: delaySeconds * 1000, dedupeWindowMs: dedupeWindowSeconds * 1000 };
-        return { payload, ...rest, ...times };
-      });
+      const parts = batchParts(this.#deps, `${name}.${batch}`);
       // By mistake, the key may be that of the batch before.
       const key = `${name}.${rng.chance(0.15) ? batch - 1 : batch}`;
-      const call = batchCall(`q${rng.below(scenario.queues)}`, `${name}.${batch}`, parts, key);
+      const call = batchCall(`q${rng.below(scenario.queues)}`, `${name}.${batch}`, parts, {
+        idempotencyKey: key,
+      });
       for (let attempt = 0; attempt < 4; attempt += 1) {
         if (!isUncertain(await network.call(rng.pick(nodes), call, callTimeoutMs))) break;
       }

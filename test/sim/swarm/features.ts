@@ -10,6 +10,7 @@ import type { QueueOperation, QueueVerb } from "../queue/queue-network.ts";
 import type { QueueExtras, QueueScenario } from "../queue/scenario.ts";
 import type { MakeActor } from "../queue/world.ts";
 import type { Rng } from "../rng.ts";
+import { Forwarder } from "./forwarder.ts";
 import { Restorer } from "./restorer.ts";
 import { firstOccurrenceMs, ScheduleUser } from "./schedule-user.ts";
 import { sweepUser } from "./sweep-user.ts";
@@ -118,7 +119,7 @@ export const features = {
     isExercised: succeeded("decide", (state, { decider }) => state === "commit" && !decider),
   },
   "prepared transactions": {
-    actors: [(deps) => new Transactor(deps, "shop")],
+    actors: [(deps) => new Transactor(deps, { decider: "shop" })],
     isExercised: succeeded("decide", (state, { decider }) => state === "commit" && !!decider),
   },
   encryption: {
@@ -141,6 +142,23 @@ export const features = {
     scenario: (rng) => ({ exclusive: false, nodes: rng.pick([2, 2, 3]) }),
     isExercised: ({ history }) =>
       new Set([...history.enqueues.values()].flat().map(({ node }) => node)).size > 1,
+  },
+  "source ids": {
+    actors: [(deps) => new Forwarder(deps)],
+    isExercised: succeeded<Enqueued>("enqueue", (one, { sourceId }) => one.duplicate && !!sourceId),
+  },
+  "staged batches": {
+    actors: [
+      (deps) =>
+        new Transactor(deps, {
+          sendsBatches: true,
+          decider: deps.rng.chance(0.5) ? "crm" : undefined,
+        }),
+    ],
+    isExercised: ({ history, ledger }) =>
+      ledger.leases.some(({ payload }) =>
+        history.enqueueCalls.get(payload)?.some(({ about }) => about.batch && about.txnId),
+      ),
   },
 } as const satisfies Readonly<Record<string, Feature>>;
 

@@ -2,7 +2,7 @@
 import { kindOf } from "../../../src/engine/backup/stored-kinds.ts";
 import { configPrefix } from "../../../src/engine/query/config-codec.ts";
 import { EngineQueues } from "../../../src/engine/queues/engine-queues.ts";
-import type { StoredMessage } from "../../../src/engine/queues/message.ts";
+import { dedupePrefix, type StoredMessage } from "../../../src/engine/queues/message.ts";
 import { queueConfigPrefix } from "../../../src/engine/queues/queue-config.ts";
 import { QueueRecords } from "../../../src/engine/queues/queue-records.ts";
 import { Joining } from "../../../src/engine/transactions/joining.ts";
@@ -110,6 +110,28 @@ export const swarmMutants: readonly SwarmMutant[] = [
         (original) =>
           function (this: EngineQueues, request, call) {
             const messages = request.messages.map((one) => ({ ...one, dedupeKey: undefined }));
+            return original.call(this, { ...request, messages }, call);
+          },
+      ),
+  },
+  {
+    name: "source ids lost by a restore",
+    bug: "a restore leaves out the records of source ids",
+    needs: ["source ids", "restore"],
+    install: restoreWithout(dedupePrefix),
+  },
+  {
+    name: "staged batch without its delays",
+    bug: "the messages of a batch in a transaction are due at its commit",
+    needs: ["delay", "staged batches"],
+    install: () =>
+      replaced(
+        EngineQueues.prototype,
+        "enqueueMany",
+        (original) =>
+          function (this: EngineQueues, request, call) {
+            const delay = request.txnId === undefined ? {} : { delayMs: 0 };
+            const messages = request.messages.map((one) => ({ ...one, ...delay }));
             return original.call(this, { ...request, messages }, call);
           },
       ),

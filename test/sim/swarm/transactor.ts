@@ -5,12 +5,12 @@
 import type { ServedLockd } from "../../../src/api/lockd.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
 import { Caller, GaveUp } from "../caller.ts";
-import { dequeueCall, enqueueCall } from "../queue/calls.ts";
+import { batchCall, dequeueCall, enqueueCall } from "../queue/calls.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
-import { messageOptions, payloadBytes } from "../queue/clients.ts";
+import { batchParts, messageOptions, payloadBytes } from "../queue/clients.ts";
 import type { SeenDelivery } from "../queue/delivery.ts";
 import type { Enqueued } from "../queue/history.ts";
-import type { QueueCall, QueueOutcome } from "../queue/queue-network.ts";
+import { isUncertain, type QueueCall, type QueueOutcome } from "../queue/queue-network.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
 import type { Actor, ActorDependencies } from "../queue/world.ts";
 import { wholeBody } from "../response.ts";
@@ -20,13 +20,20 @@ import { type Attempt, checkTransactions, marksIn } from "./transaction-checks.t
 const namespace = "a";
 const keys = ["Ledger", "Ann+1@x: é/Orders"];
 
+interface TransactorOptions {
+  readonly decider?: string | undefined;
+  readonly sendsBatches?: boolean;
+}
+
 export class Transactor implements Actor {
   readonly #deps: ActorDependencies;
   readonly #decider: string | undefined;
+  readonly #sendsBatches: boolean;
   readonly #caller: Caller;
   readonly #attempts: Attempt[] = [];
 
-  constructor(deps: ActorDependencies, decider?: string) {
+  constructor(deps: ActorDependencies, { decider, sendsBatches = false }: TransactorOptions = {}) {
+    this.#sendsBatches = sendsBatches;
     this.#deps = deps;
     this.#decider = decider;
     this.#caller = new Caller({ ...deps, rounds: 3, pauseMs: deps.scenario.pauseMs * 2 });
@@ -61,6 +68,7 @@ export class Transactor implements Actor {
     if (rng.chance(0.7)) await this.#take(attempt);
     for (const key of keys) if (rng.chance(0.5)) await this.#append(attempt, key);
     for (let at = rng.pick([1, 1, 2]); at > 0; at -= 1) await this.#send(attempt, `${mark}.${at}`);
+    if (this.#sendsBatches) await this.#sendBatch(attempt, `${mark}.batch`);
     await linger();
     if (this.#decider !== undefined) {
       if ((await this.#ask(attempt, "pending")) !== "pending") return;
@@ -120,6 +128,21 @@ export class Transactor implements Actor {
     const outcome = await this.#call(enqueueCall(request, payload, payloadBytes(rng, payload)));
     const { messageId, duplicate } = responseOf<Enqueued>(outcome);
     if (!duplicate) attempt.sent.push({ queue, messageId, dedupeKey: request.dedupeKey });
+  }
+
+  /** Repeats the batch after a lost response, and sometimes although it has the response. */
+  async #sendBatch(attempt: Attempt, batch: string): Promise<void> {
+    const { rng, scenario } = this.#deps;
+    const queue = `q${rng.below(scenario.queues)}`;
+    const parts = batchParts(this.#deps, batch);
+    const call = batchCall(queue, batch, parts, { txnId: attempt.txnId });
+    let outcome = await this.#call(call);
+    for (let retry = 0; retry < 3 && (isUncertain(outcome) || rng.chance(0.3)); retry += 1) {
+      outcome = await this.#call(call);
+    }
+    for (const [at, { messageId, duplicate }] of responseOf<Enqueued[]>(outcome).entries()) {
+      if (!duplicate) attempt.sent.push({ queue, messageId, dedupeKey: parts[at]?.dedupeKey });
+    }
   }
 
   async #decide(attempt: Attempt): Promise<void> {
