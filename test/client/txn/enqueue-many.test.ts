@@ -110,7 +110,7 @@ test("the body's own ack cannot commit a part", async () => {
 test("the first messages last while a slow payload is read", async () => {
   const { client, clock } = queueFixture();
   const slow = async function* (): AsyncGenerator<Uint8Array> {
-    await pause(clock, 45_000);
+    await pause(clock, 45_000, undefined);
     expect((await client.txn.list({ inDoubt: true })).transactions).toEqual([]);
     yield Buffer.from("2");
   };
