@@ -129,6 +129,8 @@ export class ProbedLockd implements Lockd {
     this.#run("describe", request, { call, through: () => this.#inner.describe(request, call) });
   status: Lockd["status"] = (request, call) =>
     this.#run("status", request, { call, through: () => this.#inner.status(request, call) });
+  storeId: Lockd["storeId"] = (request, call) =>
+    this.#run("storeId", request, { call, through: () => this.#inner.storeId(request, call) });
 
   close(): Promise<void> {
     this.closed += 1;
