@@ -143,7 +143,7 @@ async function openLogStandby(url: LogUrl, options: StoreOptions): Promise<Omit<
       import("./log/open-log.ts"),
       import("./log/log-standby.ts"),
       import("./log/create-once.ts"),
-      import("./log/log-handle.ts"),
+      import("./log/read-frames.ts"),
     ]);
   const { encryption = {} } = options;
   const initialMetadata = () => initialMetadataOf(encryption);

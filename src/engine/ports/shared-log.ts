@@ -53,6 +53,22 @@ export interface SharedLog {
    * @throws StoreFailure, as a rejection; "passive" for an owner, LogOwned for a command
    */
   catchUp(): Promise<void> | undefined;
+  /**
+   * Await this before an answer that promises something although it wrote nothing, such as "that
+   * message is already queued". A database can show another process's frame that a failover would
+   * still lose. Afterwards all that was read is durable. Returns undefined if that is so already.
+   * @throws StoreFailure, as a rejection; "outdated" if it is lost
+   */
+  confirm(): Promise<void> | undefined;
+  /** The number of the last frame that this instance has written; 0 if there is none. */
+  lastOwnFrame(): number;
+  /**
+   * Await this before the first grant. It runs `recover` if some process has noticed that the store
+   * lost acknowledged frames, and none has recovered since. After a later loss this instance writes
+   * nothing more. `lastWriteMs` is the time of the last frame before this instance was opened.
+   * @throws StoreFailure, and what `recover` throws
+   */
+  afterLoss(recover: (lastWriteMs: number) => Promise<void>): Promise<void>;
   /** Appends a frame, even an empty one. @throws StoreFailure, as a rejection */
   renew(): Promise<void>;
   /** Aborted, with a StoreFailure, when this instance can no longer be used. */

@@ -19,6 +19,17 @@ export interface LargeBody {
 export type BlobBody = Uint8Array | LargeBody;
 
 /**
+ * What the service must still hold. A service that has {@link Blobs.confirm} checks it together
+ * with the request, on the same server; any other ignores it.
+ */
+export interface Condition {
+  /** An object that must exist, and a text that no other object of that name would contain. */
+  readonly same?: { readonly name: string; readonly contains: string } | undefined;
+  readonly present?: readonly string[] | undefined;
+  readonly absent?: string | undefined;
+}
+
+/**
  * `made` is true only if the name was free and now holds the body, whole and durable. In every
  * other case the caller must find out with `get`: the request may have landed, or may land at any
  * later time.
@@ -31,6 +42,8 @@ export interface NotCreated {
   readonly why: string;
   /** As in `StoreFailure`. */
   readonly retryAfterMs?: number | undefined;
+  /** True if the condition did not hold. This request then never lands. */
+  readonly isRefused?: boolean | undefined;
 }
 
 export interface ByteRange {
@@ -52,6 +65,8 @@ export interface Got {
   readonly at: number;
   /** Undefined if the object did not exist at some moment after the call began. */
   readonly blob: Blob | undefined;
+  /** Whether the condition held; undefined if none was checked. */
+  readonly holds?: boolean | undefined;
 }
 
 export interface ListedBlob {
@@ -81,9 +96,16 @@ export interface Blobs {
    * @throws StoreFailure only when nothing was written and trying again is of no use: "read_only"
    * without permission, "full" without space, "failed" for a missing bucket and the like
    */
-  create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created>;
+  create(name: string, body: BlobBody, signal?: AbortSignal, when?: Condition): Promise<Created>;
   /** A range begins inside the object. A missing bucket is a failure. @throws StoreFailure */
-  get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got>;
+  get(name: string, range?: ByteRange, signal?: AbortSignal, check?: Condition): Promise<Got>;
+  /**
+   * Only for a service that fails over to replicas. It may show an object before that is durable,
+   * and may lose its newest objects while they are in use. If this returns true, the condition
+   * holds, and the objects that it names are as durable as one that `create` has made.
+   * @throws StoreFailure
+   */
+  confirm?(condition: Condition, signal?: AbortSignal): Promise<boolean>;
   /**
    * Everything below a prefix that ends in `/`, at any depth. May lag by up to 10 minutes.
    * @param after the caller needs only the names above this one; a store may still list the others

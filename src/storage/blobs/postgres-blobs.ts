@@ -12,6 +12,7 @@ import { ExactReads } from "../../platform/bytes/exact-reads.ts";
 import { diagnose, sqlState } from "../../platform/postgres/failures.ts";
 import { openPool } from "../../platform/postgres/pool.ts";
 import { duplicateStates, literal } from "../../platform/postgres/statements.ts";
+import { isDurableWithoutFsync } from "../../platform/postgres/url.ts";
 import { type PostgresUrl, storeLabel } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import {
@@ -19,6 +20,7 @@ import {
   type BlobPage,
   type Blobs,
   type ByteRange,
+  type Condition,
   type Created,
   type Got,
   sizeOfBody,
@@ -52,7 +54,7 @@ type Lane = keyof typeof connectionsMax;
 const connectMsMax = 60_000;
 
 /** SQLSTATEs. */
-const [noTable, noSchema, denied] = ["42P01", "3F000", "42501"];
+const [noTable, noSchema, noKey, denied] = ["42P01", "3F000", "42P10", "42501"];
 /** too_many_connections and cannot_connect_now. */
 const busy = /^(53300|57P03)$/;
 const failureOfState: Readonly<Record<string, readonly [StoreFailureKind, fix: string]>> = {
@@ -63,7 +65,8 @@ const failureOfState: Readonly<Record<string, readonly [StoreFailureKind, fix: s
 };
 
 interface Request {
-  readonly verb: "read" | "list" | "write" | "delete from";
+  /** A check asks about the server, and succeeds without the table too. */
+  readonly verb: "read" | "list" | "write" | "delete from" | "check";
   readonly lane?: Lane;
   readonly stallMs?: number;
   readonly signal?: AbortSignal | undefined;
@@ -76,7 +79,7 @@ export class PostgresBlobs implements Blobs {
   readonly #url: PostgresUrl;
   readonly #settings: BlobSettings;
   readonly #table: string;
-  readonly #insertSql: string;
+  readonly #needsFsync: boolean;
   readonly #pools = new Map<Lane, Promise<Pool>>();
   readonly #sockets = new Set<Socket>();
   #hasSeenTable = false;
@@ -87,15 +90,21 @@ export class PostgresBlobs implements Blobs {
     this.#url = url;
     this.#settings = settings;
     this.#table = sql.tableIn(url.schema);
-    this.#insertSql = sql.insertSql(this.#table);
+    this.#needsFsync = !isDurableWithoutFsync(url.connection);
   }
 
-  async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
+  async create(
+    name: string,
+    body: BlobBody,
+    signal?: AbortSignal,
+    when?: Condition,
+  ): Promise<Created> {
     const size = sizeOfBody(body);
     const lane = name.startsWith("log/") ? "log" : laneOf(name, size);
     const request = { verb: "write", lane, stallMs: uploadStallMs(size), signal } as const;
+    const text = sql.insertSql(this.#table, this.#conditionSql(when), this.#needsFsync);
     const insert: Work<Created> = (client, progress) =>
-      this.#insert(client, progress, this.#url.prefix + name, body);
+      this.#insert(client, progress, { text, name: this.#url.prefix + name }, body);
     try {
       return (
         (await this.#run<Created | undefined>(request, insert, (client) =>
@@ -109,32 +118,48 @@ export class PostgresBlobs implements Blobs {
     }
   }
 
-  async get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
+  async get(
+    name: string,
+    range?: ByteRange,
+    signal?: AbortSignal,
+    check?: Condition,
+  ): Promise<Got> {
     const { from = 0, length = Number.MAX_SAFE_INTEGER } = range ?? {};
     const skipped = `greatest(${from} - start, 0)`;
     const count = `least(${from + length} - start, length(body)) - ${skipped}`;
-    const { at, rows } = await this.select<{ size: number; written: number; bytes: string }>(
+    const { at, rows, holds } = await this.select<{ size: number; written: number; bytes: string }>(
       `SELECT size::float8, ${sql.writtenColumn},
         encode(substr(body, ${skipped}::int + 1, (${count})::int), 'base64') AS bytes
       FROM ${this.#table} WHERE name = ${literal(this.#url.prefix + name)}
         AND start < ${from + length} AND start + length(body) > ${from} ORDER BY start`,
       { verb: "read", lane: laneOf(name, range?.length ?? 0), signal },
+      check && this.#conditionSql(check),
     );
     const bytes = Buffer.concat(rows.map((row) => Buffer.from(row.bytes, "base64")));
-    return { at, blob: rows[0] && { bytes, size: rows[0].size, written: rows[0].written } };
+    const blob = rows[0] && { bytes, size: rows[0].size, written: rows[0].written };
+    return { at, blob, holds };
   }
 
+  async confirm(condition: Condition, signal?: AbortSignal): Promise<boolean> {
+    const text = sql.awaitStandbysSql(this.#table, this.#url.prefix);
+    const request = { verb: "write", lane: "bulk", signal } as const;
+    return (await this.select(text, request, this.#conditionSql(condition))).holds === true;
+  }
+
+  /** Every opening of the log begins with a listing, so none takes half a restore for the store. */
   async list(prefix: string, next?: string, signal?: AbortSignal, after = ""): Promise<BlobPage> {
     const own = this.#url.prefix;
     const above = next ?? (after > prefix ? after : prefix);
     // `0` follows `/` in ASCII, so every name that begins with `log/` sorts below `log0`.
-    const { at, rows } = await this.select<{ name: string; written: number }>(
+    const { at, rows, holds } = await this.select<{ name: string; written: number }>(
       `SELECT name, ${sql.writtenColumn} FROM ${this.#table}
       WHERE name > ${literal(own + above)} AND start = 0
         AND name < ${literal(`${own}${prefix.slice(0, -1)}0`)}
       ORDER BY name LIMIT ${pageNamesMax}`,
       { verb: "list", signal },
+      sql.hasKeySql(this.#table),
     );
+    if (holds === false) throw this.#keylessError(`cannot list ${this.label}: `);
     const blobs = rows.map(({ name, written }) => ({ name: name.slice(own.length), written }));
     return { at, blobs, next: blobs[pageNamesMax - 1]?.name };
   }
@@ -158,19 +183,26 @@ export class PostgresBlobs implements Blobs {
    * Runs one statement, and returns its rows and the server's time (`at`). The same message first
    * runs `serverSql`, which sets time limits. They must be set before the statement is parsed,
    * because parsing waits for a locked table. A message with two statements takes no parameters.
+   * @param test an expression whose value, in the same transaction, is returned as `holds`
    */
-  select<Row extends QueryResultRow>(text: string, request: Request) {
+  select<Row extends QueryResultRow>(text: string, request: Request, test?: string) {
     const work = async (client: PoolClient) => {
-      const [server, own] = [await client.query(`${sql.serverSql}; ${text}`)].flat();
-      return { at: this.#accept(server?.rows[0]).at, rows: (own?.rows ?? []) as Row[] };
+      const last = test === undefined ? "" : `; SELECT ${test} AS holds`;
+      const [server, ...own] = [await client.query(`${sql.serverSql}; ${text}${last}`)].flat();
+      const holds: boolean | undefined = test && own.at(-1)?.rows[0].holds;
+      return { at: this.#accept(server?.rows[0]).at, rows: (own[0]?.rows ?? []) as Row[], holds };
     };
-    return this.#run(request, work, async (_client, at) => ({ at, rows: [] }));
+    return this.#run(request, work, async (_client, at) => ({ at, rows: [], holds: undefined }));
+  }
+
+  #conditionSql(condition: Condition | undefined): string {
+    return sql.conditionSql(this.#table, this.#url.prefix, condition);
   }
 
   async #insert(
     client: PoolClient,
     progress: RequestProgress,
-    name: string,
+    { text, name }: { readonly text: string; readonly name: string },
     body: BlobBody,
   ): Promise<Created> {
     const size = sizeOfBody(body);
@@ -178,12 +210,14 @@ export class PostgresBlobs implements Blobs {
     const source = isWhole ? body : new ExactReads(progress.upload(body));
     const hasTransaction = !isWhole && size > rowBytes;
     let at: number | null = 0;
-    if (hasTransaction) await client.query("BEGIN");
+    let holds = true;
+    // A serializable transaction that reads its condition would conflict with every new frame.
+    if (hasTransaction) await client.query("BEGIN ISOLATION LEVEL READ COMMITTED");
     try {
       for (let start = 0; start < size && at !== null; ) {
         const bytes = source instanceof ExactReads ? await source.take(rowBytes) : source;
-        const { rows } = await client.query(this.#insertSql, [name, start, size, bytes]);
-        at = this.#accept<sql.InsertRow>(rows[0]).made;
+        const { rows } = await client.query(text, [name, start, size, bytes]);
+        ({ made: at, holds } = this.#accept<sql.InsertRow>(rows[0]));
         start += bytes.length;
       }
     } catch (error) {
@@ -191,6 +225,7 @@ export class PostgresBlobs implements Blobs {
       throw error;
     }
     if (hasTransaction) await client.query(at === null ? "ROLLBACK" : "COMMIT");
+    if (!holds) return { made: false, why: "the database has lost writes", isRefused: true };
     return at === null ? { made: false, why: "the name is taken" } : { made: true, at };
   }
 
@@ -223,9 +258,19 @@ export class PostgresBlobs implements Blobs {
       // During a failover, the primary's address may lead to a standby for a moment.
       throw new StoreFailure(this.#hasSeenTable ? "unavailable" : "failed", text);
     }
-    if (row.fsync) return row;
-    const risk = "so a crash can take acknowledged writes back";
-    throw new StoreFailure("failed", `the server runs with fsync = off, ${risk}; set it to on`);
+    if (row.fsync || !this.#needsFsync) return row;
+    const text =
+      "the server runs with fsync = off, so a crash can take acknowledged writes back; set it to " +
+      "on, or add durable_without_fsync=true to the URL if the service is durable by other means";
+    throw new StoreFailure("failed", text);
+  }
+
+  #keylessError(context = ""): StoreFailure {
+    const text =
+      "the table has no primary key, so it cannot keep two writers apart; wait for the restore " +
+      "to end, which adds the key last, or else run: " +
+      `ALTER TABLE ${this.#table} ADD PRIMARY KEY (name, start);`;
+    return new StoreFailure("failed", context + text);
   }
 
   #denial(error: unknown, { user = "" }: PoolClient, creation = ""): StoreFailure {
@@ -251,8 +296,8 @@ export class PostgresBlobs implements Blobs {
       progress.watch(client.connection.stream);
       mayHaveWritten = verb === "write";
       try {
-        const result = await work(client, progress);
-        this.#hasSeenTable = true;
+        const result = await unlessWaitCancelled(client, () => work(client, progress));
+        this.#hasSeenTable ||= verb !== "check";
         return result;
       } catch (error) {
         // The error may come from a server that crashed after it committed the write. If the
@@ -261,6 +306,7 @@ export class PostgresBlobs implements Blobs {
         mayHaveWritten = false;
         const { at } = this.#accept(rows[0]);
         if (sqlState(error) === denied) throw this.#denial(error, client);
+        if (sqlState(error) === noKey) throw this.#keylessError();
         if (sqlState(error) !== noTable || ifMissing === undefined) throw error;
         return await ifMissing(client, at);
       }
@@ -301,6 +347,19 @@ export class PostgresBlobs implements Blobs {
     this.#pools.set(lane, pool);
     return pool;
   }
+}
+
+/** A commit whose wait for a standby is cancelled still succeeds, with only a warning. */
+async function unlessWaitCancelled<T>(client: PoolClient, work: () => Promise<T>): Promise<T> {
+  let isCancelled = false;
+  // The message may be translated, and the warning has no SQLSTATE of its own.
+  const onNotice = ({ routine }: { readonly routine?: string | undefined }): void => {
+    isCancelled ||= routine === "SyncRepWaitForLSN";
+  };
+  client.on("notice", onNotice);
+  const result = await work().finally(() => client.off("notice", onNotice));
+  if (!isCancelled) return result;
+  throw new StoreFailure("unavailable", "the wait for the synchronous standby was cancelled");
 }
 
 function laneOf(name: string, bytes: number): Lane {

@@ -10,11 +10,12 @@
  *
  * A frame that the store has lost also looks like the tail, and only a listing shows the frames
  * after the gap. A handle lists the frames when it opens, when it has not polled for a while, and
- * before it claims the log.
+ * before it claims the log. `FailoverGuard` deals with a service that loses its newest frames.
  */
 import type { LogStatus } from "../../engine/ports/shared-log.ts";
 import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
 import type { Blob, Got } from "../blobs/blobs.ts";
+import { FailoverGuard, stillHas } from "./failover-guard.ts";
 import {
   continues,
   decodeLogFrame,
@@ -24,8 +25,9 @@ import {
   type LogPosition,
   positionAfter,
 } from "./log-frame.ts";
-import { framePrefix, numberedName, numberOfName } from "./log-objects.ts";
-import type { LogRequests, RequestOptions } from "./log-requests.ts";
+import { framePrefix, numberedName } from "./log-objects.ts";
+import type { LogRequests } from "./log-requests.ts";
+import { getFrames, highestFrame } from "./read-frames.ts";
 import type { Replica } from "./replica.ts";
 
 /** Max frames that are read at once. */
@@ -82,6 +84,7 @@ export class OutcomeUnknown extends Error {
 export class LogHandle {
   readonly node: LogNode;
   readonly initialListing: InitialListing;
+  readonly guard: FailoverGuard;
   /** The newest checkpoint that this node knows of. */
   checkpoint: InitialListing["checkpoint"];
   /** Called with each frame that this handle did not write, before it is applied to the replica. */
@@ -97,6 +100,7 @@ export class LogHandle {
   constructor(node: LogNode, initialListing: InitialListing) {
     this.node = node;
     this.initialListing = initialListing;
+    this.guard = new FailoverGuard(node.requests, this.ended);
     this.checkpoint = initialListing.checkpoint;
     this.#confirmedAt = initialListing.at;
     this.#tailSeenUpMs = node.requests.clock.upMs();
@@ -149,8 +153,11 @@ export class LogHandle {
     const { frames, highestListed } = prefetched ?? (await this.#poll(attempts));
     for (let responses = frames; ; ) {
       this.ended.throwIfAborted();
-      for (const [index, { at, blob }] of responses.entries()) {
+      for (const [index, { at, blob, holds }] of responses.entries()) {
         this.refuseStale(at);
+        if (holds === false) throw await this.#endAfterLoss();
+        // One round may have read from both sides of a failover. The next round's check tells.
+        if (blob && holds === undefined && this.guard.isActive && !this.#isNext(blob)) break;
         if (blob !== undefined) this.#applyStored(blob);
         else if (
           highestListed > this.position.number ||
@@ -176,6 +183,7 @@ export class LogHandle {
    */
   async append(draft: FrameDraft): Promise<boolean> {
     const { requests, replica, writer } = this.node;
+    const when = this.guard.conditionAfter(this.position);
     const hasLeaseExpired = this.msSinceTail() > (this.position.owner?.leaseMs ?? Infinity);
     if (draft.kind === "claim" || hasLeaseExpired) await this.#refuseGap();
     await replica.waitForCapacity();
@@ -193,21 +201,40 @@ export class LogHandle {
     const signal = this.ended;
     let isSent = false;
     try {
-      return await requests.withRetries("create", name, { signal }, async () => {
-        const created = await requests.create(name, bytes, signal);
-        isSent = true;
+      const isCommitted = await requests.withRetries("create", name, { signal }, async () => {
+        const created = await requests.create(name, bytes, signal, when);
+        isSent ||= created.made || !created.isRefused;
         if (created.made) return this.#applyCreated(frame, bytes.length, created.at);
-        const { at, blob } = await requests.get(name, undefined, { signal, attempts: 1 });
+        const options = { signal, attempts: 1, check: stillHas(this.position) };
+        const { at, blob, holds } = await requests.get(name, undefined, options);
         this.refuseStale(at);
-        if (blob === undefined) throw requests.notCreatedError(name, created);
-        return this.#applyStored(blob, frame);
+        const isOwn = blob?.bytes.equals(bytes) === true;
+        if (holds === false && !isOwn) {
+          // Without the frame before it, no attempt can land any more.
+          isSent = false;
+          throw await this.#endAfterLoss();
+        }
+        if (blob !== undefined && (!isOwn || (await requests.confirm(stillHas(frame), signal))))
+          return this.#applyStored(blob, frame);
+        const error = requests.notCreatedError(name, created);
+        throw created.isRefused ? this.end(error) : error;
       });
+      if (isCommitted) this.guard.noteCommitted(frame, when);
+      return isCommitted;
     } catch (error) {
       if (!isSent) throw error;
       const reason = error instanceof Error ? error.message : String(error);
       const cause = this.end(new StoreFailure("outdated", reason, { cause: error }));
       throw new OutcomeUnknown(cause.message, { cause });
     }
+  }
+
+  /** As `SharedLog.confirm`. */
+  confirm(): Promise<void> | undefined {
+    const { position } = this;
+    return this.guard.confirm(position)?.then(async (isThere) => {
+      if (!isThere) throw await this.#endAfterLoss(position);
+    });
   }
 
   /**
@@ -248,11 +275,19 @@ export class LogHandle {
 
   /** The error for a missing object that the log needs. */
   missingError(name: string): StoreFailure {
-    const why =
-      "this is an incomplete copy of a store, or something other than lockd deletes objects " +
-      "here, perhaps a lifecycle rule";
+    const deleter = this.label.startsWith("postgres:")
+      ? "has deleted rows, or lockd 0.3.0 wrote on after a failover"
+      : "deletes objects here, perhaps a lifecycle rule";
+    const why = `this is an incomplete copy of a store, or something other than lockd ${deleter}`;
     const label = this.node.requests.labelOf(name);
     return new StoreFailure("corrupt", `${label} is missing or was replaced: ${why}`);
+  }
+
+  /** The next handle continues with what the store has. */
+  async #endAfterLoss(lost = this.position): Promise<StoreFailure> {
+    this.node.onFramesLost?.(lost);
+    await this.guard.markLoss(lost);
+    return this.end(new StoreFailure("outdated", `${this.label} has lost frame ${lost.number}`));
   }
 
   async #poll(attempts: number): Promise<PrefetchedFrames> {
@@ -276,7 +311,7 @@ export class LogHandle {
     await this.node.replica.waitForCapacity();
     return getFrames(
       this.node.requests,
-      { from: this.position.number + 1, count, attempts },
+      { from: this.position.number + 1, count, attempts, check: stillHas(this.position) },
       this.ended,
     );
   }
@@ -285,12 +320,18 @@ export class LogHandle {
    * Reads the next frame again after a later one was seen: it was either created meanwhile, or is
    * lost.
    */
-  async #getSkippedFrame(): Promise<Blob> {
+  async #getSkippedFrame(mayBeSetBack = this.guard.isActive): Promise<Blob> {
     const name = numberedName(framePrefix, this.position.number + 1);
-    const { at, blob } = await this.node.requests.get(name, undefined, { signal: this.ended });
+    const options = { signal: this.ended, check: stillHas(this.position) };
+    const { at, blob, holds } = await this.node.requests.get(name, undefined, options);
     this.refuseStale(at);
-    if (blob === undefined) throw this.end(this.missingError(name));
-    return blob;
+    if (holds === false) throw await this.#endAfterLoss();
+    if (blob !== undefined) return blob;
+    if (!mayBeSetBack) throw this.end(this.missingError(name));
+    // A failover may have taken the later frame too, since it was seen.
+    if ((await this.#listHighestFrame(Infinity)) > this.position.number)
+      return this.#getSkippedFrame(false);
+    throw this.end(new StoreFailure("outdated", `${this.label} has lost its newest frames`));
   }
 
   #applyCreated(frame: LogFrame, size: number, at: number): true {
@@ -336,50 +377,11 @@ export class LogHandle {
     clock.advancePast(this.position.time, at - this.#lastFrameWrittenAt);
   }
 
+  #isNext(blob: Blob): boolean {
+    return continues(this.position, this.#decode(blob, this.position.number + 1));
+  }
+
   #decode({ bytes }: Blob, number: number): LogFrame {
     return decodeLogFrame(bytes, this.node.requests.labelOf(numberedName(framePrefix, number)));
   }
-}
-
-/** The highest number that a listing of the frames shows, and at least `after`. */
-export async function highestFrame(
-  requests: LogRequests,
-  after: number,
-  requestOptions: RequestOptions,
-): Promise<number> {
-  let highest = after;
-  const pages = requests.pages(framePrefix, requestOptions, numberedName(framePrefix, after));
-  for await (const { blobs } of pages) {
-    for (const { name } of blobs) highest = Math.max(highest, numberOfName(framePrefix, name) ?? 0);
-  }
-  return highest;
-}
-
-/**
- * True if this store holds the frame that a server says it has just written. A copy of a store
- * names the same owner as the original, and lacks that frame. @throws StoreFailure
- */
-export async function hasFrame(
-  requests: LogRequests,
-  { number, writer }: Pick<LogFrame, "number" | "writer">,
-  signal?: AbortSignal,
-): Promise<boolean> {
-  const name = numberedName(framePrefix, number);
-  const { blob } = await requests.get(name, undefined, { signal, attempts: 2, onBusy() {} });
-  return blob !== undefined && decodeLogFrame(blob.bytes, requests.labelOf(name)).writer === writer;
-}
-
-/** Reads several consecutive frames concurrently. */
-export function getFrames(
-  requests: LogRequests,
-  {
-    from,
-    count,
-    ...requestOptions
-  }: { readonly from: number; readonly count: number } & RequestOptions,
-  signal?: AbortSignal,
-): Promise<Got[]> {
-  const get = (_: unknown, at: number): Promise<Got> =>
-    requests.get(numberedName(framePrefix, from + at), undefined, { ...requestOptions, signal });
-  return Promise.all(Array.from({ length: count }, get));
 }

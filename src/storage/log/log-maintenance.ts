@@ -1,5 +1,6 @@
 /** A writer's background work after its frames: checkpoints and garbage collection. */
 import { sizeOfBody } from "../blobs/blobs.ts";
+import { stillHas } from "./failover-guard.ts";
 import type { LogBodies } from "./log-bodies.ts";
 import type { LogPosition } from "./log-frame.ts";
 import type { LogHandle } from "./log-handle.ts";
@@ -92,7 +93,9 @@ export class LogMaintenance {
     const checkpoint = await node.replica.checkpoint(ended);
     const { number, body } = checkpoint;
     try {
-      await node.requests.ensure(numberedName(checkpointPrefix, number), body, ended);
+      // A checkpoint of frames that a failover has lost would make the store unreadable.
+      const when = stillHas(this.#handle.position);
+      await node.requests.ensure(numberedName(checkpointPrefix, number), body, ended, when);
       this.#handle.checkpoint = { number, size: sizeOfBody(body) };
     } finally {
       await checkpoint.close();

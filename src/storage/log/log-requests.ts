@@ -7,6 +7,7 @@ import {
   type BlobBody,
   type BlobPage,
   type ByteRange,
+  type Condition,
   type Created,
   deleteNamesMax,
   type Got,
@@ -22,6 +23,8 @@ export interface RequestOptions {
   readonly attempts?: number;
   /** Called when the service says that it is busy. If given, `attempts` then no longer holds. */
   readonly onBusy?: () => void;
+  /** For `get`: checked with the read. */
+  readonly check?: Condition | undefined;
 }
 
 /** Bytes of a large object that one request reads. */
@@ -54,34 +57,48 @@ export class LogRequests {
   }
 
   /** One attempt. */
-  async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
+  async create(
+    name: string,
+    body: BlobBody,
+    signal?: AbortSignal,
+    when?: Condition,
+  ): Promise<Created> {
     const sentUpMs = this.clock.upMs();
-    const created = await this.ports.blobs.create(name, body, signal);
+    const created = await this.ports.blobs.create(name, body, signal, when);
     if (created.made) this.clock.observeStoreTime(created.at, sentUpMs);
     return created;
   }
 
   /**
    * Creates an object unless it exists. Only for names whose content is the same for every writer.
+   * @throws StoreFailure; "outdated" if the condition does not hold
    */
-  ensure(name: string, body: BlobBody, signal?: AbortSignal): Promise<void> {
+  ensure(name: string, body: BlobBody, signal?: AbortSignal, when?: Condition): Promise<void> {
     return this.withRetries("create", name, { signal }, async () => {
-      const created = await this.create(name, body, signal);
+      const created = await this.create(name, body, signal, when);
       if (created.made) return;
+      if (created.isRefused) throw this.notCreatedError(name, created);
       const { blob } = await this.get(name, { from: 0, length: 1 }, { signal, attempts: 1 });
-      if (blob === undefined) throw this.notCreatedError(name, created);
+      if (blob === undefined || !(await this.confirm({ present: [name] }, signal)))
+        throw this.notCreatedError(name, created);
     });
   }
 
-  notCreatedError(name: string, { why, retryAfterMs }: Omit<NotCreated, "made">): StoreFailure {
+  /** One attempt at `Blobs.confirm`. On a service without it, all that can be read is durable. */
+  async confirm(condition: Condition, signal?: AbortSignal): Promise<boolean> {
+    return (await this.ports.blobs.confirm?.(condition, signal)) ?? true;
+  }
+
+  notCreatedError(name: string, created: Omit<NotCreated, "made">): StoreFailure {
+    const { why, retryAfterMs, isRefused } = created;
     const text = `${this.labelOf(name)} could not be written: ${why}`;
-    return new StoreFailure("unavailable", text, { retryAfterMs });
+    return new StoreFailure(isRefused ? "outdated" : "unavailable", text, { retryAfterMs });
   }
 
   get(name: string, range: ByteRange | undefined, requestOptions: RequestOptions): Promise<Got> {
     const { blobs } = this.ports;
     return this.#observingClock("get", name, requestOptions, () =>
-      blobs.get(name, range, requestOptions.signal),
+      blobs.get(name, range, requestOptions.signal, requestOptions.check),
     );
   }
 

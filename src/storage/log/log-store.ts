@@ -43,10 +43,14 @@ export class LogStore extends RecordStore implements PersistentStore {
     const { handle } = writer;
     super(handle.label);
     this.capabilities = { exclusive: writer.isOwner, watch: false };
+    const { time: lastWriteMs } = options.beforeClaim ?? handle.position;
     this.log = {
       cache: handle.node.replica.cache,
       clock: handle.node.requests.clock,
       catchUp: () => writer.catchUp(),
+      confirm: () => handle.confirm(),
+      lastOwnFrame: () => handle.guard.lastOwnFrame,
+      afterLoss: (recover) => handle.guard.afterLoss(() => recover(lastWriteMs)),
       renew: () => writer.flush(),
       ended: handle.ended,
       abandon: () => void handle.end(new StoreFailure("closed", `${handle.label} was closed`)),

@@ -13,9 +13,10 @@ import {
   type LogPosition,
   positionAfter,
 } from "./log-frame.ts";
-import { getFrames, highestFrame, LogHandle, type LogNode, readAheadMax } from "./log-handle.ts";
+import { LogHandle, type LogNode, readAheadMax } from "./log-handle.ts";
 import { listCheckpoints } from "./log-maintenance.ts";
 import { checkpointPrefix, framePrefix, numberedName } from "./log-objects.ts";
+import { getFrames, highestFrame } from "./read-frames.ts";
 
 /** Bytes of a checkpoint that are read with its head: all of it, for a small store. */
 const headBytes = 256 * 1024;
@@ -45,6 +46,17 @@ export interface OpenHandleOptions {
 
 /** @throws StoreFailure; "outdated" if opening took so long that the handle is stale */
 export async function openHandle(node: LogNode, options: OpenHandleOptions): Promise<LogHandle> {
+  try {
+    return await openOnce(node, options);
+  } catch (error) {
+    // A failover in the middle of an opening takes away objects that were listed before it.
+    const failsOver = node.requests.ports.blobs.confirm !== undefined;
+    if (!failsOver || !(error instanceof StoreFailure) || error.kind !== "corrupt") throw error;
+    return await openOnce(node, options);
+  }
+}
+
+async function openOnce(node: LogNode, options: OpenHandleOptions): Promise<LogHandle> {
   const { at, newest, hasGarbage } = await checkReachable(node, options.signal);
   const handle = new LogHandle(node, { at, checkpoint: { number: newest, size: 0 }, hasGarbage });
   const abort = (): void => void handle.end(options.signal?.reason as StoreFailure);
@@ -148,11 +160,17 @@ async function reportLostFrames(
   // Garbage collection may rightly have deleted a frame this old.
   if (isBehindCheckpoint && handle.initialListing.at - cached.time >= requests.ports.times.trustMs)
     return;
-  const name = numberedName(framePrefix, cached.number);
-  const { at, blob } = await requests.get(name, undefined, { signal: handle.ended });
-  handle.refuseStale(at);
-  if (orUndefined(() => blob && decodeLogFrame(blob.bytes, "").id) !== cached.id)
-    onFramesLost(cached);
+  const idOfFrame = async (number: number): Promise<string | undefined> => {
+    const name = numberedName(framePrefix, number);
+    const { at, blob } = await requests.get(name, undefined, { signal: handle.ended });
+    handle.refuseStale(at);
+    return orUndefined(() => blob && decodeLogFrame(blob.bytes, "").id);
+  };
+  if ((await idOfFrame(cached.number)) === cached.id) return;
+  onFramesLost(cached);
+  // A new store in the place of an old one begins its tokens anew, as it would elsewhere.
+  if (handle.guard.isActive && (newest?.storeId ?? (await idOfFrame(1))) === cached.storeId)
+    await handle.guard.markLoss(cached);
 }
 
 type CheckpointHead = Awaited<ReturnType<typeof readHead>>;

@@ -3,18 +3,20 @@ import { failure } from "../../api/errors.ts";
 import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
 import { silentTelemetry } from "../../engine/ports/telemetry.ts";
 import type { RetryPolicy } from "../blobs/blob-settings.ts";
+import type { Blobs } from "../blobs/blobs.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
 import type { PersistentStore, PersistentStoreOptions } from "../persistent-store.ts";
 import type { LogUrl } from "../store-url.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
 import type { LogFrame, LogPosition } from "./log-frame.ts";
-import { getFrames, hasFrame, highestFrame, type LogHandle, type LogNode } from "./log-handle.ts";
+import type { LogHandle, LogNode } from "./log-handle.ts";
 import { type LogPorts, logTimes } from "./log-ports.ts";
 import { LogRequests } from "./log-requests.ts";
 import { LogStandby, unwrapOutcomeUnknown } from "./log-standby.ts";
 import { LogStore } from "./log-store.ts";
 import { checkReachable, type OpenHandleOptions, openHandle } from "./open-handle.ts";
+import { getFrames, hasFrame, highestFrame } from "./read-frames.ts";
 
 /** The lease time of a command that needs the store to itself. */
 const commandLeaseMs = 10_000;
@@ -69,11 +71,16 @@ export async function openNode(url: LogUrl, options: PersistentStoreOptions): Pr
   const { ports } = requests;
   const host = ports.blobs.chosenEndpoint;
   const replica = await openReplica(host && url.kind === "aws" ? { ...url, host } : url, options);
+  let lastLostId: string | undefined;
   return {
     requests,
     replica,
     writer: ports.random.uuid(),
-    onFramesLost: (lost) => warnOfLostFrames(ports.blobs.label, lost, options),
+    onFramesLost(lost) {
+      // The handle that notices a loss reports it, and so does the next one.
+      if (lost.id !== lastLostId) warnOfLostFrames(ports.blobs, lost, options);
+      lastLostId = lost.id;
+    },
     async beforeCreate() {
       await (await import("./create-once.ts")).verifyAtStart({ requests });
       return options.initialMetadata?.();
@@ -87,14 +94,20 @@ export async function openNode(url: LogUrl, options: PersistentStoreOptions): Pr
 
 /** The cache is replaced next, so this is the only chance to warn. */
 function warnOfLostFrames(
-  store: string,
+  blobs: Blobs,
   lost: LogPosition,
   { onNotice }: PersistentStoreOptions,
 ): void {
+  const store = blobs.label;
+  const advice =
+    blobs.confirm === undefined
+      ? "fencing tokens may repeat; unless you replaced the store, find what deletes its objects"
+      : "a lease may have two holders; unless you replaced the store, the database has failed " +
+        "over or was restored, and lockd raises the fencing tokens; check its replication";
   const message =
     `${store} has lost frame ${lost.number}, which this machine has read (written ` +
-    `${new Date(lost.time).toISOString()}); acknowledged writes may be gone, and fencing tokens ` +
-    "may repeat; unless you replaced the store, find what deletes its objects: lockd verify store";
+    `${new Date(lost.time).toISOString()}); acknowledged writes may be gone, and ${advice}: ` +
+    "lockd verify store";
   if (onNotice === undefined) process.emitWarning(message);
   else onNotice("storage.log.set_back", { store, frame: lost.number, message });
 }

@@ -1,5 +1,11 @@
 /** What a simulated bucket really holds, and what it does with a request that reaches it. */
-import type { BlobPage, ByteRange, Got, ListedBlob } from "../../../src/storage/blobs/blobs.ts";
+import type {
+  BlobPage,
+  ByteRange,
+  Condition,
+  Got,
+  ListedBlob,
+} from "../../../src/storage/blobs/blobs.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";
@@ -24,6 +30,8 @@ interface LateRequest {
 
 export class Bucket {
   objects = new Map<string, BucketObject>();
+  /** Like a database, it may lose its newest objects while in use, and checks conditions. */
+  failsOver = false;
   readonly watchers: BucketWatcher[] = [];
   readonly #scheduler: Scheduler;
   readonly #rng: Rng;
@@ -83,6 +91,14 @@ export class Bucket {
     return { at: this.clock(), blob: { bytes: Buffer.from(part), size: bytes.length, written } };
   }
 
+  /** Undefined if there is no condition, or this kind of store ignores it. */
+  holds(condition: Condition | undefined): boolean | undefined {
+    if (!this.failsOver || condition === undefined) return undefined;
+    const { same, present = [], absent = "" } = condition;
+    if (same && !this.objects.get(same.name)?.bytes.includes(same.contains)) return false;
+    return present.every((name) => this.objects.has(name)) && !this.objects.has(absent);
+  }
+
   /** A page as it was `lagMs` ago, shuffled. */
   list(prefix: string, after: string | undefined, lagMs: number): BlobPage {
     const { now } = this.#scheduler;
@@ -110,12 +126,13 @@ export class Bucket {
     for (const watcher of this.watchers) watcher.deleted(object);
   }
 
-  /** Returns what puts today's objects back, and lets all requests on their way expire. */
-  copy(): () => void {
+  /** Returns what puts today's objects back. Requests on their way expire, unless it is `live`. */
+  copy(isLive = false): () => void {
     const objects = new Map(this.objects);
     return () => {
       this.objects = new Map(objects);
       this.#gone = [];
+      if (isLive) return;
       this.#lateRequests.clear();
       this.#era += 1;
     };

@@ -27,6 +27,8 @@ export interface CallerDependencies {
   readonly note: (text: string) => void;
   /** True while an owner's reads may rightly be stale, because its clocks have stopped. */
   readonly isExcused: () => boolean;
+  /** True if the store may have lost frames that this instance has read or written. */
+  readonly hasFailedOver: () => boolean;
   readonly pause: (delayMs: number) => Promise<void>;
   readonly newName: () => string;
 }
@@ -139,6 +141,7 @@ export class Callers {
       if (isExpected(error)) throw error;
     });
     if (textOf(bytes ?? undefined) === name || oracle.namedBody !== name) return;
+    if (this.#dependencies.hasFailedOver()) return;
     violate("L07 bodies", `${name} cannot be read while a key names it`);
   }
 
@@ -161,7 +164,7 @@ export class Callers {
       throw error;
     });
     note(`${attempt.id} ${result.kind}`);
-    oracle.checkResult(attempt, result, since());
+    if (!this.#dependencies.hasFailedOver()) oracle.checkResult(attempt, result, since());
     return result.kind === "applied";
   }
 
@@ -180,7 +183,7 @@ export class Callers {
 
   #recordRead(found: ReadResults, since: () => number): ReadResults {
     this.#dependencies.note(`reads ${found.map((one) => one?.tag ?? "-")}`);
-    this.#dependencies.oracle.read(found, since());
+    if (!this.#dependencies.hasFailedOver()) this.#dependencies.oracle.read(found, since());
     this.#seen = found;
     return found;
   }

@@ -35,11 +35,14 @@ export class Incarnation {
   readonly #rng: Rng;
   readonly #node: LogNode;
   readonly #loaded: Promise<void>;
+  /** The world's failovers when the last opening began. */
+  #failovers: number;
 
   constructor(world: LogWorld, at: { name: string; machine: Machine; cache: Cache | undefined }) {
     const { name, machine, cache } = at;
     const { code, bucket, scheduler, faults, setupBug } = world;
     this.#world = world;
+    this.#failovers = world.failovers;
     this.#name = name;
     this.#machine = machine;
     const rng = world.rng.fork("life");
@@ -72,6 +75,7 @@ export class Incarnation {
     const claim = { node: this.#name, endpoints: [], leaseMs };
     for (;;) {
       const sinceMs = this.#world.scheduler.now;
+      this.#failovers = this.#world.failovers;
       const catchesUp = this.#rng.chance(0.5);
       try {
         const opening = role === "server" ? standby.take(claim) : this.#open(catchesUp);
@@ -141,7 +145,9 @@ export class Incarnation {
 
   #callers(store: LogStore, catchesUp: boolean): Callers {
     const world = this.#world;
+    const failovers = this.#failovers;
     return new Callers({
+      hasFailedOver: () => world.failovers !== failovers,
       ...{ store, catchesUp, replica: this.#node.replica, oracle: world.oracle, rng: this.#rng },
       violate: (property, text) => world.violate(property, `${this.#name}: ${text}`),
       note: (text) => this.#note(text),
@@ -156,6 +162,7 @@ export class Incarnation {
     const { truth, scheduler } = this.#world;
     const landedMs = truth.frames[(seen?.frame ?? 0) - 1]?.landedMs;
     if (seen === undefined || landedMs === undefined) return;
+    if (this.#world.failovers !== this.#failovers) return;
     const isShort = seen.freeInMs < landedMs + leaseMs - scheduler.now - storeClockErrorMs;
     const isLong =
       seen.freeInMs > landedMs + leaseMs - Math.max(sinceMs, landedMs) + storeClockErrorMs;

@@ -21,8 +21,9 @@ export interface LogMutant {
   readonly focus?: Focus;
 }
 
-const create = "const created = await requests.create(name, bytes, signal);";
+const create = "const created = await requests.create(name, bytes, signal, when);";
 const isTrusted = "at - this.#confirmedAt <";
+const failingOver: Focus = { faults: ["upload-slow"], serverShare: 0.3, failsOver: true };
 
 export const logMutants: readonly LogMutant[] = [
   {
@@ -260,6 +261,34 @@ export const logMutants: readonly LogMutant[] = [
     seed: 14,
     focus: { faults: [], serverShare: 0.4 },
     patches: [["log-bodies", 'kind === "claim" &&', "false &&"]],
+  },
+  {
+    name: "behind a gap",
+    bug: "a frame is written although the store has lost the one before it",
+    seed: 1,
+    focus: failingOver,
+    patches: [["failover-guard", "...stillHas(last), ", ""]],
+  },
+  {
+    name: "diverged",
+    bug: "any frame with the right number is taken for one's own last",
+    seed: 1,
+    focus: failingOver,
+    patches: [["failover-guard", "contains: id", 'contains: ""']],
+  },
+  {
+    name: "lost body",
+    bug: "a frame refers to a body that the store has lost",
+    seed: 13,
+    focus: failingOver,
+    patches: [["failover-guard", "present: [...this.#parts]", "present: []"]],
+  },
+  {
+    name: "lost checkpoint",
+    bug: "a checkpoint holds frames that the store has lost",
+    seed: 1,
+    focus: failingOver,
+    patches: [["log-maintenance", "stillHas(this.#handle.position)", "{}"]],
   },
   {
     name: "time",

@@ -111,14 +111,18 @@ export class Oracle {
   }
 
   /** Returns what sets the store and its history back to now. */
-  copy(): () => void {
-    const putBack = this.#bucket.copy();
+  copy(isLive = false): () => void {
+    const putBack = this.#bucket.copy(isLive);
     const [frames, versions] = [[...this.#truth.frames], [...this.#versions]];
     return () => {
       putBack();
       this.#truth.frames.splice(0, Infinity, ...frames);
       this.#versions.splice(0, Infinity, ...versions);
       this.observed = Math.min(this.observed, this.newest);
+      // A frame that is lost may rightly land a second time.
+      for (const attempt of isLive ? this.#attempts.values() : []) {
+        if ((attempt.landed ?? 0) > this.newest) delete attempt.landed;
+      }
     };
   }
 

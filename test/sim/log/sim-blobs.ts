@@ -5,6 +5,7 @@ import type {
   BlobPage,
   Blobs,
   ByteRange,
+  Condition,
   Created,
   Got,
 } from "../../../src/storage/blobs/blobs.ts";
@@ -50,13 +51,23 @@ export class SimBlobs implements Blobs {
   readonly label = "sim://log";
   readonly #dependencies: SimBlobsDependencies;
   readonly #life: number;
+  readonly confirm?: NonNullable<Blobs["confirm"]>;
 
   constructor(dependencies: SimBlobsDependencies) {
     this.#dependencies = dependencies;
     this.#life = dependencies.process.life;
+    const { bucket } = dependencies;
+    if (!bucket.failsOver) return;
+    this.confirm = (condition, signal) =>
+      this.#send({ verb: "get", name: "", signal, land: () => bucket.holds(condition) === true });
   }
 
-  async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
+  async create(
+    name: string,
+    body: BlobBody,
+    signal?: AbortSignal,
+    when?: Condition,
+  ): Promise<Created> {
     const { bucket, faults, rng, note, hasEndlessUploads } = this.#dependencies;
     const bytes = Buffer.from(await wholeBody(body instanceof Uint8Array ? body : body.open()));
     if (faults.strikes("refused")) throw new StoreFailure("full", "the bucket is full");
@@ -64,6 +75,7 @@ export class SimBlobs implements Blobs {
     const isEndless = hasEndlessUploads && name.startsWith("checkpoint/");
     const uploadMs = isSlow ? rng.between(0, isEndless ? 2 * shortTimes.keepMs : lagMsMax) : 0;
     const land = (): Created => {
+      if (bucket.holds(when) === false) return { made: false, why: "refused", isRefused: true };
       const made = bucket.create(name, bytes, uploadMs);
       note(`${made ? "created" : "found taken"} ${name}`);
       return made ? { made, at: bucket.clock() } : { made, why: "412" };
@@ -73,11 +85,11 @@ export class SimBlobs implements Blobs {
     return sending.catch((): Created => ({ made: false, why: "no answer" }));
   }
 
-  get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
+  get(name: string, range?: ByteRange, signal?: AbortSignal, check?: Condition): Promise<Got> {
     const land = (): Got => {
       const got = this.#dependencies.bucket.get(name, range);
       this.#dependencies.note(`${got.blob === undefined ? "missed" : "got"} ${name}`);
-      return got;
+      return { ...got, holds: this.#dependencies.bucket.holds(check) };
     };
     return this.#send({ verb: "get", name, signal, land });
   }

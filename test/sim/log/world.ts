@@ -27,6 +27,7 @@ export interface SetupBug {
 export interface Focus {
   readonly faults: readonly LogFault[];
   readonly serverShare: number;
+  readonly failsOver?: boolean;
 }
 
 export interface LogOptions {
@@ -65,11 +66,14 @@ export class LogWorld {
   /** By machine: makes a call there. */
   readonly listeners = new Map<string, () => void>();
   isFaultFree = false;
+  /** How often the store has lost its newest objects under running processes. */
+  failovers = 0;
   readonly #hosts: readonly Host[];
   readonly #serverShare: number;
   /** All that processes have ever left behind, oldest first. */
   readonly #caches: Cache[] = [];
   #setBack: (() => void) | undefined;
+  #setBacks = 0;
   #count = 0;
 
   constructor(seed: number, options: LogOptions) {
@@ -82,6 +86,7 @@ export class LogWorld {
     this.scheduler = new Scheduler(rng.fork("ties"));
     this.faults = drawLogFaults(rng, options.focus?.faults);
     this.bucket = new Bucket(this.scheduler, rng.fork("bucket"));
+    this.bucket.failsOver = options.focus ? options.focus.failsOver === true : seed % 4 === 0;
     this.truth = new LogTruth(this.bucket, violate);
     this.oracle = new Oracle(this.bucket, this.truth, violate);
     this.#serverShare = options.focus?.serverShare ?? rng.pick([0, 0.3, 0.6, 1]);
@@ -121,7 +126,23 @@ export class LogWorld {
         this.#later(0, () => this.#pause(host, this.rng.pick(pauseKinds)));
       };
     }
+    if (this.bucket.failsOver) this.#failOverLater();
     await this.#pass(faultyMs);
+  }
+
+  /** The replica that takes over lacks up to a few seconds. */
+  #failOverLater(): void {
+    this.#later(this.rng.between(0, 4 * leaseMs), () => {
+      const putBack = this.oracle.copy(true);
+      const setBacks = this.#setBacks;
+      this.#later(this.rng.between(0, this.rng.pick([100, 5_000])), () => {
+        this.#failOverLater();
+        if (this.#setBacks !== setBacks) return;
+        this.note("the store loses its newest objects");
+        this.failovers += 1;
+        putBack();
+      });
+    });
   }
 
   /**
@@ -225,6 +246,7 @@ export class LogWorld {
       this.note("the store is set back");
       for (const one of this.#hosts) this.#crash(one, leaseMs + rng.between(0, leaseMs));
       this.#setBack();
+      this.#setBacks += 1;
     }
   }
 
@@ -251,10 +273,10 @@ export async function runLogSeed(seed: number, options: LogOptions = {}): Promis
   const world = new LogWorld(seed, options);
   await world.work();
   if (world.violations.length === 0) await world.converge();
-  const { violations, trace, truth, oracle } = world;
+  const { violations, trace, truth, oracle, failovers } = world;
   const { frames, ghosts, checkpoints } = truth;
   return {
     ...{ seed, violations: violations.slice(0, 1), traceHash: trace.hash, trace: trace.lines },
-    counts: { frames: frames.length, ghosts, checkpoints, ...oracle.counts },
+    counts: { frames: frames.length, ghosts, checkpoints, failovers, ...oracle.counts },
   };
 }

@@ -92,7 +92,7 @@ test("a standby is refused, and verify store says how its primary waits", async 
   await until(async () => (await textAt(primary, "log/2")) === "x");
 });
 
-test("fsync = off is refused, also when it is set later", async (context) => {
+test("fsync = off is refused, also when set later, unless the URL allows it", async (context) => {
   const { database } = await ownServer(context);
   const blobs = await open(context, database.url);
   await blobs.create("log/1", x);
@@ -104,6 +104,11 @@ test("fsync = off is refused, also when it is set later", async (context) => {
   await expect(other.create("log/1", x)).rejects.toThrow("fsync = off");
   const left = "SELECT name, to_regnamespace('other') AS other FROM lockd.store";
   expect(await database.query(left)).toEqual([{ name: "log/1", other: null }]);
+  const option = "durable_without_fsync=true";
+  await expect(blobs.get("log/1")).rejects.toThrow(option);
+  const allowed = await open(context, `${database.url}?${option}`);
+  expect(await allowed.create("log/2", x)).toMatchObject({ made: true });
+  expect(await textAt(allowed, "log/1")).toBe("x");
 });
 
 test("over TLS, large bodies pass and closing ends every session", async (context) => {
