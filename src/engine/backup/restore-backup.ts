@@ -23,12 +23,14 @@ import {
   readParts,
   unlessAbandoned,
 } from "./backup-format.ts";
-import { markStep, type RestoreMark, readRestoreMark } from "./restore-mark.ts";
+import {
+  markStep,
+  type RestoreMark,
+  readRestoreMark,
+  tokenJumpMin,
+  tokensPerSecondMax,
+} from "./restore-mark.ts";
 import { isUndecided, kindOf, txnIn } from "./stored-kinds.ts";
-
-/** Tokens a key may have issued since the backup: at least this many, more for an old backup. */
-const tokenJumpMin = 1_000_000;
-const tokensPerSecondMax = 10_000;
 
 interface OpenBackup {
   readonly frames: FrameReader;

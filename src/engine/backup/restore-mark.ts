@@ -1,6 +1,7 @@
 /**
- * The mark that a restore leaves in a store: whether it finished, and where the fencing tokens of
- * new keys start. Tokens were issued after the backup too, even for keys that the backup lacks.
+ * The mark that a restore leaves in a store: whether it finished, and where fencing tokens start.
+ * Tokens were issued after the backup too, even for keys that the backup lacks. A store that has
+ * lost its newest writes gets the same mark.
  *
  * Every release reads this record when it opens a store, and again for each acquire unless it owns
  * the store. So its format is also what keeps releases that would fold the keys of an exact
@@ -9,7 +10,13 @@
 import { failure } from "../../api/errors.ts";
 import type { ServedLockd } from "../../api/lockd.ts";
 import { BulkWriter } from "../ports/bulk-writer.ts";
-import { type BatchStep, refuseUnreadable, type Store, StoreFailure } from "../ports/store.ts";
+import {
+  type BatchStep,
+  type Precondition,
+  refuseUnreadable,
+  type Store,
+  StoreFailure,
+} from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 
 const markName = ".lockd/restored";
@@ -17,12 +24,16 @@ const formatVersion = 1;
 /** Release 0.2.0 prints the version that it refuses, so it names the cause. */
 const exactVersion = "2 (with exact namespaces)";
 
+/** Tokens a key may have issued since the backup: at least this many, more for an old backup. */
+export const tokenJumpMin = 1_000_000;
+export const tokensPerSecondMax = 10_000;
+
 export interface RestoreMark {
   /** False until all records of the backup are written. */
   readonly isWhole: boolean;
-  /** Every token of a new key is above this. */
+  /** Every new token of a key is above this. */
   readonly tokenFloor: number;
-  /** When the backup was taken, and when it was restored. */
+  /** When the backup was taken, and when it was restored; 0 if there was none. */
   readonly createdAtMs: number;
   readonly restoredAtMs: number;
 }
@@ -47,6 +58,26 @@ export function markStep(mark: RestoreMark | undefined, hasExact = false): Batch
   return { kind: "put", name: markName, bytes, when: { kind: "any" } };
 }
 
+/** Raises the floor by `jump` above itself and `highestToken`. @throws store errors */
+export async function raiseTokenFloor(store: Store, highestToken: number, jump: number) {
+  for (;;) {
+    const stored = await store.get(markName);
+    const mark = (await readRestoreMark(store)) ?? neverRestored;
+    const tokenFloor = Math.max(mark.tokenFloor, highestToken) + jump;
+    const hasExact = stored !== undefined && Buffer.from(stored.bytes).includes(exactVersion);
+    const when: Precondition = stored ? { kind: "tag", tag: stored.tag } : { kind: "absent" };
+    const result = await store.apply([{ ...markStep({ ...mark, tokenFloor }, hasExact), when }]);
+    if (result.kind === "applied") return;
+  }
+}
+
+const neverRestored: RestoreMark = {
+  isWhole: true,
+  tokenFloor: 0,
+  createdAtMs: 0,
+  restoredAtMs: 0,
+};
+
 /** Makes 0.2.0 refuse the store; 0.1.0 does not read the mark. @throws store errors */
 export async function lockOutOlderReleases(store: Store): Promise<void> {
   const writer = new BulkWriter(store);
@@ -63,7 +94,7 @@ export function unfinished(label: string, { restoredAtMs }: RestoreMark): Error 
   );
 }
 
-/** The fencing token above which the tokens of new keys start: 0 unless the store was restored. */
+/** The fencing token above which new tokens start: 0 unless the store was restored or set back. */
 export class TokenFloor {
   readonly #store: Pick<Store, "get" | "capabilities">;
   /** The cached floor; set only if no other process can change it. */

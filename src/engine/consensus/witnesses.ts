@@ -63,7 +63,10 @@ export class Witnesses {
       try {
         const witness = await opening;
         await callStore(async () => witness.store.log?.catchUp());
-        result = { value: await use(witness) };
+        const value = await use(witness);
+        // The answer may rest on a vote that another island wrote.
+        await callStore(async () => witness.store.log?.confirm());
+        result = { value };
       } catch (error) {
         const isRefusal = (error as { code?: string }).code === "tc_voters_changed";
         if (!isRefusal) void this.#close(url, opening);

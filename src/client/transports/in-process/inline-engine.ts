@@ -1,5 +1,5 @@
 /** Opens a store, and an engine over it, in this process. */
-import { type LockdApiError, LockdError } from "../../../api/errors.ts";
+import { failure, LockdApiError, LockdError } from "../../../api/errors.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import type { EngineOptions } from "../../../engine/options.ts";
 import type { Clock } from "../../../engine/ports/clock.ts";
@@ -37,6 +37,11 @@ export interface InlineEngine {
   readonly sweep: InlineSweep;
   /** Reads to the end of a shared log; to be awaited before each call. @throws store errors */
   catchUp(): Promise<void>;
+  /**
+   * Runs a call that may change something, and waits until all that its answer rests on is durable.
+   * It may have written nothing, as when another process has already enqueued its message.
+   */
+  confirmed<T>(call: () => Promise<T>): Promise<T>;
 }
 
 const neverSwept = { record: { dueMs: 0 } };
@@ -63,6 +68,7 @@ export async function openInlineEngine(
     ...(onNotice && { onNotice: (_event, { message }) => message && onNotice(String(message)) }),
   });
   try {
+    await code.tokens.raiseTokensAfterLoss(opened);
     const clock =
       manualClockOf(options) ??
       (await code.clocks.openClock({ store: opened, machine: new SystemClock() }));
@@ -74,11 +80,30 @@ export async function openInlineEngine(
     const { log } = opened;
     const sweep = new InlineSweep({ engine: lockd, clock, log, dueInMs, onFailure });
     const catchUp = () => code.failures.callStore(async () => log?.catchUp());
-    return { lockd, log, sweep, catchUp };
+    const confirmed = <T>(call: () => Promise<T>) => (log ? confirmedIn(log, call) : call());
+    return { lockd, log, sweep, catchUp, confirmed };
   } catch (error) {
     await opened.close();
     throw error;
   }
+}
+
+async function confirmedIn<T>(log: SharedLog, call: () => Promise<T>): Promise<T> {
+  const before = log.lastOwnFrame();
+  const outcome = call();
+  if (await outcome.then(() => true, isRefusal)) {
+    await log.confirm()?.catch((cause: StoreFailure) => {
+      const outcomeUnknown = log.lastOwnFrame() !== before;
+      throw failure("store_unavailable", cause.message, { cause, outcomeUnknown });
+    });
+  }
+  return await outcome;
+}
+
+/** True for an error that a caller may rely on, such as `already_exists`. Busy promises nothing. */
+function isRefusal(error: unknown): boolean {
+  if (!(error instanceof LockdApiError) || storeFailureIn(error) !== undefined) return false;
+  return error.status > 400 && error.status < 500 && error.code !== "waiting";
 }
 
 function manualClockOf({ clock }: InlineOptions): Clock | undefined {
@@ -89,6 +114,7 @@ function manualClockOf({ clock }: InlineOptions): Clock | undefined {
 async function loadEngineCode() {
   const urls = await import("../../../storage/store-url.ts");
   const sweeps = await import("../../../engine/sweep/shared-sweep.ts");
+  const tokens = await import("../../../engine/backup/raise-tokens.ts");
   const [engine, clocks, limits, stores, random, indexing, marks, failures] = await Promise.all([
     import("../../../engine/engine.ts"),
     import("../../../engine/store-clock/store-clock.ts"),
@@ -99,7 +125,19 @@ async function loadEngineCode() {
     import("../../../engine/backup/restore-mark.ts"),
     import("../../../engine/store-failure.ts"),
   ]);
-  return { engine, clocks, limits, stores, random, indexing, marks, failures, urls, sweeps };
+  return {
+    engine,
+    clocks,
+    limits,
+    stores,
+    random,
+    indexing,
+    marks,
+    failures,
+    urls,
+    sweeps,
+    tokens,
+  };
 }
 
 async function createEngine(

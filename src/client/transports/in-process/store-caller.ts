@@ -265,7 +265,10 @@ export class StoreCaller {
     const options = this.#optionsLeft(call);
     const waitSeconds = this.#waitLeft(call);
     if (!isInline(route)) return await attempt(route, options, waitSeconds);
-    const run = (limited: LockdCall) => attempt(route.lockd, limited, waitSeconds);
+    const run = (limited: LockdCall): Promise<T> => {
+      const send = (): Promise<T> => attempt(route.lockd, limited, waitSeconds);
+      return call.changes ? route.confirmed(send) : send();
+    };
     if (call.waits === undefined) return await this.inline.run(call, options, run);
     const moved = new AbortController();
     const unwatch = this.#watchRoute(route, () => moved.abort(new RouteChanged()));

@@ -31,7 +31,7 @@ export interface GrantRequest extends LeaseEnd {
   readonly txnId: string;
   readonly explicit: boolean;
   readonly shared?: boolean | undefined;
-  /** A new key's first token is this plus one. */
+  /** The new token is above this, and above the key's last one. */
   readonly tokenFloor: number;
   /** Present when the request carries an idempotency key. */
   readonly binding?: RequestBinding | undefined;
@@ -74,7 +74,7 @@ export function grantLease(
   if (running !== undefined) return keep({ kind: "held", lease: running, record });
   const cleaned = cleanedIfExpired(record, nowMs);
   const base = cleaned?.record ?? record;
-  const fencingToken = (exists(record) ? base.fencingToken : request.tokenFloor) + 1;
+  const fencingToken = Math.max(base.fencingToken, request.tokenFloor) + 1;
   const acquiredAtMs = floorToSecond(nowMs);
   const lease: Lease = {
     id: request.leaseId,
