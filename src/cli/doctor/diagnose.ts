@@ -143,7 +143,10 @@ async function databaseFindings(input: ConnectInput): Promise<Finding[]> {
   if (database === undefined) return [];
   try {
     const { inspectPostgres } = await import("../../client/database/postgres/inspect.ts");
-    const found = await inspectPostgres(await poolOf(database));
+    const { isDurableWithoutFsync } = await import("../../platform/postgres/url.ts");
+    const found = await inspectPostgres(await poolOf(database), {
+      isDurableWithoutFsync: isDurableWithoutFsync(database.url),
+    });
     return found.map(({ check, ...finding }) => ({ name: check, ...finding }));
   } catch (error) {
     return [failFinding("postgres", reasonOf(error), "write postgres://USER@HOST:PORT/DATABASE")];

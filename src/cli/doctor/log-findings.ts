@@ -46,11 +46,13 @@ async function contentFindings(target: CheckedStore, checkServer: CheckServer): 
   const checks = report.checks.filter(
     ({ name }) => opens || !/^(Crypto|StoredTransactions)/.test(name),
   );
+  const replication = checks.find(({ name }) => name === "Replication")?.info;
   const state =
     log.frame === 0 ? "is empty; the first command creates it" : `is at frame ${log.frame}`;
   return [
     okFinding("store", `the shared log ${report.store} ${state}`),
     ...(hint === undefined ? [] : [okFinding("store", `note: ${hint}`)]),
+    ...(replication === undefined ? [] : [okFinding("replication", replication)]),
     ...keys,
     ...checkFindings(store, checks),
     ...(opens && report.passed && !isServed && log.frame > 0 ? await payloadFindings(target) : []),

@@ -23,6 +23,9 @@ test("a stock server is no further database, and fsync = off is found", async (c
   );
   const problems = (await inspectPostgres(pool)).filter(({ level }) => level !== "ok");
   expect(problems).toMatchObject([{ check: "postgres fsync", level: "fail" }]);
+  expect(problems[0]?.fix).toContain("durable_without_fsync=true");
+  const allowed = await inspectPostgres(pool, { isDurableWithoutFsync: true });
+  expect(allowed.filter(({ level }) => level !== "ok")).toEqual([]);
 });
 
 test("a standby is refused, also by what was opened on its primary", async (context) => {

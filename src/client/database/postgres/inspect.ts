@@ -1,5 +1,6 @@
 /** What `lockd doctor --postgres` checks. Nothing here changes the database. */
 import { databaseFailure } from "../../../platform/postgres/failures.ts";
+import { replicationOf, replicationSql } from "../../../platform/postgres/replication.ts";
 import { describeFailure, plural } from "../../../platform/text.ts";
 import { randomXid } from "../../../platform/xid.ts";
 import { answerMsMax, type Connections, connectionsOf, type Row } from "./connections.ts";
@@ -20,7 +21,10 @@ const settle = "lockd txn settle --postgres URL";
 const rowHoursMax = 2;
 
 /** Never rejects: a failure is a finding. */
-export async function inspectPostgres(source: PostgresSource): Promise<PostgresFinding[]> {
+export async function inspectPostgres(
+  source: PostgresSource,
+  { isDurableWithoutFsync = false } = {},
+): Promise<PostgresFinding[]> {
   const findings: PostgresFinding[] = [];
   try {
     const connections = connectionsOf(source, answerMsMax);
@@ -28,7 +32,11 @@ export async function inspectPostgres(source: PostgresSource): Promise<PostgresF
     const [refusal, fix] = refusalOf(found) ?? [];
     if (refusal && fix) return [{ check: "postgres", level: "fail", text: refusal, fix }];
     const text = `PostgreSQL ${found.version}, primary, database ${found.name}, role ${found.role}`;
-    findings.push({ check: "postgres", level: "ok", text }, fsyncFinding(found));
+    findings.push(
+      { check: "postgres", level: "ok", text },
+      fsyncFinding(found, isDurableWithoutFsync),
+    );
+    findings.push(await replicationFinding(connections));
     findings.push(await schemaFinding(connections, found));
     if (found.tables === "2" && found.rights === "true") findings.push(await oldRows(connections));
     if (found.tables === "2" && found.rights === "true") {
@@ -43,12 +51,23 @@ export async function inspectPostgres(source: PostgresSource): Promise<PostgresF
   return findings;
 }
 
-function fsyncFinding({ fsync }: Row): PostgresFinding {
+function fsyncFinding({ fsync }: Row, isDurableWithoutFsync: boolean): PostgresFinding {
   const check = "postgres fsync";
   if (fsync === "on") return { check, level: "ok", text: "fsync is on" };
+  const option = "durable_without_fsync=true";
+  if (isDurableWithoutFsync)
+    return { check, level: "ok", text: `fsync is off, which ${option} allows` };
   const text = "fsync is off: a power cut can lose rows whose keys and messages stay committed";
-  const fix = "ALTER SYSTEM SET fsync = on; SELECT pg_reload_conf();";
+  const fix =
+    `add ${option} to the URL if the service is durable by other means; ` +
+    "else run: ALTER SYSTEM SET fsync = on; SELECT pg_reload_conf();";
   return { check, level: "fail", text, fix };
+}
+
+async function replicationFinding(connections: Connections): Promise<PostgresFinding> {
+  const [[row = {}] = []] = await connections.alone([replicationSql]);
+  const found = replicationOf(row, "keys and messages then stay committed without their rows");
+  return { check: "postgres replication", level: found.fix ? "warn" : "ok", ...found };
 }
 
 async function schemaFinding(connections: Connections, found: Row): Promise<PostgresFinding> {
