@@ -96,18 +96,25 @@ export function unfinished(label: string, { restoredAtMs }: RestoreMark): Error 
 
 /** The fencing token above which new tokens start: 0 unless the store was restored or set back. */
 export class TokenFloor {
-  readonly #store: Pick<Store, "get" | "capabilities">;
+  readonly #store: Pick<Store, "get" | "capabilities" | "log">;
   /** The cached floor; set only if no other process can change it. */
   known: number | undefined;
+  /**
+   * The floor for deliveries; undefined until `read` has found it. A restore raises the token of
+   * each message, so only a log needs one, and its engine is replaced when the floor rises.
+   */
+  ofDeliveries: number | undefined;
 
-  constructor(store: Pick<Store, "get" | "capabilities">) {
+  constructor(store: Pick<Store, "get" | "capabilities" | "log">) {
     this.#store = store;
+    if (store.log === undefined) this.ofDeliveries = 0;
   }
 
   /** @throws store errors */
   async read(): Promise<number> {
     const floor = (await readRestoreMark(this.#store))?.tokenFloor ?? 0;
     if (this.#store.capabilities.exclusive) this.known = floor;
+    this.ofDeliveries ??= floor;
     return floor;
   }
 }

@@ -95,6 +95,7 @@ export async function deliverTo(
     const tokenFloor = deps.tokenFloor.known ?? (await deps.tokenFloor.read());
     state = { leaseId: random.secretXid(), etag: random.xid(), tokenFloor };
   }
+  if (deps.tokenFloor.ofDeliveries === undefined) await deps.tokenFloor.read();
   const options = optionsOf(deps, request, txnId, state);
   const lookups: Lookups = { txnId };
   let delivery: Delivery | undefined;
@@ -126,14 +127,15 @@ export async function deliverTo(
 }
 
 function optionsOf(
-  { random, defaultTtlMs, maxTtlMs }: DeliveryDependencies,
+  { random, defaultTtlMs, maxTtlMs, tokenFloor: floor }: DeliveryDependencies,
   request: CheckedDequeue,
   txnId: string,
   state?: DeliveryOptions["state"],
 ): DeliveryOptions {
   const { owner, visibility, txnBound, shared } = request;
   const lease = { id: random.secretXid(), owner, txnId, explicit: request.txnId !== undefined };
-  return { lease, state, visibility, txnBound, shared, defaultTtlMs, maxTtlMs };
+  const tokenFloor = floor.ofDeliveries ?? 0;
+  return { lease, state, visibility, txnBound, shared, tokenFloor, defaultTtlMs, maxTtlMs };
 }
 
 /**
@@ -149,7 +151,7 @@ export function deliverAlong(
 ): NewDelivery | undefined {
   if (current === undefined || queue.config.isRestricted) return undefined;
   const { nextOf, previous } = current.message;
-  if (nextOf !== undefined) return undefined;
+  if (nextOf !== undefined || deps.tokenFloor.ofDeliveries === undefined) return undefined;
   const gonePredecessor = previous !== undefined && queue.isGone(previous) ? previous : undefined;
   const options = optionsOf(deps, request, deps.mintTxnId());
   const { result } = deliver(current, options, { gonePredecessor }, view);

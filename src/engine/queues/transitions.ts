@@ -107,6 +107,8 @@ export interface DeliveryOptions extends TtlLimits {
   readonly txnBound: boolean;
   /** Whether the consumer declares its transaction distributed. */
   readonly shared?: boolean | undefined;
+  /** The delivery's token is above this, and above the message's last one. */
+  readonly tokenFloor: number;
   /** The requested lease length; without one, the message's or the server's default applies. */
   readonly visibility: Ttl | undefined;
   /**
@@ -135,7 +137,7 @@ export function deliver(
   }
   const defaultMs = message.defaultVisibilityMs ?? options.defaultTtlMs;
   const ttl = cappedTtl(options.visibility ?? ttlInSeconds(defaultMs), options.maxTtlMs);
-  const fencingToken = message.fencingToken + 1;
+  const fencingToken = Math.max(message.fencingToken, options.tokenFloor) + 1;
   const lease: MessageLease = { ...options.lease, fencingToken };
   // Delivered under the txn id that enqueued it: the next commit is a new one, not a replay.
   const isOwnAgain = lease.explicit && message.committedBy === lease.txnId;

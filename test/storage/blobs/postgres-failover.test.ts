@@ -177,6 +177,17 @@ describe("after a dump is restored", () => {
     expect(await running.token()).toBeGreaterThan(token + 1);
   });
 
+  test("a delivery that was lost does not share its token with the next", async (context) => {
+    const database = await freshDatabase(context);
+    const { client } = program(database.url);
+    const deliver = async () => (await client.dequeue("jobs", { owner: "a" }))?.fencingToken;
+    await client.enqueue("jobs", "x");
+    const restore = await dump(database);
+    expect(await deliver()).toBe(1);
+    await restore();
+    expect(await deliver()).toBeGreaterThan(raised);
+  });
+
   test.for([1, 3])("a reader notices %i leases under the same numbers", async (count, context) => {
     const { database, running } = await setBack(context);
     const unaware = program(database.url);
