@@ -2,6 +2,9 @@
 import { failure, type LockdApiError } from "./errors.ts";
 import type { TxnResult } from "./transactions.ts";
 
+/** Milliseconds after which a prepared transaction is in doubt; its program needs far fewer. */
+export const preparedMsMax = 10_000;
+
 export const deciderLengthMax = 128;
 const deciderPattern = new RegExp(`^[!-~]{1,${deciderLengthMax}}$`);
 
@@ -41,6 +44,10 @@ export function preparedError(txn: {
   const detail = `transaction ${txn.txnId} is prepared, and waits for ${deciderName(txn.decider)}`;
   return failure("txn_prepared", detail);
 }
+
+/** What ends the transactions of a database that was replaced by a copy. */
+export const takeOverAdvice =
+  "only if the original is gone for good, run `lockd txn settle --postgres URL --take-over`";
 
 /** What ends a prepared transaction that its program has left behind. */
 export function settleAdvice(decider: string): string {

@@ -42,6 +42,11 @@ export interface DecideRequest {
    * the transaction. With `commit` or `rollback`, it reports what the database has decided.
    */
   readonly decider?: string | undefined;
+  /**
+   * With `decider`: tells that database from its copies. A prepare records it, and a report with
+   * another one is refused. A server of 0.3.0 ignores it.
+   */
+  readonly fingerprint?: string | undefined;
   /** "1" if a server forwards the request to the leader, which then does not forward it again. */
   readonly forwarded?: string | undefined;
   /** With `forwarded`: the client whose rights the leader checks against all participants. */
@@ -51,7 +56,7 @@ export interface DecideRequest {
 }
 
 /** A decision made elsewhere, to be applied to this store only. */
-export interface ApplyRequest extends Omit<DecideRequest, "decider"> {
+export interface ApplyRequest extends Omit<DecideRequest, "decider" | "fingerprint"> {
   readonly targetBackendHash?: string | undefined;
 }
 
@@ -93,6 +98,8 @@ export interface TxnSummary {
   readonly inDoubt: boolean;
   /** The database that decides it, from the time when it is prepared. */
   readonly decider?: string | undefined;
+  /** Tells that database from its copies; absent if the prepare named none. */
+  readonly fingerprint?: string | undefined;
   /** True for a distributed transaction, which votes decide. */
   readonly shared?: true | undefined;
   /**
@@ -170,6 +177,8 @@ export interface TxnExplanation {
   readonly shared?: true | undefined;
   /** The database that decides it, from the time when it is prepared. */
   readonly decider?: string | undefined;
+  /** Tells that database from its copies; absent once the transaction is finished. */
+  readonly fingerprint?: string | undefined;
   /**
    * What a prepared or distributed transaction waits for, in words; absent: nothing. A distributed
    * one has this and `islands` only if the cluster has other islands.

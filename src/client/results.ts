@@ -158,7 +158,7 @@ export function txnInfo(txn: TxnSummary): TxnInfo {
     expiresAt: dateOf(txn.expiresAtUnix),
     inDoubt: txn.inDoubt,
     shared: txn.shared === true,
-    ...withoutEmpty({ decider: txn.decider, waitsFor: txn.waitsFor }),
+    ...withoutEmpty({ decider: txn.decider, fingerprint: txn.fingerprint, waitsFor: txn.waitsFor }),
   };
 }
 
@@ -168,7 +168,7 @@ export function txnStory(txn: TxnExplanation): TxnStory {
     state: txn.state,
     record: txn.record,
     story: txn.story,
-    ...withoutEmpty({ decider: txn.decider, waitsFor: txn.waitsFor }),
+    ...withoutEmpty({ decider: txn.decider, fingerprint: txn.fingerprint, waitsFor: txn.waitsFor }),
     participants: txn.participants.map(({ now, owner, leaseExpiresAtUnix, ...participant }) => ({
       ...txnParticipant(participant),
       now,

@@ -67,6 +67,8 @@ export interface TxnInfo extends Pick<TxnSummary, "txnId" | "state" | "inDoubt">
   readonly shared: boolean;
   /** The database that decides it, from the time when it is prepared. */
   readonly decider?: string;
+  /** Tells that database from its copies. */
+  readonly fingerprint?: string;
   /** What it waits for, in words such as "PostgreSQL shop" or "a leader". */
   readonly waitsFor?: string;
   readonly participants: readonly TxnParticipantInfo[];
@@ -87,7 +89,7 @@ export interface TxnPage {
 /** The result of `txn.explain`. Its `story` is the transaction's history in sentences. */
 export interface TxnStory
   extends Pick<TxnExplanation, "txnId" | "state" | "record" | "story">,
-    Pick<TxnInfo, "decider" | "waitsFor"> {
+    Pick<TxnInfo, "decider" | "fingerprint" | "waitsFor"> {
   readonly participants: readonly (TxnParticipantInfo & {
     /** What its record shows now: staged, leased, clean, other transaction, or gone. */
     readonly now: string;

@@ -63,6 +63,7 @@ export function checkDecide(request: DecideRequest, ownHash = ""): CheckedReques
       backendHash: one.backendHash || ownHash,
     })),
     decider,
+    fingerprint: checkDecider(request.fingerprint, "fingerprint"),
     declaresDistributed: request.txnLocal === false,
     trigger: "cleanup",
   };
@@ -75,9 +76,9 @@ export function tooManyKeys(txnId: string): LockdApiError {
   return failure("invalid_body", detail);
 }
 
-function checkDecider(decider: string | undefined): string | undefined {
+function checkDecider(decider: string | undefined, noun = "decider"): string | undefined {
   if (decider === undefined || isDecider(decider)) return decider;
-  const detail = `a decider must be 1 to ${deciderLengthMax} visible ASCII characters`;
+  const detail = `a ${noun} must be 1 to ${deciderLengthMax} visible ASCII characters`;
   throw failure("invalid_body", detail);
 }
 

@@ -33,6 +33,8 @@ interface Fields<State, Numbers> {
   x?: 1;
   /** decider */
   d?: string | undefined;
+  /** in a record: fingerprint */
+  f?: string | undefined;
 }
 
 /** expires, term, created, updated (Unix seconds); decided at (ms) once it is */
@@ -59,6 +61,7 @@ export const txnCodec: Codec<TxnRecord> = {
       n: numbers,
       ...(sends === true ? { q: 1 } : {}),
       d: record.decider,
+      f: record.fingerprint,
     };
     if (isPrepared(record)) return encodeJsonRecord(preparedEnvelope, fields);
     return encodeJsonRecord(record.shared === true ? distributedEnvelope : txnEnvelope, fields);
@@ -73,7 +76,7 @@ export const txnCodec: Codec<TxnRecord> = {
       TxnRecord["state"],
       TxnNumbers
     >;
-    const { i: txnId, s: state, p, n, q, d } = fields;
+    const { i: txnId, s: state, p, n, q, d, f } = fields;
     const [expiresAtUnix, tcTerm, createdAtUnix, updatedAtUnix, decidedAtMs = 0] = n;
     const value: TxnRecord = {
       txnId,
@@ -88,6 +91,7 @@ export const txnCodec: Codec<TxnRecord> = {
       ...(q === 1 ? { sends: true } : {}),
       ...(isShared ? { shared: true } : {}),
       ...(d && { decider: d }),
+      ...(f && { fingerprint: f }),
     };
     return { value, writeId: fields.w };
   },

@@ -55,6 +55,8 @@ export interface TxnRecord {
   readonly shared?: true;
   /** The database that decides it; set when it is prepared, and kept with the outcome. */
   readonly decider?: string;
+  /** Tells that database from its copies. A prepare of 0.3.0 names none. */
+  readonly fingerprint?: string;
 }
 
 /**

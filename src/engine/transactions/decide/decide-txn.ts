@@ -35,6 +35,8 @@ export interface RecordUpdate {
   readonly shared?: boolean | undefined;
   /** With `pending`, prepares the transaction; otherwise `state` is this database's outcome. */
   readonly decider?: string | undefined;
+  /** Tells the decider from its copies. */
+  readonly fingerprint?: string | undefined;
   /** The request adds nothing, and only extends the deadline. */
   readonly renewal?: boolean | undefined;
 }
@@ -98,7 +100,10 @@ function fromPrepared(
   times: DecisionTimes,
 ): TxnDecision {
   const { state, decider, renewal, participants = [] } = request;
-  const isOwn = decider === record.decider;
+  // A client of 0.3.0 names no fingerprint, nor does an operator who overrules it.
+  const { fingerprint = record.fingerprint } = request;
+  const isCopy = record.fingerprint !== undefined && fingerprint !== record.fingerprint;
+  const isOwn = decider === record.decider && !isCopy;
   if (isOwn && state !== "pending") return merge(record, false, request, times);
   const { length } = mergedParticipants(record.participants, participants);
   const isRepeat = isOwn && length === record.participants.length;
@@ -186,6 +191,7 @@ function merge(
   const latest = Math.max(base.expiresAtMs, request.expiresAtMs ?? 0);
   const deadline = latest === 0 ? updatedAtMs + defaultTtlMs : latest;
   const decider = request.state === "pending" ? request.decider : undefined;
+  const fingerprint = decider && request.fingerprint;
   const hasDeadline = !isDistributed && !isDecided(base) && !isPrepared(base);
   const isBinding = request.state === "commit" || decider !== undefined;
   const isLate = hasDeadline && isBinding && deadline <= nowMs;
@@ -201,6 +207,7 @@ function merge(
     ...(isDistributed ? { shared: true as const } : {}),
     // `sends` keeps the deliveries of a prepared transaction beyond their leases.
     ...(decider !== undefined && !isLate ? { decider, sends: true as const } : {}),
+    ...(fingerprint && !isLate ? { fingerprint } : {}),
     decidedAtMs: state === "pending" || isDecided(base) ? base.decidedAtMs : nowMs,
   };
   // A late commit is stored as a rollback; with terms, the coordinator then reports a conflict.

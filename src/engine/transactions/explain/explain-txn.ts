@@ -1,6 +1,6 @@
 /** Human-readable explanations of a transaction. Pure. */
 
-import { deciderName, settleAdvice } from "../../../api/deciders.ts";
+import { deciderName, preparedMsMax, settleAdvice } from "../../../api/deciders.ts";
 import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../../api/transactions.ts";
 import type { RestoreMark } from "../../backup/restore-mark.ts";
 import { birthOf } from "../../consensus/txn-ids.ts";
@@ -15,9 +15,6 @@ import {
   type TxnRecord,
 } from "../txn-record.ts";
 
-/** Milliseconds after which a prepared transaction is in doubt; its program needs far fewer. */
-const preparedMsMax = 10_000;
-
 /**
  * True if it needs attention: prepared for too long, pending past its deadline, or decided but not
  * fully applied.
@@ -29,7 +26,7 @@ export function isInDoubt(record: TxnRecord, nowMs: number): boolean {
 }
 
 export function summaryOf(record: TxnRecord, nowMs: number): TxnSummary {
-  const { txnId, state, participants, tcTerm, shared, decider } = record;
+  const { txnId, state, participants, tcTerm, shared, decider, fingerprint } = record;
   const inDoubt = isInDoubt(record, nowMs);
   return {
     txnId,
@@ -42,6 +39,7 @@ export function summaryOf(record: TxnRecord, nowMs: number): TxnSummary {
     ...(shared && { shared }),
     inDoubt,
     ...(decider && { decider }),
+    ...(fingerprint && { fingerprint }),
     ...(isPrepared(record) && {
       waitsFor: deciderName(record.decider),
       ...(inDoubt && { inDoubtSinceUnix: toSeconds(record.updatedAtMs + preparedMsMax) }),
@@ -100,7 +98,8 @@ export function explainRecord(
   }
   const known = { txnId, state, participants, createdAtUnix, decidedAtUnix, expiresAtUnix, tcTerm };
   const kind = { ...(shared && { shared }), ...(decider && { decider, waitsFor }) };
-  return { ...known, ...kind, record: "recorded", story };
+  const { fingerprint } = record;
+  return { ...known, ...kind, ...(fingerprint && { fingerprint }), record: "recorded", story };
 }
 
 export function explainMarker(
