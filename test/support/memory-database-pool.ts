@@ -55,7 +55,7 @@ export interface MemoryHandle {
 /** A round trip. "write rows" is the adapter's `prepare`, and "prepare" the resource manager's. */
 export type Statement =
   | ("begin" | "sql" | "write rows" | "commit" | "rollback" | "outcome" | "rows" | "forget")
-  | ("prepare" | "commit prepared" | "rollback prepared" | "list prepared");
+  | ("prepare" | "commit prepared" | "rollback prepared" | "list prepared" | "fingerprint");
 
 /**
  * How a round trip fails. The program gets `database_unavailable` and the connection closes. With
@@ -86,6 +86,10 @@ interface Connection {
 
 const transientCodes = new Set(["40001", "40P01", "database_unavailable"]);
 
+function refuseCopy({ name, fingerprint }: MemoryDatabase, wanted = fingerprint): void {
+  if (wanted !== fingerprint) throw failure("database_mismatch", `this is a copy of ${name}`);
+}
+
 export class MemoryPool {
   /** Where new connections lead. Assign a standby or another database to mislead the adapters. */
   database: MemoryDatabase;
@@ -114,13 +118,17 @@ export class MemoryPool {
   }
 
   #adapter(): DatabaseAdapter<MemoryHandle> {
+    const fingerprint = () =>
+      this.#alone("fingerprint", ({ database }) => `${database.fingerprint}`);
     return {
       decider: this.#name,
+      ...(this.database.fingerprint !== undefined && { fingerprint }),
       begin: async () => {
         const connection = await this.#begin();
         return {
           db: this.#handle(connection),
           prepare: (ids) => this.#send(connection, "write rows", () => this.#rows(connection, ids)),
+          fingerprint: () => connection.database.fingerprint,
           commit: () =>
             this.#finish(connection, "commit", () =>
               connection.database.commit(connection.transaction),
@@ -128,9 +136,14 @@ export class MemoryPool {
           rollback: () => this.#rollback(connection),
         };
       },
-      outcome: (txnId) => this.#alone("outcome", (connection) => this.#outcome(connection, txnId)),
-      rows: (after = "") =>
+      outcome: (txnId, wanted) =>
+        this.#alone("outcome", (connection) => {
+          refuseCopy(connection.database, wanted);
+          return this.#outcome(connection, txnId);
+        }),
+      rows: (after = "", wanted) =>
         this.#alone("rows", ({ database }) => {
+          refuseCopy(database, wanted);
           if (after !== "" && !this.#has("pagesRows")) return [];
           const rows = database.outcomeRows().filter(({ txnId }) => txnId > after);
           const page = rows.slice(0, this.#options.pageRows ?? 100);
@@ -180,8 +193,9 @@ export class MemoryPool {
 
   #resourceManager(): ResourceManager<MemoryHandle> {
     const prefix = (decider: string): string => (this.#has("ownDecider") ? `${decider} ` : " ");
-    const finish = (state: Outcome) => (decider: string, txnId: string) =>
+    const finish = (state: Outcome) => (decider: string, txnId: string, wanted?: string) =>
       this.#alone(`${state} prepared`, ({ database }) => {
+        refuseCopy(database, wanted);
         const globalId = prefix(decider) + txnId;
         const open = this.#neverPrepared.get(globalId);
         if (open?.transaction.state === "open") database.prepare(open.transaction, globalId);
@@ -195,12 +209,24 @@ export class MemoryPool {
         const connection = await this.#begin();
         return {
           db: this.#handle(connection),
-          prepare: (decider, txnId) => this.#prepare(connection, prefix(decider) + txnId),
+          fingerprint: () => connection.database.fingerprint,
+          prepare: (decider, txnId, fingerprint) => {
+            connection.transaction.preparedFor = fingerprint;
+            return this.#prepare(connection, prefix(decider) + txnId);
+          },
           abort: () => this.#rollback(connection),
         };
       },
       commit: finish("commit"),
       rollback: finish("rollback"),
+      isPreparedFor: (decider, txnId, fingerprint) =>
+        this.#alone("list prepared", ({ database }) => {
+          const globalId = prefix(decider) + txnId;
+          const found =
+            database.preparedTransaction(globalId) ??
+            this.#neverPrepared.get(globalId)?.transaction;
+          return found && (found.preparedFor ?? fingerprint) === fingerprint;
+        }),
       prepared: (decider) =>
         this.#alone("list prepared", ({ database }) =>
           [...database.preparedIds(), ...this.#neverPrepared.keys()]
@@ -279,6 +305,7 @@ export class MemoryPool {
   }
 
   async #begin(): Promise<Connection> {
+    if (!this.database.takesPrograms) throw connectionLost();
     const connection = this.#connect();
     await this.#send(connection, "begin", () => {});
     return connection;

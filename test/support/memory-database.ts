@@ -14,6 +14,8 @@ export interface MemoryDatabaseOptions {
   readonly clock: DatabaseClock;
   /** The decider, and the name as a resource manager. */
   readonly name: string;
+  /** Tells it from its copies. Without it, its adapters know nothing of fingerprints. */
+  readonly fingerprint?: string | undefined;
   /** False is like `synchronous_commit = off`: a crash takes the latest commits back. */
   readonly isSynchronous?: boolean;
   /** How long an asynchronous commit stays unsafe. Default: 600, as in PostgreSQL. */
@@ -46,6 +48,8 @@ export class ServerTransaction {
   state: "open" | "failed" | "prepared" | "ended" | "lost" = "open";
   isSynchronous: boolean;
   violatesDeferredConstraint = false;
+  /** The fingerprint of the decider for which it is prepared. */
+  preparedFor: string | undefined;
   waitsFor: ServerTransaction | undefined;
   idleLimitMs: number | undefined;
   idleTimer: ScheduledCall | undefined;
@@ -57,8 +61,11 @@ export class ServerTransaction {
 
 export class MemoryDatabase {
   readonly name: string;
+  readonly fingerprint: string | undefined;
   readonly clock: DatabaseClock;
   isUp = true;
+  /** False lets only recovery's statements in. */
+  takesPrograms = true;
   isStandby = false;
   /** The default of new transactions. */
   isSynchronous: boolean;
@@ -74,6 +81,7 @@ export class MemoryDatabase {
 
   constructor(options: MemoryDatabaseOptions) {
     this.name = options.name;
+    this.fingerprint = options.fingerprint;
     this.clock = options.clock;
     this.isSynchronous = options.isSynchronous ?? true;
     this.#flushMs = options.flushMs ?? 600;
@@ -94,10 +102,14 @@ export class MemoryDatabase {
 
   /** A read-only standby with the same name, which never gets anything newer than this moment. */
   standby(): MemoryDatabase {
-    const standby = new MemoryDatabase({ clock: this.clock, name: this.name });
-    standby.#committed = new Map(this.#committed);
-    standby.isStandby = true;
-    return standby;
+    return Object.assign(this.copy(this.fingerprint), { isStandby: true });
+  }
+
+  /** A restored dump: the same name and committed rows, and no prepared transactions. */
+  copy(fingerprint: string | undefined): MemoryDatabase {
+    const copy = new MemoryDatabase({ clock: this.clock, name: this.name, fingerprint });
+    copy.#committed = new Map(this.#committed);
+    return copy;
   }
 
   /** The committed rows of a table, in the order of their inserts. */
@@ -117,6 +129,10 @@ export class MemoryDatabase {
   /** The global ids of the prepared transactions: the decider, a space and the id. */
   preparedIds(): string[] {
     return [...this.#prepared.keys()];
+  }
+
+  preparedTransaction(globalId: string): ServerTransaction | undefined {
+    return this.#prepared.get(globalId);
   }
 
   /** The number of transactions that hold a connection. */

@@ -54,6 +54,7 @@ const warnings: Readonly<Record<string, string>> = {
   "client.database.recovery_failed": "what waits for the database cannot be settled now",
   "client.database.report_failed": "recovery will finish the transaction",
   "client.outbox.forwarding_failed": "the messages in lockd.outbox cannot be forwarded now",
+  "client.database.fingerprint_differs": "the transaction stays in doubt",
   "client.database.outcomes_differ": "the database has committed, but the store has rolled back",
 };
 

@@ -16,6 +16,7 @@ import { asLines } from "../output/plain-text.ts";
 interface SettleFlags extends FormatFlags {
   readonly with?: readonly string[] | undefined;
   readonly watch?: boolean | undefined;
+  readonly "take-over"?: boolean | undefined;
 }
 
 const jsonOf = ({ txnId, state }: TxnResult) => ({ txn_id: txnId, state });
@@ -36,7 +37,10 @@ export function settle(
     for (const url of flags.with ?? []) {
       await recovery.add(await postgresResourceManager(await poolOf({ url, source: "--with" })));
     }
-    if (!flags.watch) return await report(await recovery.settle(), locationText(mode), flags);
+    if (!flags.watch) {
+      const result = await recovery.settle({ takesOver: flags["take-over"] === true });
+      return await report(result, locationText(mode), flags);
+    }
     const signal = interruption();
     await recovery.start();
     while (!signal.aborted) await pause(recovery.clock, timerMsMax, signal).catch(() => {});

@@ -3,6 +3,7 @@
  * has an outcome row of its own in the deciding database, and follows only that row, because a row
  * is deleted as soon as its participant has finished.
  */
+import { deciderName, takeOverAdvice } from "../../api/deciders.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/keys.ts";
@@ -10,7 +11,7 @@ import type { Transactions, TxnResult, TxnState } from "../../api/transactions.t
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { decideWithRetries } from "../txn/own-txn.ts";
-import type { ResourceManager, ResourceTransaction } from "./ports.ts";
+import type { OutcomeRow, ResourceManager, ResourceTransaction } from "./ports.ts";
 
 /** Milliseconds for a store's prepare. The database ends its transaction after twice as long. */
 const prepareMsMax = 15_000;
@@ -21,8 +22,13 @@ const reportMsMax = 5_000;
 export interface Participant {
   /** The id of its outcome row. */
   readonly rowId: string;
-  /** Resolves once the participant holds its changes until it is told the outcome. */
-  prepare(): Promise<void>;
+  /** A second row with the fingerprint of a further database. It comes and goes with the first. */
+  readonly fingerprintRowId?: string | undefined;
+  /**
+   * Resolves once the participant holds its changes until it is told the outcome. Here and in
+   * `report`, the fingerprint is that of the deciding database.
+   */
+  prepare(fingerprint?: string): Promise<void>;
   /** Rolls back, whether or not it is prepared. Only before the database's `COMMIT` is sent. */
   abort(): Promise<void>;
   /**
@@ -30,7 +36,7 @@ export interface Participant {
    * the outcome: another program may have reported `commit` and deleted the row, so that our
    * look-up inserted `rollback`. The result is undefined if the participant cannot tell.
    */
-  report(state: Outcome): Promise<Outcome | undefined>;
+  report(state: Outcome, fingerprint?: string): Promise<Outcome | undefined>;
 }
 
 /** A local transaction on one store. */
@@ -55,8 +61,8 @@ export function storeParticipant(
     if (result.decider === decider) return result.state;
     throw serverTooOldError();
   };
-  const report = async (state: Outcome): Promise<Outcome | undefined> => {
-    const request = { ...id, state, decider };
+  const report = async (state: Outcome, fingerprint?: string): Promise<Outcome | undefined> => {
+    const request = { ...id, state, decider, fingerprint };
     const recorded = await decideWithRetries({ ...common, request, stateOf });
     if (recorded !== "pending") return recorded;
     throw failure("txn_pending", `transaction ${txnId} is not decided yet`);
@@ -64,8 +70,8 @@ export function storeParticipant(
   return {
     rowId: txnId,
     report,
-    async prepare() {
-      const request = { ...id, state: "pending", decider, participants };
+    async prepare(fingerprint) {
+      const request = { ...id, state: "pending", decider, fingerprint, participants };
       const state = await decideWithRetries({ ...common, request, stateOf, msMax: prepareMsMax });
       if (state === "commit") throw new CommittedWithoutSql(txnId);
       if (state === "pending") return;
@@ -91,6 +97,20 @@ export function serverTooOldError(cause?: unknown): Error {
   return failure("server_too_old", detail, { cause });
 }
 
+export function missingDatabaseError(txnId: string, database: string): Error {
+  const detail =
+    `transaction ${txnId} is committed, but ${deciderName(database)} must commit its part first; ` +
+    "add that database by with(pool), or by --with URL of `lockd txn settle`";
+  return failure("txn_pending", detail);
+}
+
+export function otherCopyError(decider: string): Error {
+  const detail =
+    `it was prepared for another copy of ${deciderName(decider)}, which alone knows its ` +
+    `outcome; settle it there, or, ${takeOverAdvice}`;
+  return failure("database_mismatch", detail);
+}
+
 /** Somebody has committed a store's transaction by its id, before it was prepared. */
 export class CommittedWithoutSql extends LockdApiError {
   constructor(txnId: string, cause?: unknown) {
@@ -101,19 +121,26 @@ export class CommittedWithoutSql extends LockdApiError {
   }
 }
 
-/** `open` is the database's transaction; recovery has none, and only reports. */
+interface FurtherPart {
+  /** The database's transaction. Recovery has none, and only reports. */
+  readonly open?: ResourceTransaction<unknown>;
+  /** Of the database that prepares it. A copy lacks the transaction, as if it had committed it. */
+  readonly fingerprint: string | undefined;
+}
+
 export function databaseParticipant(
   manager: ResourceManager<unknown>,
   decider: string,
   txnId: string,
-  open?: ResourceTransaction<unknown>,
+  { open, fingerprint }: FurtherPart,
 ): Participant {
   let mayBePrepared = false;
   return {
     rowId: databaseRowId(txnId, manager.name),
-    async prepare() {
+    fingerprintRowId: fingerprint && databaseRowId(fingerprintRowPrefix + txnId, fingerprint),
+    async prepare(deciderFingerprint) {
       mayBePrepared = true;
-      await open?.prepare(decider, txnId);
+      await open?.prepare(decider, txnId, deciderFingerprint);
     },
     async abort() {
       await (mayBePrepared ? manager.rollback(decider, txnId) : open?.abort());
@@ -122,7 +149,8 @@ export function databaseParticipant(
       // Nobody deletes the row of a prepared transaction, so its `rollback` hides no earlier
       // commit.
       const isCertain = state === "commit" || (await manager.prepared(decider)).includes(txnId);
-      await manager[state](decider, txnId);
+      if (state === "commit") await manager.commit(decider, txnId, fingerprint);
+      else await manager.rollback(decider, txnId);
       return isCertain ? state : undefined;
     },
   };
@@ -152,8 +180,25 @@ export function participantId(txnId: string, index: number): string {
   return rowPrefixOf(txnId) + number.toString(32).padStart(3, "0") + txnId.slice(19);
 }
 
-function databaseRowId(txnId: string, database: string): string {
+export function databaseRowId(txnId: string, database: string): string {
   return `${txnId}@${database}`;
+}
+
+/**
+ * The row `~ID@FINGERPRINT` sorts after all outcome rows. Recovery of 0.3.0 takes it for the row of
+ * a database that it has not added, and leaves it alone.
+ */
+export const fingerprintRowPrefix = "~";
+
+/** The fingerprints of further databases, by the ids of their transactions. */
+export type Fingerprints = ReadonlyMap<string, string>;
+
+export function fingerprintsIn(rows: readonly OutcomeRow[]): Fingerprints {
+  const found = new Map<string, string>();
+  for (const { txnId, database = "" } of rows.map((row) => parseRowId(row.txnId))) {
+    if (txnId.startsWith(fingerprintRowPrefix)) found.set(txnId.slice(1), database);
+  }
+  return found;
 }
 
 /** The parts of a row's id. The row of a store names no database. */

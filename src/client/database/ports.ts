@@ -22,9 +22,15 @@ export interface DatabaseAdapter<Handle> {
    * row `rollback` unless there is one, and returns the row's state. It rejects while it cannot
    * tell, and if the connection leads to a standby or to a database other than `decider`.
    */
-  outcome(txnId: string): Promise<Outcome>;
+  outcome(txnId: string, fingerprint?: string): Promise<Outcome>;
   /** A page of the committed rows whose ids follow `after`, in byte order; empty at the end. */
-  rows(after?: string): Promise<readonly OutcomeRow[]>;
+  rows(after?: string, fingerprint?: string): Promise<readonly OutcomeRow[]>;
+  /**
+   * Tells the database from a copy that has the same `decider`, in 1 to 128 visible ASCII
+   * characters. If `outcome` or `rows` is given another fingerprint than that of the database which
+   * runs its statement, it writes nothing, and rejects with the code `database_mismatch`.
+   */
+  fingerprint?(): Promise<string>;
   /** Deletes these rows. A row that is absent is no error. */
   forget(txnIds: readonly string[]): Promise<void>;
   /**
@@ -48,6 +54,8 @@ export interface DecidingTransaction<Handle> {
    * before, if the program has ended the transaction itself, or if the database is not `decider`.
    */
   prepare(txnIds: readonly string[]): Promise<void>;
+  /** The fingerprint of the database in which `prepare` has inserted the rows. */
+  fingerprint?(): string | undefined;
   /** Resolves only if the commit is durable. After a rejection, lockd asks for the outcome. */
   commit(): Promise<void>;
   /** Ends the transaction, or else closes its connection. It never rejects. */
@@ -76,12 +84,20 @@ export interface ResourceManager<Handle> {
   readonly name: string;
   /** Begins a database transaction on a connection of its own. */
   begin(): Promise<ResourceTransaction<Handle>>;
-  /** Durably commits a prepared transaction. One that is absent from this database is no error. */
-  commit(decider: string, txnId: string): Promise<void>;
+  /**
+   * Durably commits a prepared transaction. One that is absent from this database is no error,
+   * unless `fingerprint` is given and is not this database's: that is a `database_mismatch`.
+   */
+  commit(decider: string, txnId: string, fingerprint?: string): Promise<void>;
   /** Rolls a prepared transaction back. One that is absent from this database is no error. */
   rollback(decider: string, txnId: string): Promise<void>;
   /** The ids of all transactions that are prepared here and wait for `decider`. */
   prepared(decider: string): Promise<readonly string[]>;
+  /**
+   * False if the transaction was prepared with another fingerprint of its decider, and undefined if
+   * it is not prepared. Without this method, a copy of the deciding database can decide it.
+   */
+  isPreparedFor?(decider: string, txnId: string, fingerprint: string): Promise<boolean | undefined>;
   /** These two are as in `DatabaseAdapter`. */
   isTransient?(error: unknown): boolean;
   isConflict?(error: unknown): boolean;
@@ -94,8 +110,9 @@ export interface ResourceTransaction<Handle> {
   /**
    * Resolves only if the transaction is durably prepared, so that its commit cannot fail any more.
    * The connection is given up in either case. After a rejection it may be prepared or not.
+   * `fingerprint` is the decider's, for `isPreparedFor`.
    */
-  prepare(decider: string, txnId: string): Promise<void>;
+  prepare(decider: string, txnId: string, fingerprint?: string): Promise<void>;
   /** Ends the transaction, or else closes its connection. It never rejects. */
   abort(): Promise<void>;
   /** As in `DecidingTransaction`, in place of `abort`. */
@@ -105,6 +122,8 @@ export interface ResourceTransaction<Handle> {
    * consumer can still count them against its message.
    */
   check?(): Promise<void>;
+  /** The fingerprint of this database, as `check` has found it. lockd passes it to `commit`. */
+  fingerprint?(): string | undefined;
 }
 
 /** What one pass of recovery has done with the transactions that waited for a database. */

@@ -3,8 +3,9 @@
  * the outcome rows that nobody needs any more. Every step is safe at any time and in any number of
  * programs at once: looking an outcome up waits for a transaction that is still open.
  */
-import { deciderName } from "../../api/deciders.ts";
-import { failure, LockdApiError } from "../../api/errors.ts";
+import { deciderName, preparedMsMax } from "../../api/deciders.ts";
+import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
 import type { Transactions, TxnResult } from "../../api/transactions.ts";
 import { pause } from "../../engine/ports/clock.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
@@ -13,6 +14,12 @@ import { mintTxnId } from "../txn/own-txn.ts";
 import type { ClientLogger } from "../types.ts";
 import {
   databaseParticipant,
+  databaseRowId,
+  type Fingerprints,
+  fingerprintRowPrefix,
+  fingerprintsIn,
+  missingDatabaseError,
+  otherCopyError,
   type Participant,
   parseRowId,
   rowPrefixOf,
@@ -46,8 +53,29 @@ export interface RecoveryDependencies {
 
 /** A prepared participant. A further database does not say when it was prepared. */
 interface Prepared {
-  readonly participant: Participant;
+  readonly rowId: string;
   readonly sinceMs?: number;
+  readonly inDoubt?: boolean;
+  /** Whether the database with this fingerprint decides it; undefined if it has finished. */
+  isFor(fingerprint: string): boolean | Promise<boolean | undefined>;
+}
+
+interface Seen {
+  readonly atMs: number;
+  isLogged: boolean;
+}
+
+interface Pass {
+  isDue(prepared: Prepared): boolean;
+  /** What to do with a transaction that was prepared for another copy of the database. */
+  readonly onCopy?: "warn" | "fail" | "take over";
+}
+
+/** The database whose rows are read. The pool may lead to a copy at any later statement. */
+interface Source {
+  readonly fingerprint: string | undefined;
+  /** True if the participants follow it whatever their fingerprints are. */
+  readonly takesOver: boolean;
 }
 
 /** The recovery of one store, and of the further databases that were added, from one database. */
@@ -62,7 +90,7 @@ export class Recovery<Handle> {
   readonly #closing = new AbortController();
   readonly #loops: Promise<void>[] = [];
   /** The row ids that the previous search found prepared. */
-  #seen: ReadonlySet<string> = new Set();
+  #seen: ReadonlyMap<string, Seen> = new Map();
 
   constructor(deps: RecoveryDependencies, adapter: DatabaseAdapter<Handle>) {
     this.adapter = adapter;
@@ -94,15 +122,17 @@ export class Recovery<Handle> {
   }
 
   /** Does all of the work once. @throws when a store or database cannot be searched */
-  async settle(): Promise<SettleResult> {
-    const result = await this.#settlePrepared(() => true);
-    await this.#reportLeftOver().finally(() => this.#deleteRows());
+  async settle({ takesOver = false } = {}): Promise<SettleResult> {
+    const onCopy = takesOver ? "take over" : "fail";
+    const result = await this.#settlePrepared({ isDue: () => true, onCopy });
+    await this.#reportLeftOver(takesOver).finally(() => this.#deleteRows());
     return result;
   }
 
-  /** Has a row deleted with the next batch. Its participant must have finished. Never rejects. */
-  async forget(rowId: string): Promise<void> {
-    this.#finished.add(rowId);
+  /** Has the rows of a finished participant deleted with the next batch. Never rejects. */
+  async forget(finished: Pick<Participant, "rowId" | "fingerprintRowId">): Promise<void> {
+    this.#finished.add(finished.rowId);
+    if (finished.fingerprintRowId !== undefined) this.#finished.add(finished.fingerprintRowId);
     if (this.isClosed) await this.#briefly(this.#deleteRows());
   }
 
@@ -123,36 +153,40 @@ export class Recovery<Handle> {
   }
 
   async #settleFirst(): Promise<void> {
-    await this.#briefly(this.#settlePrepared(() => true));
+    await this.#briefly(this.#settlePrepared({ isDue: () => true }));
   }
 
   async #settleDue(): Promise<void> {
     const seen = this.#seen;
     const dueMs = this.clock.wallMs() - preparedMsMin;
     // What was seen before is due whatever the clocks say.
-    const { unsettled } = await this.#settlePrepared(
-      ({ participant, sinceMs = Infinity }) => sinceMs <= dueMs || seen.has(participant.rowId),
-    );
+    const { unsettled } = await this.#settlePrepared({
+      isDue: ({ rowId, sinceMs = Infinity }) => sinceMs <= dueMs || seen.has(rowId),
+    });
     if (unsettled[0] !== undefined) throw unsettled[0].error;
   }
 
-  async #settlePrepared(isDue: (prepared: Prepared) => boolean): Promise<SettleResult> {
+  async #settlePrepared({ isDue, onCopy = "warn" }: Pass): Promise<SettleResult> {
     // A participant that is down must not keep the others waiting.
     const searches = [...this.#managers.values()].map((manager) => this.#preparedIn(manager));
     const settled: TxnResult[] = [];
     const unsettled: { txnId: string; error: unknown }[] = [];
-    const seen = new Set<string>();
+    const seen = new Map<string, Seen>();
     const settleAll = async (search: Promise<Prepared[]>): Promise<void> => {
       for (const prepared of await search) {
-        const { participant } = prepared;
-        const { txnId, database } = parseRowId(participant.rowId);
-        seen.add(participant.rowId);
+        const { rowId } = prepared;
+        const { txnId } = parseRowId(rowId);
+        const known = this.#seen.get(rowId) ?? { atMs: this.clock.monotonicMs(), isLogged: false };
+        seen.set(rowId, known);
         if (this.isClosed || !isDue(prepared)) continue;
         try {
-          const row = await this.adapter.outcome(participant.rowId);
-          if (row === "commit" && database === undefined) await this.#commitFurther(txnId);
-          const state = await participant.report(row);
-          await this.forget(participant.rowId);
+          const source = await this.#source(onCopy === "take over");
+          const { fingerprint, takesOver } = source;
+          const isOwn =
+            takesOver || fingerprint === undefined || (await prepared.isFor(fingerprint));
+          if (isOwn === false && onCopy === "fail") throw otherCopyError(this.adapter.decider);
+          if (isOwn === false) this.#warnOfCopy(prepared, known);
+          const state = isOwn ? await this.#settleOne(rowId, source) : undefined;
           if (state === undefined) continue;
           settled.push({ txnId, state });
           this.#deps.onSettled?.({ txnId, state });
@@ -167,24 +201,53 @@ export class Recovery<Handle> {
     return { settled, unsettled };
   }
 
+  async #source(takesOver: boolean): Promise<Source> {
+    return { fingerprint: await this.adapter.fingerprint?.(), takesOver };
+  }
+
+  async #settleOne(rowId: string, source: Source): Promise<Outcome | undefined> {
+    const { txnId, database } = parseRowId(rowId);
+    const row = await this.adapter.outcome(rowId, source.fingerprint);
+    if (row === "commit" && database === undefined) await this.#commitFurther(txnId, source);
+    const rows =
+      database === undefined ? [] : await this.#rows(source, fingerprintRowPrefix + txnId);
+    return await this.#finish({ txnId: rowId, state: row }, fingerprintsIn(rows), source);
+  }
+
   /** Commits the further databases of a store's transaction, whose rows must show first. */
-  async #commitFurther(txnId: string): Promise<void> {
+  async #commitFurther(txnId: string, source: Source): Promise<void> {
     const prefix = rowPrefixOf(txnId);
-    for await (const rows of this.#pages(prefix)) {
-      for (const { txnId: rowId, state } of rows) {
-        if (!rowId.startsWith(prefix)) return;
-        const { database } = parseRowId(rowId);
-        if (database === undefined || state !== "commit") continue;
-        const participant = this.#participantOf(rowId);
-        if (participant === undefined) throw missingDatabaseError(txnId, database);
-        await participant.report(state);
-      }
+    for (const row of await this.#rows(source, prefix)) {
+      const { database } = parseRowId(row.txnId);
+      if (database === undefined || row.state !== "commit") continue;
+      if (!this.#managers.has(database)) throw missingDatabaseError(txnId, database);
+      const fingerprints = fingerprintsIn(await this.#rows(source, fingerprintRowPrefix + prefix));
+      await this.#participantOf(row.txnId, source.takesOver ? undefined : fingerprints)?.report(
+        "commit",
+      );
     }
   }
 
-  async *#pages(after?: string): AsyncGenerator<readonly OutcomeRow[]> {
-    let rows = await this.adapter.rows(after);
-    for (; rows.length > 0; rows = await this.adapter.rows(rows.at(-1)?.txnId)) yield rows;
+  /** Reports a row to its participant, and then has it deleted. */
+  async #finish({ txnId: rowId, state }: OutcomeRow, fingerprints: Fingerprints, source: Source) {
+    const participant = this.#participantOf(rowId, fingerprints);
+    if (participant === undefined) return undefined;
+    const outcome = await (source.takesOver
+      ? this.#participantOf(rowId)?.report(state)
+      : participant.report(state, source.fingerprint));
+    await this.forget(participant);
+    return outcome;
+  }
+
+  /** The rows whose ids begin with `prefix`, and are longer. */
+  async #rows({ fingerprint }: Source, prefix?: string): Promise<OutcomeRow[]> {
+    const found: OutcomeRow[] = [];
+    for (;;) {
+      const page = await this.adapter.rows(found.at(-1)?.txnId ?? prefix, fingerprint);
+      const wanted = page.filter(({ txnId }) => txnId.startsWith(prefix ?? ""));
+      found.push(...wanted);
+      if (page.length === 0 || wanted.length < page.length) return found;
+    }
   }
 
   async #preparedInStore(): Promise<Prepared[]> {
@@ -200,7 +263,9 @@ export class Recovery<Handle> {
         throw isRefused ? serverTooOldError(error) : error;
       });
       for (const txn of page.transactions.filter((one) => one.decider === decider)) {
-        found.push({ participant: this.#store(txn.txnId), sinceMs: txn.updatedAtUnix * 1_000 });
+        const { txnId: rowId, updatedAtUnix, inDoubt, fingerprint } = txn;
+        const isFor = (own: string): boolean => (fingerprint ?? own) === own;
+        found.push({ rowId, sinceMs: updatedAtUnix * 1_000, inDoubt, isFor });
       }
       cursor = page.cursor || undefined;
     } while (cursor !== undefined);
@@ -210,43 +275,69 @@ export class Recovery<Handle> {
   async #preparedIn(manager: ResourceManager<unknown>): Promise<Prepared[]> {
     const { decider } = this.adapter;
     const txnIds = await manager.prepared(decider);
-    return txnIds.map((txnId) => ({ participant: databaseParticipant(manager, decider, txnId) }));
+    return txnIds.map((txnId) => ({
+      rowId: databaseRowId(txnId, manager.name),
+      isFor: (own) => manager.isPreparedFor?.(decider, txnId, own) ?? true,
+    }));
   }
 
   /** Reports every row once more, since its program may have died before it could delete it. */
-  async #reportLeftOver(): Promise<void> {
+  async #reportLeftOver(takesOver = false): Promise<void> {
+    const source = await this.#source(takesOver);
+    const rows = await this.#rows(source);
+    if (rows.length === 0) return;
     /** One failure of each participant. Its other rows are skipped, but not those of the others. */
     const failures = new Map<string | undefined, unknown>();
-    for await (const rows of this.#pages()) {
-      // What is still prepared is settled in the right order by the other search.
-      const prepared = new Set((await this.#preparedInStore()).map((one) => one.participant.rowId));
-      for (const { txnId: rowId, state } of rows) {
-        if (this.isClosed) return;
-        const { database } = parseRowId(rowId);
-        const participant = failures.has(database) ? undefined : this.#participantOf(rowId);
-        if (participant === undefined || this.#finished.has(rowId) || prepared.has(rowId)) continue;
-        try {
-          await participant.report(state);
-          await this.forget(rowId);
-        } catch (error) {
-          if (!isOfOtherStore(error)) failures.set(database, error);
-        }
-      }
+    // The other search settles what is still prepared: in the right order, and only if it is ours.
+    const found = await this.#preparedInStore();
+    for (const [name, manager] of this.#managers) {
+      await this.#preparedIn(manager).then(
+        (more) => found.push(...more),
+        (error: unknown) => failures.set(name, error),
+      );
+    }
+    const prepared = new Set(found.map(({ rowId }) => rowId));
+    const fingerprints = fingerprintsIn(rows);
+    for (const row of rows) {
+      const { txnId: rowId } = row;
+      const { database } = parseRowId(rowId);
+      if (this.isClosed) return;
+      if (failures.has(database) || this.#finished.has(rowId) || prepared.has(rowId)) continue;
+      await this.#finish(row, fingerprints, source).catch((error: unknown) => {
+        if (!isOfAnother(error)) failures.set(database, error);
+      });
+    }
+    // Recovery of 0.3.0 deletes an outcome row without its fingerprint row.
+    const txnIds = new Set(rows.map(({ txnId }) => parseRowId(txnId).txnId));
+    for (const [txnId, fingerprint] of fingerprints) {
+      if (txnIds.has(txnId) || (await this.#rows(source, txnId)).length > 0) continue;
+      await this.forget({ rowId: databaseRowId(fingerprintRowPrefix + txnId, fingerprint) });
     }
     for (const error of failures.values()) throw error;
   }
 
   /** Undefined for a database that this program has not added. */
-  #participantOf(rowId: string): Participant | undefined {
+  #participantOf(rowId: string, fingerprints?: Fingerprints): Participant | undefined {
     const { txnId, database } = parseRowId(rowId);
-    if (database === undefined) return this.#store(txnId);
+    const { transactions } = this.#deps;
+    const { decider } = this.adapter;
+    if (database === undefined)
+      return storeParticipant({ txnId, transactions }, decider, this.clock);
     const manager = this.#managers.get(database);
-    return manager && databaseParticipant(manager, this.adapter.decider, txnId);
+    const part = { fingerprint: fingerprints?.get(txnId) };
+    return manager && databaseParticipant(manager, decider, txnId, part);
   }
 
-  #store(txnId: string): Participant {
-    const store = { txnId, transactions: this.#deps.transactions };
-    return storeParticipant(store, this.adapter.decider, this.clock);
+  /** A copy sees all transactions of the original, so it names only those in doubt, and once. */
+  #warnOfCopy({ rowId, inDoubt }: Prepared, seen: Seen): void {
+    if (seen.isLogged || !(inDoubt ?? this.clock.monotonicMs() - seen.atMs >= preparedMsMax))
+      return;
+    seen.isLogged = true;
+    const fields = {
+      txn_id: parseRowId(rowId).txnId,
+      error: String(otherCopyError(this.adapter.decider)),
+    };
+    this.logger.warn("client.database.fingerprint_differs", fields);
   }
 
   async #deleteRows(): Promise<void> {
@@ -283,14 +374,11 @@ export class Recovery<Handle> {
   }
 }
 
-function missingDatabaseError(txnId: string, database: string): Error {
-  const detail =
-    `transaction ${txnId} is committed, but ${deciderName(database)} must commit its part first; ` +
-    "add that database by with(pool), or by --with URL of `lockd txn settle`";
-  return failure("txn_pending", detail);
-}
-
-/** True if the store does not know the row's transaction, or this client may not decide it. */
-function isOfOtherStore(error: unknown): boolean {
+/**
+ * True if the store does not know the row's transaction, this client may not decide it, or the row
+ * concerns another copy of a database, as the rows in a dump do.
+ */
+function isOfAnother(error: unknown): boolean {
+  if (error instanceof LockdError && error.code === "database_mismatch") return true;
   return error instanceof LockdApiError && (error.status === 404 || error.status === 403);
 }

@@ -46,6 +46,8 @@ export class SqlTransaction<Handle> {
   #stores: readonly Participant[] = [];
   /** The further databases that have not applied the outcome. */
   readonly #databases = new Set<Participant>();
+  /** Of the database that has the outcome rows. */
+  #fingerprint: string | undefined;
   #idCount = 0;
   #isOver = false;
   #rollback: Promise<unknown> | undefined;
@@ -100,13 +102,19 @@ export class SqlTransaction<Handle> {
     for (const [manager, opening] of this.#further) {
       const open = await opening;
       await open.check?.();
-      this.#databases.add(databaseParticipant(manager, decider, this.nextId(), open));
+      const part = { open, fingerprint: open.fingerprint?.() };
+      this.#databases.add(databaseParticipant(manager, decider, this.nextId(), part));
     }
     this.#stores = stores.map((store) => storeParticipant(store, decider, clock));
     if (stores.length + this.#further.size === 0) {
       this.#databases.add(soleParticipant(decider, this.#txnId));
     }
-    await (await this.#begin()).prepare(this.#participants.map(({ rowId }) => rowId));
+    const deciding = await this.#begin();
+    await deciding.prepare([
+      ...this.#participants.map(({ rowId }) => rowId),
+      ...this.#participants.flatMap(({ fingerprintRowId }) => fingerprintRowId ?? []),
+    ]);
+    this.#fingerprint = deciding.fingerprint?.();
   }
 
   /**
@@ -115,7 +123,9 @@ export class SqlTransaction<Handle> {
    */
   async commit(): Promise<void> {
     const deciding = await this.#begin();
-    const prepared = await Promise.allSettled(this.#participants.map((one) => one.prepare()));
+    const prepared = await Promise.allSettled(
+      this.#participants.map((one) => one.prepare(this.#fingerprint)),
+    );
     const refusal = prepared.find((result) => result.status === "rejected");
     if (refusal !== undefined) {
       await deciding.rollback();
@@ -211,9 +221,9 @@ export class SqlTransaction<Handle> {
     // A further database has not committed yet. Recovery tells the stores once it has.
     const mustWait = this.#databases.size > 0 && this.#stores.includes(participant);
     if (state === "commit" && mustWait) return state;
-    const outcome = await participant.report(state);
+    const outcome = await participant.report(state, this.#fingerprint);
     this.#databases.delete(participant);
-    await this.#recovery.forget(participant.rowId);
+    await this.#recovery.forget(participant);
     if (state === "commit" && outcome === "rollback") {
       // The store was restored, or an operator has forced the rollback.
       this.#recovery.logger.warn("client.database.outcomes_differ", { txn_id: participant.rowId });
@@ -234,7 +244,8 @@ export class SqlTransaction<Handle> {
         : retryAfter(pauseMs);
     };
     await this.#each(async (participant) => {
-      const state = await retry(() => adapter.outcome(participant.rowId), { clock, policy });
+      const lookUp = (): Promise<Outcome> => adapter.outcome(participant.rowId, this.#fingerprint);
+      const state = await retry(lookUp, { clock, policy });
       if (state === "commit") outcomes.add(state);
       outcomes.add(await retry(() => this.#report(participant, state), { clock, policy }));
     });

@@ -124,6 +124,8 @@ export class Fleet {
         return `${name} freezes for ${forMs} ms`;
       case "pool-misled":
         return this.#mislead(forMs);
+      case "pool-at-copy":
+        return this.#leadToCopy(rng.pick([program, rng.pick(this.programs)]), forMs);
     }
   }
 
@@ -131,6 +133,18 @@ export class Fleet {
     if (this.#abandonments === 0 || this.completeRoles.includes(role)) return false;
     this.#abandonments -= 1;
     return true;
+  }
+
+  /**
+   * Leads a program's new connections to a dump that is restored now. The oracle knows only the
+   * originals, so the program recovers and looks outcomes up there, but begins nothing.
+   */
+  #leadToCopy(program: Program, forMs: number): string {
+    const { rng, scheduler, databases } = this.#stage;
+    const [name, pool] = rng.pick([...program.pools]);
+    pool.database = Object.assign(databases[name].copy(`${name}-2`), { takesPrograms: false });
+    scheduler.after(forMs, () => Object.assign(pool, { database: databases[name] }));
+    return `the pool of ${program.name} leads to a copy of ${name} for ${forMs} ms`;
   }
 
   /** Leads the new connections of some program to a standby, or to another database. */

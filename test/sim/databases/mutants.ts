@@ -102,10 +102,10 @@ const unconfirmed = (isIgnored: Condition): Patch[] => [
 const followsFirstRow = (does: Condition): Patch[] => [
   [
     sql,
-    "adapter.outcome(participant.rowId)",
+    "adapter.outcome(participant.rowId,",
     `adapter.outcome((${does("participant.rowId")}
       ? this.#participants.find((one) => ${does("one.rowId")})
-      : participant).rowId)`,
+      : participant).rowId,`,
   ],
 ];
 
@@ -113,15 +113,19 @@ const deletesFirst = (does: Condition): Patch[] => [
   [
     sql,
     "const outcome = await participant.report(",
-    `if (${does("participant.rowId")}) await this.#recovery.forget(participant.rowId);
+    `if (${does("participant.rowId")}) await this.#recovery.forget(participant);
     const outcome = await participant.report(`,
   ],
 ];
 
-/** All but the last three have the names of the rules in `test/model/databases/rules.ts`. */
-export const databaseMutants: Readonly<
-  Record<Rule | "failedBodyDiscards" | "limitEndsHandler" | "lateHandlerFails", DatabaseMutant>
-> = {
+const atCopy = (...steps: string[]) => plan(steps, ["program-frozen", "pool-at-copy"]);
+
+/** The other mutants have the names of the rules in `test/model/databases/rules.ts`. */
+type BeyondModel =
+  | ("failedBodyDiscards" | "limitEndsHandler" | "lateHandlerFails")
+  | ("copyAfterError" | "copyRecoversStore" | "copyRecoversFurther" | "furtherCopyCommits");
+
+export const databaseMutants: Readonly<Record<Rule | BeyondModel, DatabaseMutant>> = {
   rowBeforePrepare: { patches: lateRows(ofStore), plan: frozenAfter("decide pending") },
   synchronousCommit: { neglect: { decider: "durable" }, plan: crashAfter("commit") },
   idleTimeout: { neglect: { decider: "idleLimit" }, plan: frozenAfter("decide pending") },
@@ -191,7 +195,7 @@ export const databaseMutants: Readonly<
     plan: plan(["prepare"], [], lateRequests),
   },
   leftOverRows: {
-    patches: [[recovery, "of this.#pages())", "of [])"]],
+    patches: [[recovery, "await this.#rows(source);", "[];"]],
     plan: killedAfter("commit prepared"),
   },
   furtherOwnRow: { patches: followsFirstRow(ofFurther), plan: overtaken(twoFurther, oneFurther) },
@@ -228,7 +232,7 @@ export const databaseMutants: Readonly<
   },
   listOnPrimary: { neglect: { further: "noStandby" }, plan: misled },
   furtherBeforeStores: {
-    patches: [[recovery, "await this.#commitFurther(txnId)", ""]],
+    patches: [[recovery, "await this.#commitFurther(txnId, source)", ""]],
     plan: killedAfter("commit"),
   },
 
@@ -241,11 +245,28 @@ export const databaseMutants: Readonly<
       [
         recovery,
         "const manager = this.#managers.get(database);",
-        `if (database === this.adapter.decider) return { report() {} };
+        `if (database === decider) return { report() {} };
         const manager = this.#managers.get(database);`,
       ],
     ],
     plan: overtakenByRestart,
+  },
+
+  copyAfterError: {
+    patches: [[sql, "participant.rowId, this.#fingerprint)", "participant.rowId)"]],
+    plan: plan(["commit"], ["pool-at-copy"], lostResponses),
+  },
+  copyRecoversStore: {
+    patches: [[participants, "decider, fingerprint, participants }", "decider, participants }"]],
+    plan: atCopy("commit", "decide pending"),
+  },
+  copyRecoversFurther: {
+    patches: [[participants, "txnId, deciderFingerprint)", "txnId)"]],
+    plan: { ...atCopy("prepare"), roles: [oneFurther, oneFurther, oneFurther] },
+  },
+  furtherCopyCommits: {
+    patches: [[recovery, "fingerprints?.get(txnId)", "undefined"]],
+    plan: { ...atCopy("commit"), roles: [oneFurther, oneFurther, oneFurther] },
   },
 
   failedBodyDiscards: {

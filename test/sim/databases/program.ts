@@ -105,7 +105,9 @@ export class Program implements Caller {
   #gated<T extends object>(at: DatabaseName, port: T, steps: Record<string, string>): T {
     const entries = Object.entries(port).map(([name, member]) => {
       if (name === "db") return [name, this.#gated(at, member, steps)];
-      if (typeof member !== "function" || name.startsWith("is")) return [name, member];
+      const isLocal =
+        /^is(Transient|Conflict)$/.test(name) || (name === "fingerprint" && "db" in port);
+      if (typeof member !== "function" || isLocal) return [name, member];
       const call = async (...args: unknown[]): Promise<unknown> => {
         const note = (text: unknown) =>
           this.#stage.note(`${this.name} at ${at}: ${name} ${args.join(" ")} -> ${text ?? "ok"}`);

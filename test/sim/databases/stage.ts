@@ -165,7 +165,13 @@ export class Stage {
     };
     this.databases = byName(
       [...deciderNames, ...furtherNames],
-      (name) => new SimDatabase({ name, clock: { schedule }, isSynchronous: rng.chance(0.5) }),
+      (name) =>
+        new SimDatabase({
+          name,
+          fingerprint: `${name}-1`,
+          clock: { schedule },
+          isSynchronous: rng.chance(0.5),
+        }),
     );
     for (const name of furtherNames) {
       this.databases[name].isReportDurable = !code.neglect?.durableReport;

@@ -20,6 +20,7 @@ const betweenSteps = [
   "database-crashed",
   "database-frozen",
   "pool-misled",
+  "pool-at-copy",
 ] as const;
 
 export type StepTrouble = (typeof betweenSteps)[number];

@@ -91,12 +91,13 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
     const identity = this.#identity;
     const connection = await this.#connections.begin().catch(identity.fail);
     let written: string | undefined;
+    let fingerprint: string | undefined;
     return {
       db: connection.db,
       prepare: async (txnIds) => {
         const insert = `INSERT INTO lockd.outcomes SELECT unnest(${textArray(txnIds)}), 'commit'
           FROM ${identity.here} AND ${openMark} = 'yes'
-          RETURNING ${checkedColumns(this.#settings)}`;
+          RETURNING ${checkedColumns(this.#settings, `${identity.fingerprint} AS fingerprint`)}`;
         const run = async (statements: readonly string[]): Promise<Row[]> => {
           const limitMs = this.#timeoutMs * constraintsTimeFactor;
           return (await connection.run(statements, limitMs).catch(identity.failAtEnd)).at(-1) ?? [];
@@ -105,7 +106,9 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
         // If nothing was inserted, a second statement finds out why.
         identity.verify(rows.length > 0 ? rows : await run([identity.select()]), true);
         [written] = txnIds;
+        fingerprint = rows[0]?.fingerprint ?? undefined;
       },
+      fingerprint: () => fingerprint,
       commit: async () => {
         const isConfirmed = await connection.commit().catch(identity.failAtEnd);
         if (isConfirmed || written === undefined || (await this.#isCommitted(written))) return;
@@ -117,18 +120,27 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
   }
 
   /** The primary key makes the insert wait for an open transaction that has written the row. */
-  async outcome(txnId: string): Promise<Outcome> {
-    const [row] = await this.#run(`INSERT INTO lockd.outcomes
-      SELECT ${literal(txnId)}, 'rollback' FROM ${this.#identity.here}
-      ON CONFLICT (txn_id) DO UPDATE SET state = outcomes.state RETURNING state`);
+  async outcome(txnId: string, fingerprint?: string): Promise<Outcome> {
+    const insert = `INSERT INTO lockd.outcomes
+      SELECT ${literal(txnId)}, 'rollback' FROM ${this.#identity.hereWith(fingerprint)}
+      ON CONFLICT (txn_id) DO UPDATE SET state = outcomes.state RETURNING state`;
+    const [row] = await this.#run(insert, fingerprint);
     return outcomeOf(row);
   }
 
-  async rows(after = ""): Promise<readonly OutcomeRow[]> {
-    const rows = await this.#run(`SELECT txn_id AS id, state FROM lockd.outcomes
+  async rows(after = "", fingerprint?: string): Promise<readonly OutcomeRow[]> {
+    const select = `SELECT txn_id AS id, state FROM lockd.outcomes
       WHERE txn_id COLLATE "C" > ${literal(after)}
-      ORDER BY txn_id COLLATE "C" LIMIT ${rowsPerPage}`);
+      ORDER BY txn_id COLLATE "C" LIMIT ${rowsPerPage}`;
+    const rows = await this.#run(select, fingerprint);
     return rows.map((row) => ({ txnId: row.id ?? "", state: outcomeOf(row) }));
+  }
+
+  async fingerprint(): Promise<string> {
+    const identity = this.#identity;
+    const [rows] = await this.#connections.alone([identity.select()]).catch(identity.fail);
+    identity.verify(rows);
+    return rows?.[0]?.fingerprint ?? "";
   }
 
   async forget(txnIds: readonly string[]): Promise<void> {
@@ -163,13 +175,13 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
   }
 
   /** Runs a statement in a transaction of its own, and rejects on any other database. */
-  async #run(statement: string): Promise<Row[]> {
+  async #run(statement: string, fingerprint?: string): Promise<Row[]> {
     const identity = this.#identity;
     const check = identity.select(this.#settings, "set_config('lock_timeout', '1s', true) AS wait");
     const [found, rows = []] = await this.#connections
       .alone([check, statement])
       .catch(identity.fail);
-    identity.verify(found);
+    identity.verifyFingerprint(found, fingerprint);
     return rows;
   }
 }

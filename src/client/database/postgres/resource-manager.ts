@@ -1,9 +1,10 @@
 /** PostgreSQL as a further database, by `PREPARE TRANSACTION`. */
+import { createHash } from "node:crypto";
 import { failure, LockdConfigError } from "../../../api/errors.ts";
 import { databaseFailure, sqlState } from "../../../platform/postgres/failures.ts";
 import { literal, synchronous } from "../../../platform/postgres/statements.ts";
-import type { ResourceManager } from "../ports.ts";
-import { answerMsMax, PoolConnections, type PooledConnection } from "./connections.ts";
+import type { ResourceManager, ResourceTransaction } from "../ports.ts";
+import { answerMsMax, PoolConnections, type PooledConnection, type Row } from "./connections.ts";
 import { type ClientOf, isPool, type PostgresPool } from "./driver.ts";
 import {
   constraintsTimeFactor,
@@ -16,6 +17,17 @@ import {
 /** The id of a prepared transaction in `pg_prepared_xacts`. */
 function globalId(decider: string, txnId: string): string {
   return `lockd ${decider} ${txnId}`;
+}
+
+/**
+ * The two keys of a shared advisory lock by which a prepared transaction shows its decider's
+ * fingerprint. PostgreSQL keeps the lock with it, also through a crash or a failover. The id cannot
+ * hold the fingerprint, because 0.3.0 parses it.
+ */
+function lockKeys(gid: string, fingerprint: string): number[] {
+  return [gid, fingerprint].map(
+    (text) => createHash("sha256").update(text).digest().readUInt32BE() >>> 1,
+  );
 }
 
 /** Another session that is finishing the same transaction gets 5 s for it. */
@@ -42,9 +54,18 @@ export async function postgresResourceManager<Pool extends PostgresPool>(
   const identity = await openSchema(connections, true).catch((error) => {
     throw databaseFailure(error);
   });
-  const finisher = (verb: string) => (decider: string, txnId: string) => {
+  const finisher = (verb: string) => (decider: string, txnId: string, fingerprint?: string) => {
     const statement = `${verb} PREPARED ${literal(globalId(decider, txnId))}`;
-    return connections.borrow((one) => finish(one, statement, identity)).catch(identity.fail);
+    return connections
+      .borrow((one) => finish(one, statement, identity, fingerprint))
+      .catch(identity.fail);
+  };
+  const select = async (statement: string): Promise<Row[]> => {
+    const [found, rows = []] = await connections
+      .alone([identity.select(), statement])
+      .catch(identity.fail);
+    identity.verify(found);
+    return rows;
   };
   return {
     name: identity.name,
@@ -54,42 +75,72 @@ export async function postgresResourceManager<Pool extends PostgresPool>(
     rollback: finisher("ROLLBACK"),
     async begin() {
       const connection = await connections.begin().catch(identity.fail);
-      let checked: Promise<void> | undefined;
-      const check = (): Promise<void> =>
-        (checked ??= connection
-          .run(
-            [...identity.afterProgram, identity.select(synchronous)],
-            timeoutMs * constraintsTimeFactor,
-          )
-          .then((rows) => identity.verify(rows.at(-1), true), identity.failAtEnd));
-      return {
-        db: connection.db as ClientOf<Pool>,
-        abort: () => connection.rollback(),
-        abandon: connection.abandon,
-        check,
-        async prepare(decider, txnId) {
-          // The check goes first and alone: nobody would finish what another database had prepared.
-          await check().catch((error) => connection.rollback().then(() => Promise.reject(error)));
-          await connection
-            .commit(`PREPARE TRANSACTION ${literal(globalId(decider, txnId))}`)
-            .catch(identity.failAtEnd);
-        },
-      };
+      return transactionOn(connection, identity, timeoutMs) as ResourceTransaction<ClientOf<Pool>>;
     },
     async prepared(decider) {
       const prefix = globalId(decider, "");
       const list = `SELECT gid FROM pg_prepared_xacts
         WHERE database = current_database() AND starts_with(gid, ${literal(prefix)}) ORDER BY gid`;
-      const [found, rows = []] = await connections
-        .alone([identity.select(), list])
-        .catch(identity.fail);
-      identity.verify(found);
-      return rows.map(({ gid }) => gid?.slice(prefix.length) ?? "");
+      return (await select(list)).map(({ gid }) => gid?.slice(prefix.length) ?? "");
+    },
+    async isPreparedFor(decider, txnId, fingerprint) {
+      const gid = globalId(decider, txnId);
+      const [ofGid, ofFingerprint] = lockKeys(gid, fingerprint);
+      // A transaction that 0.3.0 has prepared has no such lock.
+      const [row] = await select(`SELECT (SELECT bool_or(objid = ${ofFingerprint}) FROM pg_locks
+          WHERE locktype = 'advisory' AND objsubid = 2 AND classid = ${ofGid})::text AS own
+        FROM pg_prepared_xacts WHERE database = current_database() AND gid = ${literal(gid)}`);
+      return row && row.own !== "false";
     },
   };
 }
 
-async function finish(connection: PooledConnection, statement: string, identity: Identity) {
+function transactionOn(
+  connection: PooledConnection,
+  identity: Identity,
+  timeoutMs: number,
+): ResourceTransaction<unknown> {
+  let checked: Promise<void> | undefined;
+  let own: string | undefined;
+  const check = (): Promise<void> =>
+    (checked ??= connection
+      .run(
+        [...identity.afterProgram, identity.select(synchronous)],
+        timeoutMs * constraintsTimeFactor,
+      )
+      .then((rows) => {
+        identity.verify(rows.at(-1), true);
+        own = rows.at(-1)?.[0]?.fingerprint ?? undefined;
+      }, identity.failAtEnd));
+  return {
+    db: connection.db,
+    abort: () => connection.rollback(),
+    abandon: connection.abandon,
+    check,
+    fingerprint: () => own,
+    async prepare(decider, txnId, fingerprint) {
+      const gid = globalId(decider, txnId);
+      try {
+        // The check goes first and alone: nobody would finish what another database had prepared.
+        await check();
+        const lock =
+          fingerprint && `SELECT pg_advisory_xact_lock_shared(${lockKeys(gid, fingerprint)})`;
+        if (lock) await connection.send(lock).catch(identity.fail);
+      } catch (error) {
+        await connection.rollback();
+        throw error;
+      }
+      await connection.commit(`PREPARE TRANSACTION ${literal(gid)}`).catch(identity.failAtEnd);
+    },
+  };
+}
+
+async function finish(
+  connection: PooledConnection,
+  statement: string,
+  identity: Identity,
+  fingerprint: string | undefined,
+): Promise<void> {
   for (let pauses = 0; pauses < busyPausesMax; pauses += 1) {
     try {
       return void (await connection.send(statement));
@@ -101,7 +152,8 @@ async function finish(connection: PooledConnection, statement: string, identity:
       }
       // It does not exist, or belongs to another database. Only the right one may call it absent.
       if (state !== "42704" && state !== "0A000") throw error;
-      return identity.verify((await connection.send(identity.select()))[0]?.rows);
+      const [found] = await connection.send(identity.select());
+      return identity.verifyFingerprint(found?.rows, fingerprint);
     }
   }
   throw failure("database_unavailable", "another session is finishing the prepared transaction");

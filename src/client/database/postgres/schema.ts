@@ -1,4 +1,5 @@
 /** lockd's tables, and the checks that a database is usable and is still the same one. */
+import { deciderName, takeOverAdvice } from "../../../api/deciders.ts";
 import { failure, LockdConfigError, type LockdError } from "../../../api/errors.ts";
 import {
   databaseFailure,
@@ -151,9 +152,27 @@ export class Identity {
     this.here = `lockd.identity WHERE ${isSame}`;
   }
 
-  /** A statement whose rows `verify` checks. */
+  /** As `here`, but with no row in a database that has another fingerprint. */
+  hereWith(fingerprint: string | undefined): string {
+    if (fingerprint === undefined) return this.here;
+    return `${this.here} AND ${this.fingerprint} = ${literal(fingerprint)}`;
+  }
+
+  /** A statement whose rows `verify` and `verifyFingerprint` check. */
   select(...columns: string[]): string {
-    return `SELECT ${checkedColumns(...columns)} FROM ${this.here}`;
+    const all = checkedColumns(`${this.fingerprint} AS fingerprint`, ...columns);
+    return `SELECT ${all} FROM ${this.here}`;
+  }
+
+  /** As `verify`. It also refuses a copy of the database with this fingerprint. */
+  verifyFingerprint(rows: readonly Row[] = [], fingerprint: string | undefined): void {
+    this.verify(rows);
+    const found = rows[0]?.fingerprint;
+    if (fingerprint === undefined || found === fingerprint) return;
+    const detail =
+      `the connection leads to another copy of ${deciderName(this.name)} (fingerprint ${found}, ` +
+      `not ${fingerprint}); connect to the original, or, ${takeOverAdvice}`;
+    throw failure("database_mismatch", detail);
   }
 
   verify([row]: readonly Row[] = [], mustBeOpen = false): void {
