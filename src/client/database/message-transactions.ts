@@ -76,8 +76,6 @@ export class MessageTransactions<Handle> {
     await tx.checkCommit().catch(async (error: unknown) => {
       const isLost = error instanceof LeaseLostError || meansMessageLost(error);
       await this.#giveBack(tx, message, { failed: !isLost, error });
-      // The handler may have committed SQL by itself, and would do so again for every message.
-      this.#mustPause ||= error instanceof LockdConfigError && error.outcomeUnknown;
       throw error;
     });
     // The rollback of a failed commit returns the message at once.
@@ -104,6 +102,8 @@ export class MessageTransactions<Handle> {
     try {
       await message.giveBack({ failed: failed && !isConflict && !this.#mustPause, error });
     } finally {
+      // The handler may have committed SQL by itself, and would do so again for every message.
+      this.#mustPause ||= error instanceof LockdConfigError && error.outcomeUnknown;
       await tx.rollBack();
     }
   }

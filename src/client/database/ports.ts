@@ -15,8 +15,8 @@ import type { TxnResult } from "../../api/transactions.ts";
 export interface DatabaseAdapter<Handle> {
   /** Names this database and no other, in 1 to 128 visible ASCII characters. */
   readonly decider: string;
-  /** Begins a database transaction on a connection of its own. */
-  begin(): Promise<DecidingTransaction<Handle>>;
+  /** Begins a database transaction on a connection of its own. `txnId` is for `lockWaits`. */
+  begin(txnId?: string): Promise<DecidingTransaction<Handle>>;
   /**
    * Waits until any open transaction that has written the id's row has ended, durably inserts the
    * row `rollback` unless there is one, and returns the row's state. It rejects while it cannot
@@ -42,6 +42,24 @@ export interface DatabaseAdapter<Handle> {
    * True only for a serialization failure or a deadlock, which says nothing against the database.
    */
   isConflict?(error: unknown): boolean;
+  /** Without it, a deadlock between this database and a further one is not found. */
+  readonly lockWaits?: LockWaits;
+}
+
+/** Shows and ends the waits for locks in one database. */
+export interface LockWaits {
+  list(): Promise<readonly LockWait[]>;
+  /** Makes the statement fail with which this transaction waits here, if there is one. */
+  cancel(txnId: string): Promise<void>;
+}
+
+/**
+ * Each name is the `txnId` that `begin` was given. Any other session has a name that begins with
+ * `#`, and that no session of another database has.
+ */
+export interface LockWait {
+  readonly waiter: string;
+  readonly holder: string;
 }
 
 /** An open transaction of the deciding database. `commit` or `rollback` is called exactly once. */
@@ -82,8 +100,8 @@ export interface OutcomeRow {
 export interface ResourceManager<Handle> {
   /** Names this database and no other, in 1 to 128 visible ASCII characters. */
   readonly name: string;
-  /** Begins a database transaction on a connection of its own. */
-  begin(): Promise<ResourceTransaction<Handle>>;
+  /** Begins a database transaction on a connection of its own. `txnId` is for `lockWaits`. */
+  begin(txnId?: string): Promise<ResourceTransaction<Handle>>;
   /**
    * Durably commits a prepared transaction. One that is absent from this database is no error,
    * unless `fingerprint` is given and is not this database's: that is a `database_mismatch`.
@@ -98,9 +116,10 @@ export interface ResourceManager<Handle> {
    * it is not prepared. Without this method, a copy of the deciding database can decide it.
    */
   isPreparedFor?(decider: string, txnId: string, fingerprint: string): Promise<boolean | undefined>;
-  /** These two are as in `DatabaseAdapter`. */
+  /** These three are as in `DatabaseAdapter`. */
   isTransient?(error: unknown): boolean;
   isConflict?(error: unknown): boolean;
+  readonly lockWaits?: LockWaits;
 }
 
 /** An open transaction of a resource manager. `prepare` or `abort` is called exactly once. */

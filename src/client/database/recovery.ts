@@ -103,6 +103,10 @@ export class Recovery<Handle> {
     return this.#closing.signal.aborted;
   }
 
+  get further(): readonly ResourceManager<unknown>[] {
+    return [...this.#managers.values()];
+  }
+
   /** Settles what is prepared now, and then goes on in the background. Never rejects. */
   async start(): Promise<void> {
     await this.#settleFirst();
@@ -168,7 +172,7 @@ export class Recovery<Handle> {
 
   async #settlePrepared({ isDue, onCopy = "warn" }: Pass): Promise<SettleResult> {
     // A participant that is down must not keep the others waiting.
-    const searches = [...this.#managers.values()].map((manager) => this.#preparedIn(manager));
+    const searches = this.further.map((manager) => this.#preparedIn(manager));
     const settled: TxnResult[] = [];
     const unsettled: { txnId: string; error: unknown }[] = [];
     const seen = new Map<string, Seen>();

@@ -16,6 +16,7 @@ import { reasonOf } from "../../api/usage-error.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
 import { transactionOverError } from "../txn/transaction-messages.ts";
+import { watchForDeadlocks } from "./deadlocks.ts";
 import {
   CommittedWithoutSql,
   databaseParticipant,
@@ -48,6 +49,10 @@ export class SqlTransaction<Handle> {
   readonly #databases = new Set<Participant>();
   /** Of the database that has the outcome rows. */
   #fingerprint: string | undefined;
+  /** Ends the search for deadlocks; undefined without further databases. */
+  #watching: AbortController | undefined;
+  /** True once a statement was cancelled to end a deadlock. */
+  #hasYielded = false;
   #idCount = 0;
   #isOver = false;
   #rollback: Promise<unknown> | undefined;
@@ -81,7 +86,7 @@ export class SqlTransaction<Handle> {
   ): Promise<T> {
     const begin = (): Promise<ResourceTransaction<Other>> => {
       // Transactions that took the two connections in opposite orders could exhaust both pools.
-      const open = this.#further.get(manager) ?? this.#begin().then(() => manager.begin());
+      const open = this.#further.get(manager) ?? this.#begin().then(() => this.#beginIn(manager));
       this.#further.set(manager, open);
       return open as Promise<ResourceTransaction<Other>>;
     };
@@ -97,6 +102,12 @@ export class SqlTransaction<Handle> {
   /** Step 1. A failure here, such as a violated constraint, leaves the stores untouched. */
   async writeRows(stores: readonly StoreTransaction[]): Promise<void> {
     await this.finishStatements();
+    // Deferred constraints may wait for locks too.
+    await this.#writeRows(stores).catch(this.#fail);
+    this.#watching?.abort();
+  }
+
+  async #writeRows(stores: readonly StoreTransaction[]): Promise<void> {
     const { adapter, clock } = this.#recovery;
     const { decider } = adapter;
     for (const [manager, opening] of this.#further) {
@@ -147,6 +158,7 @@ export class SqlTransaction<Handle> {
   /** Rolls back the databases, but not the stores. Never rejects. */
   async rollBack(): Promise<void> {
     this.#isOver = true;
+    this.#watching?.abort();
     const isBusy = this.#running.size > 0;
     const idle = Promise.allSettled(this.#running);
     const end = async (opening: Promise<OpenTransaction> | undefined): Promise<void> => {
@@ -163,6 +175,7 @@ export class SqlTransaction<Handle> {
 
   /** True if a database is out of order, or says that another run may succeed. */
   isTransient(error: unknown): boolean {
+    if (this.#hasYielded) return true;
     if (error instanceof LockdError && error.code.startsWith("database_")) return true;
     const databases = [this.#recovery.adapter, ...this.#further.keys()];
     return databases.some((database) => database.isTransient?.(error) === true);
@@ -170,6 +183,7 @@ export class SqlTransaction<Handle> {
 
   /** True for a serialization failure or a deadlock. */
   isConflict(error: unknown): boolean {
+    if (this.#hasYielded) return true;
     const databases = [this.#recovery.adapter, ...this.#further.keys()];
     return databases.some((database) => database.isConflict?.(error) === true);
   }
@@ -179,20 +193,44 @@ export class SqlTransaction<Handle> {
   }
 
   #begin(): Promise<DecidingTransaction<Handle>> {
-    this.#deciding ??= this.#recovery.adapter.begin();
+    if (this.#deciding !== undefined) return this.#deciding;
+    const { adapter, further, clock } = this.#recovery;
+    const databases = [adapter, ...further].flatMap(({ lockWaits }) => lockWaits ?? []);
+    if (databases.length > 1) {
+      this.#watching = new AbortController();
+      const onDeadlock = (): void => {
+        this.#hasYielded = true;
+      };
+      const watch = { txnId: this.#txnId, databases, clock, onDeadlock };
+      void watchForDeadlocks(watch, this.#watching.signal);
+    }
+    this.#deciding = this.#beginIn(adapter);
     return this.#deciding;
   }
+
+  #beginIn<Open>(database: { lockWaits?: object; begin(txnId?: string): Open }): Open {
+    return this.#watching && database.lockWaits ? database.begin(this.#txnId) : database.begin();
+  }
+
+  /** The driver says only that a statement was cancelled. */
+  readonly #fail = (cause: unknown): never => {
+    if (!this.#hasYielded || cause instanceof LockdError) throw cause;
+    const detail = `transaction ${this.#txnId} was chosen to end a deadlock between databases`;
+    throw failure("txn_conflict", detail, { operation: "sql", cause });
+  };
 
   async #run<Db, T>(
     begin: () => Promise<{ readonly db: Db }>,
     work: (db: Db) => T | PromiseLike<T>,
   ): Promise<T> {
     if (this.#isOver) throw transactionOverError(this.#txnId, "sql");
-    const running = begin().then(({ db }) => {
-      // The wait for a connection may have outlasted the transaction.
-      if (this.#rollback !== undefined) throw transactionOverError(this.#txnId, "sql");
-      return work(db);
-    });
+    const running = begin()
+      .then(({ db }) => {
+        // The wait for a connection may have outlasted the transaction.
+        if (this.#rollback !== undefined) throw transactionOverError(this.#txnId, "sql");
+        return work(db);
+      })
+      .catch(this.#fail);
     this.#running.add(running);
     try {
       return await running;

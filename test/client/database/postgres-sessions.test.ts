@@ -41,22 +41,36 @@ test("a COMMIT of the program fails the transaction, even if swallowed", async (
   expect(await rows()).toBe(0);
 });
 
-test("a hidden COMMIT stops a consumer before it repeats the SQL", async (context) => {
-  const { shop, lockd, rows } = await opened(context);
-  await lockd.enqueue("orders", "1");
-  const { done } = startConsumers(lockd, [
-    {
-      queue: "orders",
-      database: shop,
-      subscribe: { onCloseDelayMs: 1 },
-      handler: async ({ tx }) => {
-        await tx.sql((client) => client.query("INSERT INTO orders VALUES (1); COMMIT"));
-      },
-    },
-  ]);
-  await expect(done).rejects.toMatchObject({ code: "invalid_option", outcomeUnknown: true });
-  expect(await rows()).toBe(1);
+test("a statement after a hidden ROLLBACK does not commit alone", async (context) => {
+  const { shop, rows } = await opened(context);
+  const done = shop.transaction(async (tx) => {
+    await tx.sql((client) => client.query("SELECT; ROLLBACK"));
+    await tx.sql((client) => client.query("INSERT INTO orders VALUES (1)"));
+  });
+  await expect(done).rejects.toThrow("the transaction was ended inside tx.sql");
+  expect(await rows()).toBe(0);
 });
+
+test.for([0, 1])(
+  "a hidden COMMIT and %i more statements stop a consumer",
+  async (more, context) => {
+    const { shop, lockd, rows } = await opened(context);
+    await lockd.enqueue("orders", "1");
+    const { done } = startConsumers(lockd, [
+      {
+        queue: "orders",
+        database: shop,
+        subscribe: { onCloseDelayMs: 1 },
+        handler: async ({ tx }) => {
+          await tx.sql((client) => client.query("INSERT INTO orders VALUES (1); COMMIT"));
+          if (more > 0) await tx.sql((client) => client.query("SELECT"));
+        },
+      },
+    ]);
+    await expect(done).rejects.toMatchObject({ code: "invalid_option", outcomeUnknown: true });
+    expect(await rows()).toBe(1);
+  },
+);
 
 test("an abort frees the row locks of a function that hangs", async (context) => {
   const { db, shop } = await opened(context);

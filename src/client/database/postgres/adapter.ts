@@ -2,11 +2,18 @@
 import { randomUUID } from "node:crypto";
 import { failure, LockdConfigError } from "../../../api/errors.ts";
 import type { Outcome } from "../../../api/islands.ts";
-import { databaseFailure } from "../../../platform/postgres/failures.ts";
-import { literal, synchronous, textArray } from "../../../platform/postgres/statements.ts";
 import type { WithOutbox } from "../outbox/outbox-table.ts";
-import type { DatabaseAdapter, DecidingTransaction, OutcomeRow } from "../ports.ts";
-import { answerMsMax, type Connections, connectionsOf, openMark, type Row } from "./connections.ts";
+import { databaseFailure, sqlState } from "../../../platform/postgres/failures.ts";
+import { literal, synchronous, textArray } from "../../../platform/postgres/statements.ts";
+import type { DatabaseAdapter, DecidingTransaction, LockWaits, OutcomeRow } from "../ports.ts";
+import {
+  answerMsMax,
+  type Connection,
+  type Connections,
+  connectionsOf,
+  openMark,
+  type Row,
+} from "./connections.ts";
 import {
   type ClientOf,
   isPool,
@@ -15,6 +22,7 @@ import {
   type PostgresSource,
 } from "./driver.ts";
 import { PostgresOutbox } from "./outbox.ts";
+import { lockWaitsOf, naming } from "./lock-waits.ts";
 import {
   checkedColumns,
   constraintsTimeFactor,
@@ -68,6 +76,7 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
   readonly decider: string;
   readonly isTransient = isTransient;
   readonly isConflict = isConflict;
+  readonly lockWaits: LockWaits;
   readonly #connections: Connections;
   readonly #identity: Identity;
   readonly #timeoutMs: number;
@@ -80,6 +89,7 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
     limits: { timeoutMs: number; idleMs: number },
   ) {
     this.decider = identity.name;
+    this.lockWaits = lockWaitsOf(connections, identity);
     this.#connections = connections;
     this.#identity = identity;
     this.#timeoutMs = limits.timeoutMs;
@@ -87,9 +97,9 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
     this.#settings = `${synchronous}, ${idle} AS idle`;
   }
 
-  async begin(): Promise<DecidingTransaction<unknown>> {
+  async begin(txnId?: string): Promise<DecidingTransaction<unknown>> {
     const identity = this.#identity;
-    const connection = await this.#connections.begin().catch(identity.fail);
+    const connection = await this.#connections.begin(naming(identity, txnId)).catch(identity.fail);
     let written: string | undefined;
     let fingerprint: string | undefined;
     return {
@@ -100,7 +110,11 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
           RETURNING ${checkedColumns(this.#settings, `${identity.fingerprint} AS fingerprint`)}`;
         const run = async (statements: readonly string[]): Promise<Row[]> => {
           const limitMs = this.#timeoutMs * constraintsTimeFactor;
-          return (await connection.run(statements, limitMs).catch(identity.failAtEnd)).at(-1) ?? [];
+          const results = await connection.run(statements, limitMs).catch(async (error) => {
+            if (sqlState(error) === "25006") await refuseReadOnly(connection, this.#timeoutMs);
+            return identity.failAtEnd(error);
+          });
+          return results.at(-1) ?? [];
         };
         const rows = await run([...identity.afterProgram, insert]);
         // If nothing was inserted, a second statement finds out why.
@@ -184,6 +198,19 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
     identity.verifyFingerprint(found, fingerprint);
     return rows;
   }
+}
+
+/** After a write was refused: throws if the cause is neither a standby nor a setting. */
+async function refuseReadOnly(connection: Connection, limitMs: number): Promise<void> {
+  const select = `SELECT (pg_is_in_recovery()
+    OR current_setting('default_transaction_read_only')::bool)::text AS frozen`;
+  // The chain keeps a transaction open, as drivers and poolers expect.
+  const results = await connection.run(["ROLLBACK AND CHAIN", select], limitMs).catch(() => []);
+  if (results[1]?.[0]?.frozen !== "false") return;
+  const message =
+    "the transaction was set to READ ONLY, so lockd cannot write its outcome row; leave that " +
+    "out, or run the queries outside tx.sql";
+  throw new LockdConfigError("invalid_option", message);
 }
 
 function outcomeOf(row: Row | undefined): Outcome {

@@ -18,7 +18,7 @@ export interface Connection {
   readonly db: unknown;
   /** Runs lockd's last statements of the transaction, and returns the rows of each. */
   run(statements: readonly string[], limitMs: number): Promise<Row[][]>;
-  /** False if the driver does not show whether the server has answered with a rollback. */
+  /** False if it is not certain that the server has committed, although nothing has failed. */
   commit(): Promise<boolean>;
   rollback(): Promise<void>;
   /** Absent if the program's later statements cannot be kept out. */
@@ -26,8 +26,8 @@ export interface Connection {
 }
 
 export interface Connections {
-  /** Waits for a connection as long as the program's own settings allow. */
-  begin(): Promise<Connection>;
+  /** Waits for a connection as long as the program's own settings allow. `first` runs at once. */
+  begin(first?: readonly string[]): Promise<Connection>;
   /** Runs the statements in a transaction of their own, and returns the rows of each. */
   alone(statements: readonly string[]): Promise<Row[][]>;
 }
@@ -48,6 +48,13 @@ const readCommitted = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
 /** The errors with which connections of a pool broke. The program's statements get the same. */
 export const connectionErrors = new WeakSet<object>();
 
+export function endedByProgramError(): LockdConfigError {
+  const message =
+    "the transaction was ended inside tx.sql, so some of its SQL may be committed without its " +
+    "keys and messages; never send COMMIT or ROLLBACK there";
+  return new LockdConfigError("invalid_option", message, { outcomeUnknown: true });
+}
+
 export function connectionsOf(source: PostgresSource, limitMs: number): Connections {
   checkSource(source);
   return isPool(source) ? new PoolConnections(source, limitMs) : overDriver(source, limitMs);
@@ -61,6 +68,8 @@ function within<T>(limitMs: number, work: PromiseLike<T>, hint = (): string => "
   }, limitMs);
   return Promise.race([work, late.promise]).finally(() => clearTimeout(timer));
 }
+
+const poolerHint = (): string => " (behind a pooler, all of its connections may be in use)";
 
 const whenFull = "raise the pool's max, and take keys before the first tx.sql";
 
@@ -104,7 +113,7 @@ export class PoolConnections implements Connections {
     if (pool.listenerCount("error") === 0) pool.on("error", () => {});
   }
 
-  async begin(): Promise<PooledConnection> {
+  async begin(first: readonly string[] = []): Promise<PooledConnection> {
     const admission = admissions.get(this.#pool) ?? new Admission();
     admissions.set(this.#pool, admission);
     await admission.enter(this.#pool.options);
@@ -113,7 +122,7 @@ export class PoolConnections implements Connections {
       throw error;
     });
     const connection = new PooledConnection(client, this.#limitMs, admission.leave);
-    await connection.send(`BEGIN; ${markOpen}`).catch((error) => {
+    await connection.send(["BEGIN", markOpen, ...first].join("; ")).catch((error) => {
       connection.release(true);
       throw error;
     });
@@ -177,9 +186,13 @@ export class PooledConnection implements Connection {
         throw new SessionClosedError("session_closed", "the transaction of this client has ended");
       }
       const control = transactionControl(String(Object(args[0]).text ?? args[0]));
-      if (control === undefined) return Reflect.apply(client.query, client, args);
+      // After a COMMIT or ROLLBACK behind a semicolon, each statement would commit alone.
+      const isEnded = client.getTransactionStatus?.() === "I";
+      if (control === undefined && !isEnded) return Reflect.apply(client.query, client, args);
       const message = `${control} is refused inside tx.sql; never send COMMIT or ROLLBACK there`;
-      this.#misuse = new LockdConfigError("invalid_option", message);
+      this.#misuse = isEnded
+        ? endedByProgramError()
+        : new LockdConfigError("invalid_option", message);
       if (typeof args.at(-1) === "function" || "submit" in Object(args[0])) throw this.#misuse;
       return Promise.reject(this.#misuse);
     };
@@ -195,7 +208,7 @@ export class PooledConnection implements Connection {
   async send(text: string, limitMs = this.#limitMs): Promise<Result[]> {
     if (this.#lost !== undefined) throw this.#lost;
     try {
-      return [await within(limitMs, this.#client.query(text))].flat() as Result[];
+      return [await within(limitMs, this.#client.query(text), poolerHint)].flat() as Result[];
     } catch (error) {
       // Only after an ordinary error of the server is the connection known to be in step.
       this.#isSuspect ||= sqlState(error) === undefined || isConnectionLost(error);
@@ -236,6 +249,9 @@ export class PooledConnection implements Connection {
   }
 }
 
+/** The SQLSTATE of every statement that follows a failed one. */
+const failedTransaction = "25P02";
+
 function overDriver(driver: PostgresDriver<unknown>, limitMs: number): Connections {
   const start = async (opening: Promise<Connection>, statements: readonly string[]) => {
     const connection = await opening;
@@ -245,8 +261,27 @@ function overDriver(driver: PostgresDriver<unknown>, limitMs: number): Connectio
     });
     return { connection, rows };
   };
+  /** True once `transaction` has resolved after `work` threw, which the first probe would show. */
+  let hidesErrors = false;
+  const onHiddenError = (): void => {
+    hidesErrors = true;
+  };
   return {
-    begin: async () => (await start(openTransaction(driver, limitMs), [markOpen])).connection,
+    async begin(first = []) {
+      const opening = openTransaction(driver, limitMs, onHiddenError);
+      const { connection } = await start(opening, [markOpen, ...first]);
+      // PostgreSQL answers COMMIT with a rollback, and without an error, only if the transaction
+      // has failed or ended before. Drivers do not show that answer, so the last statement checks.
+      const commit = async (): Promise<boolean> => {
+        const checked = await start(opening, [`SELECT ${openMark} AS open`]).catch((error) => {
+          if (sqlState(error) !== failedTransaction) throw error;
+        });
+        const isOpen = checked?.rows[0]?.[0]?.open === "yes";
+        await (isOpen ? connection.commit() : connection.rollback());
+        return isOpen && !hidesErrors;
+      };
+      return { ...connection, commit };
+    },
     async alone(statements) {
       const opening = openTransaction(driver, limitMs);
       const hint = (): string => ", or all connections of the driver are in use";
@@ -265,6 +300,7 @@ function overDriver(driver: PostgresDriver<unknown>, limitMs: number): Connectio
 async function openTransaction(
   driver: PostgresDriver<unknown>,
   limitMs: number,
+  onHiddenError?: () => void,
 ): Promise<Connection> {
   const begun = Promise.withResolvers<{ db: unknown }>();
   const end = Promise.withResolvers<void>();
@@ -309,7 +345,7 @@ async function openTransaction(
     },
     async rollback() {
       if (!isOver) end.reject(new Error("lockd rolls the transaction back"));
-      await within(limitMs * rollbackShare, done).catch(() => {});
+      await within(limitMs * rollbackShare, done).then(onHiddenError, () => {});
     },
   };
 }

@@ -4,6 +4,8 @@ import { LockdConfigError } from "../../../api/errors.ts";
 /** What lockd uses of a client that it takes from a `pg.Pool`. */
 export interface PostgresClient {
   query(text: string): Promise<unknown>;
+  /** "I" outside a transaction. Older versions of `pg` lack it. */
+  getTransactionStatus?(): string | null;
   release(destroy?: boolean): void;
   on(event: "error", listener: (error: Error) => void): unknown;
   off(event: "error", listener: (error: Error) => void): unknown;

@@ -6,6 +6,7 @@ import { literal, synchronous } from "../../../platform/postgres/statements.ts";
 import type { ResourceManager, ResourceTransaction } from "../ports.ts";
 import { answerMsMax, PoolConnections, type PooledConnection, type Row } from "./connections.ts";
 import { type ClientOf, isPool, type PostgresPool } from "./driver.ts";
+import { lockWaitsOf, naming } from "./lock-waits.ts";
 import {
   constraintsTimeFactor,
   type Identity,
@@ -71,10 +72,11 @@ export async function postgresResourceManager<Pool extends PostgresPool>(
     name: identity.name,
     isTransient,
     isConflict,
+    lockWaits: lockWaitsOf(connections, identity),
     commit: finisher("COMMIT"),
     rollback: finisher("ROLLBACK"),
-    async begin() {
-      const connection = await connections.begin().catch(identity.fail);
+    async begin(txnId) {
+      const connection = await connections.begin(naming(identity, txnId)).catch(identity.fail);
       return transactionOn(connection, identity, timeoutMs) as ResourceTransaction<ClientOf<Pool>>;
     },
     async prepared(decider) {

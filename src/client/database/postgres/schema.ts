@@ -9,7 +9,13 @@ import {
   sqlState,
 } from "../../../platform/postgres/failures.ts";
 import { duplicateStates, literal } from "../../../platform/postgres/statements.ts";
-import { type Connections, connectionErrors, openMark, type Row } from "./connections.ts";
+import {
+  type Connections,
+  connectionErrors,
+  endedByProgramError,
+  openMark,
+  type Row,
+} from "./connections.ts";
 
 const createSchema = "CREATE SCHEMA IF NOT EXISTS lockd";
 const createTables = [
@@ -40,6 +46,7 @@ const survey = `SELECT current_database()::text AS name, quote_ident(current_use
   current_setting('server_version') AS version, current_setting('fsync') AS fsync,
   current_setting('transaction_read_only') AS frozen, pg_is_in_recovery()::text AS standby,
   current_setting('max_prepared_transactions') AS slots, to_regnamespace('lockd')::text AS schema,
+  current_setting('application_name') AS application,
   has_function_privilege('pg_control_system()', 'EXECUTE')::text AS control,
   coalesce(has_schema_privilege(to_regnamespace('lockd')::oid, 'CREATE'),
     has_database_privilege(current_database(), 'CREATE'))::text AS creates,
@@ -65,7 +72,8 @@ export function refusalOf({ version, standby, frozen }: Row): [string, string] |
   }
   if (standby === "true") return ["PostgreSQL is a read-only standby", usePrimary];
   if (frozen !== "on") return undefined;
-  return ["PostgreSQL is read-only for this role", "turn default_transaction_read_only off"];
+  const fix = "turn default_transaction_read_only off, and the read-only mode of the driver";
+  return ["PostgreSQL is read-only for this role", fix];
 }
 
 /** What an administrator runs for a role that may not create the schema. */
@@ -140,8 +148,11 @@ export class Identity {
    * in each transaction, so a program keeps working when its database is moved or upgraded.
    */
   readonly fingerprint: string;
+  /** The `application_name` of the program's sessions. */
+  readonly application: string;
 
-  constructor({ name: database, role, control }: Row, id: string) {
+  constructor({ name: database, role, control, application }: Row, id: string) {
+    this.application = application ?? "";
     // A hosted service may withhold the cluster's number.
     const cluster = control === "true" ? "(pg_control_system()).system_identifier" : "0";
     this.fingerprint = `(SELECT concat_ws('/', ${cluster}, oid, 'lockd.identity'::regclass::oid)
@@ -180,11 +191,7 @@ export class Identity {
     if (row.standby !== "false") {
       throw failure("database_unusable", `PostgreSQL is a read-only standby; ${usePrimary}`);
     }
-    if (!mustBeOpen || row.open === "yes") return;
-    const message =
-      "the transaction was ended inside tx.sql, so some of its SQL may be committed without its " +
-      "keys and messages; never send COMMIT or ROLLBACK there";
-    throw new LockdConfigError("invalid_option", message, { outcomeUnknown: true });
+    if (mustBeOpen && row.open !== "yes") throw endedByProgramError();
   }
 
   /** Throws what a failure of lockd's own statements means. */
