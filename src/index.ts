@@ -136,7 +136,7 @@ function httpClient(options: ClientOptions, presented: Credentials | undefined):
   const mayFailOver = endpoints !== undefined && parseEndpoints(endpoints).length > 1;
   const clientAt = (others: string): Lockd =>
     httpClient({ ...options, endpoints: others, shuffle: false }, credentials);
-  const place = endpoints === undefined ? undefined : { endpoints };
+  const place = endpoints === undefined ? undefined : () => ({ endpoints });
   return clientOver(open, { ...options, place, mayFailOver, clientAt }, extending);
 }
 
@@ -256,7 +256,7 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
   const extending = { kind: "local" as const, store, encryption, log, owner: access };
   const { locationOf } = await import("./storage/store-location.ts");
   const mayFailOver = (await locationOf(store)).kind === "log";
-  const info = { ...rest, place: { store }, mayFailOver };
+  const info = { ...rest, place: () => ({ store, env: log.settings.env }), mayFailOver };
   const client = clientOver(open, info, isInMemory ? undefined : extending);
   try {
     await local?.open();

@@ -19,6 +19,7 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   client: base,
   "client/transports/in-process": [...base, "~engine", "~storage"],
   "client/admin": [...base, "~engine", "~storage"],
+  "client/database/postgres": [...base, "~storage/store-url.ts"],
   // The outbox checks a message by the engine's own rules, before any engine sees it.
   "client/database/outbox": [...base, "engine/queues/requests.ts", "storage/store-url.ts"],
   server: base,

@@ -14,10 +14,11 @@ const failoverReleaseMs = 20_000;
 /** Where a client sends its calls. */
 export type StorePlace =
   | { readonly endpoints: string | readonly string[] }
-  | { readonly store: string };
+  | { readonly store: string; readonly env?: NodeJS.ProcessEnv | undefined };
 
 export interface TransportInfo {
-  readonly place?: StorePlace | undefined;
+  /** A function, so that printing a client does not show a password in the store's URL. */
+  readonly place?: (() => StorePlace) | undefined;
   /** True if another server, or this process, may take over when a server is lost. */
   readonly mayFailOver?: boolean;
   /** Creates a client of other servers, with the same options and credentials. */
@@ -30,7 +31,7 @@ export type ResolvedSessionOptions = Complete<SessionOptions> &
   ResolvedCommonOptions & {
     readonly mayFailOver: boolean;
     /** Undefined for a transport of the program's own. */
-    readonly place: StorePlace | undefined;
+    readonly place: TransportInfo["place"];
     /** True if a call may belong to a trace of the program. */
     readonly isTraced: () => boolean;
     /** Timeout of an automatic release. */
@@ -57,6 +58,12 @@ export function resolveSessionOptions(
     drainAware: options.drainAware ?? true,
     logger: options.logger ?? silentLogger,
   };
+}
+
+/** A program without a logger must hear of this too. */
+export function warnOfPooler({ logger }: ResolvedSessionOptions, message: string): void {
+  if (logger === silentLogger) process.emitWarning(message, "LockdWarning");
+  else logger.warn("client.database.pooler", { message });
 }
 
 /** The normal form of a namespace. @throws LockdConfigError */

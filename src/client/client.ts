@@ -7,7 +7,12 @@ import { attachmentReader } from "./attachments.ts";
 import { callOptions } from "./call-options.ts";
 import type { Call } from "./call-types.ts";
 import { ClientShared, type DrainListener, internalsOf } from "./client-base.ts";
-import { checkedNamespace, resolveSessionOptions, type TransportInfo } from "./client-options.ts";
+import {
+  checkedNamespace,
+  resolveSessionOptions,
+  type TransportInfo,
+  warnOfPooler,
+} from "./client-options.ts";
 import { ClusterIslands } from "./cluster-islands.ts";
 import type { PostgresSource } from "./database/postgres/driver.ts";
 import { guard } from "./guard/guard.ts";
@@ -70,7 +75,11 @@ class Client extends QueryCalls implements LockdClient {
 
   readonly postgres: LockdClient["postgres"] = async (source: PostgresSource) => {
     const { postgresAdapter } = await import("./database/postgres/adapter.ts");
-    return await this.database(await postgresAdapter(source));
+    const adapter = await postgresAdapter(source);
+    const { sharedPoolerWarning, sharesPooler } = await import("./database/postgres/pooler.ts");
+    const isShared = await sharesPooler(source, this.options.place?.());
+    if (isShared) warnOfPooler(this.options, sharedPoolerWarning);
+    return await this.database(adapter);
   };
 
   constructor(shared: ClientShared, correlationId: string | undefined) {

@@ -87,10 +87,13 @@ export async function withRecovery<T>(
     say(parts.filter(Boolean).join(": "));
   };
   const deps = { clock: new SystemClock(), logger: { warn }, onSettled };
-  const adapter = await postgresAdapter(await poolOf(database, transactions));
+  const pool = await poolOf(database, transactions);
+  const adapter = await postgresAdapter(pool);
+  const place = mode.kind === "inline" ? { store: mode.storeUrl } : { endpoints: mode.endpoints };
+  const pooler = await import("../../client/database/postgres/pooler.ts");
+  if (transactions && (await pooler.sharesPooler(pool, place))) say(pooler.sharedPoolerWarning);
   const recovery = new Recovery({ ...deps, transactions: lockd.transactions }, adapter);
   const { Forwarder } = await import("../../client/database/outbox/forwarder.ts");
-  const place = mode.kind === "inline" ? { store: mode.storeUrl } : { endpoints: mode.endpoints };
   const forwarder = new Forwarder({ ...deps, lockd, place }, adapter.outbox);
   const close = () => Promise.all([recovery.close(), forwarder.close()]);
   return await use(recovery, forwarder).finally(close);

@@ -1,5 +1,6 @@
 import { isDecider } from "../../api/deciders.ts";
 import { closedError } from "../../api/transport-call.ts";
+import { warnOfPooler } from "../client-options.ts";
 import { invalidOption } from "../guard/argument-checks.ts";
 import { guard } from "../guard/guard.ts";
 import { databaseSignatures } from "../guard/signatures.ts";
@@ -14,7 +15,7 @@ import { outboxWarnings } from "./outbox/outbox-advice.ts";
 import { rowOf } from "./outbox/outbox-rows.ts";
 import type { OutboxTable, WithOutbox } from "./outbox/outbox-table.ts";
 import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
-import type { PostgresPool } from "./postgres/driver.ts";
+import { isPool, type PostgresPool } from "./postgres/driver.ts";
 import { Recovery } from "./recovery.ts";
 
 /** Opens a database for a client, and settles what waits for it. */
@@ -79,6 +80,10 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
     if (!isDecider(manager.name) || manager.name === this.decider) {
       throw invalidOption("with takes another database than the deciding one, with a valid name");
     }
+    if (isPool(source)) {
+      const { furtherPoolerWarning, isBehindPooler } = await import("./postgres/pooler.ts");
+      if (await isBehindPooler(source)) warnOfPooler(this.client.options, furtherPoolerWarning);
+    }
     this.managers.add(manager);
     await this.recovery.add(manager);
     return manager;
@@ -104,7 +109,7 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
 }
 
 function forwarderOf({ lockd, options }: QueueCalls, table: OutboxTable): Forwarder {
-  const { clock, place } = options;
+  const { clock } = options;
   const announced = new Set<string>();
   // The default logger prints nothing, and these messages would otherwise wait unnoticed.
   const warn: ClientLogger["warn"] = (event, fields) => {
@@ -114,7 +119,7 @@ function forwarderOf({ lockd, options }: QueueCalls, table: OutboxTable): Forwar
     if (text !== undefined)
       process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_OUTBOX" });
   };
-  return new Forwarder({ lockd, place, clock, logger: { warn } }, table);
+  return new Forwarder({ lockd, place: options.place?.(), clock, logger: { warn } }, table);
 }
 
 async function resourceManagerOf(source: object): Promise<ResourceManager<unknown>> {
