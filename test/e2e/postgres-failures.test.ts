@@ -64,6 +64,20 @@ test("txn settle --watch prints what it settles, and ends with 0", async (contex
   expect((await shop.run(["run", "k", "--no-wait", "--", "true"])).code).toBe(0);
 });
 
+test("txn settle needs --take-over where lockd's table was restored", async (context) => {
+  const shop = await Shop.open(context);
+  await shop.killAtCommit("run k", "insert a", "response");
+  await shop.db.query(`ALTER TABLE lockd.identity RENAME TO former;
+    CREATE TABLE lockd.identity AS TABLE lockd.former`);
+  expect((await shop.run(["txn", "list"])).stdout).toMatch(/ {2}fingerprint \d+\/\d+\/\d+$/m);
+  const settle = (...flags: string[]) =>
+    shop.run(["txn", "settle", "--postgres", shop.db.url, ...flags]);
+  expect(await settle()).toMatchObject({ code: 8, stderr: expect.stringContaining("--take-over") });
+  expect((await settle("--take-over", "--watch")).code).toBe(2);
+  const committed = { code: 0, stdout: expect.stringContaining("state=commit") };
+  expect(await settle("--take-over")).toMatchObject(committed);
+});
+
 test("a worker waits for a database that is gone, and counts no failure", async (context) => {
   const server = await PostgresServer.start(context);
   context.onTestFinished(() => server.stop());

@@ -36,6 +36,30 @@ describe("a request with a decider", () => {
     expect(await send(engine, "pending", named("k"))).toBe("commit");
   });
 
+  test("is refused with another fingerprint than that of the prepare", async () => {
+    const { engine } = testEngine();
+    await begin(engine);
+    expect(await send(engine, "pending", { fingerprint: "1 2" })).toBe("invalid_body");
+    await send(engine, "pending", { fingerprint: "1/2" });
+    for (const state of ["pending", ...both]) {
+      expect(await send(engine, state, { fingerprint: "1/3" })).toBe("txn_prepared");
+    }
+    const shown = { state: "pending", fingerprint: "1/2" };
+    expect((await engine.transactions.list({})).transactions).toMatchObject([shown]);
+    expect(await engine.transactions.explain({ txnId })).toMatchObject(shown);
+    expect(await send(engine, "commit", { fingerprint: "1/2" })).toBe("commit");
+  });
+
+  test.each([
+    ["1/2", undefined],
+    [undefined, "1/2"],
+  ])("is accepted if it or the prepare has no fingerprint: %s, %s", async (first, second) => {
+    const { engine } = testEngine();
+    await begin(engine);
+    await send(engine, "pending", { fingerprint: first });
+    expect(await send(engine, "commit", { fingerprint: second })).toBe("commit");
+  });
+
   test("writes nothing for an unknown id", async () => {
     const { engine, store } = testEngine();
     const codes = [

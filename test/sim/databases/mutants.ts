@@ -265,7 +265,13 @@ export const databaseMutants: Readonly<Record<Rule | BeyondModel, DatabaseMutant
     plan: { ...atCopy("prepare"), roles: [oneFurther, oneFurther, oneFurther] },
   },
   furtherCopyCommits: {
-    patches: [[recovery, "fingerprints?.get(txnId)", "undefined"]],
+    patches: [
+      [
+        participants,
+        "commit(decider, txnId, fingerprint)",
+        "commit(decider, txnId, open && fingerprint)",
+      ],
+    ],
     plan: { ...atCopy("commit"), roles: [oneFurther, oneFurther, oneFurther] },
   },
 
