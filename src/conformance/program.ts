@@ -102,10 +102,12 @@ export class Program {
       const rollback = () => end(undefined, () => open.rollback());
       return overriding(() => open, { commit, rollback });
     };
+    const fingerprint = adapter.fingerprint?.bind(adapter);
     return overriding(() => adapter, {
       begin,
-      outcome: (txnId) => this.#call("look up", () => adapter.outcome(txnId)),
-      rows: (after) => this.#call(undefined, () => adapter.rows(after)),
+      outcome: (...ids) => this.#call("look up", () => adapter.outcome(...ids)),
+      rows: (...ids) => this.#call(undefined, () => adapter.rows(...ids)),
+      ...(fingerprint && { fingerprint: () => this.#call(undefined, fingerprint) }),
     });
   }
 
@@ -114,15 +116,19 @@ export class Program {
       const open = await manager.begin();
       const end = this.#connection(() => open.abort());
       return overriding(() => open, {
-        prepare: (decider, txnId) => end("prepare", () => open.prepare(decider, txnId)),
+        prepare: (...ids) => end("prepare", () => open.prepare(...ids)),
         abort: () => end(undefined, () => open.abort()),
       });
     };
+    const isPreparedFor = manager.isPreparedFor?.bind(manager);
     return overriding(() => manager, {
       begin,
       commit: (...ids) => this.#call("report", () => manager.commit(...ids)),
       rollback: (...ids) => this.#call("report", () => manager.rollback(...ids)),
       prepared: (decider) => this.#call(undefined, () => manager.prepared(decider)),
+      ...(isPreparedFor && {
+        isPreparedFor: (...ids) => this.#call(undefined, () => isPreparedFor(...ids)),
+      }),
     });
   }
 
