@@ -154,7 +154,7 @@ test("a READ ONLY transaction is told the cause, and is not run again", async (c
   for (const shop of [await lockd.postgres(pool), await lockd.postgres(driverOf(pool))]) {
     const read = vi.fn((db: pg.PoolClient) => db.query("SET TRANSACTION READ ONLY; SELECT"));
     const done = shop.transaction((tx) => tx.sql(read), { retries: 1 });
-    await expect(done).rejects.toThrow("was set to READ ONLY");
+    await expect(done).rejects.toThrow("leave out READ ONLY");
     expect(read).toHaveBeenCalledOnce();
   }
 });

@@ -208,8 +208,8 @@ async function refuseReadOnly(connection: Connection, limitMs: number): Promise<
   const results = await connection.run(["ROLLBACK AND CHAIN", select], limitMs).catch(() => []);
   if (results[1]?.[0]?.frozen !== "false") return;
   const message =
-    "the transaction was set to READ ONLY, so lockd cannot write its outcome row; leave that " +
-    "out, or run the queries outside tx.sql";
+    "the program has made the transaction read-only, so lockd cannot write its outcome row; " +
+    "leave out READ ONLY, or run the queries outside the transaction";
   throw new LockdConfigError("invalid_option", message);
 }
 
