@@ -97,7 +97,7 @@ export interface Lockd {
   /** Returns a key's holder, fencing token, remaining time and waiters. */
   status(request: KeyAddress, call?: LockdCall): Promise<StatusResult>;
   /** Returns the id of the store, which the first call chooses and no other store has. */
-  storeId(request: object, call?: LockdCall): Promise<{ readonly storeId: string }>;
+  storeId(request: Record<string, never>, call?: LockdCall): Promise<{ readonly storeId: string }>;
   /** Closes the store or connections that this object owns; idempotent. Releases no leases. */
   close(): Promise<void>;
 }

@@ -286,7 +286,7 @@ const updateMetadata: PlainOperation<api.UpdateMetadataRequest, api.UpdateMetada
   run: (lockd, request, call) => lockd.updateMetadata(request, call),
 };
 
-const storeId: PlainOperation<object, { readonly storeId: string }> = {
+const storeId: PlainOperation<Record<string, never>, { readonly storeId: string }> = {
   name: "x.store-id",
   verb: "ask for the store's id",
   path: "/v1/x/store-id",

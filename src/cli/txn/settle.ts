@@ -1,4 +1,4 @@
-/** `lockd txn settle`: the library's recovery, once or until a signal comes. */
+/** `lockd txn settle`: the library's recovery and forwarding, once or until a signal comes. */
 import { exitCodes } from "../../api/error-registry.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { TxnResult } from "../../api/transactions.ts";
@@ -12,6 +12,7 @@ import { locationText } from "../connection/mode.ts";
 import { type NamedDatabase, poolOf, withRecovery } from "../connection/postgres.ts";
 import { type FormatFlags, formatOf, note, writeOut, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
+import { type OutboxReport, settleOutbox } from "./settle-outbox.ts";
 
 interface SettleFlags extends FormatFlags {
   readonly with?: readonly string[] | undefined;
@@ -32,17 +33,19 @@ export function settle(
     const line = formatOf(flags) === "json" ? printJson(jsonOf(one)) : textOf(one);
     writeOut(asLines(line)).catch(() => {});
   };
-  const use = { lockd, say: note, onSettled: flags.watch ? print : undefined };
-  return withRecovery(database, use, async (recovery) => {
+  const use = { lockd, mode, say: note, onSettled: flags.watch ? print : undefined };
+  return withRecovery(database, use, async (recovery, forwarder) => {
     for (const url of flags.with ?? []) {
       await recovery.add(await postgresResourceManager(await poolOf({ url, source: "--with" })));
     }
     if (!flags.watch) {
-      const result = await recovery.settle({ takesOver: flags["take-over"] === true });
-      return await report(result, locationText(mode), flags);
+      const takesOver = flags["take-over"] === true;
+      const result = await recovery.settle({ takesOver });
+      if (takesOver) await forwarder.table.takeOver();
+      return await report(result, await settleOutbox(forwarder), locationText(mode), flags);
     }
     const signal = interruption();
-    await recovery.start();
+    await Promise.all([recovery.start(), forwarder.start()]);
     while (!signal.aborted) await pause(recovery.clock, timerMsMax, signal).catch(() => {});
     return exitCodes.ok;
   });
@@ -50,18 +53,23 @@ export function settle(
 
 async function report(
   { settled, unsettled }: SettleResult,
+  { isDone, ...outbox }: OutboxReport,
   store: string,
   flags: FormatFlags,
 ): Promise<number> {
   const waiting = unsettled.map(({ txnId, error }) => {
     return { txn_id: txnId, detail: describeFailure(error).detail };
   });
-  const json = { settled: settled.map(jsonOf), unsettled: waiting };
-  await writeResult(flags, json, asLines(settled.map(textOf)));
+  const json = { settled: settled.map(jsonOf), unsettled: waiting, outbox };
+  const lines = settled.map(textOf);
+  if (outbox.forwarded > 0) lines.push(`forwarded=${outbox.forwarded}`);
+  await writeResult(flags, json, asLines(lines));
   if (formatOf(flags) !== "json") {
     for (const { txn_id, detail } of waiting) note(`${txn_id} still waits: ${detail}`);
-    if (settled.length + waiting.length === 0)
+    if (lines.length + waiting.length === 0)
       note(`no transaction of ${store} waits for this database`);
+    if (outbox.error !== undefined) note(`the outbox cannot be forwarded: ${outbox.error}`);
+    for (const { detail } of outbox.left) note(detail);
   }
-  return waiting.length > 0 ? exitCodes.unavailable : exitCodes.ok;
+  return waiting.length > 0 || !isDone ? exitCodes.unavailable : exitCodes.ok;
 }

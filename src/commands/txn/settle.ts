@@ -5,12 +5,12 @@ import { Flags, postgresFlag } from "../../cli/flags.ts";
 import { txnFlags } from "../../cli/txn/txn-input.ts";
 
 export default class TxnSettle extends BaseCommand {
-  static override summary = "Finish the transactions that wait for a database";
+  static override summary = "Finish the transactions that wait for a database, and its outbox";
   static override description =
     "Looks up the outcome of each prepared transaction in PostgreSQL, and applies it to the " +
-    "store. Without --take-over it is safe at any time. Every run and worker with --postgres " +
-    "does the same, so this is needed only when none of them comes back. Exit code 8: some are " +
-    "still waiting.";
+    "store. It also forwards the store's messages from the table lockd.outbox. Without " +
+    "--take-over it is safe at any time. Every run and worker with --postgres does the same, so " +
+    "this is needed only when none of them comes back. Exit code 8: some are still waiting.";
   static override examples = [
     "lockd txn settle --postgres postgres://app@db/shop",
     "lockd txn settle --postgres postgres://app@db/shop --watch",

@@ -2,9 +2,9 @@
 import { randomUUID } from "node:crypto";
 import { failure, LockdConfigError } from "../../../api/errors.ts";
 import type { Outcome } from "../../../api/islands.ts";
-import type { WithOutbox } from "../outbox/outbox-table.ts";
 import { databaseFailure, sqlState } from "../../../platform/postgres/failures.ts";
 import { literal, synchronous, textArray } from "../../../platform/postgres/statements.ts";
+import type { WithOutbox } from "../outbox/outbox-table.ts";
 import type { DatabaseAdapter, DecidingTransaction, LockWaits, OutcomeRow } from "../ports.ts";
 import {
   answerMsMax,
@@ -21,8 +21,8 @@ import {
   type PostgresPool,
   type PostgresSource,
 } from "./driver.ts";
-import { PostgresOutbox } from "./outbox.ts";
 import { lockWaitsOf, naming } from "./lock-waits.ts";
+import { PostgresOutbox } from "./outbox.ts";
 import {
   checkedColumns,
   constraintsTimeFactor,

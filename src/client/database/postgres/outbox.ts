@@ -240,20 +240,16 @@ function claimSql(request: ClaimRequest, fingerprint: string): string {
 }
 
 function claimedRow(row: Row): ClaimedRow {
-  const { id, store, place, namespace, queue, options, age, payload } = row as Record<
-    string,
-    never
-  >;
-  const bytes = Buffer.from(payload ?? "", "base64");
+  const text = (column: string): string => row[column] ?? "";
   return {
-    id,
-    store,
-    position: place,
-    namespace,
-    queue,
-    options,
-    ageMs: Number(age),
-    payload: bytes,
+    id: text("id"),
+    store: text("store"),
+    position: text("place"),
+    namespace: text("namespace"),
+    queue: text("queue"),
+    options: text("options"),
+    ageMs: Number(row.age),
+    payload: Buffer.from(text("payload"), "base64"),
   };
 }
 

@@ -1,0 +1,87 @@
+/** The outbox with real commands, a real dump, and the servers of past releases. */
+import { execFileSync, spawn } from "node:child_process";
+import path from "node:path";
+import { expect, type TestContext, test } from "vitest";
+import { freePort } from "../../examples/support/free-port.ts";
+import { createClient, openLockd } from "../../src/index.ts";
+import { drain, program, rowCount } from "../client/database/outbox-set-up.ts";
+import { checkoutOf, releases } from "../support/releases.ts";
+import { until } from "../support/until.ts";
+import { Shop } from "./shop.ts";
+
+/** A shop whose program has died with one message in the outbox. */
+async function withLeftRow(context: TestContext) {
+  const shop = await Shop.open(context);
+  const dead = await program(context, shop.db, () => openLockd({ store: shop.storeUrl }));
+  await dead.commitAndDie((t) => dead.shop.enqueue(t, "mails", "left"));
+  const settle = (...words: string[]) =>
+    shop.run(["txn", "settle", "--postgres", shop.db.bareUrl, ...words]);
+  return { shop, settle };
+}
+
+test("a worker with --postgres forwards what a dead program has left", async (context) => {
+  const { shop } = await withLeftRow(context);
+  const { stdout, code } = await shop.supervise("work mails --max 1", "cat").ended;
+  expect([stdout, code]).toEqual(["left", 0]);
+  expect(await rowCount(shop.db)).toBe(0);
+});
+
+test("txn settle leaves another store's row, and says how to redirect it", async (context) => {
+  const { shop, settle } = await withLeftRow(context);
+  const newStore = ["--store", `disk://${shop.directory}/new`];
+  const { code, stderr } = await settle(...newStore);
+  expect([code, await rowCount(shop.db)]).toEqual([0, 1]);
+  await shop.db.query(/UPDATE lockd.outbox .*/.exec(stderr)?.[0] ?? stderr);
+  expect(await settle(...newStore)).toMatchObject({ code: 0, stdout: "forwarded=1\n", stderr: "" });
+});
+
+test("a row that a dump has restored is forwarded only after --take-over", async (context) => {
+  const { shop, settle } = await withLeftRow(context);
+  const [bin] = await shop.db.admin("SELECT setting FROM pg_config WHERE name = 'BINDIR'");
+  const tool = (name: string, args: string[], input = Buffer.alloc(0)) =>
+    execFileSync(path.join(String(bin?.setting), name), [...args, shop.db.url], { env: {}, input });
+  tool("psql", ["--no-psqlrc", "--set=ON_ERROR_STOP=1"], tool("pg_dump", ["--clean"]));
+  const copy = await program(context, shop.db, (logger) =>
+    openLockd({ store: shop.storeUrl, logger }),
+  );
+  await copy.inTransaction((t) => copy.shop.enqueue(t, "mails", "new"));
+  await until(async () => (await rowCount(shop.db)) === 1);
+  expect(await drain(copy.lockd, "mails")).toEqual(["new"]);
+  expect(copy.warnings).toEqual(["client.outbox.copied_rows"]);
+  await copy.shop.close();
+  const refused = await settle("--json");
+  expect(refused.code).toBe(8);
+  expect(JSON.parse(refused.stdout).outbox).toMatchObject({
+    forwarded: 0,
+    left: [{ state: "copied", count: 1, detail: expect.stringContaining("--take-over") }],
+  });
+  expect(await settle("--take-over")).toMatchObject({ code: 0, stdout: "forwarded=1\n" });
+  expect(await drain(copy.lockd, "mails")).toEqual(["left"]);
+});
+
+test.for(releases)("rows reach a server of %s once", async (release, context) => {
+  const shop = await Shop.open(context);
+  const address = `127.0.0.1:${await freePort()}`;
+  const words = ["serve", "--store", shop.storeUrl, "--listen", address, "--disable-mtls"];
+  const command = path.join(await checkoutOf(release), "bin/lockd.js");
+  const server = spawn(process.execPath, [command, ...words], { env: shop.env, stdio: "ignore" });
+  context.onTestFinished(() => void server.kill("SIGKILL"));
+  await until(() => fetch(`http://${address}/readyz`).then(({ ok }) => ok));
+  const open = () => program(context, shop.db, () => createClient({ endpoints: `http://${address}` }));
+  const dead = await open();
+  await dead.commitAndDie(async (t) => {
+    await dead.shop.enqueue(t, "mails", "plain");
+    await dead.shop.enqueue(t, "mails", "keyed", { dedupeKey: "own" });
+    await t.query("CREATE TABLE kept AS TABLE lockd.outbox");
+  });
+  const { lockd } = await open();
+  await until(async () => (await rowCount(shop.db)) === 0);
+  await shop.db.query("INSERT INTO lockd.outbox OVERRIDING SYSTEM VALUE TABLE kept");
+  const settled = await shop.run(["txn", "settle", "--postgres", shop.db.bareUrl], {
+    env: { LOCKD_CLIENT_SERVER: `http://${address}` },
+  });
+  // 0.2.0 cannot list prepared transactions, so there the program's own search forwards.
+  if (release !== "0.2.0") expect(settled.code, settled.stderr).toBe(0);
+  await until(async () => (await rowCount(shop.db)) === 0);
+  expect(await drain(lockd, "mails")).toEqual(["plain", "keyed"]);
+});
