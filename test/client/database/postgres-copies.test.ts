@@ -89,7 +89,7 @@ async function setUp(context: TestContext) {
 const wayOut = { code: "database_mismatch", message: expect.stringContaining("--take-over") };
 const tea = [{ item: "tea" }];
 
-test("a copy leaves alone what the original is committing, in the store and in a further database", async (context) => {
+test("a copy leaves alone what the original is committing", async (context) => {
   const { shop, billing, order, recovery, mails, warnings } = await setUp(context);
   const copy = await copyOf(shop);
   const staging = await recovery(copy, billing);
@@ -152,7 +152,7 @@ test("a fingerprint row that has lost its outcome row is deleted", async (contex
   expect(await shop.query("TABLE lockd.outcomes")).toEqual([]);
 });
 
-test("a program whose database moves goes on, but looks no earlier outcome up there", async (context) => {
+test("a program follows a move, but looks no earlier outcome up there", async (context) => {
   const { shop } = await setUp(context);
   const pool = shop.pool({ maxUses: 1 });
   const adapter = await postgresAdapter(pool);
@@ -171,7 +171,7 @@ test("a program whose database moves goes on, but looks no earlier outcome up th
   expect(await adapter.rows()).toEqual([{ txnId: "b", state: "commit" }]);
 });
 
-test("a promoted standby decides, and still knows whose prepared transaction it has", async (context) => {
+test("a promoted standby decides, and still refuses a copy", async (context) => {
   const { shop, billing, orphan, recovery, mails } = await setUp(context);
   const copy = await copyOf(shop);
   await orphan(shop, billing);

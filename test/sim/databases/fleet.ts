@@ -142,7 +142,7 @@ export class Fleet {
   #leadToCopy(program: Program, forMs: number): string {
     const { rng, scheduler, databases } = this.#stage;
     const [name, pool] = rng.pick([...program.pools]);
-    pool.database = Object.assign(databases[name].copy(`${name}-2`), { takesPrograms: false });
+    pool.database = Object.assign(databases[name].copy("copy"), { takesPrograms: false });
     scheduler.after(forMs, () => Object.assign(pool, { database: databases[name] }));
     return `the pool of ${program.name} leads to a copy of ${name} for ${forMs} ms`;
   }

@@ -245,7 +245,7 @@ export const databaseMutants: Readonly<Record<Rule | BeyondModel, DatabaseMutant
       [
         recovery,
         "const manager = this.#managers.get(database);",
-        `if (database === decider) return { report() {} };
+        `if (database === decider) return { rowId, report() {} };
         const manager = this.#managers.get(database);`,
       ],
     ],

@@ -163,12 +163,13 @@ export class Stage {
       const event = scheduler.after(delayMs, run);
       return { cancel: () => void Object.assign(event, { cancelled: true }) };
     };
+    // Different fingerprints would hide a bug that confuses two deciders.
     this.databases = byName(
       [...deciderNames, ...furtherNames],
       (name) =>
         new SimDatabase({
           name,
-          fingerprint: `${name}-1`,
+          fingerprint: "original",
           clock: { schedule },
           isSynchronous: rng.chance(0.5),
         }),
