@@ -88,10 +88,10 @@ function rowsAndJobs(open: Open): Backlog {
 }
 
 /**
- * Times each job from the sending of its `COMMIT` to its handler. Several lanes commit as fast as
- * they can, so workers that fall behind show in the times; a single one waits for its handler.
+ * Times each job from the sending of its `COMMIT` to its handler. A lane begins its next
+ * transaction when that handler has run, or in a flood at once, so that no CPU is left to spare.
  */
-function commitToHandler(open: Open): Workload {
+function commitToHandler(open: Open, { isFlood = false } = {}): Workload {
   return async (url, lanes) => {
     const name = `bench-${process.pid}`;
     const { queue, commit, closeWith } = await applicationOf(open, url, name, lanes);
@@ -105,7 +105,7 @@ function commitToHandler(open: Open): Workload {
     const cycle = async (): Promise<void> => {
       const job = { fromMs: Number.NaN, handled: Promise.withResolvers<void>() };
       await commit(jobs.push(job) - 1, () => (job.fromMs = performance.now()));
-      if (lanes === 1) await job.handled.promise;
+      if (!isFlood) await job.handled.promise;
     };
     return {
       cycles: Array.from({ length: lanes }, () => cycle),
@@ -125,6 +125,8 @@ function commitToHandler(open: Open): Workload {
 export const outboxLoads = {
   lockdToHandler: commitToHandler(lockd),
   graphileToHandler: commitToHandler(graphile),
+  lockdFloodToHandler: commitToHandler(lockd, { isFlood: true }),
+  graphileFloodToHandler: commitToHandler(graphile, { isFlood: true }),
 } as const;
 
 export const outboxBacklogs = {

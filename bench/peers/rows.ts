@@ -73,7 +73,7 @@ export const rows: Readonly<Record<string, Row>> = {
     comparisons: [{ of: "served", to: "graphile-worker", atLeast: 1 }],
   },
   "commit-to-handler": {
-    title: "from the COMMIT of row-and-job to a handler: 16 at once at full speed, and one by one",
+    title: "from the COMMIT of row-and-job to a handler: 16 at once, one by one, and in a flood",
     unit: "median ms",
     measure: interleaved(
       {
@@ -81,12 +81,15 @@ export const rows: Readonly<Record<string, Row>> = {
         "graphile-worker-16": [postgresForPackages, medianOf("graphileToHandler", 16)],
         "served-1": [lockdBesidePostgres, medianOf("lockdToHandler", 1)],
         "graphile-worker-1": [postgresForPackages, medianOf("graphileToHandler", 1)],
+        "served-flood": [lockdBesidePostgres, medianOf("lockdFloodToHandler", 16)],
+        "graphile-worker-flood": [postgresForPackages, medianOf("graphileFloodToHandler", 16)],
       },
       () => true,
     ),
     comparisons: [
       { of: "served-16", atMost: 50 },
       { of: "served-1", atMost: 50 },
+      { of: "served-flood", atMost: 50 },
     ],
   },
   "lock-one": {

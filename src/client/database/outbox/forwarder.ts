@@ -19,7 +19,7 @@ import { CallLimit } from "../../retry/call-limit.ts";
 import { mintTxnId } from "../../txn/own-txn.ts";
 import type { ClientLogger } from "../../types.ts";
 import { messageOf, type NewRow } from "./outbox-rows.ts";
-import type { ClaimedRow, ClaimOutcome, OutboxTable } from "./outbox-table.ts";
+import type { ClaimedRow, ClaimOutcome, ClaimRequest, OutboxTable } from "./outbox-table.ts";
 import { addressesOf } from "./store-addresses.ts";
 
 /** Milliseconds between searches for rows that other programs have left, or that have failed. */
@@ -42,6 +42,9 @@ const commitMs = 3;
 const watchedMsMax = 60_000;
 const watchedMax = 1_000;
 
+/** Milliseconds for which a store's id is trusted: too few to start another server in its place. */
+const identifiedMsMax = 200;
+
 /** Milliseconds before the next attempt when the store or the database is down. */
 const retryMs = 1_000;
 
@@ -63,12 +66,6 @@ interface Round extends ClaimOutcome {
   readonly failures: unknown[];
 }
 
-interface RoundOptions {
-  /** True if the store has just been asked for its id. */
-  readonly isSearch: boolean;
-  readonly ignoresClaims: boolean;
-}
-
 export class Forwarder {
   readonly table: OutboxTable;
   readonly #deps: ForwarderDependencies;
@@ -77,6 +74,7 @@ export class Forwarder {
   readonly #name: string;
   #written = 0;
   #storeId: string | undefined;
+  #identifiedMs = Number.NEGATIVE_INFINITY;
   /** Servers before 0.4.0 know neither store ids nor source ids. */
   #isOldServer = false;
   /**
@@ -136,7 +134,7 @@ export class Forwarder {
     const failures: unknown[] = [];
     let forwarded = 0;
     for (let canGoOn = true; canGoOn && !this.#closed.signal.aborted; ) {
-      const round = await this.#round({ isSearch: false, ignoresClaims: true });
+      const round = await this.#round({ ignoresClaims: true });
       forwarded += round.forwarded.length;
       failures.push(...round.failures);
       ({ canGoOn } = round);
@@ -172,7 +170,7 @@ export class Forwarder {
         // A database that was away may have come back as a copy of itself.
         if (!isReachable) await this.#reportCopiedRows();
         isReachable = true;
-        const { failures, canGoOn } = await this.#round({ isSearch, ignoresClaims: false });
+        const { failures, canGoOn } = await this.#round({ ignoresClaims: false });
         if (failures.length > 0 && !isFailing) this.#warn(failures[0]);
         if (failures.length > 0 || isSearch) isFailing = failures.length > 0;
         if (isSearch) searchAtMs = clock.monotonicMs() + searchIntervalMs;
@@ -217,10 +215,11 @@ export class Forwarder {
       if (!(error instanceof LockdApiError && error.status === 404)) throw error;
       this.#isOldServer = true;
     }
+    this.#identifiedMs = this.#deps.clock.monotonicMs();
   }
 
   /** Forwards one claim. @throws if the store or the database cannot be used */
-  async #round({ isSearch, ignoresClaims }: RoundOptions): Promise<Round> {
+  async #round({ ignoresClaims }: Pick<ClaimRequest, "ignoresClaims">): Promise<Round> {
     const { stores } = this;
     const storeId = this.#storeId;
     const watched = new Map(this.#watched);
@@ -236,7 +235,8 @@ export class Forwarder {
     const round: Round = { forwarded: [], refused: [], returned: [], failures: [], canGoOn };
     if (rows.length > 0) {
       try {
-        if (!isSearch) await this.#identify();
+        const isFresh = this.#deps.clock.monotonicMs() - this.#identifiedMs < identifiedMsMax;
+        if (!isFresh) await this.#identify();
         if (this.#storeId !== storeId) throw new Error("the address leads to another store now");
       } catch (error) {
         await this.table.finish(this.#name, { ...round, returned: [...rows] });
