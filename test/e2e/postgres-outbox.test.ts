@@ -67,7 +67,8 @@ test.for(releases)("rows reach a server of %s once", async (release, context) =>
   const server = spawn(process.execPath, [command, ...words], { env: shop.env, stdio: "ignore" });
   context.onTestFinished(() => void server.kill("SIGKILL"));
   await until(() => fetch(`http://${address}/readyz`).then(({ ok }) => ok));
-  const open = () => program(context, shop.db, () => createClient({ endpoints: `http://${address}` }));
+  const open = () =>
+    program(context, shop.db, () => createClient({ endpoints: `http://${address}` }));
   const dead = await open();
   await dead.commitAndDie(async (t) => {
     await dead.shop.enqueue(t, "mails", "plain");
