@@ -137,7 +137,8 @@ export class RetryInterpreter {
     const restoreNetwork = this.#network.install(() => this.#hasWebSocket);
     const { current } = InlineEngines.prototype;
     const sweep = { changed: () => {}, stop: () => {}, close: async () => {} };
-    const engine = { lockd: this.#scriptedEngine(), sweep, catchUp: async () => {} };
+    const confirmed = <T>(call: () => Promise<T>) => call();
+    const engine = { lockd: this.#scriptedEngine(), sweep, catchUp: async () => {}, confirmed };
     InlineEngines.prototype.current = async () => engine as InlineEngine;
     this.#restore = () => {
       restoreNetwork();
