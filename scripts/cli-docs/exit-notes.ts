@@ -130,8 +130,8 @@ const notesByCommand: Readonly<Record<string, Notes>> = {
   "tc:recover": { 4: "a majority still responds, or transactions in doubt need an outcome" },
   "txn:resolve": { 4: "the outcome was the other one, or can still be decided" },
   "txn:settle": {
-    0: "nothing waits any more; with `--watch`, ended by SIGINT or SIGTERM",
-    8: "a transaction still waits, or the store or the database is not available",
+    0: "nothing waits for this store any more; with `--watch`, ended by SIGINT or SIGTERM",
+    8: "a transaction or message still waits, or the store or the database is not available",
   },
   "tc:trust:remove": { 3: "there is no such entry" },
   encrypt: interrupted,

@@ -71,7 +71,10 @@ const programs: Readonly<Record<string, string>> = {
         shop.enqueue(inner, "mails", "undone").then(() => inner.rollback()));
       await undone.catch(() => shop.enqueue(t, "mails", "kept"));
     });
-    await shop.enqueue(db as never, "mails", "").catch((error) => console.log(error.message));
+    const ended = await db.transaction(async (t) => t);
+    for (const wrong of [db as never, ended]) {
+      await shop.enqueue(wrong, "mails", "alone").catch((error) => console.log(error.message));
+    }
     ${signupEnd}`,
   driver: `${signupStart.replace("const shop =", "")}
     ${block("PostgresDriver<")}
@@ -143,7 +146,7 @@ test("Drizzle: the row and the job commit together, and the worker gets it", asy
   expect(await database.query("TABLE lockd.outbox")).toEqual([]);
 });
 
-test("Drizzle: a nested transaction undoes its job", async (context) => {
+test("Drizzle: a nested transaction undoes its job, and an ended one takes none", async (context) => {
   const { run, messages } = await newUser(context);
   expect(await run("nested")).toMatchObject({ code: 0, stdout: refusal, stderr: "" });
   expect(await messages("mails")).toEqual(["kept"]);

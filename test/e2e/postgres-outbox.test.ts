@@ -49,6 +49,7 @@ test("a row that a dump has restored is forwarded only after --take-over", async
   expect(await drain(copy.lockd, "mails")).toEqual(["new"]);
   expect(copy.warnings).toEqual(["client.outbox.copied_rows"]);
   await copy.shop.close();
+  await settle("--take-over", "--store", `disk://${shop.directory}/staging`);
   const refused = await settle("--json");
   expect(refused.code).toBe(8);
   expect(JSON.parse(refused.stdout).outbox).toMatchObject({

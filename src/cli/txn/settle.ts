@@ -41,7 +41,7 @@ export function settle(
     if (!flags.watch) {
       const takesOver = flags["take-over"] === true;
       const result = await recovery.settle({ takesOver });
-      if (takesOver) await forwarder.table.takeOver();
+      if (takesOver) await forwarder.takeOver();
       return await report(result, await settleOutbox(forwarder), locationText(mode), flags);
     }
     const signal = interruption();

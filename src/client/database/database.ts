@@ -116,8 +116,9 @@ function forwarderOf({ lockd, options }: QueueCalls, table: OutboxTable): Forwar
     options.logger.warn(event, fields);
     const text = announced.has(event) ? undefined : outboxWarnings[event];
     announced.add(event);
-    if (text !== undefined)
-      process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_OUTBOX" });
+    if (text === undefined) return;
+    const detail = fields?.error as string | undefined;
+    process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_OUTBOX", detail });
   };
   return new Forwarder({ lockd, place: options.place?.(), clock, logger: { warn } }, table);
 }

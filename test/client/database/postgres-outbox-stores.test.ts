@@ -67,6 +67,7 @@ test("rows commit while lockd is down, also if it was down at the start", async 
   );
   await dead?.commitAndDie((t) => dead.shop.enqueue(t, "mails", "of the dead"));
   await living?.inTransaction((t) => living.shop.enqueue(t, "mails", "of the living"));
+  await until(() => living?.warnings.includes("client.outbox.delayed"));
   await serve(context, onPort(otherPort));
   await stranger?.shop.settle();
   expect(await rowCount(database)).toBe(2);
@@ -75,7 +76,7 @@ test("rows commit while lockd is down, also if it was down at the start", async 
   await using lockd = createClient({ endpoints: url });
   expect(await drain(lockd, "mails")).toEqual(["of the dead", "of the living"]);
   const outages = living?.warnings.filter((event) => event.startsWith("client.outbox"));
-  expect(outages).toEqual(["client.outbox.forwarding_failed"]);
+  expect(outages).toEqual(["client.outbox.forwarding_failed", "client.outbox.delayed"]);
 });
 
 test("a new store at the same address gets only the rows of running programs", async (context) => {

@@ -89,6 +89,22 @@ test("a wrong call is refused before the insert, and the transaction goes on", a
   expect(await drain(lockd, "mails")).toEqual(["right"]);
 });
 
+test("a transaction is recognised if its clock has not moved since BEGIN", async (context) => {
+  const { lockd, shop, pool } = await program(context, await freshDatabase(context));
+  const t = await pool.connect();
+  let begin = "BEGIN;";
+  // Statements that arrive together have one time.
+  const query = async (text: string) => {
+    const results = [await t.query(begin + text)].flat();
+    begin = "";
+    return results.at(-1);
+  };
+  await shop.enqueue({ query, escapeLiteral: t.escapeLiteral } as never, "mails", "x");
+  await t.query("COMMIT").finally(() => t.release());
+  await shop.settle();
+  expect(await drain(lockd, "mails")).toEqual(["x"]);
+});
+
 test("a row that is forwarded twice adds one message, beside the user's key", async (context) => {
   const database = await freshDatabase(context);
   const { lockd, shop, inTransaction } = await program(context, database);

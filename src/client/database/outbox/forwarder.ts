@@ -86,6 +86,7 @@ export class Forwarder {
   readonly #watched = new Map<string, number>();
   /** The queues that have failed since the last search, and must not hold up the others. */
   readonly #skipped = new Set<string>();
+  readonly #logged = new Set<string>();
   #wake = new AbortController();
   readonly #closing = new AbortController();
   /** Ends the calls that are still running after `close`. */
@@ -142,25 +143,32 @@ export class Forwarder {
     return { forwarded, failures };
   }
 
+  /** Lets this database forward the rows for this store that a dump has restored. */
+  async takeOver(): Promise<void> {
+    await this.#identify();
+    await this.table.takeOver(this.stores);
+  }
+
   /** Stops, after a short attempt to forward what this program has written. Never rejects. */
   async close(): Promise<void> {
     this.#closing.abort();
     this.#wake.abort();
     const last = async (): Promise<void> => {
       await this.#loop;
-      const hasOwnRows = this.#watched.size > 0 || (this.#written > 0 && this.#skipped.size > 0);
-      if (hasOwnRows) for (const error of (await this.forwardAll()).failures) throw error;
+      if (this.#mayHaveOwnRows) for (const error of (await this.forwardAll()).failures) throw error;
     };
     await this.#briefly(last().catch((error: unknown) => this.#warn(error)));
     this.#closed.abort();
   }
 
-  /** Logs an outage once. */
+  get #mayHaveOwnRows(): boolean {
+    return this.#watched.size > 0 || (this.#written > 0 && this.#skipped.size > 0);
+  }
+
   async #run(): Promise<void> {
     const { clock } = this.#deps;
     const { signal } = this.#closing;
     let searchAtMs = clock.monotonicMs();
-    let isFailing = false;
     let isReachable = false;
     while (!signal.aborted) {
       const startMs = clock.monotonicMs();
@@ -171,13 +179,13 @@ export class Forwarder {
         if (!isReachable) await this.#reportCopiedRows();
         isReachable = true;
         const { failures, canGoOn } = await this.#round({ ignoresClaims: false });
-        if (failures.length > 0 && !isFailing) this.#warn(failures[0]);
-        if (failures.length > 0 || isSearch) isFailing = failures.length > 0;
+        if (failures.length > 0) this.#warn(failures[0]);
+        else if (isSearch) this.#logged.clear();
         if (isSearch) searchAtMs = clock.monotonicMs() + searchIntervalMs;
         if (!canGoOn) await this.#waitForWork(startMs, searchAtMs);
       } catch (error) {
-        if (!isFailing && !signal.aborted) this.#warn(error);
-        [isFailing, isReachable, searchAtMs] = [true, false, startMs];
+        if (!signal.aborted) this.#warn(error);
+        [isReachable, searchAtMs] = [false, startMs];
         await pause(clock, retryMs, signal);
       }
     }
@@ -303,8 +311,14 @@ export class Forwarder {
     await withinGrace(this.#deps.clock, work, AbortSignal.abort(), waitMsMax);
   }
 
+  /** Logs each event once in an outage. */
   #warn(error: unknown): void {
-    this.#deps.logger.warn("client.outbox.forwarding_failed", { error: String(error) });
+    const events = ["client.outbox.forwarding_failed"];
+    if (this.#mayHaveOwnRows) events.push("client.outbox.delayed");
+    for (const event of events.filter((one) => !this.#logged.has(one))) {
+      this.#logged.add(event);
+      this.#deps.logger.warn(event, { error: String(error) });
+    }
   }
 }
 

@@ -13,6 +13,7 @@ const askDoctor = "`lockd doctor --postgres URL` says what to do";
 
 /** The texts of the forwarder's log events that need a person. */
 export const outboxWarnings: Readonly<Record<string, string>> = {
+  "client.outbox.delayed": "messages wait in lockd.outbox until they can be forwarded",
   "client.outbox.refused": `a message in lockd.outbox was refused, and is set aside; ${askDoctor}`,
   "client.outbox.copied_rows": `messages in lockd.outbox came from another database; ${askDoctor}`,
 };
@@ -36,8 +37,8 @@ export function outboxAdvice(group: OutboxGroup, ownStore?: string): OutboxAdvic
   }
   const fix =
     ownStore === undefined
-      ? `start a program that opens the database, or run \`${settle}\`, with that store and ` +
-        "the right to write in that namespace"
+      ? `run \`${settle}\` with that store and the right to write in that namespace; if a ` +
+        "program of that store runs, its warnings say why it does not forward them"
       : "settle there; if this store replaces that one, " +
         `UPDATE lockd.outbox SET store = ${quoted(ownStore)} WHERE store = ${quoted(store)}`;
   return { text: `${rows} for the store ${store}; ${first}`, fix };

@@ -86,8 +86,8 @@ export interface OutboxTable {
   /** Deletes the forwarded rows, sets the refused ones aside, and ends the claim of the others. */
   finish(forwarder: string, outcome: ClaimOutcome): Promise<void>;
   groups(): Promise<readonly OutboxGroup[]>;
-  /** Makes the copied rows this database's own. */
-  takeOver(): Promise<void>;
+  /** Makes the copied rows for these stores this database's own. */
+  takeOver(stores: readonly string[]): Promise<void>;
 }
 
 /** An adapter of a database that has an outbox. Only that of PostgreSQL does. */

@@ -3,16 +3,15 @@
  * store's id: while lockd is down at its start, or with a server of 0.3.0.
  */
 import { hostname } from "node:os";
-import { hash } from "../../../platform/bytes/checksums.ts";
 import { parseStoreUrl, storeLabel } from "../../../storage/store-url.ts";
 import type { StorePlace } from "../../client-options.ts";
 import { parseEndpoints } from "../../transports/http/endpoints.ts";
 
 const loopback = /^(localhost|127\.[\d.]+|\[::1\])(?=[:/]|$)/;
 
-/** Empty for a store that no other program can reach. */
+/** They hold no password, and are ASCII. Empty for a store that no other program can reach. */
 export function addressesOf(place: StorePlace | undefined): readonly string[] {
-  return textsOf(place).map((text) => `address-${hash("sha256", text).slice(0, 24)}`);
+  return textsOf(place).map((text) => `at ${encodeURI(text.toWellFormed())}`);
 }
 
 /** An address that means another store on each machine includes the machine's name. */
@@ -21,12 +20,12 @@ function textsOf(place: StorePlace | undefined): readonly string[] {
   if ("store" in place) {
     const url = parseStoreUrl(place.store);
     if (url.kind === "memory") return [];
-    return [url.kind === "disk" ? `${hostname()} ${url.directory}` : storeLabel(place.store)];
+    return [url.kind === "disk" ? `${hostname()}:${url.directory}` : storeLabel(place.store)];
   }
   const texts = parseEndpoints(place.endpoints).map(({ url, socketPath }) =>
     socketPath === undefined
-      ? url.replace(/^\w+:\/\//, "").replace(loopback, () => `${hostname()} localhost`)
-      : `${hostname()} ${socketPath}`,
+      ? url.replace(/^\w+:\/\//, "").replace(loopback, () => `localhost@${hostname()}`)
+      : `${hostname()}:${socketPath}`,
   );
   return texts.sort();
 }

@@ -15,14 +15,12 @@ interface Driver {
   readonly query: (t: Handle, text: string) => PromiseLike<unknown>;
 }
 
-const pgClient: Driver = {
-  methods: ["query", "escapeLiteral"],
-  isTransaction: () => true,
-  query: (t, text) => t.query(text),
-};
-
 const drivers: Readonly<Record<string, Driver>> = {
-  pg: pgClient,
+  pg: {
+    methods: ["query", "escapeLiteral"],
+    isTransaction: () => true,
+    query: (t, text) => t.query(text),
+  },
   Drizzle: {
     methods: ["execute", "select", "transaction"],
     isTransaction: (t) => has(t, "rollback"),
@@ -48,21 +46,18 @@ const drivers: Readonly<Record<string, Driver>> = {
   },
 };
 
-export interface OpenTransaction {
-  query(text: string): Promise<Row[]>;
-  /** A condition in SQL that is false if the program has not sent `BEGIN`. */
-  readonly isBegun: string;
-}
+/** Runs one statement without parameters. */
+export type Query = (text: string) => Promise<Row[]>;
 
 export function notInTransaction(): Error {
   return invalidOption(
     "enqueue takes an open transaction of the database: the t of db.transaction(async (t) => …), " +
-      "or a client of pg after BEGIN; lockd.enqueue sends a message without one",
+      "or a client of pg after BEGIN; await it before the transaction ends, or use lockd.enqueue",
   );
 }
 
 /** `source` serves for a driver that lockd does not know. @throws LockdConfigError */
-export function transactionOf(t: unknown, source: PostgresSource): OpenTransaction {
+export function queryIn(t: unknown, source: PostgresSource): Query {
   const known = Object.values(drivers).find(({ methods }) => has(t, ...methods));
   if (known?.isTransaction(t) === false || isPool(t) || Object(t) !== t) throw notInTransaction();
   const driver = known ?? source;
@@ -72,12 +67,8 @@ export function transactionOf(t: unknown, source: PostgresSource): OpenTransacti
         "open the database by lockd.postgres({ transaction, query })",
     );
   }
-  return {
-    // Outside a transaction, a statement without parameters begins one of its own at the same time.
-    isBegun: known === pgClient ? "statement_timestamp() <> transaction_timestamp()" : "true",
-    async query(text) {
-      const result = await driver.query(t, text);
-      return Array.isArray(result) ? result : Object(result).rows;
-    },
+  return async (text) => {
+    const result = await driver.query(t, text);
+    return Array.isArray(result) ? result : Object(result).rows;
   };
 }

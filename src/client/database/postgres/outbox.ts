@@ -21,10 +21,12 @@ import {
 } from "../outbox/outbox-table.ts";
 import type { Connections, Row } from "./connections.ts";
 import { isPool, type PostgresSource } from "./driver.ts";
-import { notInTransaction, type OpenTransaction, transactionOf } from "./handles.ts";
+import { notInTransaction, type Query, queryIn } from "./handles.ts";
 import { createOutbox, creationLock, type Identity } from "./schema.ts";
 
 const ageMs = "greatest(0, floor(date_part('epoch', clock_timestamp() - written) * 1000))::text";
+
+const transactionName = "pg_current_xact_id()::text";
 
 /** A forwarder that stalls in one of its transactions must not stop the others. */
 const limits = `set_config('lock_timeout', '5s', true) AS wait,
@@ -67,20 +69,27 @@ export class PostgresOutbox implements OutboxTable {
   /** An error of the statement stays the driver's own, which the application knows how to retry. */
   async insert(db: unknown, row: OutboxRow): Promise<string> {
     const identity = this.#identity;
-    const open = transactionOf(db, this.#source);
-    if (!this.#isUsable) await this.#requireTable(open);
+    const query = queryIn(db, this.#source);
+    if (!this.#isUsable) await this.#requireTable(query);
     const texts = [row.id, row.store, row.namespace, row.queue, ascii(row.options)].map(literal);
     const payload = Buffer.from(row.payload).toString("base64");
-    const [inserted] = await open
-      .query(`INSERT INTO lockd.outbox (id, store, namespace, queue, options, payload, fingerprint)
+    const insertIf = (condition: string): Promise<Row[]> =>
+      query(`INSERT INTO lockd.outbox (id, store, namespace, queue, options, payload, fingerprint)
         SELECT ${texts.join()}, decode('${payload}', 'base64'), ${identity.fingerprint}
-        FROM ${identity.here} AND ${open.isBegun} RETURNING pg_current_xact_id()::text AS name`)
-      .catch((error: unknown) => {
+        FROM ${identity.here} AND ${condition} RETURNING ${transactionName} AS name`);
+    // Before `BEGIN`, or after the end of its transaction, a statement would begin one of its own.
+    const [inserted] = await insertIf("statement_timestamp() <> transaction_timestamp()").catch(
+      (error: unknown) => {
         if (["42P01", "3F000", "42501"].includes(sqlState(error) ?? "")) identity.fail(error);
         throw error;
-      });
+      },
+    );
     if (inserted?.name) return inserted.name;
-    identity.verify(await open.query(identity.select()));
+    // With a coarse clock the times may be equal all the same, so two statements must tell.
+    const found = await query(identity.select(`${transactionName} AS name`));
+    identity.verify(found);
+    const [again] = await insertIf(`${transactionName} = ${literal(found[0]?.name ?? "")}`);
+    if (again?.name) return again.name;
     throw notInTransaction();
   }
 
@@ -138,11 +147,12 @@ export class PostgresOutbox implements OutboxTable {
     }));
   }
 
-  async takeOver(): Promise<void> {
+  async takeOver(stores: readonly string[]): Promise<void> {
     if (!(await this.#exists())) return;
     const { fingerprint } = this.#identity;
     const update = `UPDATE lockd.outbox SET fingerprint = ${fingerprint}`;
-    await this.#run([rowsLock], [`${update} WHERE fingerprint <> ${fingerprint}`]);
+    const copied = `store = ANY (${textArray(stores)}) AND fingerprint <> ${fingerprint}`;
+    await this.#run([rowsLock], [`${update} WHERE ${copied}`]);
   }
 
   /** An administrator may create the table while the program runs. */
@@ -159,8 +169,8 @@ export class PostgresOutbox implements OutboxTable {
   }
 
   /** Asks on the application's connection, because the pool may have no other one. */
-  async #requireTable(open: OpenTransaction): Promise<void> {
-    const [found = {}] = await open.query(`SELECT ${outboxSurvey}`);
+  async #requireTable(query: Query): Promise<void> {
+    const [found = {}] = await query(`SELECT ${outboxSurvey}`);
     if (found.outbox !== "usable") throw lacksOutbox(found);
     this.#isUsable = true;
   }
