@@ -224,6 +224,21 @@ test("a schema of 0.3.0 works for a role that cannot create the table", async (c
   expect(warnings).toEqual([]);
 });
 
+test.for([
+  "REVOKE EXECUTE ON FUNCTION pg_control_system FROM PUBLIC",
+  "ALTER FUNCTION pg_control_system RENAME TO withheld",
+])("both kinds of transaction work after %s", async (statement, context) => {
+  const database = await freshDatabase(context);
+  await database.admin(statement);
+  const { lockd, shop } = await program(context, database);
+  await shop.transaction(async (tx) => {
+    await tx.enqueueMany("mails", [{ payload: "a" }, { payload: "b" }]);
+    await tx.sql((db) => shop.enqueue(db, "mails", "c"));
+  });
+  await shop.settle();
+  expect((await drain(lockd, "mails")).sort()).toEqual(["a", "b", "c"]);
+});
+
 test("searches do not keep a connection beyond the pool's idle time", async (context) => {
   const database = await freshDatabase(context);
   const lockd = await openLockd({ store: "mem://" });

@@ -47,7 +47,6 @@ const survey = `SELECT current_database()::text AS name, quote_ident(current_use
   current_setting('transaction_read_only') AS frozen, pg_is_in_recovery()::text AS standby,
   current_setting('max_prepared_transactions') AS slots, to_regnamespace('lockd')::text AS schema,
   current_setting('application_name') AS application,
-  has_function_privilege('pg_control_system()', 'EXECUTE')::text AS control,
   coalesce(has_schema_privilege(to_regnamespace('lockd')::oid, 'CREATE'),
     has_database_privilege(current_database(), 'CREATE'))::text AS creates,
   (SELECT count(*) ${ourTables})::text AS tables,
@@ -58,9 +57,21 @@ const survey = `SELECT current_database()::text AS name, quote_ident(current_use
 
 export async function surveyOf(connections: Connections): Promise<Row> {
   const [[found] = []] = await connections.alone([survey]);
-  if (found?.version !== undefined) return found;
+  if (found?.version !== undefined) return { ...found, cluster: await clusterSql(connections) };
   const message = "the driver's query(db, text) must return each row as an object";
   throw new LockdConfigError("invalid_option", message);
+}
+
+/** An expression for the cluster's number. A hosted service may forbid the function, or lack it. */
+async function clusterSql(connections: Connections): Promise<string> {
+  const number = "(pg_control_system()).system_identifier";
+  try {
+    await connections.alone([`SELECT ${number}::text AS number`]);
+    return number;
+  } catch (error) {
+    if (/^(0A|42)/.test(sqlState(error) ?? "")) return "0";
+    throw error;
+  }
 }
 
 const usePrimary = "connect to the primary";
@@ -151,10 +162,8 @@ export class Identity {
   /** The `application_name` of the program's sessions. */
   readonly application: string;
 
-  constructor({ name: database, role, control, application }: Row, id: string) {
+  constructor({ name: database, role, cluster, application }: Row, id: string) {
     this.application = application ?? "";
-    // A hosted service may withhold the cluster's number.
-    const cluster = control === "true" ? "(pg_control_system()).system_identifier" : "0";
     this.fingerprint = `(SELECT concat_ws('/', ${cluster}, oid, 'lockd.identity'::regclass::oid)
       FROM pg_database WHERE datname = current_database())`;
     this.afterProgram = ["SET CONSTRAINTS ALL IMMEDIATE", `SET LOCAL ROLE ${role}`];
