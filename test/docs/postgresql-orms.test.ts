@@ -146,7 +146,7 @@ test("Drizzle: the row and the job commit together, and the worker gets it", asy
   expect(await database.query("TABLE lockd.outbox")).toEqual([]);
 });
 
-test("Drizzle: a nested transaction undoes its job, and an ended one takes none", async (context) => {
+test("Drizzle: a nested transaction undoes its job; an ended one takes none", async (context) => {
   const { run, messages } = await newUser(context);
   expect(await run("nested")).toMatchObject({ code: 0, stdout: refusal, stderr: "" });
   expect(await messages("mails")).toEqual(["kept"]);
