@@ -1,6 +1,7 @@
 /** Servers and the built library on a store in PostgreSQL. */
 import path from "node:path";
 import { expect, test } from "vitest";
+import { sharedPostgres } from "../support/postgres.ts";
 import { until } from "../support/until.ts";
 import { sandboxWithDatabase } from "./postgres-sandbox.ts";
 
@@ -20,6 +21,17 @@ test("commands go through the owner, and a standby takes over", async (context) 
     const { stdout } = await sandbox.run(["status", "k", "--json"], { env });
     expect(JSON.parse(stdout)).toMatchObject({ held: true });
   });
+  expect(owner.stderr()).not.toContain("pooler");
+});
+
+test("a server warns that its store is behind a pooler", async (context) => {
+  const { database, serve } = await sandboxWithDatabase(context);
+  const pooler = await (await sharedPostgres(context)).pooler(context);
+  context.onTestFinished(() => pooler.stop());
+  const env = { ...database.env, LOCKD_STORE: database.at(pooler.port).bareUrl };
+  const server = await serve(["--disable-mtls"], env);
+  await server.waitForStderr("storage.postgres.pooler");
+  expect(server.stderr()).toContain("a role of its own");
 });
 
 test("an encrypted store keeps no plaintext in the table", async (context) => {

@@ -12,6 +12,7 @@ import type { IslandOptions } from "../../engine/ports/peers.ts";
 import type { Random } from "../../engine/ports/random.ts";
 import type { Store } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { isPostgresUrl } from "../../platform/postgres/url.ts";
 import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
@@ -86,7 +87,15 @@ async function prepareStore(
   const clock = await openClock({ store, machine, onStep });
   const onNotice = noticesTo(telemetry);
   const hash = await backendHash({ store, storeUrl: options.storeUrl, random, onNotice });
+  if (isPostgresUrl(options.storeUrl)) void warnOfPooler(options, telemetry);
   return { store, clock, hash };
+}
+
+/** A program cannot see how its server reaches the store, so the server must say it. */
+async function warnOfPooler({ storeUrl, blobs }: NodeOptions, telemetry: Telemetry): Promise<void> {
+  const pooler = await import("../../client/database/postgres/pooler.ts");
+  if ((await pooler.poolOfStore({ store: storeUrl, env: blobs.env })) === undefined) return;
+  noticesTo(telemetry)("storage.postgres.pooler", { message: pooler.servedPoolerWarning });
 }
 
 /** @throws invalid_bundle for a bundle without a storage key, unless encryption is off */

@@ -11,6 +11,11 @@ export const sharedPoolerWarning =
   "stall when open transactions take all of its connections; give the store a direct connection " +
   "or a role of its own";
 
+export const servedPoolerWarning =
+  "the store seems to be behind a pooler such as PgBouncer; that is safe unless programs commit " +
+  "rows with lockd through the same pool, where they can stall; then give the store a direct " +
+  "connection or a role of its own";
+
 export const furtherPoolerWarning =
   "a further database seems to be behind a pooler such as PgBouncer; commits and recovery stall " +
   "when transactions that wait for a prepared row take all of its connections; connect directly, " +
@@ -38,19 +43,22 @@ export async function isBehindPooler(pool: PostgresPool): Promise<boolean> {
   return (await poolBehind(pool).catch(() => undefined)) !== undefined;
 }
 
-/** True if the store is behind the same pool of a pooler. Never rejects. */
-export async function sharesPooler(source: PostgresSource, place?: StorePlace): Promise<boolean> {
-  if (place === undefined || !("store" in place)) return false;
+/** The pooler's pool that a store uses, if any. Never rejects: a store reports its own failures. */
+export async function poolOfStore(place: StorePlace | undefined): Promise<Row[string]> {
+  if (place === undefined || !("store" in place)) return undefined;
   try {
     const store = (await import("../../../storage/store-url.ts")).parseStoreUrl(place.store);
-    if (store.kind !== "postgres") return false;
-    const ofRows = await poolBehind(source);
-    if (ofRows === undefined) return false;
+    if (store.kind !== "postgres") return undefined;
     const { openPool } = await import("../../../platform/postgres/pool.ts");
     const pool = await openPool(store.connection, { max: 1, env: place.env });
-    return ofRows === (await poolBehind(pool).finally(() => pool.end()));
+    return await poolBehind(pool).finally(() => pool.end());
   } catch {
-    // The store and the transactions report their own failures.
-    return false;
+    return undefined;
   }
+}
+
+/** True if the store is behind the same pool of a pooler. Never rejects. */
+export async function sharesPooler(source: PostgresSource, place?: StorePlace): Promise<boolean> {
+  const ofStore = await poolOfStore(place);
+  return ofStore !== undefined && ofStore === (await poolBehind(source).catch(() => undefined));
 }
