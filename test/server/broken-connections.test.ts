@@ -136,7 +136,7 @@ const answeringAtOnce = [
   ...["/v1/queue/enqueue", "/v1/queue/ack", "/v1/queue/nack", "/v1/queue/extend"],
   ...["/v1/x/queue/ack-many", "/v1/queue/stats", "/v1/x/queue/list", "/v1/x/queue/dlq/list"],
   ...["/v1/x/queue/cancel", "/v1/x/queue/configure", "/v1/x/queue/purge"],
-  ...["/v1/x/schedule/add", "/v1/x/schedule/list", "/v1/x/schedule/remove"],
+  ...["/v1/x/schedule/add", "/v1/x/schedule/list", "/v1/x/schedule/remove", "/v1/x/store-id"],
   ...["/v1/x/queue/dlq/redrive", "/v1/x/queue/dlq/purge", "/v1/x/queue/enqueue-many"],
   ...["/v1/txn/decide", "/v1/txn/commit", "/v1/txn/rollback", "/v1/txn/replay"],
   ...["/v1/x/txn/list", "/v1/x/txn/explain", "/v1/x/status", "/v1/x/overview", "/v1/x/names"],
