@@ -60,7 +60,8 @@ async function report(
   const waiting = unsettled.map(({ txnId, error }) => {
     return { txn_id: txnId, detail: describeFailure(error).detail };
   });
-  const json = { settled: settled.map(jsonOf), unsettled: waiting, outbox };
+  const hasOutbox = outbox.forwarded + outbox.left.length > 0 || outbox.error !== undefined;
+  const json = { settled: settled.map(jsonOf), unsettled: waiting, ...(hasOutbox && { outbox }) };
   const lines = settled.map(textOf);
   if (outbox.forwarded > 0) lines.push(`forwarded=${outbox.forwarded}`);
   await writeResult(flags, json, asLines(lines));
