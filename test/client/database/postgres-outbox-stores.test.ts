@@ -4,7 +4,9 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { freePort } from "../../../examples/support/free-port.ts";
+import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
 import { type ClientLogger, createClient, openLockd } from "../../../src/index.ts";
+import { openTestLockd } from "../../../src/testing/testing.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { freshDatabase } from "../../support/postgres.ts";
 import { startRealServer } from "../../support/real-server.ts";
@@ -55,6 +57,31 @@ test("a row goes only to its own store, even if another has had the same path", 
   );
   await until(async () => (await rowCount(database)) === 0);
   expect(await drain(third.lockd, "mails", "eu")).toEqual(["first"]);
+});
+
+test("a store that is restored from a backup is another store", async (context) => {
+  const database = await freshDatabase(context);
+  const original = await serve(context);
+  const dead = await program(context, database, at(original.url));
+  await dead.commitAndDie((t) => dead.shop.enqueue(t, "mails", "left"));
+  const store = `disk://${temporaryDirectory(context)}`;
+  const target = new LocalLockd({ store });
+  await target.backups.restore({}, await original.lockd.backups.save({}));
+  await target.close();
+  const copy = await program(context, database, () => openLockd({ store }));
+  await copy.shop.settle();
+  expect(await rowCount(database)).toBe(1);
+  await (await program(context, database, at(original.url))).shop.settle();
+  expect(await rowCount(database)).toBe(0);
+});
+
+test("on the manual clock of lockd/testing, settle forwards", async (context) => {
+  const { lockd, shop, inTransaction } = await program(context, await freshDatabase(context), () =>
+    openTestLockd().then((opened) => opened.lockd),
+  );
+  await inTransaction((t) => shop.enqueue(t, "mails", "x"));
+  await shop.settle();
+  expect(await drain(lockd, "mails")).toEqual(["x"]);
 });
 
 test("rows commit while lockd is down, also if it was down at the start", async (context) => {

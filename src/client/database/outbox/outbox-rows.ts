@@ -4,6 +4,7 @@ import { callerCorrelationId } from "../../../api/header-value.ts";
 import { sourceWindowMs } from "../../../api/message-batch.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { checkEnqueue } from "../../../engine/queues/requests.ts";
+import { readAll } from "../../../platform/bytes/chunks.ts";
 import { invalidOption, isObject } from "../../guard/argument-checks.ts";
 import { outboxEnqueue } from "../../guard/signatures.ts";
 import type { OutgoingMessage } from "../../queue/enqueue-batches.ts";
@@ -41,24 +42,26 @@ export function rowOf(
   };
   const known = Object.entries(stored).filter(([option]) => option in outboxEnqueue);
   const row = { ...target, options: JSON.stringify(Object.fromEntries(known)) };
-  if (payload instanceof Uint8Array) return { ...row, payload: withinLimit(payload) };
-  return readPayload(payload).then((bytes) => ({ ...row, payload: bytes }));
+  if (!(payload instanceof Uint8Array)) {
+    return readAll(limited(payload)).then((bytes) => ({ ...row, payload: bytes }));
+  }
+  checkSize(payload.length);
+  return { ...row, payload };
 }
 
-function withinLimit<Bytes extends { readonly length: number }>(bytes: Bytes): Bytes {
-  if (bytes.length <= outboxBytesMax) return bytes;
+function checkSize(bytes: number): void {
+  if (bytes <= outboxBytesMax) return;
   const limit = `a payload in the outbox has at most ${outboxBytesMax / 1024 / 1024} MiB`;
   throw failure("invalid_body", `${limit}; send a larger one by tx.enqueue`);
 }
 
-async function readPayload(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
-  const chunks: Uint8Array[] = [];
-  let length = 0;
+async function* limited(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let bytes = 0;
   for await (const chunk of source) {
-    ({ length } = withinLimit({ length: length + chunk.length }));
-    chunks.push(Buffer.from(chunk));
+    bytes += chunk.length;
+    checkSize(bytes);
+    yield chunk;
   }
-  return Buffer.concat(chunks);
 }
 
 /**

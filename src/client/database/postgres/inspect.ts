@@ -38,8 +38,8 @@ export async function inspectPostgres(
     );
     findings.push(await replicationFinding(connections));
     findings.push(await schemaFinding(connections, found));
-    if (found.tables === "2" && found.rights === "true") findings.push(await oldRows(connections));
     if (found.tables === "2" && found.rights === "true") {
+      findings.push(await oldRows(connections));
       findings.push(...(await outboxFindings(source, connections, found)));
     }
     findings.push(await oldPrepared(connections, found));
