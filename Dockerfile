@@ -4,7 +4,10 @@ COPY package.json package-lock.json .npmrc ./
 # No package needs its install script here: the image has its own Node.js.
 RUN npm ci --ignore-scripts
 COPY . .
-RUN node scripts/build.ts && rm -r dist/commands && npm prune --omit=dev --ignore-scripts
+RUN node scripts/build.ts && rm -r dist/commands
+# Nobody can add the optional @azure/identity to a read-only container, so it becomes a needed peer.
+RUN npm pkg delete devDependencies.@azure/identity peerDependenciesMeta
+RUN npm prune --omit=dev --ignore-scripts
 
 FROM docker.io/library/node:24-trixie-slim
 RUN apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*

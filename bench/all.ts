@@ -21,6 +21,7 @@ for (const name of [
   "tui",
   "overview",
   "queue",
+  "backlog",
   "query-scan",
   "index",
   "index-writers",

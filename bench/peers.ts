@@ -3,11 +3,14 @@
  * skipped.
  *
  * node bench/peers.ts [ROW...] [--seconds 2] [--warm-up 5] [--rounds 3] [--jobs 64]
- *   [--only NAME,...] [--messages 30000] [--documents 100000]
+ *   [--only NAME,...] [--messages 30000] [--documents 100000] [--other-build DIRECTORY]
  *
- * The rows, and the names of their contenders, are in peers/rows.ts. Needs `npm run build`.
+ * The rows, and the names of their contenders, are in peers/rows.ts and peers/lock-rows.ts. Needs
+ * `npm run build`.
  */
+import path from "node:path";
 import { parseArgs } from "node:util";
+import { servicesHome } from "../test/support/services.ts";
 import { figureLines, type Settings, table, verdictLine } from "./peers/comparison.ts";
 import { rows } from "./peers/rows.ts";
 
@@ -21,6 +24,7 @@ const { values, positionals } = parseArgs({
     messages: { type: "string", default: "30000" },
     documents: { type: "string", default: "100000" },
     only: { type: "string" },
+    "other-build": { type: "string", default: path.join(servicesHome, "release-0.2.0") },
   },
 });
 
@@ -29,7 +33,7 @@ function refuse(reason: string): never {
   process.exit(2);
 }
 
-function positive(name: Exclude<keyof typeof values, "only">): number {
+function positive(name: Exclude<keyof typeof values, "only" | "other-build">): number {
   return Number(values[name]) > 0 ? Number(values[name]) : refuse(`--${name} must be above 0`);
 }
 
@@ -41,6 +45,7 @@ const settings: Settings = {
   messages: positive("messages"),
   documents: positive("documents"),
   only: values.only?.split(","),
+  otherBuild: path.resolve(values["other-build"]),
 };
 const chosen = (positionals.length > 0 ? positionals : Object.keys(rows)).map((name) => ({
   name,

@@ -41,7 +41,7 @@ async function compare(databaseUrl: string, isServed: boolean): Promise<void> {
   }
   console.log(`${isServed ? "through a server" : "inline"}; wanted: 0.7 x of two separate commits`);
   for (const way of names) {
-    const of = (name: keyof RowsResult, digits = 0): string =>
+    const of = (name: Exclude<keyof RowsResult, "contention">, digits = 0): string =>
       median(results[way].map((result) => result[name])).toFixed(digits);
     const ratios = results[way].map(
       ({ cyclesPerSecond }, at) => (results.jointly[at]?.cyclesPerSecond ?? 0) / cyclesPerSecond,

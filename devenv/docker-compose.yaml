@@ -11,6 +11,8 @@ x-init: &init
 x-server: &server
   build: ..
   command: ["serve"]
+  # A server exits when its store has failed and only a restart helps.
+  restart: on-failure
   # Longer than the server's own limit for draining.
   stop_grace_period: 15s
   healthcheck:

@@ -75,6 +75,9 @@ export const withInk = {
 /** Files that export what lockd uses of a cloud's SDK. */
 const sdks = globSync("src/**/*-sdk.ts", { cwd: root });
 
+/** Bundled by itself too, and loaded by the bundle of the other exporters. */
+const grpc = "src/platform/otlp/otlp-grpc.ts";
+
 /**
  * What is bundled by itself. A source file in this list gets its own copy of what it imports from
  * `src`, so it must share no class or state with the rest.
@@ -197,12 +200,15 @@ async function commonJs(): Promise<Metafile[]> {
   // The plugins of oclif load the installed package, so the command that runs them does too.
   files.set("@oclif/core", "@oclif/core");
   const options = { ...asCommonJs, plugins: [loadedFrom(files), optionalPeers] };
+  const withoutGrpc = loadedFrom(new Map([[grpc, "./otlp-grpc.cjs"]]));
   const entryPoints = {
     launch: "src/cli/launch.ts",
     "watchdog-main": "src/runner/fencing/watchdog-main.ts",
   };
   const metafiles = [
-    await bundle({ ...asCommonJs, ...entryPointsOf(separate) }),
+    await bundle({ ...asCommonJs, ...entryPointsOf(separate), plugins: [withoutGrpc] }),
+    // The exporter's ES modules load gRPC through `createRequire`, which no bundler can follow.
+    await bundle({ ...asCommonJs, ...entryPointsOf([grpc]), conditions: ["require"] }),
     await bundle({ ...options, ...readable, entryPoints: { index: "src/index.ts" } }),
     await bundle({ ...options, entryPoints }),
   ];

@@ -65,7 +65,8 @@ function letter(seconds: number, lastError: string) {
 function queue(name: string, counts: readonly [number, number, number, number], age: number) {
   const [ready, delayed, inFlight, dead] = counts;
   const address = { namespace: "default", queue: name };
-  return { ...address, ready, delayed, inFlight, dead, oldestAgeSeconds: age };
+  const work = { workers: inFlight, runningSeconds: inFlight };
+  return { ...address, ready, delayed, inFlight, dead, oldestAgeSeconds: age, ...work };
 }
 
 const snapshot: Snapshot = {

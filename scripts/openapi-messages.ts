@@ -8,7 +8,8 @@ export function withProperties(schema: Json, more: Json): Json {
 
 const base64 = { type: "string", contentEncoding: "base64" };
 
-const onePayload = { oneOf: [{ required: ["payload"] }, { required: ["payload_base64"] }] };
+/** Said in words: from a `oneOf`, generators make code that does not work. */
+const onePayload = { description: "Has either `payload` or `payload_base64`." };
 
 export const format = {
   type: "string",

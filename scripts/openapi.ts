@@ -9,7 +9,6 @@ import { attachmentCalls } from "../src/api/operations/attachments.ts";
 import { backupCalls } from "../src/api/operations/backups.ts";
 import { clusterCalls } from "../src/api/operations/cluster.ts";
 import { enrolmentCalls } from "../src/api/operations/enrolment.ts";
-import { type Field, rowsOf } from "../src/api/operations/fields.ts";
 import { islandCalls } from "../src/api/operations/islands.ts";
 import { keyCalls } from "../src/api/operations/keys.ts";
 import { observationCalls } from "../src/api/operations/observation.ts";
@@ -28,18 +27,22 @@ import {
   sentMessage,
   withProperties,
 } from "./openapi-messages.ts";
+import {
+  type DescribedField,
+  inBody,
+  type Part,
+  pascalCase,
+  plainSchema,
+  Schemas,
+} from "./openapi-schemas.ts";
 
 const root = path.join(import.meta.dirname, "..");
 export const openApiFile = path.join(root, "docs/reference/openapi.json");
 
 type Json = Record<string, unknown>;
 
-interface TableWithCalls extends OperationTable {
-  readonly calls: Readonly<Record<string, AnyOperation>>;
-}
-
-const tables: readonly TableWithCalls[] = [
-  { table: "keyCalls", file: "keys", methods: "Lockd", calls: keyCalls },
+const tables: readonly OperationTable[] = [
+  { table: "keyCalls", file: "keys", methods: "Transport", calls: keyCalls },
   { table: "attachmentCalls", file: "attachments", methods: "Attachments", calls: attachmentCalls },
   { table: "queueCalls", file: "queues", methods: "Queues", calls: queueCalls },
   { table: "scheduleCalls", file: "schedules", methods: "Schedules", calls: scheduleCalls },
@@ -58,76 +61,25 @@ const tables: readonly TableWithCalls[] = [
   },
 ];
 
-const kinds: Readonly<Record<Field<unknown>["kind"], Json>> = {
-  string: { type: "string" },
-  strings: { type: "array", items: { type: "string" } },
-  integer: { type: "integer" },
-  seconds: { type: "integer" },
-  decimal: { type: "integer" },
-  milliseconds: { type: "integer" },
-  boolean: { type: "boolean" },
-  true: { const: true },
-  object: { type: "object" },
-  any: {},
-  bytes: {
-    description: 'Text, or other bytes as {"base64": "..."}.',
-    oneOf: [{ type: "string" }, { type: "object", properties: { base64: { type: "string" } } }],
-  },
-  list: { type: "array" },
-};
-
-function valueSchema({ kind, allowed, of }: Field<unknown>): Json {
-  if (of !== undefined) {
-    const schema = objectSchema(rowsOf(of).filter(({ field }) => inBody(field)));
-    return kind === "list" ? { type: "array", items: schema } : schema;
-  }
-  if (allowed === undefined) return kinds[kind];
-  const known = { type: "string", enum: allowed };
-  return kind === "strings" ? { type: "array", items: known } : known;
+/** The parts of the generator that know the types of src/api, and the call that is described. */
+interface Context {
+  readonly comments: Comments;
+  readonly schemas: Schemas;
+  readonly operation: AnyOperation;
+  /** Begins the names of the call's schemas, such as `KeysAcquire`. */
+  readonly title: string;
 }
 
-interface DescribedField {
-  readonly wire: string;
-  readonly field: Field<unknown>;
-  readonly description?: string | undefined;
-}
-
-function objectSchema(rows: readonly DescribedField[]): Json {
-  const properties: Record<string, Json> = {};
-  for (const { wire, field, description } of rows) {
-    const schema = { ...valueSchema(field), description };
-    const { within } = field;
-    if (within === undefined) properties[wire] = schema;
-    else {
-      const outer = properties[within] ?? { type: "object", properties: {} };
-      properties[within] = {
-        ...outer,
-        properties: { ...(outer.properties as Json), [wire]: schema },
-      };
-    }
-  }
-  const requiredNames = rows
-    .filter(({ field }) => field.required && !field.within)
-    .map(({ wire }) => wire);
-  return {
-    type: "object",
-    properties,
-    ...(requiredNames.length === 0 ? {} : { required: requiredNames }),
-  };
-}
-
-function inBody({ header, inQuery, orBody }: Field<unknown>): boolean {
-  return header === undefined && (!inQuery || orBody === true);
-}
+/** Generators know bytes by `format`, and OpenAPI 3.1 by `contentMediaType`. */
+const bytes = { type: "string", format: "binary", contentMediaType: "application/octet-stream" };
 
 /** The OpenAPI content object for a JSON schema sent with the given media type. */
 function content(schema: Json, type = "application/json"): Json {
   switch (type) {
     case "application/octet-stream":
-      return { [type]: {} };
+      return { [type]: { schema: bytes } };
     case "multipart/related": {
-      const payload = { type: "string", contentMediaType: "application/octet-stream" };
-      const parts = { type: "object", properties: { meta: schema, payload } };
+      const parts = { type: "object", properties: { meta: schema, payload: bytes } };
       return { [type]: { schema: parts, encoding: { meta: { contentType: "application/json" } } } };
     }
     case "text/event-stream": {
@@ -141,22 +93,23 @@ function content(schema: Json, type = "application/json"): Json {
   }
 }
 
-function operationObject(group: TableWithCalls, name: string, comments: Comments): Json {
+function operationObject(
+  group: OperationTable,
+  name: string,
+  tools: Pick<Context, "comments" | "schemas">,
+): Json {
+  const { comments, schemas } = tools;
   const operation = group.calls[name] as AnyOperation;
+  const context = { ...tools, operation, title: pascalCase(`${group.file}_${name}`) };
   const { method, requestType, responseType } = operation;
-  const describedFields = (part: "request" | "response"): (DescribedField & { name: string })[] => {
-    const type = comments.typeOfPart(group, name, part);
-    return rowsOf(operation[part]).map((row) => ({
-      ...row,
-      description: comments.of(type, row.name),
-    }));
-  };
+  const describedFields = (part: Part): DescribedField[] =>
+    schemas.describe(operation[part], comments.typeOfPart(group, name, part), part);
   const request = describedFields("request");
   const response = describedFields("response");
   const { text, codes } = comments.call(group, name);
-  const bodyRows = method === undefined ? request.filter(({ field }) => inBody(field)) : [];
+  const bodyRows =
+    method === undefined ? request.filter(({ field }) => inBody(field)).map(withOtherPlace) : [];
   const hasBody = bodyRows.length > 0 || requestType !== undefined;
-  const json = bodyRows.length === 0 ? {} : objectSchema(bodyRows);
   const [summary] = text.split(/(?<=\.) /);
   const more = [text, comments.entry(group, name)].filter((one) => one !== undefined).join(" ");
   return {
@@ -174,8 +127,8 @@ function operationObject(group: TableWithCalls, name: string, comments: Comments
     ...(hasBody
       ? {
           requestBody: {
-            required: !operation.mayBeEmpty,
-            content: requestContent(operation, json),
+            required: !operation.mayBeEmpty || bodyRows.some(({ isRequired }) => isRequired),
+            content: requestContent(bodyRows, context),
           },
         }
       : {}),
@@ -183,7 +136,7 @@ function operationObject(group: TableWithCalls, name: string, comments: Comments
       200: {
         description: responseType === undefined ? "Done." : "Done; the answer may be a stream.",
         headers: headersOf(response),
-        content: responseContent(name, operation, response),
+        content: responseContent(name, response, context),
       },
       ...(name === "get" ? { 204: { description: "There is no state." } } : {}),
       ...(name === "flushIndex" ? { 202: { description: "It goes on in the background." } } : {}),
@@ -198,34 +151,57 @@ function hasFormat(operation: AnyOperation): boolean {
   return [dequeue, dequeueWithState, deadLetter].some(({ path }) => path === operation.path);
 }
 
-function requestContent(operation: AnyOperation, json: Json): Json {
-  if (hasFormat(operation)) return content(withProperties(json, { format }));
-  const usual = content(json, operation.requestType);
-  if (operation.path !== queueCalls.enqueue.path) return usual;
+function requestContent(rows: readonly DescribedField[], context: Context): Json {
+  const { operation, schemas, title } = context;
+  if (rows.length === 0) return content({}, operation.requestType);
+  const name = `${title}Request`;
+  const json = schemas.object(rows, name);
+  if (operation.path !== queueCalls.enqueue.path) {
+    const whole = hasFormat(operation) ? withProperties(json, { format }) : json;
+    return content(schemas.named(whole, name), operation.requestType);
+  }
+  const usual = content(schemas.named(json, `${title}Meta`), operation.requestType);
   const form = { "multipart/form-data": usual["multipart/related"] };
-  return { ...content(sentMessage(json)), ...usual, ...form };
+  return { ...content(schemas.named(sentMessage(json), name)), ...usual, ...form };
 }
 
 /** The JSON response of a call that `hasFormat`. */
-function messagesSchema(part: "letter" | "message", fields: Json): Json {
+function messagesSchema(part: "letter" | "message", fields: Json, context: Context): Json {
+  const { comments, schemas, title } = context;
   const message = receivedMessage(fields);
-  if (part === "letter") return { type: "object", properties: { letter: message } };
-  const ofReceipt = { ...objectSchema(rowsOf(receipt)), description: receiptDescription };
-  const items = withProperties(message, { receipt: ofReceipt });
-  return { type: "object", properties: { messages: { type: "array", items } } };
+  if (part === "letter") {
+    const letter = schemas.named(message, `${title}Message`);
+    return { type: "object", properties: { letter }, required: ["letter"] };
+  }
+  const rows = schemas.describe(receipt, comments.typeNamed("MessageAddress"), "request");
+  const ofReceipt = { ...schemas.object(rows, "Receipt"), description: receiptDescription };
+  const delivery = {
+    ...withProperties(message, { receipt: schemas.named(ofReceipt, "Receipt") }),
+    required: [...(message.required as string[]), "receipt"],
+  };
+  const messages = { type: "array", items: schemas.named(delivery, `${title}Message`) };
+  return { type: "object", properties: { messages }, required: ["messages"] };
 }
 
-function parametersOf({ wire, field, description }: DescribedField, isAddressed: boolean): Json[] {
+/** OpenAPI cannot require a field in one of two places, so the file requires it in the body. */
+function withOtherPlace(row: DescribedField): DescribedField {
+  const { inQuery, orQuery, orHeader } = row.field;
+  const place = inQuery || orQuery ? "the query string" : orHeader && `\`${orHeader}\``;
+  if (!row.isRequired || place === undefined) return row;
+  return { ...row, description: `${row.description ?? ""} May be in ${place} instead.`.trim() };
+}
+
+function parametersOf(row: DescribedField, isAddressed: boolean): Json[] {
+  const { wire, field, description, isRequired: required } = row;
   const { header, orHeader, inQuery, orQuery } = field;
-  const schema = valueSchema(field);
+  if (required && !isAddressed && inBody(field)) return [];
+  const about = { ...(required && { required }), schema: plainSchema(field), description };
   const inAddress = isAddressed || inQuery || orQuery;
   const named = header ?? orHeader;
   const lists = field.kind === "strings" ? { style: "form", explode: false } : {};
   return [
-    ...(header === undefined && inAddress
-      ? [{ name: wire, in: "query", required: field.required, ...lists, schema, description }]
-      : []),
-    ...(named === undefined ? [] : [{ name: named, in: "header", schema, description }]),
+    ...(header === undefined && inAddress ? [{ name: wire, in: "query", ...lists, ...about }] : []),
+    ...(named === undefined ? [] : [{ name: named, in: "header", ...about }]),
   ];
 }
 
@@ -233,7 +209,7 @@ function headersOf(response: readonly DescribedField[]): Json {
   const own = response.flatMap(({ field, description }) => {
     const name = field.header ?? field.orHeader;
     if (name === undefined || name === "Content-Type") return [];
-    return [[name, { schema: valueSchema(field), description }]];
+    return [[name, { schema: plainSchema(field), description }]];
   });
   return {
     "X-Correlation-Id": { $ref: "#/components/headers/CorrelationId" },
@@ -243,18 +219,25 @@ function headersOf(response: readonly DescribedField[]): Json {
 
 function responseContent(
   name: string,
-  operation: AnyOperation,
   response: readonly DescribedField[],
-) {
+  context: Context,
+): Json {
+  const { comments, schemas, operation, title } = context;
   const { responseType } = operation;
-  const state = name.endsWith("WithState") ? rowsOf(deliveredState) : [];
+  const state = name.endsWith("WithState")
+    ? schemas.describe(deliveredState, comments.typeNamed("DeliveredState"), "response")
+    : [];
   const rows = [...response, ...state].filter(({ field }) => field.header === undefined);
-  const schema = rows.length === 0 ? {} : objectSchema(rows);
+  const json = schemas.object(rows, `${title}Response`);
   if (responseType === "multipart/related") {
     const part = name === "deadLetter" ? "letter" : "message";
-    const parts = content({ type: "object", properties: { [part]: schema } }, responseType);
-    return hasFormat(operation) ? { ...content(messagesSchema(part, schema)), ...parts } : parts;
+    const properties = { [part]: schemas.named(json, `${title}Meta`) };
+    const parts = content({ type: "object", properties }, responseType);
+    if (!hasFormat(operation)) return parts;
+    const messages = schemas.named(messagesSchema(part, json, context), `${title}Response`);
+    return { ...content(messages), ...parts };
   }
+  const schema = rows.length === 0 ? {} : schemas.named(json, `${title}Response`);
   // Keys or documents, as the request says.
   if (responseType === "application/x-ndjson")
     return { ...content(schema), ...content({}, responseType) };
@@ -282,8 +265,7 @@ function errorsOf(codes: readonly string[]): Json {
   return { ...Object.fromEntries(responses), default: { $ref: "#/components/responses/Error" } };
 }
 
-function paths(): Record<string, Json> {
-  const comments = new Comments(tables);
+function paths(comments: Comments, schemas: Schemas): Record<string, Json> {
   const all: Record<string, Json> = {
     "/healthz": health("alive"),
     "/readyz": health("ready"),
@@ -293,7 +275,7 @@ function paths(): Record<string, Json> {
     for (const [name, { path: at, method, methods }] of Object.entries(group.calls)) {
       const verb = (method ?? methods?.[0] ?? "POST").toLowerCase();
       if (all[at]?.[verb] !== undefined) continue;
-      all[at] = { ...all[at], [verb]: operationObject(group, name, comments) };
+      all[at] = { ...all[at], [verb]: operationObject(group, name, { comments, schemas }) };
     }
   }
   return all;
@@ -344,6 +326,8 @@ const errorSchema = {
 /** The content of docs/reference/openapi.json. */
 export async function openApiText(): Promise<string> {
   const { version, license } = JSON.parse(readFileSync(path.join(root, "package.json"), "utf8"));
+  const comments = new Comments(tables);
+  const schemas = new Schemas(comments);
   const document = {
     openapi: "3.1.0",
     info: {
@@ -354,7 +338,7 @@ export async function openApiText(): Promise<string> {
     },
     servers: [{ url: "http://127.0.0.1:9341" }, { url: "https://127.0.0.1:9341" }],
     security: [{}, { bundle: [] }],
-    paths: await addExamples(paths()),
+    paths: await addExamples(paths(comments, schemas)),
     components: {
       securitySchemes: {
         bundle: {
@@ -364,7 +348,7 @@ export async function openApiText(): Promise<string> {
             "client's certificate does not allow; docs/operations/security.md has the rights.",
         },
       },
-      schemas: { Error: errorSchema },
+      schemas: { Error: errorSchema, ...schemas.all },
       parameters: {
         CorrelationId: { name: "X-Correlation-Id", in: "header", ...correlationId },
         ExactSeconds: {

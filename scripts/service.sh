@@ -10,6 +10,7 @@
 #   scripts/service.sh install programs|ceph       Debian's packages, as root
 #   scripts/service.sh install drivers             Drizzle, Kysely, postgres.js and Prisma
 #   scripts/service.sh install schemas             validators of Kubernetes and CI files, from PyPI
+#   scripts/service.sh install generator           openapi-python-client, from PyPI
 #   scripts/service.sh run minio|azurite|ceph|postgres|pgbouncer PORT [--tied]
 #
 # `run` prints the endpoint when the service is ready. When it is interrupted, or with --tied when
@@ -57,9 +58,18 @@ from_conda() {
   micromamba create --yes --quiet --prefix "$home/${3:-$name}" --channel conda-forge "$2"
 }
 
+# PROGRAM PACKAGE... Installs the packages into an environment of their own.
+from_pypi() {
+  local prefix=$home/$name
+  [ ! -x "$prefix/bin/$1" ] || return 0
+  python3 -c 'import ensurepip' 2>/dev/null || from_debian python3-venv
+  python3 -m venv "$prefix"
+  "$prefix/bin/pip" install --quiet "${@:2}"
+}
+
 install_programs() {
   from_debian tmux zsh fish dash busybox curl jq python3 make cc:build-essential tini ps:procps \
-    setpriv:util-linux systemd-analyze:systemd mkfs.btrfs:btrfs-progs
+    setpriv:util-linux systemd-analyze:systemd mkfs.btrfs:btrfs-progs faketime
 }
 
 install_ceph() { from_debian radosgw ceph-mon ceph-osd ceph:ceph-common; }
@@ -94,12 +104,10 @@ install_drivers() {
 
 # Both packages contain their schemas, and so work offline.
 install_schemas() {
-  local prefix=$home/schemas
-  [ ! -x "$prefix/bin/kubernetes-validate" ] || return 0
-  python3 -c 'import ensurepip' 2>/dev/null || from_debian python3-venv
-  python3 -m venv "$prefix"
-  "$prefix/bin/pip" install --quiet kubernetes-validate==1.37.0 check-jsonschema==0.39.0
+  from_pypi kubernetes-validate kubernetes-validate==1.37.0 check-jsonschema==0.39.0
 }
+
+install_generator() { from_pypi openapi-python-client openapi-python-client==0.29.1; }
 
 install_node() {
   local prefix=$home/$name
@@ -313,7 +321,8 @@ end() {
 case "$verb $name ${port:+port}" in
   "install minio " | "install azurite " | "install node-"[0-9][0-9]" " | "install postgres " | \
     "install pgbouncer " | "install drivers " | "install schemas " | "install programs " | \
-    "install kubectl " | "install ceph " | "install release-"[0-9]*[0-9]" ")
+    "install generator " | "install kubectl " | "install ceph " | \
+    "install release-"[0-9]*[0-9]" ")
     mkdir -p "$home"
     claim_installation
     trap 'rm -f "$home/$name.installing"' EXIT

@@ -6,9 +6,10 @@
 
 import type { BundleOptions, CertificateOptions, Credentials } from "./api/credentials.ts";
 import { LockdConfigError } from "./api/errors.ts";
-import type { Lockd as Transport } from "./api/lockd.ts";
+import type { Transport } from "./api/lockd.ts";
 import { clientOver } from "./client/client.ts";
 import type { DrainListener } from "./client/client-base.ts";
+import { warnProgram } from "./client/client-options.ts";
 import { checkOptions, invalidOption, isObject } from "./client/guard/argument-checks.ts";
 import { atCaller } from "./client/guard/guard.ts";
 import {
@@ -21,6 +22,7 @@ import {
 import { needClientNode, needNativeNode } from "./client/old-node.ts";
 import { parseEndpoints } from "./client/transports/http/endpoints.ts";
 import { HttpLockd } from "./client/transports/http/http-lockd.ts";
+import { withAllCalls } from "./client/transports/own-transport.ts";
 import type { ClientOptions, LockdClient, SessionOptions } from "./client/types.ts";
 import { activeTraceContext } from "./platform/trace-context.ts";
 import { expandPath } from "./security/bundle-file.ts";
@@ -59,6 +61,7 @@ export type * from "./client/observation/observation-types.ts";
 export type * from "./client/query/query-types.ts";
 export { runConsumers, startConsumers } from "./client/queue/consumer-group.ts";
 export type * from "./client/queue/consumer-types.ts";
+export { PermanentError } from "./client/queue/permanent-error.ts";
 export type * from "./client/queue/queue-types.ts";
 export type * from "./client/queue/schedule-types.ts";
 export {
@@ -114,7 +117,8 @@ function remoteClient(options: ClientOptions): Lockd {
   const { endpoints, disableMtls, transport } = options;
   const hasBundle = namedBundle(options) !== undefined;
   if (transport !== undefined) {
-    if (endpoints === undefined && !hasBundle) return clientOver(() => transport, options);
+    if (endpoints === undefined && !hasBundle)
+      return clientOver(() => withAllCalls(transport), options);
     const other = hasBundle ? "a bundle" : "endpoints";
     throw new LockdConfigError("invalid_option", `give ${other} or a transport, not both`);
   }
@@ -127,8 +131,10 @@ function httpClient(options: ClientOptions, presented: Credentials | undefined):
   const urls = serverName && endpoints ? parseEndpoints(endpoints).map(({ url }) => url) : [];
   const credentials = withServerName(presented, serverName, { option: "serverName", urls });
   const traceContext = options.traceContext ?? activeTraceContext;
-  const open = (onDraining: DrainListener): Transport =>
-    new HttpLockd({ ...options, credentials, traceContext, onDraining });
+  const onExpiring = (message: string) =>
+    warnProgram(options.logger, "client.certificate.expiring", message);
+  const open = (onDraining: DrainListener) =>
+    new HttpLockd({ ...options, credentials, traceContext, onDraining, onExpiring });
   const extending =
     endpoints === undefined
       ? undefined
@@ -229,7 +235,7 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
   const seconds = (ms: number | undefined) =>
     ms === undefined ? undefined : Math.ceil(ms / 1_000);
   let local: InstanceType<typeof LocalLockd> | undefined;
-  const open = (onDraining: DrainListener): Transport => {
+  const open = (onDraining: DrainListener) => {
     const { closeTimeoutMs, keepAliveTimeoutMs, clock, random } = rest;
     local = new LocalLockd({
       store,

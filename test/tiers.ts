@@ -21,11 +21,21 @@ export const endToEndCore = [
 /** Files that start no program, but take more than about two seconds or mostly wait. */
 export const slowFiles = [
   "test/cli/auth/revoke.test.ts",
+  "test/docs/openapi-required.test.ts",
+  "test/server/audit-log.test.ts",
+  "test/server/enrolment/client-renewal.test.ts",
+  "test/server/enrolment/expired-island.test.ts",
+  "test/server/enrolment/revoked-clients.test.ts",
+  "test/server/metrics.test.ts",
+  "test/server/otel-variables.test.ts",
+  "test/server/retention-rights.test.ts",
+  "test/tui/incident.test.ts",
   "test/cli/connection/retries.test.ts",
   "test/cli/doctor/credentials.test.ts",
   "test/cli/readers/readers.test.ts",
   "test/cli/serve/bootstrap.test.ts",
   "test/cli/tc/init.test.ts",
+  "test/client/modify.test.ts",
   "test/client/transports/in-process/inline-sweep.test.ts",
   "test/conformance/awkward-names.test.ts",
   "test/conformance/other-set-ups.test.ts",
@@ -39,6 +49,8 @@ export const slowFiles = [
   "test/engine/keys/attachments/limits.test.ts",
   "test/engine/consensus/leaving.test.ts",
   "test/engine/membership/churn.test.ts",
+  "test/engine/queues/long-queues.test.ts",
+  "test/storage/written-names.test.ts",
   "test/engine/transactions/crash.test.ts",
   "test/engine/transactions/large.test.ts",
   "test/client/transports/http/node-library.test.ts",
@@ -97,6 +109,7 @@ export const slowFiles = [
  */
 export const rotatedGroups = [
   { files: ["test/e2e/queue-purge-million.test.ts"], minutes: 2 },
+  { files: ["test/e2e/retention-million.test.ts"], minutes: 3 },
   {
     files: [
       "test/conformance/databases/postgres-long.test.ts",
@@ -129,6 +142,7 @@ export const onEveryNode = [
   "test/server/enrolment/invited.test.ts",
   "test/server/guarded-connections.test.ts",
   "test/client/transports/http/own-fetch.test.ts",
+  "test/client/work-counts.test.ts",
   "test/e2e/{auth,cli,client-bundle,command-transport,node-version,serve}.test.ts",
 ];
 
@@ -139,6 +153,7 @@ const usesWholeProcess = [
   /\bvi\.(mock|doMock|resetModules)\(/,
   /\bprocess\.(chdir|emit|kill|memoryUsage|on|once|umask)\(/,
   /\bprocess\.env\S* = |emitWarning/,
+  /\bpromiseHooks\b/,
   /\bsetGlobalPropagator\(/,
   /import\(".*\.test\.tsx?"\)/,
 ];

@@ -7,6 +7,13 @@ export interface Figures {
   readonly value: number;
   /** Beside a time: the load under which it was measured. */
   readonly cyclesPerSecond?: number;
+  /** Of the wait for a lock. */
+  readonly p99Ms?: number;
+  /** Jain's index: 1 if all callers had equally many turns, 1/N if one of N had them all. */
+  readonly fairness?: number;
+  readonly turns?: number;
+  /** The turns that went to a caller while an earlier one still waited. */
+  readonly outOfOrder?: number;
   /** CPU of one cycle, all threads. */
   readonly serverMicros?: number;
   readonly loadMicros?: number;
@@ -28,6 +35,8 @@ export interface Settings {
   readonly documents: number;
   /** Contenders; undefined for all. */
   readonly only: readonly string[] | undefined;
+  /** The folder of another built checkout of lockd. */
+  readonly otherBuild: string;
 }
 
 export interface Comparison {
@@ -67,6 +76,10 @@ export function figureLines(row: Row, rounds: readonly Round[]): string[][] {
   const headings = {
     value: row.unit,
     cyclesPerSecond: "cycles/s",
+    p99Ms: "p99 ms",
+    fairness: "fairness",
+    turns: "turns",
+    outOfOrder: "out of order",
     serverMicros: "server µs a cycle",
     loadMicros: "load µs a cycle",
     totalMicros: "all µs a cycle",

@@ -10,8 +10,8 @@ import {
   lockdQueue,
   type OpenQueue,
 } from "./job-queues.ts";
-import { clientOf } from "./library-loads.ts";
-import { peerPackage } from "./packages.ts";
+import { clientOf, logger } from "./library-loads.ts";
+import { redisAt, redlockOn } from "./redis-packages.ts";
 
 const batchSize = 1_000;
 
@@ -23,28 +23,26 @@ export function countUp(client: LockdClient, lane: number, round: number): Promi
   });
 }
 
-const withLease: Workload = async (url, lanes) => {
-  const client = await clientOf(url);
-  return {
-    cycles: Array.from({ length: lanes }, (_, lane) => (round) => countUp(client, lane, round)),
-    finish: () => client.close(),
+function withLease(open: (url: string) => Promise<LockdClient>): Workload {
+  return async (url, lanes) => {
+    const client = await open(url);
+    return {
+      cycles: Array.from({ length: lanes }, (_, lane) => (round) => countUp(client, lane, round)),
+      finish: () => client.close(),
+    };
   };
-};
-
-interface Redis {
-  get(key: string): Promise<string | null>;
-  set(key: string, value: string): Promise<unknown>;
-  disconnect(): void;
 }
 
-type Redlock = new (
-  clients: readonly Redis[],
-) => { lock(key: string, ttlMs: number): Promise<{ unlock(): Promise<void> }> };
+/** `urls` has the server's address, and then the URL of the library to load. */
+async function clientOfBuild(urls: string): Promise<LockdClient> {
+  const [endpoints = "", library = ""] = urls.split(" ");
+  const { createClient }: typeof import("lockd") = await import(library);
+  return createClient({ endpoints, logger });
+}
 
 const redlock: Workload = (url, lanes) => {
-  const { Redis } = peerPackage<{ Redis: new (url: string) => Redis }>("ioredis");
-  const redis = new Redis(url.replace("http:", "redis:"));
-  const locks = new (peerPackage<Redlock>("redlock"))([redis]);
+  const redis = redisAt(url);
+  const locks = redlockOn(redis);
   return {
     cycles: Array.from({ length: lanes }, (_, lane) => async (round) => {
       const key = `bench/${process.pid}/${lane}`;
@@ -131,7 +129,8 @@ function workOff(open: OpenQueue): Backlog {
 }
 
 export const everydayLoads = {
-  withLease,
+  withLease: withLease(clientOf),
+  withLeaseOfBuild: withLease(clientOfBuild),
   redlock,
   lockdOneJob: oneJob(lockdQueue),
   bullMqOneJob: oneJob(bullMqQueue),

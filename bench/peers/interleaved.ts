@@ -46,12 +46,31 @@ export function medianOf(cycle: CycleName, connections: number): Contender[1] {
   };
 }
 
+/** How often a second a contended lock goes to another caller. */
+export function handOversOf(cycle: CycleName, connections: number): Contender[1] {
+  return async (server, settings) => {
+    const result = await loadInChild(server, { ...settings, cycle, connections });
+    const { cyclesPerSecond, p99: p99Ms, contention } = result;
+    assert(cyclesPerSecond > 0 && contention !== undefined, `${cycle} finished no cycle`);
+    const { handOversPerSecond: value, fairness } = contention;
+    return { value, cyclesPerSecond, p99Ms, fairness };
+  };
+}
+
 /** Server CPU of one of the calls of a cycle. */
 export function cpuOf(cycle: CycleName, calls: number): Contender[1] {
   return async (server, settings) => {
     const { serverMicros = Number.NaN } = await rateOf(cycle)(server, settings);
     return { value: serverMicros / calls };
   };
+}
+
+/** The entries that `--only` leaves. */
+export function wantedOf<One>(
+  all: Readonly<Record<string, One>>,
+  { only }: Settings,
+): [string, One][] {
+  return Object.entries(all).filter(([name]) => only?.includes(name) ?? true);
 }
 
 /**
@@ -62,9 +81,7 @@ export function interleaved(
   hasLibrary = (name: string) => name.startsWith("library"),
 ): Row["measure"] {
   return async (settings) => {
-    const wanted = Object.entries(contenders).filter(
-      ([name]) => settings.only?.includes(name) ?? true,
-    );
+    const wanted = wantedOf(contenders, settings);
     const servers = new Map<Service, Measured | undefined>();
     for (const [name, [service]] of wanted) {
       if (!servers.has(service)) servers.set(service, await service());

@@ -5,7 +5,7 @@ import type { LockdClient } from "lockd";
 import { pad } from "../support/cycles.ts";
 import type { Workload } from "../support/load.ts";
 
-interface Counter {
+export interface Counter {
   readonly n: number;
 }
 
@@ -14,13 +14,14 @@ export function fail(...said: readonly unknown[]): void {
   process.nextTick(() => assert.fail(`the library reported ${JSON.stringify(said)}`));
 }
 
+export const logger = { debug() {}, warn: fail };
+
 /**
  * A client of a server, or lockd embedded on a new store below a `disk://` URL. The library is
  * imported when used, so that the baselines' processes do not load it.
  */
 export async function clientOf(url: string, wire?: "never"): Promise<LockdClient> {
   const { createClient, openLockd } = await import("lockd");
-  const logger = { debug() {}, warn: fail };
   if (url.startsWith("disk:")) return openLockd({ store: `${url}/${randomUUID()}`, logger });
   return createClient({ endpoints: url, logger, ...(wire && { wire }) });
 }

@@ -18,7 +18,7 @@ import {
 import { pad } from "../support/cycles.ts";
 import type { LoadOptions } from "../support/load.ts";
 import type { Figures } from "./comparison.ts";
-import { lockd, type Service, untilReady } from "./services.ts";
+import { freeUrl, lockd, type Service, untilReady } from "./services.ts";
 
 const cycle = `update lease set owner='me', token=token+1 where k=:client_id and owner is null
   returning body;
@@ -76,16 +76,32 @@ export const lockdBesidePostgres: Service = async () => {
   return { ...server, url, stop: () => server.stop().then(database.stop) };
 };
 
-async function startPostgres(): ReturnType<Service> {
+/** Another instance, reached over TCP as the other services are. Its URL is a `postgres://`. */
+export const postgresOnLoopback: Service = async () => {
+  const { hostname, port } = await freeUrl();
+  const instance = await startInstance(hostname, port);
+  return instance && measured(instance.child, `postgres://postgres@${hostname}:${port}/postgres`);
+};
+
+/** With an empty `host`, it listens only on the socket in its directory. */
+async function startInstance(host: string, port = "5432") {
   if (tool("initdb") === "") return undefined;
   const directory = scratchDirectory();
   const as = { ...account(), cwd: directory, stdio: "ignore" } as const;
   chownSync(directory, as.uid, as.gid);
   execFileSync(tool("initdb"), ["-D", "data", "-U", "postgres", "-A", "trust"], as);
-  const words = ["-D", "data", "-k", directory, "-c", "listen_addresses="];
+  const words = ["-D", "data", "-k", directory, "-p", port, "-c", `listen_addresses=${host}`];
   // Unlike SIGKILL, SIGQUIT takes the backends and the shared memory with it.
   const child = owned(spawn(tool("postgres"), words, as), "SIGQUIT");
-  await untilReady(child, async () => spawnSync(tool("pg_isready"), at(directory)).status === 0);
+  const asking = [...at(directory), "-p", port];
+  await untilReady(child, async () => spawnSync(tool("pg_isready"), asking).status === 0);
+  return { child, directory };
+}
+
+async function startPostgres(): ReturnType<Service> {
+  const instance = await startInstance("");
+  if (instance === undefined) return undefined;
+  const { child, directory } = instance;
   const columns = "k int primary key, owner text, token bigint, saved bigint, body text";
   sql(directory, `create table lease(${columns})`);
   sql(directory, "insert into lease select n, null, 0, 0, '' from generate_series(0,99) n");

@@ -12,6 +12,7 @@ import {
   rateOf,
   transactionsOf,
 } from "./interleaved.ts";
+import { lockRows } from "./lock-rows.ts";
 import { withPackages } from "./packages.ts";
 import { lockdBesidePostgres, lockdOnPostgres, pgbench, postgres } from "./postgres.ts";
 import { beanstalkd, echo, embedded, etcd, lockd, redis } from "./services.ts";
@@ -39,6 +40,7 @@ export const rows: Readonly<Record<string, Row>> = {
     unit: "cycles/s",
     ...everyday("withLease", 1, { redlock: [redisForPackages, rateOf("redlock")] }),
   },
+  ...lockRows,
   "one-job": {
     title: "one job, from its enqueue to its handler",
     unit: "jobs/s",

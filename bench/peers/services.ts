@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
 import {
   type Measured,
   measured,
@@ -20,7 +21,7 @@ export type Service = () => Promise<Measured | undefined>;
 const host = "127.0.0.1";
 const startMsMax = 30_000;
 
-async function freeUrl(): Promise<URL> {
+export async function freeUrl(): Promise<URL> {
   const server = createServer().listen(0, host);
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
@@ -64,6 +65,29 @@ function installed(
 }
 
 export const lockd: Service = () => startLockd(`disk://${scratchDirectory()}`);
+
+/** The server of another built checkout. The URL also has that of its library, after a space. */
+export function lockdOf(checkout: string): Service {
+  return async () => {
+    const program = path.join(checkout, "bin/lockd.js");
+    const server = await startLockd(`disk://${scratchDirectory()}`, [], {}, program);
+    return {
+      ...server,
+      url: `${server.url} ${pathToFileURL(path.join(checkout, "dist/index.js"))}`,
+    };
+  };
+}
+
+/** The service behind a proxy that adds this time to each round trip. */
+export function delayed(service: Service, delayMs: number): Service {
+  return async () => {
+    const server = await service();
+    if (server === undefined) return undefined;
+    const program = path.join(import.meta.dirname, "../support/delaying-proxy.ts");
+    const proxy = await startProgram(program, [server.url, String(delayMs)]);
+    return { ...server, url: proxy.url, stop: () => proxy.stop().then(server.stop) };
+  };
+}
 
 /** No server: the load opens a store in this directory, and does all the work itself. */
 export const embedded: Service = async () => ({

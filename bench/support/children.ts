@@ -122,12 +122,13 @@ export async function startLockd(
   storeUrl: string,
   flags: readonly string[] = [],
   env: NodeJS.ProcessEnv = {},
+  program = lockdProgram,
 ): Promise<Measured> {
   const defaults = ["--listen=127.0.0.1:0", "--drain-grace=0s"].filter((one) =>
     flags.every((flag) => flag.split("=")[0] !== one.split("=")[0]),
   );
   const words = ["serve", "--store", storeUrl, ...defaults];
-  const child = spawn(lockdProgram, [...words, ...flags], {
+  const child = spawn(program, [...words, ...flags], {
     stdio: ["ignore", "ignore", "pipe"],
     env: { ...process.env, NODE_ENV: "production", LOCKD_CONFIG_DIR: import.meta.dirname, ...env },
   });

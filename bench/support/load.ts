@@ -15,6 +15,13 @@ export interface LoadResult {
   /** Milliseconds of one cycle. */
   readonly p50: number;
   readonly p99: number;
+  readonly contention?: Contention | undefined;
+}
+
+/** How lanes have shared one lock. */
+export interface Contention {
+  readonly handOversPerSecond: number;
+  readonly fairness: number;
 }
 
 export interface LoadOptions {
@@ -33,8 +40,10 @@ export interface Lanes {
   readonly cycles: readonly ((round: number) => Promise<void>)[];
   /** Checks what is left, and closes the connections. */
   finish(): Promise<void> | void;
-  /** After `finish`: the milliseconds of what began in that period, in place of the cycles'. */
+  /** After `finish`: the milliseconds of what belongs to that period, in place of the cycles'. */
   timesBetween?(firstMs: number, lastMs: number): number[];
+  /** After `finish`, for lanes that share one lock. */
+  contentionBetween?(firstMs: number, lastMs: number): Contention;
 }
 
 export type Workload = (url: string, lanes: number) => Lanes | Promise<Lanes>;
@@ -142,5 +151,6 @@ export async function drive(
     ...perCycle(before, after, times.length),
     p50: sorted[Math.floor(sorted.length / 2)] ?? 0,
     p99: sorted[Math.floor(sorted.length * 0.99)] ?? 0,
+    contention: lanes.contentionBetween?.(before.ms, after.ms),
   };
 }

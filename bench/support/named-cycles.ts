@@ -1,7 +1,9 @@
 /** The cycles by name, so that a child process can be given one as an argument. */
 import { systemRandom } from "../../src/platform/random.ts";
+import { contendedLoads } from "../peers/contended-loads.ts";
 import { backlogs as everydayBacklogs, everydayLoads } from "../peers/everyday-loads.ts";
 import { libraryLoads } from "../peers/library-loads.ts";
+import { modifyLoads } from "../peers/modify-loads.ts";
 import { outboxBacklogs, outboxLoads } from "../peers/outbox-loads.ts";
 import { peerLoads } from "../peers/peer-loads.ts";
 import { webSocketLoads } from "../peers/websocket-loads.ts";
@@ -30,6 +32,8 @@ export const namedCycles = {
   apart: overHttp(apart),
   jointly: overHttp(jointly),
   ...everydayLoads,
+  ...contendedLoads,
+  ...modifyLoads,
   ...libraryLoads,
   ...webSocketLoads,
   ...peerLoads,

@@ -38,16 +38,17 @@ jobs:
           (umask 077; printf '%s\n' "$CLIENT_PEM" >"$RUNNER_TEMP/client.pem")
           echo "LOCKD_CLIENT_BUNDLE=$RUNNER_TEMP/client.pem" >>"$GITHUB_ENV"
       - name: Take the lock
-        id: lock
+        # Without exec, the acquire of a cancelled job would go on waiting, and might get the key.
         run: >-
-          lockd acquire deploy --ttl 30m --wait 30m --owner "$GITHUB_WORKFLOW $GITHUB_RUN_ID"
+          exec lockd acquire deploy --ttl 30m --wait 30m --owner "$GITHUB_WORKFLOW $GITHUB_RUN_ID"
           --output github-env >>"$GITHUB_ENV"
       - name: Deploy
         # Nothing renews the lease, so the steps under it must together take less than its TTL.
         timeout-minutes: 25
-        run: ./deploy.sh
+        run: exec ./deploy.sh
       - name: Release the lock
-        if: always() && steps.lock.outcome == 'success'
+        # Not by the outcome of the step, which may be cancelled after it has got the key.
+        if: always() && env.LOCKD_CLIENT_LEASE != ''
         env:
           FAILED: ${{ job.status != 'success' }}
         # keepalive fails the job if the lease ended too early, which release alone would not.

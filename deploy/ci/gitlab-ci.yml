@@ -10,14 +10,19 @@ default:
 
 one-step:
   script:
-    - lockd run deploy --wait 30m --owner "$CI_JOB_URL" -- ./deploy.sh
+    # With exec, lockd itself gets the signal of a cancelled job.
+    - exec lockd run deploy --wait 30m --owner "$CI_JOB_URL" -- ./deploy.sh
 
 several-steps:
   script:
-    - lockd acquire deploy --ttl 30m --wait 30m --owner "$CI_JOB_URL" >.lease
+    # The acquire of a cancelled job may outlast this shell, so it gets only a short lease.
+    - lockd acquire deploy --ttl 1m --wait 30m --owner "$CI_JOB_URL" >.lease
     - . ./.lease
+    - lockd keepalive --ttl 30m
+    # A cancelled job ends its work before after_script releases the key.
+    - trap 'kill $! || true; wait; exit 143' TERM
     # Nothing renews the lease, so the lines under it must together take less than its TTL.
-    - timeout --kill-after 1m 25m ./deploy.sh
+    - timeout --kill-after 1m 25m ./deploy.sh & wait $!
     # Fails the job if the lease ended too early.
     - lockd keepalive
     - lockd release

@@ -68,6 +68,8 @@ spec:
     spec:
       backoffLimit: 0
       template:
+        metadata:
+          labels: { azure.workload.identity/use: "true" }
         spec:
           restartPolicy: Never
           serviceAccountName: lockd

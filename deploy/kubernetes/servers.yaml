@@ -13,7 +13,10 @@ spec:
     matchLabels: { app.kubernetes.io/name: lockd }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: lockd }
+      labels:
+        app.kubernetes.io/name: lockd
+        # For a workload identity on Azure; other clusters ignore it.
+        azure.workload.identity/use: "true"
     spec:
       serviceAccountName: lockd
       automountServiceAccountToken: false
@@ -89,11 +92,14 @@ spec:
               - secret: { name: lockd-storage-key, optional: true }
         - { name: tmp, emptyDir: {} }
 ---
-# Give it a role of your cloud to do without the Secret lockd-bucket.
+# Give it an identity of your cloud to do without the Secret lockd-bucket; see README.md.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: lockd
+  # annotations:
+  #   eks.amazonaws.com/role-arn: arn:aws:iam::123456789012:role/lockd
+  #   azure.workload.identity/client-id: 00000000-0000-0000-0000-000000000000
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

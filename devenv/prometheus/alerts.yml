@@ -24,6 +24,11 @@ groups:
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} cannot use its store: {{ $labels.lockd_error_code }}; see lockd doctor"
+      - alert: LockdDiskFillsUp
+        expr: lockd_storage_space_left_bytes < lockd_storage_space_warning_bytes
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left for new data; free disk space, or see lockd queue ls"
       - alert: LockdDeadLetters
         expr: lockd_queue_dead_letters > 0
         annotations:
@@ -73,6 +78,11 @@ groups:
         expr: lockd_certificate_warning_timestamp_seconds < time()
         annotations:
           summary: "the {{ $labels.lockd_certificate_kind }} certificate of {{ $labels.instance }} expires soon"
+      - alert: LockdClientCertificateExpires
+        expr: max_over_time(lockd_client_certificates_expiring[1h]) > 0
+        for: 2h
+        annotations:
+          summary: "a client's certificate expires soon; client.certificate.expiring in the log of {{ $labels.instance }} names it"
       - alert: LockdRefusesRights
         expr: increase(lockd_http_errors_total{lockd_error_code=~"namespace_forbidden|invalid_namespace_claims|tc_forbidden"}[5m]) > 0
         for: 15m

@@ -29,7 +29,7 @@ const consumers = startConsumers(lockd, [
   },
 ]);
 
-for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => void consumers.stop());
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => void consumers.drain());
 await consumers.done;
 await lockd.close();
 await pool.end();

@@ -72,6 +72,7 @@ const session: readonly (readonly [id: string, line: string])[] = [
   ["tui", "lockd tui --once --output json"],
   ["namespace:get", "lockd namespace get --json"],
   ["namespace:set:query", "lockd namespace set query --fallback scan --json"],
+  ["namespace:set:retention", "lockd namespace set retention 30d -n orders --json 2>/dev/null"],
   ["index:flush", "lockd index flush --mode wait --json"],
   ["verify:store", "mkdir other; lockd verify store --store disk://$HOME/other --json"],
   ["version", "lockd version --json"],
@@ -81,6 +82,7 @@ const session: readonly (readonly [id: string, line: string])[] = [
     "lockd schedule add nightly '0 3 * * *' -q reports --tz Europe/Berlin go --json",
   ],
   ["schedule:ls", "lockd schedule ls --json"],
+  ["schedule:run", "lockd schedule run nightly --json"],
   ["schedule:rm", "lockd schedule rm nightly --json"],
   ["subscribe", "lockd enqueue news -d hi >/dev/null; lockd subscribe news --ack --max 1"],
 ];

@@ -20,12 +20,12 @@ const unixTime = /\b(1[7-9]|2[01])\d{8}(\d{3})?\b/g;
 /** A duration as people read it: `1.2s`, `29s`, `1m 03s`. */
 const remaining = /\b(in|until|within) \d+(\.\d+)?m?s\b/g;
 /** JSON fields that measure time. */
-const measured = /("[a-z_]*_(?:ms|age_seconds)": ?)[\d.]+/g;
+const measured = /("(?:[a-z_]*_(?:ms|age_seconds)|(?:running|unserved)_seconds)": ?)[\d.]+/g;
 const passed = /\b\d+(\.\d+)?m?s ago\b/g;
 const refusedFor = /\b(retry after|another) \d+( ?)s\b/g;
 const minutesLeft = /\b\d+m \d\ds\b/g;
-/** A column of ages at the end of a line of a table. */
-const lastColumn = /( {2,})\d+s$/gm;
+/** An age in a table, with the padding up to the next column. */
+const ageCell = /(?<= {2})\d+s(?: {2,}|$)/gm;
 /** A store whose path had to be shortened to the width of a column. */
 const shortenedStore = /disk:\/\/[^\s…]*…\/\.lockd\/store/g;
 
@@ -62,7 +62,7 @@ export function normalised(text: string, home: string): string {
     .replace(passed, "1s ago")
     .replace(refusedFor, "$1 29$2s")
     .replace(minutesLeft, "4m 58s")
-    .replace(lastColumn, "$10s")
+    .replace(ageCell, (found) => (found.endsWith("s") ? "0s" : "0s".padEnd(found.length)))
     .replace(
       shortenedStore,
       (found) => `disk:///home/${"…".padStart(found.length - 27, "a")}/.lockd/store`,

@@ -33,6 +33,11 @@ export interface AnswerReader {
   stalledMs(): number;
   /** Aborts the response, so that the client cannot mistake it for a complete one. */
   breakOff(): void;
+  /**
+   * Whether the client has taken all that was sent and asks for more; if not, `wake` is called when
+   * that may have changed. Absent if the transport cannot tell.
+   */
+  isWaiting?(wake: () => void): boolean;
 }
 
 /** A number, or its decimal text from a header or flag, which the engine validates. */

@@ -34,6 +34,8 @@ export interface Credentials {
   readonly identity: string;
   readonly notBefore: Date;
   readonly notAfter: Date;
+  /** From when the client warns that the CA of its certificate expires. */
+  readonly caWarnsAt?: Date | undefined;
   /** The URIs among the certificate's alternative names. */
   readonly uris: readonly string[];
   /** Rights by namespace. The entry `ALL` applies to every namespace without its own entry. */

@@ -1,4 +1,4 @@
-/** The call by which a machine gets its certificates, and a server renews them. */
+/** The call by which a machine gets its certificates, and renews them. */
 
 /** Each public key is an Ed25519 key in 64 lower-case hex digits. */
 export interface EnrolRequest {
@@ -41,7 +41,7 @@ export interface Enrolment extends IssuedCertificates {
 export interface Enrolling {
   /**
    * Issues certificates for the given public keys. The caller presents the key of an invitation,
-   * or the server certificate that it wants to renew; name and rights come from that alone. For an
+   * or the certificate that it wants to renew; name and rights come from that alone. For an
    * invitation, the same request gets the same certificates again.
    * @throws invalid_body, invitation_invalid, invitation_used, enrolment_refused
    */

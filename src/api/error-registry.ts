@@ -230,8 +230,8 @@ export const errorRegistry = {
     { retryable: false },
   ),
   store_full: unavailable(
-    "the store has no space left; nothing was changed",
-    "free space and try again; reads still work",
+    "the store has no space left for new data; nothing was changed",
+    "free space on its disk, or find a long queue with `lockd queue ls` and `lockd queue purge` it",
     { status: 507 },
   ),
   store_read_only: unavailable(
@@ -240,8 +240,8 @@ export const errorRegistry = {
     { retryable: false },
   ),
   store_failed: unavailable(
-    "the store's device failed; this process has stopped writing",
-    "check the disk, then restart lockd",
+    "the store's disk has failed, or its service refuses this process",
+    "check the disk or the credentials, then restart lockd",
     { retryable: false },
   ),
   store_replaced: unavailable(
@@ -279,7 +279,7 @@ export const errorRegistry = {
     "correct the statement or its values; nothing of this transaction is committed",
   ),
   server_too_old: localFailure(
-    "the server cannot prepare a transaction for a database; nothing was committed",
+    "the server is of a release that lacks what was asked for",
     "upgrade the server",
   ),
   invalid_store: misuse("the store URL is wrong", "see `lockd verify store --help`"),
@@ -451,7 +451,7 @@ export const errorRegistry = {
   invalid_namespace_request: rejected(
     "the namespace configuration has nothing to change or an unknown value",
     'send {"query":{"preferred_engine":"index"|"scan","fallback_engine":"none"|"scan"}} ' +
-      'or {"keys":"exact"}',
+      'or {"keys":"exact"} or {"retention_seconds":2592000}',
   ),
   namespace_config_conflict: conflict(
     "the namespace configuration's etag is not the expected one",
@@ -507,7 +507,10 @@ export const errorRegistry = {
     "the multipart body has no boundary, is malformed or truncated",
     "send whole parts with CRLF delimiters",
   ),
-  invalid_nack_intent: rejected("the nack intent is unknown", "use failure or defer"),
+  invalid_nack_intent: rejected(
+    "the nack intent is unknown",
+    "use failure, defer, permanent or unseen",
+  ),
   invalid_nack_last_error: rejected(
     "a deferred message takes no last_error",
     "leave last_error out, or use the intent failure",
@@ -528,19 +531,38 @@ export const errorRegistry = {
   queue_disabled: unsupported("this server has no queues", "use a server that does"),
   invalid_queue_option: rejected(
     "an option of the message or queue is out of range",
-    "see docs/guides/queues.md for the bounds of a message, and queue-incidents.md for a rate",
+    "correct the option that the error names; docs/reference/limits.md has the bounds",
   ),
   invalid_schedule: rejected(
-    "the name, cron expression, time zone or payload of a schedule is wrong",
+    "the name, cron expression, time zone, payload or an option of a schedule is wrong",
     "see docs/guides/schedules.md for cron expressions and time zones",
   ),
+  schedule_not_found: notFound("there is no such schedule", "list them with `lockd schedule ls`"),
   message_settled: localFailure(
     "the message was already settled another way",
     "settle each message once",
   ),
   message_not_found: notFound(
     "there is no such message or dead letter",
-    "list them with `lockd queue peek QUEUE` or `lockd queue dlq ls QUEUE`",
+    "try `lockd queue show --finished`, `lockd queue peek QUEUE` or `lockd queue dlq ls QUEUE`",
+  ),
+  unique_key_taken: local(
+    exitCodes.conflict,
+    "a dead letter was not redriven, because a message with its unique key waits or runs",
+    "redrive it when that message is done, or delete it with `lockd queue dlq purge`",
+  ),
+  outcome_not_found: notFound(
+    "the job is not in its queue, and has left no outcome",
+    "check the id; `lockd queue set QUEUE --keep 24h` keeps the outcomes of later jobs",
+  ),
+  job_dead: localFailure(
+    "the job that was waited for has become a dead letter",
+    "see `lockd queue dlq show QUEUE MESSAGE`; `lockd queue dlq redrive` runs it again",
+  ),
+  job_cancelled: local(
+    exitCodes.conflict,
+    "the job that was waited for was cancelled or purged",
+    "enqueue it again if it is still needed",
   ),
   // Transactions and their coordinators.
   missing_txn_id: rejected("no transaction id was given", "pass the txn_id of the transaction"),

@@ -137,7 +137,15 @@ export function islandProblems(status: IslandsStatus): readonly IslandProblem[] 
   const lacksMajority = quorum.answering < quorum.needed;
   const lacksLeader = status.leaderEndpoint === undefined && isClustered(status);
   return [
-    ...(lacksMajority ? [{ ...noMajority(quorum), ...whileCatchingUp(status, quorum) }] : []),
+    ...(lacksMajority
+      ? [
+          {
+            ...noMajority(quorum),
+            ...whileExpired(status, quorum),
+            ...whileCatchingUp(status, quorum),
+          },
+        ]
+      : []),
     ...(lacksLeader ? [noLeader] : []),
     ...status.islands.flatMap((island) => {
       const isNamed = lacksMajority && quorum.missing.includes(islandName(island));
@@ -148,7 +156,7 @@ export function islandProblems(status: IslandsStatus): readonly IslandProblem[] 
       .filter(({ reachable }) => !reachable && !lacksMajority)
       .map(({ store }) => silentWitness(store)),
     ...status.witnesses.flatMap((witness) => silentElsewhere(status, witness)),
-    ...(config.islands.length === 2 && config.voters.length === 1 ? [noWitness(status)] : []),
+    ...missingWitness(status),
   ];
 }
 
@@ -246,6 +254,12 @@ export function noMajority(quorum: Quorum): IslandProblem {
   };
 }
 
+/** A voter whose certificate has expired is not lost, so do not advise a recovery. */
+function whileExpired({ islands }: IslandsStatus, { missing }: Quorum) {
+  const island = islands.find((one) => one.expired && missing.includes(islandName(one)));
+  return island && { fix: `${islandName(island)} ${absenceOf(island, "").join("; ")}` };
+}
+
 /** Voters that respond but are still catching up are not lost, so do not advise a recovery. */
 function whileCatchingUp({ islands, witnesses }: IslandsStatus, { answering, needed }: Quorum) {
   const late = [...islands, ...witnesses].filter(
@@ -279,9 +293,7 @@ export function problemsOf(
     const fix = isListed ? `${leave} completes that` : "lockd txn list there shows them";
     return problem("leaving", isListed ? "is leaving" : "has left, and ends its transactions", fix);
   }
-  if (!island.reachable) {
-    return problem("away", "does not answer", `start it; if it is gone for good, ${leave}`);
-  }
+  if (!island.reachable) return problem("away", ...absenceOf(island, leave));
   if (copies.length > 0) {
     const where = [endpoint, ...copies].map((one) => one?.replace(/^https?:\/\//, ""));
     const text = `is served from a store and from its copy, at ${where.join(" and ")}`;
@@ -298,6 +310,17 @@ export function problemsOf(
   }
   const fix = "that takes seconds; if it lasts, see tc.*.waiting in the servers' logs";
   return problem("joining", `is still ${island.role}`, fix);
+}
+
+/** Why an island is unreachable, and the fix. One that fails in the TLS handshake is running. */
+function absenceOf({ name, expired, refuses }: IslandSighting, leave: string): [string, string] {
+  if (expired) {
+    const enrol = `lockd tc invite ${name ?? "NAME"} --standby where ca.pem is, then lockd tc join`;
+    const fix = `${enrol} TOKEN on that server; for other bundles, lockd doctor there has the fix`;
+    return ["runs, but its certificate has expired", fix];
+  }
+  if (refuses) return ["refuses this server's certificate", "see mtls.refused in its log"];
+  return ["does not answer", `start it; if it is gone for good, ${leave}`];
 }
 
 function silentWitness(store: string): IslandProblem {
@@ -317,19 +340,19 @@ function silentElsewhere(
   return [{ kind: "away", blocks: false, text, fix }];
 }
 
-function noWitness(status: IslandsStatus): IslandProblem {
+/** The problem of two islands of which only one votes; none for any other cluster. */
+export function missingWitness(status: IslandsStatus): readonly IslandProblem[] {
   const { config, islands } = status;
-  const [voter = {}] = config?.voters ?? [];
-  const both = (config?.islands ?? []).map((hash) => {
+  if (config?.islands.length !== 2 || config.voters.length !== 1) return [];
+  const [voter = {}] = config.voters;
+  const both = config.islands.map((hash) => {
     const island = islands.find(({ backendHash }) => backendHash === hash);
     return island === undefined ? hash : argumentFor(island, status);
   });
-  return {
-    kind: "no witness",
-    blocks: false,
-    text: `two islands and no witness: while ${voterIn(status, voter)} is down, nothing is decided`,
-    fix: `lockd tc vote ${both.join(" ")} STORE-URL, with a store in a third place`,
-  };
+  const only = voterIn(status, voter);
+  const text = `two islands and no witness: while ${only} is down, nothing is decided`;
+  const fix = `lockd tc vote ${both.join(" ")} STORE-URL, with a store in a third place`;
+  return [{ kind: "no witness", blocks: false, text, fix }];
 }
 
 /** One line with the number of islands, the voters that respond, and the leader. */

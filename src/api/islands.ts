@@ -218,6 +218,8 @@ export interface IslandSighting extends VoterSighting, Pick<StoreStanding, "open
   readonly leaving?: true | undefined;
   /** True if its server does not accept this server's certificate. */
   readonly refuses?: true | undefined;
+  /** True if its server's certificate, or the CA of that, has expired. */
+  readonly expired?: true | undefined;
 }
 
 export interface WitnessSighting extends VoterSighting {

@@ -59,10 +59,9 @@ function printsAs(value: unknown, text: string): boolean {
 export function parseJson(text: string, names: readonly string[]): unknown {
   const plain: unknown = JSON.parse(text);
   // Fast path: most texts contain none of these names.
-  if (!names.some((name) => text.includes(`"${name}"`))) return plain;
+  if (names.length === 0 || text.search(patternOf(names)) === -1) return plain;
   if (printsAs(plain, text)) return plain;
-  // In valid JSON a quote that is not escaped begins or ends a string: this finds names only.
-  const named = new RegExp(`(?<!\\\\)"(?:${names.join("|")})"\\s*:`, "g");
+  const named = new RegExp(patternOf(names), "g");
   let quoted = "";
   let from = 0;
   const values = new Map<unknown, unknown>();
@@ -85,6 +84,18 @@ export function parseJson(text: string, names: readonly string[]): unknown {
     for (const name of names) if (values.has(one[name])) one[name] = values.get(one[name]);
   }
   return whole;
+}
+
+const patterns = new WeakMap<readonly string[], RegExp>();
+
+/** In valid JSON a quote that is not escaped begins or ends a string: this finds names only. */
+function patternOf(names: readonly string[]): RegExp {
+  let pattern = patterns.get(names);
+  if (pattern === undefined) {
+    pattern = new RegExp(`(?<!\\\\)"(?:${names.join("|")})"\\s*:`);
+    patterns.set(names, pattern);
+  }
+  return pattern;
 }
 
 /** The text of each field of a valid JSON object; of duplicates, the last. */

@@ -18,14 +18,19 @@ export const dedupeWindowMsDefault = 300_000;
 /** Milliseconds for which a server remembers the source id of a message. */
 export const sourceWindowMs = 3_600_000;
 
-/** A message takes one record, and its group, dedupe key and source id one more each. */
-export function recordsOf(message: Pick<BatchMessage, "group" | "dedupeKey" | "sourceId">): number {
-  return 1 + (message.group ? 1 : 0) + (message.dedupeKey ? 1 : 0) + (message.sourceId ? 1 : 0);
+/**
+ * A message takes one record, and its group, dedupe key and source id one more each. A unique key
+ * may also change two earlier messages, and a replace what belongs to one of them.
+ */
+export function recordsOf(message: Omit<BatchMessage, "payload">): number {
+  const { group, dedupeKey, sourceId, unique, replace } = message;
+  const forUnique = (unique ? 3 : 0) + (replace ? 2 : 0);
+  return 1 + (group ? 1 : 0) + (dedupeKey ? 1 : 0) + (sourceId ? 1 : 0) + forUnique;
 }
 
 /** A payload with the options of `EnqueueRequest`; durations are milliseconds. */
 export interface BatchMessage {
-  /** At most {@link inlinePayloadBytesMax}. The caller must not change the bytes afterwards. */
+  /** At most 8 KiB. The caller must not change the bytes afterwards. */
   readonly payload: Uint8Array;
   readonly payloadContentType?: string | undefined;
   readonly attributes?: Readonly<Record<string, unknown>> | undefined;
@@ -39,6 +44,8 @@ export interface BatchMessage {
   readonly dedupeKey?: string | undefined;
   readonly dedupeWindowMs?: number | undefined;
   readonly sourceId?: string | undefined;
+  readonly unique?: string | undefined;
+  readonly replace?: boolean | undefined;
   /** Default: that of the call. */
   readonly correlationId?: string | undefined;
 }
@@ -48,7 +55,7 @@ export interface MessageBatch {
   readonly queue?: string | undefined;
   readonly messages: readonly BatchMessage[];
   /**
-   * For {@link repeatWindowMs}, a repeat with this key adds nothing and gets the same response, and
+   * For two minutes, a repeat with this key adds nothing and gets the same response, and
    * other messages with this key are refused.
    */
   readonly idempotencyKey?: string | undefined;
@@ -74,6 +81,8 @@ export interface BatchAck {
    * Only a subscription with a page size of 1, without state, at this server can get one.
    */
   readonly next?: boolean | undefined;
+  /** See `AckRequest.result`. */
+  readonly result?: unknown;
 }
 
 export interface AckBatch extends Pick<MessageBatch, "namespace" | "queue"> {

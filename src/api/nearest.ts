@@ -21,6 +21,14 @@ export function nearest(
   return best;
 }
 
+/** The key of the entry whose value, a list separated by spaces, has `word`. */
+export function entryFor(
+  word: string,
+  table: Readonly<Record<string, string>>,
+): string | undefined {
+  return Object.entries(table).find(([, words]) => words.split(" ").includes(word))?.[0];
+}
+
 function initial(word: string): string {
   return word.replace(/^-+/, "").slice(0, 1);
 }

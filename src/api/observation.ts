@@ -126,6 +126,8 @@ export interface Overview {
   /** Milliseconds since the engine was opened. */
   readonly uptimeMs: number;
   readonly draining: boolean;
+  /** Bytes that a disk store has left for new data; present only when they are running out. */
+  readonly spaceLeftBytes?: number | undefined;
   /** The engine's wall clock, for ages and countdowns. */
   readonly nowUnixMs: number;
   readonly counts: OverviewCounts;
@@ -265,6 +267,9 @@ export interface NamesAnswer {
 /** Bytes of a payload or state that are shown; nobody scrolls further. */
 export const shownBytesMax = 256 * 1024;
 
+/** Bytes of each payload in a listing; enough for a line. */
+export const payloadStartBytes = 256;
+
 export interface MessagesRequest extends QueueAddress {
   /** Only this message, with its payload. */
   readonly messageId?: string | undefined;
@@ -272,6 +277,8 @@ export interface MessagesRequest extends QueueAddress {
   readonly limit?: number | undefined;
   /** The cursor of the previous response, or any message id: list the messages after it. */
   readonly cursor?: string | undefined;
+  /** Also list the beginning of each payload. Servers before 0.4.0 ignore this. */
+  readonly payloadStarts?: boolean | undefined;
 }
 
 export const messageStates = ["ready", "delayed", "in_flight"] as const;
@@ -286,6 +293,10 @@ export interface QueuedMessage extends Omit<DeadLetter, "diedAtUnix"> {
   readonly owner: string | undefined;
   /** The end of its delay or delivery; the end of 9999 if a prepared transaction holds it. */
   readonly notVisibleUntilUnix: number;
+  /** In flight: when this delivery began. Servers before 0.4.0 omit it. */
+  readonly startedAtUnix?: number | undefined;
+  /** With `payloadStarts`: the first 256 bytes of the payload, unless that is lost or damaged. */
+  readonly payloadStartBase64?: string | undefined;
   /** With `messageId`: the first 256 KiB of the payload. */
   readonly payloadBase64?: string | undefined;
 }

@@ -89,6 +89,8 @@ export interface NamespaceConfig {
   readonly namespace: string;
   /** Absent if the namespace folds its keys. */
   readonly keys?: "exact" | undefined;
+  /** How long the record of an empty key outlives its last lease. Absent: for ever. */
+  readonly retentionSeconds?: number | undefined;
   readonly preferredEngine: QueryEngine;
   readonly fallbackEngine: FallbackEngine;
   /** Undefined while nothing was stored and the defaults apply. */
@@ -109,6 +111,12 @@ export interface SetNamespaceConfigRequest extends NamespaceConfigRequest {
     | undefined;
   /** `exact`, which cannot be undone. */
   readonly keys?: string | undefined;
+  /**
+   * How long the record of a key without state and attachments outlives its last lease; 0: for
+   * ever. Any other new value needs read and write access to all namespaces, and locks releases up
+   * to 0.3.0 out of the store.
+   */
+  readonly retentionSeconds?: number | undefined;
   /** Apply the change only if the stored configuration has this etag. */
   readonly ifMatch?: string | undefined;
 }
@@ -126,10 +134,10 @@ export interface Queries {
    * @throws invalid_mode, index_unavailable, index_flush_busy
    */
   flushIndex(request: IndexFlushRequest, call?: LockdCall): Promise<IndexFlushResult>;
-  /** Returns the search settings of a namespace. */
+  /** Returns the settings of a namespace. */
   namespaceConfig(request: NamespaceConfigRequest, call?: LockdCall): Promise<NamespaceConfig>;
   /**
-   * Changes the search settings of a namespace.
+   * Changes the settings of a namespace.
    * @throws invalid_namespace_request, namespace_config_conflict
    */
   setNamespaceConfig(

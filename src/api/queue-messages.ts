@@ -29,11 +29,18 @@ export interface EnqueueRequest extends QueueAddress, Exact {
   /** Seconds for which the dedupe key is remembered; default 300. */
   readonly dedupeWindowSeconds?: number | undefined;
   /**
-   * Names the message where it comes from, such as a row of an outbox. For `sourceWindowMs`,
+   * Names the message where it comes from, such as a row of an outbox. For an hour,
    * another enqueue into the queue with this id is a duplicate, whatever became of the first. It is
    * independent of the dedupe key, and not allowed in a transaction.
    */
   readonly sourceId?: string | undefined;
+  /** While a message with this key waits or runs, an enqueue adds nothing and returns that one. */
+  readonly unique?: string | undefined;
+  /**
+   * With `unique`: a waiting message takes this payload and these options. A running one gets a
+   * successor, which waits for it.
+   */
+  readonly replace?: boolean | undefined;
   /** Id (an xid) of a transaction; the message appears when that commits. */
   readonly txnId?: string | undefined;
   /** See `DecideRequest.txnLocal`. */
@@ -66,8 +73,13 @@ interface ExactVisibility {
 }
 
 export interface EnqueueResult extends LiveMessage {
-  /** True if the dedupe key or source id was seen before; `messageId` is then the first one's. */
+  /**
+   * True if the dedupe key or source id was seen before, or the unique key is taken; `messageId` is
+   * then the earlier message's.
+   */
   readonly duplicate: boolean;
+  /** Only if nothing was added because of the unique key: whether its message took the payload. */
+  readonly replaced?: boolean | undefined;
   /** The transaction that must commit before the message appears; absent: already enqueued. */
   readonly txnId?: string | undefined;
 }
@@ -114,6 +126,8 @@ export interface Delivery extends LiveMessage, ExactVisibility {
   readonly txnId: string;
   readonly metaEtag: string;
   readonly state: DeliveredState | undefined;
+  /** Set if the queue keeps outcomes, so that a result is worth sending. */
+  readonly keepsResult?: true | undefined;
   /** Read or close it before requesting the next delivery of the same stream. */
   readonly payload: BodyOut;
 }
@@ -138,10 +152,14 @@ export interface MessageAddress extends QueueAddress {
 
 export interface AckRequest extends MessageAddress {
   readonly stateEtag?: string | undefined;
+  /** Up to 64 KiB of JSON, kept if the queue keeps outcomes. Servers of 0.3.0 refuse the field. */
+  readonly result?: unknown;
 }
 
 export interface AckResult {
   readonly acked: true;
+  /** The result was too large. The job is done without one. */
+  readonly resultDropped?: true | undefined;
   readonly correlationId: string;
 }
 
@@ -150,11 +168,15 @@ export interface AckManyResult {
   readonly next: readonly { readonly index: number; readonly delivery: Delivery }[];
 }
 
-export interface NackRequest extends AckRequest, Exact {
+export interface NackRequest extends Omit<AckRequest, "result">, Exact {
   readonly delaySeconds?: number | undefined;
-  /** `failure` (default) counts towards `maxAttempts`, `defer` does not. */
+  /**
+   * `failure` (default) counts towards `maxAttempts`, `defer` does not. `permanent` is a failure
+   * that makes a dead letter at once. `unseen` undoes a delivery that no handler has seen. The last
+   * two ignore the delay.
+   */
   readonly intent?: string | undefined;
-  /** Any JSON value; not allowed with `defer`. */
+  /** Any JSON value; not allowed with `defer` or `unseen`. */
   readonly lastError?: unknown;
 }
 
@@ -167,6 +189,8 @@ export interface NackResult {
 export interface ExtendRequest extends MessageAddress, Exact {
   /** Seconds from now; <= 0 or absent: the delivery's visibility timeout. */
   readonly extendBySeconds?: number | undefined;
+  /** As in an ack, for a delivery that the commit of its transaction will ack. */
+  readonly result?: unknown;
 }
 
 export interface ExtendResult extends ExactVisibility {

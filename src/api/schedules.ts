@@ -3,7 +3,7 @@
  * pre-0.3.0 servers lack these calls.
  */
 import type { LockdCall } from "./call.ts";
-import type { EnqueueRequest } from "./queues.ts";
+import type { EnqueueRequest, MessageState } from "./queues.ts";
 
 /** Bytes of a schedule's payload, which is kept in its record and in each of its messages. */
 export const schedulePayloadBytesMax = 8 * 1024;
@@ -14,8 +14,23 @@ export interface ScheduleAddress {
   readonly name?: string | undefined;
 }
 
+/** Servers of 0.3.0 lack these options. */
+export interface OccurrenceOptions {
+  /** The ordered group of each message. */
+  readonly group?: string | undefined;
+  /** Added to the two attributes that lockd sets; up to 1,800 bytes of JSON. */
+  readonly attributes?: Readonly<Record<string, unknown>> | undefined;
+  /** The visibility timeout, unless the consumer sets one; rounded up to whole seconds. */
+  readonly visibilityMs?: number | undefined;
+  /** A message is dropped this long after its occurrence. Default: never. */
+  readonly ttlMs?: number | undefined;
+  /** Skips an occurrence while the schedule's last message waits or runs. */
+  readonly noOverlap?: boolean | undefined;
+}
+
 export interface AddScheduleRequest
   extends ScheduleAddress,
+    OccurrenceOptions,
     Pick<
       EnqueueRequest,
       "queue" | "payloadContentType" | "maxAttempts" | "maxDeliveries" | "priority"
@@ -29,7 +44,7 @@ export interface AddScheduleRequest
 }
 
 /** What a schedule sends, where and when. */
-export interface ScheduleDefinition {
+export interface ScheduleDefinition extends OccurrenceOptions {
   readonly cron: string;
   readonly timeZone: string;
   readonly queue: string;
@@ -48,6 +63,25 @@ export interface Schedule extends ScheduleDefinition {
   readonly nextAtUnix: number;
   /** The message of that occurrence. */
   readonly nextMessageId: string;
+  /** The last occurrence that a consumer has come to, or the last `run`, if any. */
+  readonly lastAtUnix?: number | undefined;
+  readonly lastMessageId?: string | undefined;
+  /** `finished`: acknowledged, cancelled or expired. */
+  readonly lastState?: MessageState | "dead" | "finished" | undefined;
+  /** The last occurrence that overlapped, expired before its delivery, or was cancelled. */
+  readonly lastSkippedAtUnix?: number | undefined;
+}
+
+export interface RunScheduleRequest extends ScheduleAddress {
+  /** Any new text. For two minutes, a call with the same key adds no second message. */
+  readonly idempotencyKey?: string | undefined;
+}
+
+export interface RunScheduleResult {
+  readonly queue: string;
+  /** The new message; if skipped, the one that waits or runs. */
+  readonly messageId: string;
+  readonly outcome: "added" | "skipped";
 }
 
 export interface AddScheduleResult extends Schedule {
@@ -79,4 +113,6 @@ export interface Schedules {
   list(request: ScheduleListRequest, call?: LockdCall): Promise<ScheduleList>;
   /** Ends a schedule. Messages that are already due stay in the queue. Idempotent. */
   remove(request: ScheduleAddress, call?: LockdCall): Promise<RemoveScheduleResult>;
+  /** Adds a message now, unless `noOverlap` forbids it. Not in 0.3.0. @throws schedule_not_found */
+  run(request: RunScheduleRequest, call?: LockdCall): Promise<RunScheduleResult>;
 }

@@ -11,12 +11,15 @@ export interface HealthFacts {
   readonly ha?: Partial<HaStatus> | undefined;
   /** True while the server takes no new work, because it stops or does not listen yet. */
   readonly draining?: boolean | undefined;
+  readonly spaceLeftBytes?: number | undefined;
 }
 
 export interface HealthProblem {
   readonly kind: "store" | "role" | "drain";
   /** `ok`: as intended, but a reason why calls are refused. */
   readonly level: "ok" | "warn" | "fail";
+  /** A few words for a summary; only for the kind `store`. */
+  readonly summary?: string;
   /** Continues a sentence whose subject is the server. */
   readonly text: string;
   readonly fix: string;
@@ -33,7 +36,7 @@ export interface Health {
   readonly problems: readonly HealthProblem[];
 }
 
-export function healthOf({ ha, draining = false }: HealthFacts): Health {
+export function healthOf({ ha, draining = false, spaceLeftBytes }: HealthFacts): Health {
   const fault = ha?.storeFault;
   const isAlive = fault?.needsRestart !== true;
   const isReady = isAlive && !draining;
@@ -41,6 +44,7 @@ export function healthOf({ ha, draining = false }: HealthFacts): Health {
   const forwards = ha?.mode === "concurrent" && ha.owner !== undefined && fault === undefined;
   const problems: HealthProblem[] = [];
   if (fault !== undefined) problems.push(storeProblem(fault));
+  else if (spaceLeftBytes !== undefined) problems.push(spaceProblem(spaceLeftBytes));
   if (draining) {
     const fix = "use another one, or wait";
     problems.push({ kind: "drain", level: "warn", text: "is shutting down", fix });
@@ -50,12 +54,26 @@ export function healthOf({ ha, draining = false }: HealthFacts): Health {
   return { isAlive, isReady, isServing: isReady && (!isStandby || forwards), problems };
 }
 
+const diskIsFull = "the disk is full";
+
 function storeProblem({ code, detail, needsRestart }: StoreFault): HealthProblem {
-  const text = `cannot use its store: ${code}: ${detail}`;
+  const isFull = code === "store_full";
+  const text = `${isFull ? "refuses new data" : "cannot use its store"}: ${code}: ${detail}`;
+  const summary = isFull ? diskIsFull : "the store cannot be used";
   const verify = "see its log, and run lockd verify store on its machine";
-  const advice = code === "store_full" || code === "store_replaced" ? errorEntry(code) : undefined;
+  const advice = isFull || code === "store_replaced" ? errorEntry(code) : undefined;
   const fix = needsRestart ? "remove the cause, then restart the server" : (advice?.next ?? verify);
-  return { kind: "store", level: "fail", text, fix };
+  return { kind: "store", level: "fail", summary, text, fix };
+}
+
+function spaceProblem(leftBytes: number): HealthProblem {
+  const fix = errorEntry("store_full")?.next ?? "";
+  if (leftBytes <= 0) {
+    const text = "refuses new data: its disk is full";
+    return { kind: "store", level: "fail", summary: diskIsFull, text, fix };
+  }
+  const text = `has only ${(leftBytes / 1024 ** 2).toFixed(1)} MiB of its disk left for new data`;
+  return { kind: "store", level: "warn", summary: "the disk is nearly full", text, fix };
 }
 
 function standbyProblem({ mode, owner, frame, behindMs = 0 }: Partial<HaStatus>): HealthProblem {

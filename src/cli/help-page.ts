@@ -4,7 +4,7 @@
  */
 import { existsSync, fstatSync, readFileSync } from "node:fs";
 import path from "node:path";
-import { nearest } from "../api/nearest.ts";
+import { entryFor, nearest } from "../api/nearest.ts";
 
 /** Pages that are about no command: `lockd help flags`. */
 export const helpSubjects = {
@@ -66,15 +66,29 @@ const otherNames: Readonly<Record<string, string>> = {
   work: "consume worker",
 };
 
-/** Suggests a command for an unknown one: by synonym, else by closest spelling. */
+/** The same after a topic. */
+const otherSubcommands: Readonly<Record<string, string>> = {
+  connect: "tc:connect",
+  enqueue: "queue:add queue:push queue:send",
+  "queue dlq ls": "queue:dead queue:failed",
+  "queue dlq redrive": "queue:redrive queue:requeue queue:retry",
+  "schedule run": "schedule:now schedule:start schedule:trigger",
+};
+
+/** The last words of the commands that delete something or give it up for good. */
+const deleting =
+  /\b(ack|cancel|delete|delete-all|leave|purge|recover|remove|retention|revoke|rm|rollback)$/;
+
+/**
+ * Suggests a command for an unknown one: by synonym, else by closest spelling. People run what is
+ * suggested, so a guess is never a command that deletes.
+ */
 export function commandFor(typed: readonly string[], known: readonly string[]): string | undefined {
   const [first = ""] = typed;
-  if (typed.join(" ") === "tc connect") return "connect";
-  const entries = Object.entries(otherNames);
-  const [meant] = entries.find(([, names]) => names.split(" ").includes(first)) ?? [];
+  const meant = entryFor(typed.join(":"), otherSubcommands) ?? entryFor(first, otherNames);
   if (meant !== undefined) return meant;
-  const whole = nearest(typed.join(" "), known);
   // After a topic, suggest only commands of that topic.
   const isTopic = known.some((command) => command.startsWith(`${first} `));
-  return whole ?? (isTopic ? undefined : nearest(first, known));
+  const guess = nearest(typed.join(" "), known) ?? (isTopic ? undefined : nearest(first, known));
+  return deleting.test(guess ?? "") ? undefined : guess;
 }

@@ -129,7 +129,8 @@ async function helpOrSuggest(program: Program, words: readonly string[]): Promis
   const isTopic = subjects.includes(topic) || ids.some((id) => id.startsWith(`${topic}:`));
   if (named.length === 0 || isTopic) return showHelp(program, topic);
   if (topic === "help") return showHelp(program, "");
-  const typed = named.slice(0, 2);
+  const isSubtopic = ids.some((id) => id.startsWith(`${named[0]}:${named[1]}:`));
+  const typed = named.slice(0, isSubtopic ? 3 : 2);
   const known = [...ids, ...subjects].map((id) => id.replaceAll(":", " "));
   const near = commandFor(typed, known);
   const meant = `lockd ${asksForHelp ? "help " : ""}${near}`;

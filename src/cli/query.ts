@@ -10,6 +10,7 @@ import { firstGiven, parseWhole } from "../platform/values.ts";
 import { allIslandsFlag, Flags, keyFlags, type ParsedFlags } from "./flags.ts";
 import { type FormatFlags, note, writeResult, writeTo } from "./output/output.ts";
 import { asLines, escapedJson } from "./output/plain-text.ts";
+import { keepText } from "./queue/queue-output.ts";
 
 const rowsDefault = 100;
 
@@ -114,17 +115,21 @@ export function noteEnd(
 
 export async function writeNamespaceConfig(
   flags: FormatFlags,
-  { namespace, keys, preferredEngine, fallbackEngine, etag }: NamespaceConfig,
+  { namespace, keys, retentionSeconds, preferredEngine, fallbackEngine, etag }: NamespaceConfig,
 ): Promise<void> {
   const query = { preferred_engine: preferredEngine, fallback_engine: fallbackEngine };
   const lines = [
     `Namespace: ${namespace}`,
     ...(keys === undefined ? [] : [`Keys: ${keys}`]),
+    ...(retentionSeconds === undefined
+      ? []
+      : [`Retention: ${keepText({ keepSeconds: retentionSeconds })}`]),
     `Preferred query engine: ${preferredEngine}`,
     `Fallback query engine: ${fallbackEngine}`,
     ...(etag === undefined ? [] : [`ETag: ${etag}`]),
   ];
-  await writeResult(flags, { namespace, keys, query, etag }, asLines(lines));
+  const json = { namespace, keys, retention_seconds: retentionSeconds, query, etag };
+  await writeResult(flags, json, asLines(lines));
 }
 
 export interface RowsTarget {

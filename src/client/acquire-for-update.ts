@@ -3,7 +3,7 @@
 import { LeaseLostError, LockdError, LockdTransportError } from "../api/errors.ts";
 import { closedError } from "../api/transport-call.ts";
 import { acquireLease } from "./acquire.ts";
-import { anySignal, callOptions, isTransient, limitedSignal } from "./call-options.ts";
+import { callOptions, isTransient, limitedSignal } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
 import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
 import { Snapshot } from "./once-body.ts";
@@ -23,6 +23,7 @@ import {
 import { Session, SessionWithState } from "./session.ts";
 import { StateCalls } from "./state-calls.ts";
 import type { AcquireRequest, Call, CallOptions, StateSnapshot, UpdateContext } from "./types.ts";
+import { WorkSignal } from "./work-signal.ts";
 
 /** How an attempt ended; `again`: nothing was committed, and a retry may succeed. */
 export type AttemptOutcome<T> =
@@ -47,11 +48,13 @@ export async function acquireForUpdate<T>(
   try {
     return await new LeaseAttempts(client, request, call).run(async ({ lease, state }, attempt) => {
       const session = client.adopt(new Session(lease, "handler"));
-      const context = new HandlerContext(session, state, attempt, call.signal);
+      const work = call.signal && new WorkSignal([call.signal, session.signal]);
+      const context = new HandlerContext(session, state, attempt, work);
       const outcome = await runUnder(session, call.signal, async () => {
         try {
           return await handler(context);
         } finally {
+          work?.end();
           await state.close();
         }
       });
@@ -72,22 +75,19 @@ class HandlerContext extends StateCalls implements UpdateContext {
   readonly state: StateSnapshot;
   readonly attempt: number;
   readonly keepAlive: UpdateContext["keepAlive"];
-  readonly #callerSignal: AbortSignal | undefined;
-  #signal: AbortSignal | undefined;
+  readonly #work: WorkSignal | undefined;
 
-  constructor(session: Session, state: StateSnapshot, attempt: number, signal?: AbortSignal) {
+  constructor(session: Session, state: StateSnapshot, attempt: number, work?: WorkSignal) {
     super(session.lease);
     this.session = session;
     this.state = state;
     this.attempt = attempt;
     this.keepAlive = (o) => session.keepAlive(o);
-    this.#callerSignal = signal;
+    this.#work = work;
   }
 
-  /** Created on demand: a signal is costly, and short handlers do not use it. */
   get signal(): AbortSignal {
-    this.#signal ??= anySignal(this.#callerSignal, this.session.signal);
-    return this.#signal;
+    return (this.#work ?? this.session).signal;
   }
 }
 

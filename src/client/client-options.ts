@@ -61,9 +61,17 @@ export function resolveSessionOptions(
 }
 
 /** A program without a logger must hear of this too. */
+export function warnProgram(
+  logger: ClientLogger | undefined,
+  event: string,
+  message: string,
+): void {
+  if (logger === undefined || logger === silentLogger) process.emitWarning(message, "LockdWarning");
+  else logger.warn(event, { message });
+}
+
 export function warnOfPooler({ logger }: ResolvedSessionOptions, message: string): void {
-  if (logger === silentLogger) process.emitWarning(message, "LockdWarning");
-  else logger.warn("client.database.pooler", { message });
+  warnProgram(logger, "client.database.pooler", message);
 }
 
 /** The normal form of a namespace. @throws LockdConfigError */

@@ -207,7 +207,10 @@ export interface StateAccess {
    * @throws ConflictError, LeaseLostError
    */
   updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult>;
-  /** As updateAndRelease, with an ordinary value. */
+  /**
+   * As updateAndRelease, with an ordinary value. At the end of `withLease` it saves one of the
+   * three calls and durable writes. It commits at once, so a later exception does not roll it back.
+   */
   saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult>;
 }
 
@@ -248,6 +251,7 @@ export interface LeaseSession extends StateAccess, AsyncDisposable {
 /** What the handler of `acquireForUpdate` receives: the session and the state at acquire. */
 export interface UpdateContext extends StateAccess {
   readonly session: LeaseSession;
+  /** Arrives with the lease: read it with `await state.json()` if `state.exists`. */
   readonly state: StateSnapshot;
   /** Aborts with the caller's signal, a failed keepalive or a draining server. */
   readonly signal: AbortSignal;

@@ -7,6 +7,8 @@ import { lenientText } from "../platform/bytes/text-encoding.ts";
 import type { OnceBody } from "./call-types.ts";
 import type { StateSnapshot } from "./lease-types.ts";
 
+export class BodyUsed extends TypeError {}
+
 /** A response body that can be read in any of several forms, but only once. */
 export class ReadOnceBody implements OnceBody {
   readonly size?: number;
@@ -71,12 +73,17 @@ export class ReadOnceBody implements OnceBody {
     if (!(this.#body instanceof Uint8Array)) await this.#body.close();
   }
 
+  /** Lets a body that arrived whole be read once more. */
+  rewind(): void {
+    if (this.#body instanceof Uint8Array) this.#taken = false;
+  }
+
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
   #markTaken(): void {
-    if (this.#taken) throw new TypeError("this body was read or closed already");
+    if (this.#taken) throw new BodyUsed("this body was read or closed already");
     this.#taken = true;
   }
 

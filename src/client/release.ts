@@ -28,7 +28,7 @@ interface ReleaseAttempt {
  * Resolves only if the staged changes are committed, or were to be discarded, or none exist.
  * @throws LeaseLostError with `staged` when staged work was lost; errors with `outcomeUnknown`
  */
-export async function releaseLease(
+export function releaseLease(
   lease: HeldLease,
   call: TransportCall,
   { rollback = false, triedBefore = false } = {},
@@ -46,7 +46,7 @@ export async function releaseLease(
     const isOver = failures > lostReleaseRetries || !limit.outlasts(pauseMs);
     return isLost && !isOver ? retryAfter(pauseMs) : giveUp(error);
   };
-  await retry(
+  return retry(
     (attempt) => releaseOnce(lease, { limit, rollback, triedBefore: isRepeated(attempt) }),
     { clock, signal: call.signal, policy },
   );
@@ -112,10 +112,13 @@ async function isInCommittedState(
   limit: CallLimit,
   isEndedByUs: boolean,
 ): Promise<boolean | undefined> {
-  const { lockd, staged, knowsState, attached } = lease;
+  const { lockd, staged, knowsState, attached, info } = lease;
   const { namespace, key } = lease.keyAddress();
   if (staged === undefined) return undefined;
   const { version, stateEtag = "" } = await lockd.describe({ namespace, key }, limit.left);
+  // A retention may have deleted the key's record after our removal.
+  const isRemoval = staged.etag === "" && attached.size === 0;
+  if (isRemoval && version === 0 && (info.version ?? 0) > 0) return undefined;
   if (version < staged.version) return false;
   // Later holders reach a higher version with or without our change.
   if (version > staged.version) return isEndedByUs || undefined;

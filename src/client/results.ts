@@ -12,6 +12,7 @@ import type { AttachmentInfo, KeyDescription } from "./lease-types.ts";
 import type {
   DeadLetter,
   EnqueueResult,
+  FinishedJob,
   QueuedMessage,
   QueueStats,
   QueueSummary,
@@ -70,6 +71,7 @@ export function enqueueResult(result: protocol.EnqueueResult): EnqueueResult {
     maxAttempts: result.maxAttempts,
     payloadBytes: result.payloadBytes,
     duplicate: result.duplicate,
+    ...(result.replaced === undefined ? undefined : { replaced: result.replaced }),
     notVisibleUntil: dateOf(result.notVisibleUntilUnix),
     visibilityMs: result.visibilityTimeoutSeconds * 1_000,
     ...withoutEmpty({ correlationId: result.correlationId, txnId: result.txnId }),
@@ -78,7 +80,14 @@ export function enqueueResult(result: protocol.EnqueueResult): EnqueueResult {
 
 export function queueStats(result: protocol.QueueStats): QueueStats {
   const { headEnqueuedAtUnix, headNotVisibleUntilUnix, headAgeSeconds, ...same } = result;
-  const { pendingAtLeast, headMessageId, correlationId, ...known } = same;
+  const {
+    pendingAtLeast,
+    headMessageId,
+    correlationId,
+    workers: _,
+    workersAtLeast: __,
+    ...known
+  } = same;
   return {
     ...known,
     ...withoutEmpty({
@@ -115,6 +124,7 @@ export function queueSummary(result: protocol.QueueSummary): QueueSummary {
     inFlight,
     dead,
     ...withoutEmpty({ oldestAgeMs, atLeast, paused: result.paused, rate: result.rate }),
+    ...withoutEmpty({ keepMs: msOf(result.keepSeconds) }),
   };
 }
 
@@ -127,6 +137,17 @@ export function queuedMessage(message: ProtocolMessage): QueuedMessage {
   const notVisibleUntil = dateOf(message.notVisibleUntilUnix);
   const rest = { state, priority, notVisibleUntil, ...withoutEmpty({ owner, group }) };
   return { ...storedMessage(message), ...rest };
+}
+
+export function finishedJob(job: protocol.FinishedJob): FinishedJob {
+  const { enqueuedAtUnix, finishedAtUnix, result, lastError, ...rest } = job;
+  return {
+    ...rest,
+    enqueuedAt: dateOf(enqueuedAtUnix),
+    finishedAt: dateOf(finishedAtUnix),
+    ...(result !== undefined && { result: plainJson(result) }),
+    ...withoutEmpty({ lastError: plainJson(lastError) }),
+  };
 }
 
 function storedMessage(
@@ -144,6 +165,7 @@ function storedMessage(
     ...withoutEmpty({
       correlationId: letter.correlationId,
       lastError: plainJson(letter.lastError),
+      unique: letter.unique,
     }),
   };
 }

@@ -3,9 +3,12 @@
  *
  * Slots are tried one by one, without waiting, so a caller never holds two. To wait for all at
  * once, it would have to cancel requests whose grants may already be in transit, and the release of
- * a second slot would end the transaction of the first. While all slots are held, the change stream
- * reports when a lease ends. That is only a hint, because Go servers have no such stream and
- * proxies buffer it. So the slots are polled too.
+ * a second slot would end the transaction of the first. So a caller that waits has the engine tell
+ * it a free slot when its turn has come.
+ *
+ * Servers of 0.3.0 and Go servers cannot do that, so there the client searches. While all slots are
+ * held, the change stream reports when a lease ends. That is only a hint, because Go servers have
+ * no such stream and proxies buffer it. So the slots are polled too.
  */
 
 import { failure, LockdApiError, LockdError } from "../api/errors.ts";
@@ -32,6 +35,9 @@ const rewatchMs = 10_000;
 
 /** The most holders that an error or notice names. */
 export const namedHoldersMax = 5;
+
+/** The callers of one client that wait in the engine for one semaphore; each may need a socket. */
+const queuedCallersMax = 64;
 
 const failurePauseMs = doublingPauses(250, 5_000);
 
@@ -68,7 +74,7 @@ export function holdersText(owners: readonly string[], slots: number): string {
   return named.length === 0 ? "others" : [...new Set(named)].join(", ") + more;
 }
 
-/** The callers of one client queue up for each semaphore, and only the first one searches. */
+/** The semaphores for which callers of a client wait. */
 const searches = new WeakMap<Lockd, Map<string, SlotSearch>>();
 
 /** Waits as `request.blockSeconds` says. @throws waiting when all are held, what acquire throws */
@@ -104,7 +110,7 @@ export async function acquireSlot(
   }
 }
 
-/** Searches after the earlier callers of this client. Returns undefined when the wait times out. */
+/** Waits behind the earlier callers. Returns undefined when the wait times out. */
 async function waitInQueue(lockd: Lockd, caller: Caller, options: SlotOptions) {
   const { request, call } = caller;
   const queues = searches.get(lockd) ?? new Map<string, SlotSearch>();
@@ -116,30 +122,56 @@ async function waitInQueue(lockd: Lockd, caller: Caller, options: SlotOptions) {
   const timer =
     waitMs > timerMsMax ? undefined : options.clock.schedule(waitMs, () => late.abort());
   const over = anySignal(call.signal, late.signal);
-  const done = Promise.withResolvers<void>();
-  const before = search.queueTail;
-  const queueTail = before.then(() => done.promise);
-  search.queueTail = queueTail;
-  void queueTail.then(() => {
-    if (search.queueTail !== queueTail) return;
-    queues.delete(name);
-    search.stop();
-  });
   try {
-    await untilAborted(before, over).catch(() => {});
-    const grant = await search.take({ ...caller, over });
+    const grant = await search.queued.run(over, () => search.takeInTurn({ ...caller, over }));
     if (grant === undefined) call.signal?.throwIfAborted();
     return grant;
   } finally {
     timer?.cancel();
-    done.resolve();
+    if (search.queued.isIdle && queues.get(name) === search) {
+      queues.delete(name);
+      search.stop();
+    }
   }
 }
 
-/** The search for a free slot of one key. One caller at a time uses it. */
+/** Lets a few callers work at once, in the order of their calls. */
+class Turns {
+  readonly #countMax: number;
+  #count = 0;
+  readonly #waiting = new Set<() => void>();
+
+  constructor(countMax: number) {
+    this.#countMax = countMax;
+  }
+
+  get isIdle(): boolean {
+    return this.#count === 0;
+  }
+
+  /** Undefined if `over` aborts before the caller's turn. */
+  async run<T>(over: AbortSignal, work: () => Promise<T>): Promise<T | undefined> {
+    if (this.#count < this.#countMax) this.#count += 1;
+    else {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      this.#waiting.add(resolve);
+      await untilAborted(promise, over).catch(() => {});
+      if (this.#waiting.delete(resolve)) return undefined;
+    }
+    try {
+      return await work();
+    } finally {
+      const [next] = this.#waiting;
+      if (next !== undefined && this.#waiting.delete(next)) next();
+      else this.#count -= 1;
+    }
+  }
+}
+
+/** The search for a free slot of one key. */
 class SlotSearch {
-  /** Resolves when the last queued caller is done. */
-  queueTail: Promise<void> = Promise.resolve();
+  readonly queued = new Turns(queuedCallersMax);
+  readonly #searching = new Turns(1);
   readonly #lockd: Lockd;
   readonly #options: SlotOptions;
   /** The slots' names without their numbers, as acquire understands them. */
@@ -167,7 +199,30 @@ class SlotSearch {
     this.#prefix = normalizeKey(first, true).slice(0, -1);
   }
 
-  /** Undefined if all are held, and the caller does not wait or waits no longer. */
+  /** Undefined if the caller waits no longer. */
+  async takeInTurn(caller: Required<Caller>): Promise<SlotGrant | undefined> {
+    const { request, call, over } = caller;
+    const { namespace, key, owner, idempotencyKey } = request;
+    const asked = { namespace, key, owner, idempotencyKey, slots: this.#options.slots };
+    for (;;) {
+      let slot: number;
+      try {
+        ({ slot } = await this.#lockd.awaitSlot(asked, { ...call, signal: over }));
+      } catch (error) {
+        if (over.aborted) return undefined;
+        if (!(error instanceof LockdApiError)) throw error;
+        // The server may not know the call. The search reports any refusal that matters.
+        return await this.#searching.run(over, () => this.take(caller));
+      }
+      const grant = await this.#tryAcquire(slot, caller);
+      if (grant !== undefined) return grant;
+    }
+  }
+
+  /**
+   * Searches; for one caller at a time. Undefined if all are held, and the caller does not wait or
+   * waits no longer.
+   */
   async take(caller: Caller): Promise<SlotGrant | undefined> {
     let misses = 0;
     while (caller.over?.aborted !== true) {

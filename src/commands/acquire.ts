@@ -31,7 +31,9 @@ export default class Acquire extends BaseCommand {
     "idempotency-key": Flags.string({
       description: "get the same lease when this acquire is repeated, by the same --owner, in 30s",
     }),
-    "if-not-exists": Flags.boolean({ description: "only when the key was never acquired" }),
+    "if-not-exists": Flags.boolean({
+      description: "only when the key was never acquired, or is deleted",
+    }),
     output: outputFlag("text", "json", "github-env"),
     quiet: Flags.boolean({ char: "q", description: "do not report who holds the key" }),
   };

@@ -26,7 +26,8 @@ export default class Describe extends BaseCommand {
       const { lockd } = await this.connect();
       const found = await lockd.describe(request, this.call);
       if (found.updatedAtUnix === undefined) {
-        throw failure("not_found", `${found.namespace}/${found.key} was never acquired`);
+        const why = "was never acquired, or a retention has deleted it";
+        throw failure("not_found", `${found.namespace}/${found.key} ${why}`);
       }
       const value = writeFields(keyCalls.describe.response, found);
       await writeResult(flags, value, fieldLines(value));

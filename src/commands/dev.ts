@@ -56,5 +56,7 @@ export default class Dev extends BaseCommand {
     process.exitCode = await (islands === undefined
       ? runDevServer(dev)
       : runDevIslands(islands, dev, this.interruptible()));
+    // An export of traces cannot be cancelled, and must not keep the process from exiting.
+    setTimeout(() => process.exit(), 100).unref();
   }
 }

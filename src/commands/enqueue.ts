@@ -23,13 +23,15 @@ export default class Enqueue extends BaseCommand {
     "After exit code 0 the message is on disk and will be delivered at least once; with --txn-id " +
     "nobody sees it before `lockd txn commit`, and a rollback deletes it. --jsonl reads one JSON " +
     "object a line: payload or payload_base64, content_type, delay, visibility, ttl, " +
-    "max_attempts, max_deliveries, priority, group, dedupe_key, dedupe_window, attributes.";
+    "max_attempts, max_deliveries, priority, group, dedupe_key, dedupe_window, unique, " +
+    "replace, attributes.";
   static override hiddenAliases = ["queue:enqueue", "q:enqueue"];
   static override examples = [
     "lockd enqueue jobs '{\"id\": 7}' --content-type application/json",
     "date | lockd enqueue jobs -",
     "lockd enqueue -q jobs -f photo.jpg --attr size=large --delay 5m",
     "lockd enqueue jobs -d hello --dedupe-key order-7",
+    "lockd enqueue jobs -d hello --unique user-7 --replace --delay 30s",
     "lockd enqueue jobs -d hello --txn-id $LOCKD_CLIENT_TXN_ID",
     "lockd enqueue jobs --jsonl jobs.jsonl --parallel 16",
   ];

@@ -42,5 +42,7 @@ export default class Serve extends BaseCommand {
       isRestored: flags.restored === true,
       version: this.context.version,
     });
+    // An export of traces cannot be cancelled, and must not keep the process from exiting.
+    setTimeout(() => process.exit(), 100).unref();
   }
 }

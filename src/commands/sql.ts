@@ -5,6 +5,7 @@ import { Flags, requiredArg } from "../cli/flags.ts";
 import { parseFailure } from "../cli/grammar.ts";
 import { commandInput } from "../cli/input/input.ts";
 import { fileText } from "../cli/input/input-text.ts";
+import { sqlStatement } from "../cli/input/sql-statement.ts";
 import { ownWords } from "../cli/output/eval-output.ts";
 import { jsonText, writeOut } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
@@ -50,7 +51,8 @@ export default class Sql extends BaseCommand {
     if (ownWords(this.argv).some((word) => /^--postgres(=|$)/.test(word))) {
       throw new UsageError("--postgres belongs on the lockd run or lockd work around lockd sql");
     }
-    const { flags, args } = await this.parse(Sql, this.argv.slice(0, end));
+    const text = sqlStatement(this.argv[end - 1] ?? "", ownWords(this.argv));
+    const { flags } = await this.parse(Sql, this.argv.slice(0, end));
     supervisorSocket(process.env);
     const parameters = this.argv.slice(end).map((word) => (word === flags.null ? null : word));
     for (const file of flags["param-file"] ?? []) {
@@ -59,7 +61,7 @@ export default class Sql extends BaseCommand {
       if (file === "-" && bytes.length === 0) throw emptyInput(input.name);
       parameters.push(flags.binary ? `\\x${bytes.toString("hex")}` : fileText(bytes, input.name));
     }
-    const { rows, ...result } = await sendSql({ text: args.text, parameters }, process.env);
+    const { rows, ...result } = await sendSql({ text, parameters }, process.env);
     if (flags.json) await writeOut(jsonText({ ...result, rows: new JsonText(`[${rows}]`) }));
     else await writeOut(asLines(rows));
   }

@@ -13,7 +13,8 @@ export default class Work extends BaseCommand {
   static override description =
     "The command gets the payload on standard input, and the message's details in LOCKD_QUEUE_* " +
     "variables. Its exit code 0 acknowledges the message, 75 defers it, and any other counts as " +
-    "a failure. The message's lease is extended while the command runs, and the command is " +
+    "a failure; the code that --permanent-exit names makes a dead letter at once. The " +
+    "message's lease is extended while the command runs, and the command is " +
     "stopped before that lease expires. On SIGTERM or SIGINT the worker takes no more messages, " +
     "and commands have --close-timeout to end. With --transaction, exit code 0 commits the ack " +
     "together with the messages that the command enqueues and the keys that it changes; any " +

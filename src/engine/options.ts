@@ -3,7 +3,7 @@ import type { RestoreStore } from "./backup/engine-backups.ts";
 import type { EnginePorts } from "./ports/engine-ports.ts";
 import type { Meter } from "./ports/metrics.ts";
 import type { IslandOptions } from "./ports/peers.ts";
-import type { WaitBoard } from "./ports/wait-board.ts";
+import type { OpenWaitBoard } from "./ports/wait-board.ts";
 import type { NamespaceIndex } from "./query/candidates.ts";
 import type { QueueSettings } from "./queues/queue-settings.ts";
 import type { RevokingServer } from "./revocations/revoked-serials.ts";
@@ -37,7 +37,7 @@ export interface EngineOptions extends EnginePorts {
    * Opens the file in which processes list their waiters; called once. Without it, the waiters of
    * other processes are unknown.
    */
-  readonly waitBoard?: (() => Promise<WaitBoard>) | undefined;
+  readonly waitBoard?: OpenWaitBoard | undefined;
   /** Replaces the store's content from a backup; absent if restoring is not possible here. */
   readonly restore?: RestoreStore | undefined;
   /** Learns of each revocation; absent if no server checks certificates. */

@@ -21,7 +21,7 @@ export function systemRandom(nowMs = Date.now): Random {
   return {
     fraction: Math.random,
     xid: () => source.next(),
-    secretXid: () => randomXid(nowMs(), rng()),
+    secretXid: (atMs = nowMs()) => randomXid(atMs, rng()),
     uuid: () => v7({ rng }),
   };
 }

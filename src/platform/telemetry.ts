@@ -61,6 +61,11 @@ function verboseLine(
 
 function consoleLine({ ts, lvl, msg }: LineHeader, fields: LogFields): string {
   const defined = Object.entries(fields).filter(([, value]) => value !== undefined);
-  const rest = defined.map(([name, value]) => `${name}=${value}`);
+  const rest = defined.map(([name, value]) => `${name}=${consoleValue(String(value))}`);
   return `${ts} ${lvl.toUpperCase().padEnd(5)} ${msg} ${rest.join(" ")}`;
+}
+
+/** Quotes a text that would look like further fields, since users choose names such as keys. */
+function consoleValue(text: string): string {
+  return /^"|\s\S*=/.test(text) ? printJson(text) : text;
 }

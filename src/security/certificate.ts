@@ -5,14 +5,21 @@ import { isoTime } from "../platform/text.ts";
 /** Extended key usages, by their object ids. */
 export const usages = { serverAuth: "1.3.6.1.5.5.7.3.1", clientAuth: "1.3.6.1.5.5.7.3.2" } as const;
 
-const expiryWarningMsMax = 30 * 24 * 3_600_000;
+export const expiryWarningMsMax = 30 * 24 * 3_600_000;
+
+type Life = Pick<X509Certificate, "validFromDate" | "validToDate">;
 
 /**
  * How long before its end a certificate gets a warning: 30 days, or the last quarter of a short
  * life. Automatic issuers renew after half or two thirds, so a warning means that one has failed.
  */
-export function expiryWarningMs({ validFromDate, validToDate }: X509Certificate): number {
+export function expiryWarningMs({ validFromDate, validToDate }: Life): number {
   return Math.min(expiryWarningMsMax, (validToDate.getTime() - validFromDate.getTime()) / 4);
+}
+
+/** When an enrolled certificate is renewed, in Unix milliseconds: after two thirds of its life. */
+export function renewalDueMs({ validFromDate, validToDate }: Life): number {
+  return (validFromDate.getTime() + 2 * validToDate.getTime()) / 3;
 }
 
 /** The role in a URI `spiffe://lockd/<role>/<name>`: a user, a coordinator's client, a server. */

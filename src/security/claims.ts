@@ -49,6 +49,12 @@ export function isClaimable(name: string): boolean {
   return /^[A-Za-z0-9._-]{1,128}$/.test(name);
 }
 
+/** A warning for rights in the namespace `all`, which is easily meant as the wildcard. */
+export function lookalikeWarning(claims: Claims): string | undefined {
+  const perm = claims.get("all");
+  return perm && `all=${perm} is for the namespace "all" only; for every namespace, write ALL`;
+}
+
 /** The URIs for a certificate: the wildcard first, then the namespaces in order. */
 export function claimUris(claims: Claims): string[] {
   const named = [...claims.keys()].filter((name) => name !== wildcard).sort();

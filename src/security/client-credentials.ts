@@ -4,9 +4,15 @@ import path from "node:path";
 import type { BundleOptions, CertificateOptions, Credentials } from "../api/credentials.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import { type ClientBundle, parseClientBundle, parseServerBundle, tlsOptionsOf } from "./bundle.ts";
+import {
+  type ClientBundle,
+  issuerAmong,
+  parseClientBundle,
+  parseServerBundle,
+  tlsOptionsOf,
+} from "./bundle.ts";
 import { expandPath, readBundleFile } from "./bundle-file.ts";
-import { altNamesOf, identityOf, rolesOf } from "./certificate.ts";
+import { altNamesOf, expiryWarningMs, identityOf, rolesOf } from "./certificate.ts";
 import { type Claims, grants, readClaims, wildcard } from "./claims.ts";
 import { stampOf } from "./file-stamp.ts";
 import { parseServerNames } from "./identities.ts";
@@ -24,11 +30,13 @@ export function credentialsOf(bundle: ClientBundle, source: string): Credentials
   // Malformed claims grant nothing; the server says what is wrong with them.
   const claims: Claims = orUndefined(() => readClaims(uris)) ?? new Map();
   const { ca, cert, key, allowPartialTrustChain } = tlsOptionsOf(bundle);
+  const issuer = issuerAmong(bundle.cas, bundle.chain.at(-1) ?? leaf);
   return {
     source,
     identity: identityOf(leaf),
     notBefore: new Date(leaf.validFrom),
     notAfter: new Date(leaf.validTo),
+    caWarnsAt: issuer && new Date(issuer.validToDate.getTime() - expiryWarningMs(issuer)),
     uris,
     claims,
     // The rights of a certificate that lockd did not issue may be in the server's rights file.

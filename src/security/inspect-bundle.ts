@@ -30,6 +30,7 @@ import {
 import { claimsText, readClaims } from "./claims.ts";
 import { readDenylist } from "./denylist.ts";
 import type { PemBlock } from "./pem.ts";
+import { isRevoked } from "./revoked-certificates.ts";
 import { filesOfBundle, isSeparate } from "./separate-files.ts";
 import { storageKeysIn } from "./storage-keys.ts";
 import { readTrustDirectory } from "./trust-directory.ts";
@@ -99,6 +100,11 @@ export function bundleProblems(
       return [
         { level: "fail", text: reasonOf(error), fix: "get the three files from your CA again" },
       ];
+    }
+    // Appending a CA's certificate to a bundle that does not exist leaves such a file.
+    if (family === "ca" && /^(client|tc-client|server)/.test(path.basename(file))) {
+      const text = `${file} holds only the certificate of a CA, and is no bundle`;
+      return [{ level: "fail", text, fix: "delete it, or copy the whole bundle again" }];
     }
     // A new CA or server bundle would not open an encrypted store.
     const fix =
@@ -195,7 +201,7 @@ export function refusalProblems(bundle: ClientBundle, admission: Admission): Bun
       { level: "fail", text, fix: `if it is meant for that server: ${renewalCommand(bundle)}` },
     ];
   }
-  if (!revoked.includes(serialOf(leaf))) return [];
+  if (!isRevoked(leaf, new Set(revoked))) return [];
   const text = `its serial ${serialOf(leaf)} is revoked for ${source}`;
   return [{ level: "fail", text, fix: `delete it, or replace it: ${renewalCommand(bundle)}` }];
 }

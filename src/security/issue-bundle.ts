@@ -19,6 +19,7 @@ import { bundleFilesIn, readCa, readServer } from "./bundle-file.ts";
 import {
   altNamesOf,
   commonNameOf,
+  enrolledUri,
   isEnrolled,
   notAfterText,
   rolesOf,
@@ -38,6 +39,7 @@ import type { PemBlock } from "./pem.ts";
 import { blocksAt, saveBundle } from "./save-bundle.ts";
 import {
   activate,
+  isDescriptorOf,
   isStorageBlock,
   newDescriptor,
   newRootKey,
@@ -56,9 +58,6 @@ export interface WrittenBundle {
 
 const allRights = claimsFrom([[wildcard, "rw"]]);
 
-const renewalEnds =
-  "the server no longer renews this bundle or tc-client.pem, and shares the storage key of its CA";
-
 /** Writes a new CA with a new storage key. A replaced file's storage keys stay in it, retired. */
 export async function writeCa(file: string, options: CertificateOptions): Promise<WrittenBundle> {
   const old = blocksAt(file);
@@ -76,13 +75,15 @@ export async function writeCa(file: string, options: CertificateOptions): Promis
 export async function rotateStorageKey(file: string): Promise<WrittenBundle> {
   const ca = readCa(file);
   const server = orUndefined(() => readServer(path.join(path.dirname(file), "server.pem")));
-  if (ca.storageKeys === undefined && server !== undefined && isEnrolled(server.leaf)) {
-    const advice = "run 'lockd auth new server --rotate-storage-key' on the island's machine";
+  const hasOwnKey = server !== undefined && isEnrolled(server.leaf);
+  const advice = "run 'lockd auth new server --rotate-storage-key' on the island's machine";
+  if (ca.storageKeys === undefined && hasOwnKey) {
     throw new UsageError(`${file} holds no storage key, as each island has its own; ${advice}`);
   }
   await saveStorageKey(ca, newRootKey());
   const next = "run 'lockd auth new server --force' for each server, and restart it";
-  return { file, notes: [`servers go on with the old storage key until you ${next}`] };
+  const own = hasOwnKey ? [`an island of tc init or tc join keeps its own key; ${advice}`] : [];
+  return { file, notes: [`servers go on with the old storage key until you ${next}`, ...own] };
 }
 
 /** For the bundle of an enrolled server, whose storage key no CA has. @throws UsageError */
@@ -127,7 +128,8 @@ async function storageOf(ca: CaBundle, offered: RootKey | undefined) {
 
 /**
  * Writes a server bundle. It inherits the node id, storage keys and unknown blocks of the bundle
- * that it replaces, and the revocations of every server bundle beside it or beside the CA.
+ * that it replaces, and the revocations of every server bundle beside it or beside the CA. An
+ * enrolled bundle stays enrolled: that mark keeps its storage keys private the next time too.
  */
 export async function writeServer(
   file: string,
@@ -139,17 +141,22 @@ export async function writeServer(
   const oldLeaf = oldCertificates.find((certificate) => !certificate.ca);
   const oldNames = oldLeaf && altNamesOf(oldLeaf);
   const nodeId = rolesOf(oldNames?.uris ?? []).find(({ role }) => role === "server")?.name;
+  const oldHosts = [...(oldNames?.dns ?? []), ...(oldNames?.ips ?? [])];
+  const island = oldLeaf && isEnrolled(oldLeaf) ? commonNameOf(oldLeaf) : undefined;
+  const hosts = island && String(options.hosts) === "*" ? oldHosts : options.hosts;
   const uris = urisFor("server", nodeId ?? uuidV7(), allRights);
   const leaf = await leafBlocks(file, ca, {
     ...options,
-    uris,
+    commonName: island ?? options.commonName,
+    hosts,
+    uris: island ? [...uris, enrolledUri] : uris,
     usages: ["serverAuth", "clientAuth"],
   });
   const neighbours = [...new Set([file, ca.source].map((one) => path.dirname(one)))]
     .flatMap((directory) => bundleFilesIn(directory, "server"))
     .flatMap(blocksAt);
   const oldKeys = rootKeysIn(old, file);
-  const storage = await storageOf(ca, oldKeys[0]);
+  const storage = island ? ownStorage(old, oldKeys, ca) : await storageOf(ca, oldKeys[0]);
   const keys = serverKeys(storage.keys, oldKeys);
   const cas = otherCas(oldCertificates, ca.certificate);
   await saveBundle(file, [
@@ -159,19 +166,29 @@ export async function writeServer(
     ...cas.retained.map(certificateBlock),
     ...old.filter(isUnknown),
   ]);
-  const lostHosts = [...(oldNames?.dns ?? []), ...(oldNames?.ips ?? [])].filter(
-    (host) => host !== "*" && !options.hosts.includes(host),
-  );
+  const lostHosts = oldHosts.filter((host) => host !== "*" && !hosts.includes(host));
   const notes = [
     ...leaf.notes,
-    ...(oldLeaf && isEnrolled(oldLeaf) ? [renewalEnds] : []),
-    ...(await addKeysToCa(storage.ca, keys)),
+    ...(island ? [enrolledNote(island, options)] : await addKeysToCa(storage.ca, keys)),
     ...(oldLeaf === undefined ? [] : [reloadNote(oldKeys[0], keys.active)]),
     ...cas.retained.map((one) => `the bundle goes on trusting its other CA, ${subjectOf(one)}`),
     ...cas.dropped.map((one) => `clients of the old CA, ${subjectOf(one)}, need new bundles`),
     ...(lostHosts.length === 0 ? [] : [`it no longer names ${lostHosts.join(", ")}; see --hosts`]),
   ];
   return { file, notes };
+}
+
+/** An island's storage keys neither come from the CA's file nor go there. */
+function ownStorage(blocks: readonly PemBlock[], keys: readonly RootKey[], ca: CaBundle) {
+  const old = descriptorOf({ blocks });
+  const fits = old !== undefined && isDescriptorOf(old, ca.certificate);
+  const descriptor = fits ? old : newDescriptor(ca.certificate);
+  return { ca, keys: activate(keys[0] ?? newRootKey(), keys), descriptor };
+}
+
+function enrolledNote(island: string, { keyType }: CertificateOptions): string {
+  const renews = `its server goes on renewing it${keyType === "p256" ? ", with Ed25519 keys" : ""}`;
+  return `it keeps the name ${island} and its own storage key, so back it up too; ${renews}`;
 }
 
 /** The CA file is what people back up, so it gets every key that one of its bundles has. */

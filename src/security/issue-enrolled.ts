@@ -15,7 +15,13 @@ import { publicKeyIn } from "./token.ts";
 const validForMs = 8760 * 3_600_000;
 
 export type Holder =
-  | { readonly role: "sdk" | "tc"; readonly name: string; readonly claims: Claims }
+  | {
+      readonly role: "sdk" | "tc";
+      readonly name: string;
+      readonly claims: Claims;
+      /** Of a renewal; default: a random one. */
+      readonly serial?: string;
+    }
   | {
       readonly role: "server";
       readonly name: string;
@@ -34,10 +40,11 @@ export async function issueEnrolled(
   checkCaIsValid(ca, nowMs);
   const { name } = holder;
   const claims = holder.role === "server" ? claimsFrom([[wildcard, "rw"]]) : holder.claims;
+  const serial = holder.role === "server" ? undefined : holder.serial;
   const issue = async (role: Role, id: string, text: string, hosts: readonly string[] = []) => {
     const uris = [...urisFor(role, id, claims), enrolledUri];
     const usages = [...(role === "server" ? ["serverAuth" as const] : []), "clientAuth" as const];
-    const options = { commonName: name, nowMs, validForMs, uris, usages, hosts };
+    const options = { commonName: name, nowMs, validForMs, uris, usages, hosts, serial };
     return String(await certify(ca, options, publicKeyIn(text)));
   };
   if (holder.role !== "server") return { certificate: await issue(holder.role, name, key) };

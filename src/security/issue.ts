@@ -23,6 +23,8 @@ export interface CertificateOptions {
   readonly commonName: string;
   readonly nowMs: number;
   readonly validForMs: number;
+  /** Default: a random one. */
+  readonly serial?: string | undefined;
   /** Of a new key. Default: that of the CA that signs, and `ed25519` for a CA. */
   readonly keyType?: KeyType | undefined;
 }
@@ -113,7 +115,7 @@ async function sign(
   const der = new Uint8Array(keyBlock(issuer.key).bytes);
   const algorithm = algorithms[keyTypeOf(issuer.key) ?? "ed25519"];
   const certificate = await x509.X509CertificateGenerator.create({
-    serialNumber: newSerial(),
+    serialNumber: options.serial ?? newSerial(),
     subject: nameOf(options),
     issuer: issuer.name,
     notBefore: new Date(options.nowMs - backdatingMs),

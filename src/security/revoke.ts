@@ -3,15 +3,16 @@
 import { createPrivateKey } from "node:crypto";
 import { statSync } from "node:fs";
 import path from "node:path";
+import { issuedSerials } from "../api/client-serials.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import { isSerial } from "../api/revocations.ts";
+import { type EnrolledClient, isSerial } from "../api/revocations.ts";
 import { reasonOf, UsageError } from "../api/usage-error.ts";
 import { denylistBlocks, denylistLabel, mainCertificate, type ServerBundle } from "./bundle.ts";
 import { bundleFilesIn, bundlesIn, readBlocks, readCa, readServer } from "./bundle-file.ts";
-import { commonNameOf, kindOf, mayBeUsedFor, serialOf } from "./certificate.ts";
+import { commonNameOf, isEnrolled, kindOf, mayBeUsedFor, serialOf } from "./certificate.ts";
 import { ownSerialDigits, pastedSerial } from "./denylist.ts";
-import { enrolledSerials } from "./enrolled-clients.ts";
 import { formatPem, type PemBlock } from "./pem.ts";
+import { caSerialDigitsMin, ownIssuers } from "./revoked-certificates.ts";
 import { type BundleTarget, fileFor, saveBundle } from "./save-bundle.ts";
 import { isStorageBlock } from "./storage-keys.ts";
 
@@ -27,33 +28,87 @@ export interface Revocation {
 /** Runs `change` while no other process changes the bundles of the directory. */
 type DirectoryLock = <T>(directory: string, change: () => Promise<T>) => Promise<T>;
 
+interface ListedIsland {
+  readonly name?: string | undefined;
+  readonly serials?: readonly string[] | undefined;
+  readonly presented?: readonly string[] | undefined;
+}
+
+interface KnownNames {
+  /** Of the server bundle. */
+  readonly directory: string;
+  readonly clients: readonly EnrolledClient[];
+  readonly servers: readonly ListedIsland[];
+  /** Why `clients` may be incomplete; thrown for a name that is not found. */
+  readonly failure: unknown;
+}
+
 /**
  * Parses the serials and client names of a command line, skipping a leading `client`. A name stands
- * for the clients whose bundles are in `directory`, and for those that were enrolled from it.
+ * for the clients whose bundles are in `directory`, and for all its enrolments.
  * @throws UsageError
  */
-export function serialsOf(words: readonly string[], directory: string) {
+export function serialsOf(words: readonly string[], known: KnownNames) {
+  const { directory, clients, servers, failure } = known;
   const provided = words.slice(words[0] === "client" ? 1 : 0);
   const where = "lockd auth inspect client shows serials";
   if (provided.length === 0) throw new UsageError(`SERIAL is missing; ${where}`);
-  const clients = certificatesBeside(directory).filter(({ kind }) => kind.endsWith("client"));
   const named = provided.flatMap((name) => {
-    const ofBundles = clients.filter((one) => one.name === name).map(({ serial }) => serial);
-    const serials = new Set([...ofBundles, ...enrolledSerials(directory, name)]);
+    const enrolled = clients.filter((one) => one.name === name).flatMap(issuedSerials);
+    const serials = new Set([...clientBundlesNamed(name, directory), ...enrolled]);
     return [...serials].map((serial) => ({ name, serial }));
   });
   const pasted = provided
     .filter((word) => !named.some(({ name }) => name === word))
     .map((word) => {
+      if (servers.some(({ name }) => name === word)) {
+        throw new UsageError(`${word} is an island, not a client; ${leaveAdvice(word)}`);
+      }
       const serial = pastedSerial(word);
       if (isSerial(serial)) return serial;
+      if (failure !== undefined) throw failure;
       throw new UsageError(
         `"${word}" is no serial in hex, and no client of that name has a bundle in ${directory} ` +
-          "or was enrolled there. Its serial follows # in the owner of its leases and in " +
-          "client_identity in the server's log; `lockd auth inspect --in FILE` shows it too",
+          "or is listed by `lockd auth clients`. Its serial follows # in the owner of its leases " +
+          "and in client_identity in the server's log; `lockd auth inspect --in FILE` shows it too",
       );
     });
   return { serials: [...pasted, ...named.map(({ serial }) => serial)], named };
+}
+
+const leaveAdvice = (name = "NAME") =>
+  `to remove it and revoke its certificates, run lockd tc leave ${name}`;
+
+/** The serials of a name's bundles. The TC client bundle of an enrolled island is no client's. */
+export function clientBundlesNamed(name: string, directory: string): string[] {
+  return certificatesBeside(directory)
+    .filter((one) => one.name === name && one.kind.endsWith("client"))
+    .filter(({ file, isEnrolled }) => !isEnrolled || path.basename(file) !== "tc-client.pem")
+    .map(({ serial }) => serial);
+}
+
+/** Refuses the serials of islands, and those of the server's own CAs. @throws UsageError */
+export function refuseOwn(
+  serials: readonly string[],
+  bundle: ServerBundle,
+  servers: readonly ListedIsland[],
+): void {
+  const ownCas = ownIssuers(bundle).map(serialOf);
+  for (const serial of serials) {
+    if (ownCas.includes(serial) && serial.length >= caSerialDigitsMin) {
+      const advice = "issue all certificates from another CA, and take this one out of the bundles";
+      throw new UsageError(`${serial} is this server's own CA, which cannot be revoked; ${advice}`);
+    }
+    // Servers that were set up by hand may present a shared bundle, which is no island's own.
+    const island = servers.find(
+      (one) =>
+        one.serials?.includes(serial) ||
+        (isEnrolled(bundle.leaf) && one.presented?.includes(serial)),
+    );
+    if (island === undefined) continue;
+    const advice = `${leaveAdvice(island.name)}; to revoke only this one for good, add --force`;
+    throw new UsageError(`${serial} was issued to an island of this cluster; ${advice}`);
+  }
 }
 
 function certificatesBeside(directory: string) {
@@ -64,7 +119,15 @@ function certificatesBeside(directory: string) {
   return files.flatMap((file) => {
     const main = orUndefined(() => mainCertificate(readBlocks(file, "client"), file));
     if (main === undefined) return [];
-    return [{ file, serial: serialOf(main), name: commonNameOf(main), kind: kindOf(main) }];
+    return [
+      {
+        file,
+        serial: serialOf(main),
+        name: commonNameOf(main),
+        kind: kindOf(main),
+        isEnrolled: isEnrolled(main),
+      },
+    ];
   });
 }
 
@@ -90,7 +153,8 @@ export function shortSerialNotes(serials: readonly string[], directory: string):
       .map(({ file, serial }) => `; to revoke ${file}, run: lockd auth revoke ${serial}`);
     const why = `lockd's serials have ${ownSerialDigits} digits, and only a whole one counts`;
     const doubt = `${provided} matches no bundle in ${directory} and may revoke nobody`;
-    return `${doubt}: ${why}${meant.join("")}`;
+    const ca = provided.length < caSerialDigitsMin ? "; one this short never revokes a CA" : "";
+    return `${doubt}: ${why}${ca}${meant.join("")}`;
   });
 }
 

@@ -17,6 +17,7 @@ import {
   claimsFrom,
   claimUris,
   isClaimable,
+  lookalikeWarning,
   type Perm,
   perms,
   wildcard,
@@ -104,6 +105,14 @@ function entryIn(line: string, number: number): RightsTable["entries"] {
     return [[namespace === wildcard ? namespace : namespace.toLowerCase(), perm]];
   });
   return [{ identity, claims: claimsFrom(claims), role: strongestRole(words) }];
+}
+
+/** What is valid in the table, but probably not meant. */
+export function rightsWarnings({ entries }: RightsTable): string[] {
+  return entries.flatMap(({ identity, claims }) => {
+    const warning = lookalikeWarning(claims);
+    return warning === undefined ? [] : `${identityText(identity)}: ${warning}`;
+  });
 }
 
 function strongestRole(roles: readonly unknown[]): Rights["role"] {

@@ -26,6 +26,7 @@ import {
   claimsText,
   claimUris,
   grants,
+  lookalikeWarning,
   permIn,
   readClaims,
   wildcard,
@@ -127,10 +128,12 @@ function callerWith(
       typeof requested === "symbol"
         ? requested
         : normalizeNamespace(requested, rules.defaultNamespace);
-    const reason = isUser
+    const lack = isUser
       ? accessRefusal(claims, access, namespace)
       : "has no spiffe:// URI, so it has no rights in any namespace";
-    if (reason === undefined) return;
+    if (lack === undefined) return;
+    const warning = lookalikeWarning(claims);
+    const reason = warning === undefined ? lack : `${lack} (${warning})`;
     if (invitedAs === undefined) {
       const wider = widerClaims(isUser ? claims : new Map(), access, namespace);
       refuse(reason + (advice?.(claimsText(wider)) ?? ""));

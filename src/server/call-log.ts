@@ -1,8 +1,8 @@
 /** Logs finished calls, from HTTP and WebSocket alike. */
 import { AssertionError } from "node:assert";
 import { LockdError } from "../api/errors.ts";
-import type { LockdCall } from "../api/lockd.ts";
 import type { Telemetry } from "../engine/ports/telemetry.ts";
+import { type AuditDependencies, type AuditedCall, AuditLog } from "./audit-log.ts";
 import { ClientGone, errorResponse, StreamBroken } from "./http/exchange.ts";
 
 interface LoggedOperation {
@@ -13,19 +13,23 @@ interface LoggedOperation {
 export class CallLog {
   readonly #telemetry: Telemetry;
   readonly #onBug: (error: AssertionError) => void;
+  readonly audit: AuditLog;
 
-  constructor(telemetry: Telemetry, onBug: (error: AssertionError) => void) {
-    this.#telemetry = telemetry;
+  constructor(deps: AuditDependencies, onBug: (error: AssertionError) => void) {
+    this.#telemetry = deps.telemetry;
     this.#onBug = onBug;
+    this.audit = new AuditLog(deps);
   }
 
   /** `startedAt` is from `performance.now`. */
   recordSuccess(
-    { name }: LoggedOperation,
-    call: LockdCall,
+    { name, routine }: LoggedOperation,
+    call: AuditedCall,
     status: number,
     startedAt: number,
   ): void {
+    this.audit.recordSuccess(name, call);
+    if (routine) return;
     this.#telemetry.trace(`api.http.router.${name}`, "http.request.complete", {
       cid: call.correlationId,
       client_identity: call.caller?.identity,
@@ -35,11 +39,17 @@ export class CallLog {
   }
 
   /** Also reports a broken invariant to the owner of the process. */
-  recordFailure({ name, routine }: LoggedOperation, call: LockdCall, error: unknown): void {
+  recordFailure(
+    { name, routine }: LoggedOperation,
+    call: AuditedCall,
+    error: unknown,
+    isGone: boolean,
+  ): void {
+    this.audit.recordFailure(name, call, error);
     const telemetry = this.#telemetry;
     const sys = `api.http.router.${name}`;
     const who = { cid: call.correlationId, client_identity: call.caller?.identity };
-    if (error instanceof ClientGone) telemetry.debug(sys, "http.request.abandoned", who);
+    if (isGone || error instanceof ClientGone) telemetry.debug(sys, "http.request.abandoned", who);
     else if (error instanceof StreamBroken) {
       telemetry.error(sys, "http.stream.failure", { ...who, error: String(error.cause) });
       if (error.cause instanceof AssertionError) this.#onBug(error.cause);

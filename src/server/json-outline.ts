@@ -24,7 +24,23 @@ export interface OutlineRules {
 /** Checks a whole text. @throws as `JsonOutline.add` */
 export function checkOutline(utf8: Uint8Array, rules: OutlineRules): void {
   // Nearly every request is too short to exceed a limit.
-  if (utf8.length > bodyDepthMax) new JsonOutline(rules).add(utf8);
+  if (utf8.length <= bodyDepthMax) return;
+  // A message of many calls is longer, but counting its brackets is far quicker than a scan.
+  const { valuesMax, depthMax = bodyDepthMax, onNamespace } = rules;
+  const mayBeSkipped = utf8.length <= valuesMax && onNamespace === undefined;
+  if (!mayBeSkipped || opensMoreThan(utf8, depthMax)) new JsonOutline(rules).add(utf8);
+}
+
+/** True if there are more than `max` opening brackets and braces, even inside strings. */
+function opensMoreThan(utf8: Uint8Array, max: number): boolean {
+  let count = 0;
+  for (const byte of [scan.openBracketByte, scan.openBraceByte]) {
+    for (let at = utf8.indexOf(byte); at !== -1; at = utf8.indexOf(byte, at + 1)) {
+      count += 1;
+      if (count > max) return true;
+    }
+  }
+  return false;
 }
 
 /** Takes UTF-8 in chunks. Whether it is valid JSON is left to the parser. */

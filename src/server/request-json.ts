@@ -95,7 +95,7 @@ export function checkFields(values: Json, fields: AnyFields, options: DecodeOpti
       const detail = `unknown field "${name.slice(0, 60)}" in the body`;
       throw failure(options.code ?? "invalid_body", detail);
     }
-    if (value === null || field.ignored) values[name] = undefined;
+    if ((value === null && !field.nullable) || field.ignored) values[name] = undefined;
     else if (!isOfKind(value, field)) throw wrongValue(name, value, field, options);
     else if (field.of !== undefined) checkNested(name, value as Json | Json[], field.of, options);
   }

@@ -139,9 +139,10 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     },
     listenOn,
     stop: (handOver) => {
-      stopping ??= stopServer(options, router, listeners, handOver).finally(() =>
-        forwarder?.close(),
-      );
+      stopping ??= stopServer(options, router, listeners, handOver).finally(() => {
+        forwarder?.close();
+        router.log.audit.flush();
+      });
       return stopping;
     },
   };

@@ -6,7 +6,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { failure, LockdApiError } from "../api/errors.ts";
 import { reasonOf } from "../api/usage-error.ts";
 import type { LogClaim, LogOwner, LogStatus } from "../engine/ports/shared-log.ts";
-import { type Cipher, LogOwned, type Store, StoreFailure } from "../engine/ports/store.ts";
+import { LogOwned, type Store, StoreFailure } from "../engine/ports/store.ts";
+import type { Cipher } from "../engine/ports/store-encryption.ts";
 import type { OwnerClaim } from "./disk/ownership.ts";
 import {
   initialMetadataOf,

@@ -2,17 +2,16 @@
  * Remembers why a server cannot use its store, from the results of its own calls. Asking for the
  * fault never writes, so callers without a certificate may do that.
  */
-import { statfsSync } from "node:fs";
 import { LockdError } from "../api/errors.ts";
 import type { StoreFault } from "../api/observation.ts";
-import { orUndefined } from "../api/or-undefined.ts";
 import { reasonOf } from "../api/usage-error.ts";
 import type { Clock, ScheduledCall } from "../engine/ports/clock.ts";
 import { type ApplyResult, type Store, StoreFailure } from "../engine/ports/store.ts";
+import type { StoreSpace } from "../engine/ports/store-space.ts";
 import type { Telemetry } from "../engine/ports/telemetry.ts";
 import { observedStore, type StoreCall } from "./decorators/observed-store.ts";
 import { writeNothing } from "./decorators/store-with.ts";
-import { freeBytesMin } from "./disk/file-systems.ts";
+import { diskSpaceOf } from "./disk/reserve.ts";
 import type { Standby } from "./standby.ts";
 
 /** A write that failed is repeated this often, so that an idle server notices the recovery. */
@@ -39,6 +38,13 @@ const isRepeated = (verb: Verb): boolean => verb === "poll" || verb === "apply";
 interface Failures extends Omit<StoreFault, "needsRestart"> {
   readonly firstMs: number;
   readonly lastMs: number;
+  /** Of the last of them. */
+  readonly refusesCredentials: boolean;
+}
+
+/** The server repeats a failed poll or write, so these have failed without a break. */
+function isLasting([verb, { code, firstMs, lastMs }]: readonly [Verb, Failures]): boolean {
+  return isRepeated(verb) && code === "store_failed" && lastMs - firstMs >= failedMsMax;
 }
 
 interface Dependencies {
@@ -104,7 +110,9 @@ export class StoreFaults {
     const continues = before?.code === code && lastMs - before.lastMs < rememberMs;
     const firstMs = continues ? before.firstMs : lastMs;
     if (verb === "poll") this.#failures.clear();
-    this.#failures.set(verb, { code, detail: reasonOf(isFault ? cause : error), firstMs, lastMs });
+    const detail = reasonOf(isFault ? cause : error);
+    const refusesCredentials = isFault && cause.refusesCredentials;
+    this.#failures.set(verb, { code, detail, firstMs, lastMs, refusesCredentials });
     if (!continues || code === "store_failed") this.current();
   }
 
@@ -123,6 +131,20 @@ export class StoreFaults {
     return fault;
   }
 
+  /**
+   * The fault that this process cannot outlive, whatever is repaired. It leaves out a store that is
+   * gone, such as a dropped table: a new process would begin an empty one, and repeat its tokens.
+   */
+  incurable(): StoreFault | undefined {
+    const fatal = this.#store?.fatalFailure?.();
+    const isRefused = [...this.#failures].some(
+      (one) => isLasting(one) && one[1].refusesCredentials,
+    );
+    return (fatal === undefined ? isRefused : fatal.kind !== "replaced")
+      ? this.current()
+      : undefined;
+  }
+
   #worst(): StoreFault | undefined {
     const fatal = this.#store?.fatalFailure?.();
     if (fatal) return { code: "store_failed", detail: fatal.message, needsRestart: true };
@@ -130,10 +152,7 @@ export class StoreFaults {
     const faults = [...this.#failures]
       // One attempt at a poll or a write may take minutes.
       .filter(([verb, { lastMs }]) => isRepeated(verb) || nowMs - lastMs < rememberMs)
-      .map(([verb, { code, detail, firstMs, lastMs }]) => {
-        const isLasting = isRepeated(verb) && lastMs - firstMs >= failedMsMax;
-        return { code, detail, needsRestart: isLasting && code === "store_failed" };
-      });
+      .map((one) => ({ code: one[1].code, detail: one[1].detail, needsRestart: isLasting(one) }));
     const worst = faults.find(({ needsRestart }) => needsRestart) ?? faults[0];
     return worst ?? this.#unreachable() ?? this.#fullDisk();
   }
@@ -146,18 +165,17 @@ export class StoreFaults {
     return { code: "store_unavailable", detail, needsRestart: false };
   }
 
-  /** The journal's files are allocated in advance, so writes go on for a while on a full disk. */
+  /** Undefined unless the store is watched, and keeps a reserve. */
+  space(): StoreSpace | undefined {
+    return this.#store?.space?.();
+  }
+
+  /** Renewals and deletions go on succeeding while new data is refused. */
   #fullDisk(): StoreFault | undefined {
     const { place } = this.#deps.standby;
     if (place.kind !== "sqlite") return undefined;
-    const {
-      blocks = 0,
-      bavail = 0,
-      bsize = 0,
-    } = orUndefined(() => statfsSync(place.directory)) ?? {};
-    // Some file systems report no size at all.
-    if (blocks === 0 || bavail * bsize >= freeBytesMin) return undefined;
-    const detail = `${place.directory}: less than ${freeBytesMin / 1024 ** 2} MiB are free`;
+    if ((this.space() ?? diskSpaceOf(place.directory)).leftBytes > 0) return undefined;
+    const detail = `${place.directory} has no room for new data: only its reserve is left`;
     return { code: "store_full", detail, needsRestart: false };
   }
 

@@ -205,6 +205,10 @@ function s3Url(
     const forms = "s3://host[:port]/bucket[/prefix], or aws://bucket[/prefix] for AWS";
     throw refuse(`name ${kind === "s3" ? "a host and " : ""}a bucket: ${forms}`);
   }
+  // The SDK goes by the name alone, whatever the endpoint. The second form is an access point.
+  if (/--xa?-s3$/.test(bucket)) {
+    throw refuse("directory buckets (S3 Express) are not supported; use a general purpose bucket");
+  }
   const scheme = options.get("scheme") ?? /^(https?):\/\//.exec(endpoint ?? "")?.[1] ?? "https";
   if (scheme !== "http" && scheme !== "https") throw refuse("scheme must be http or https");
   const isSecure = flag("secure") ?? flag("tls") ?? scheme === "https";

@@ -1,10 +1,13 @@
 /** Prints one plain frame or one JSON document, for scripts and non-interactive output. */
 import type { Overview } from "../api/observation.ts";
+import * as is from "../api/operations/fields.ts";
 import { writeFields } from "../api/operations/fields.ts";
 import { observationCalls } from "../api/operations/observation.ts";
 import { deadLetter } from "../api/operations/queues.ts";
+import { scheduleFields } from "../api/operations/schedules.ts";
 import { clean } from "../cli/output/cells.ts";
 import { jsonText, writeOut } from "../cli/output/output.ts";
+import type { QueueProblem } from "../cli/queue/queue-problems.ts";
 import type { DashboardSource, ListedIsland } from "./source/dashboard-source.ts";
 import { islandLines, ownerLines } from "./view/cluster.ts";
 import {
@@ -21,7 +24,7 @@ import { stuckLines } from "./view/overview.ts";
 import { headLines } from "./view/screen.ts";
 import { focusServer } from "./view-model/keys.ts";
 import { reduce } from "./view-model/reduce.ts";
-import { rowsOf } from "./view-model/rows.ts";
+import { rowsOf, stuckItemsOf } from "./view-model/rows.ts";
 import {
   type DashboardState,
   focused,
@@ -81,7 +84,17 @@ export async function printOnce(once: OnceOptions): Promise<void> {
   if (discoversIslands && errors.has(0)) throw errors.get(0);
 }
 
-/** The shape of `/v1/x/overview` plus the oldest dead letters, one for each server. */
+const problemFields: is.Fields<QueueProblem> = {
+  kind: is.oneOf(["no_worker", "overdue", "long_job"]),
+  namespace: is.text,
+  queue: is.text,
+  messageId: is.optionalText,
+  sinceSeconds: is.count,
+  text: is.text,
+  next: is.text,
+};
+
+/** The shape of `/v1/x/overview` plus dead letters, schedules and problems, for each server. */
 function overviewJson({ servers }: DashboardState): unknown {
   const all = servers.map(({ label, snapshot, failure }) =>
     snapshot === undefined
@@ -94,6 +107,10 @@ function overviewJson({ servers }: DashboardState): unknown {
             queue: letter.queue,
             ...writeFields(deadLetter, letter),
           })),
+          schedules: snapshot.schedules?.map((one) => writeFields(scheduleFields, one)),
+          stuck_queues: stuckItemsOf(snapshot).problems.map((one) =>
+            writeFields(problemFields, one),
+          ),
         },
   );
   return all.length === 1 ? all[0] : { servers: all };
@@ -103,6 +120,7 @@ const parts = [
   ["keys", "LEASES"],
   ["queues", "QUEUES"],
   ["transactions", "TRANSACTIONS"],
+  ["schedules", "SCHEDULES"],
 ] as const;
 
 /** All lists at their full length, of the selected island or of one server after the other. */
@@ -137,6 +155,7 @@ function partsOf({ state, glyphs }: RenderContext): readonly Line[] {
   const hasLists = focused(state).snapshot !== undefined || !state.showsIslands;
   const lists = (hasLists ? parts : []).flatMap(([screen, title]) => {
     const shown = forScreen(state, screen);
+    if (screen === "schedules" && rowsOf(shown).length === 0) return [];
     const [head = emptyLine, ...rows] = listBody({ state: shown, glyphs }, screen);
     const about = screen === "transactions" && mode === "local" ? `${title} (local mode)` : title;
     // For an empty list, show only the line that explains why, without column headings.

@@ -67,6 +67,10 @@ describe("fields of a larger value", () => {
     const parsed = parseJson('{"free":{"a":1},"e":1.0}', names);
     expect(parsed).toEqual({ free: { a: 1 }, e: new JsonText("1.0") });
   });
+
+  test("without names no field keeps its spelling, not even one with an empty name", () => {
+    expect(parseJson('{"":1.0}', [])).toEqual({ "": 1 });
+  });
 });
 
 describe("lone surrogates", () => {

@@ -4,6 +4,7 @@ import type { ChaosTest } from "../rotation/steps.ts";
 import { setup as useOwnCaches } from "../support/caches.ts";
 import { repeatAfterTimeout } from "../support/flaky.ts";
 import { runCounterChaos } from "./counter-chaos.ts";
+import { runDeploymentChaos } from "./deployment-chaos.ts";
 import { runIslandChaos } from "./island-chaos.ts";
 import { runKillChaos } from "./kill-chaos.ts";
 import { runLogChaos } from "./log-chaos.ts";
@@ -29,6 +30,7 @@ const all = {
   kill: () => runKillChaos({ cycles, log }),
   transfer: () => runTransferChaos({ cycles, log }),
   queue: () => runQueueChaos({ cycles, log }),
+  deployment: () => runDeploymentChaos(Math.ceil(cycles / 5)),
   counter: () =>
     runCounterChaos({ processes: Number(values.processes), rounds: Number(values.rounds) }),
   log: () => runLogChaos({ rounds: Math.ceil(cycles / 10), seed: Number(values.seed), log }),
@@ -42,7 +44,11 @@ const all = {
     }),
   orders: () => runOrderChaos(Number(values["order-kills"]), log),
 } satisfies Record<ChaosTest, () => Promise<string>>;
-const selected = Object.entries(all).filter(([name]) => (values.only ?? name) === name);
+// Even one rolling restart starts 16 processes, so short runs leave that test to the rotation.
+const isDefault = (name: string): boolean => name !== "deployment" || cycles >= 100;
+const selected = Object.entries(all).filter(([name]) =>
+  values.only === undefined ? isDefault(name) : name === values.only,
+);
 if (selected.length === 0) throw new Error(`--only takes one of ${Object.keys(all).join(", ")}`);
 let failed = 0;
 for (const [name, run] of selected) {

@@ -72,7 +72,7 @@ const engineOrStore = under("src/engine/", "src/storage/", "node_modules/better-
 const engine = (file: string): boolean => engineOrStore(file) && !enginePorts(file);
 const drawing = packages("ink", "react", "yoga-layout");
 const screen = (file: string): boolean => drawing(file) || file.endsWith(".tsx");
-const observing = packages("prom-client", "@opentelemetry");
+const observing = packages("prom-client", "@opentelemetry", "@grpc");
 const clouds = packages("@aws-sdk", "@smithy", "@azure");
 const others = packages("yaml", "typescript", "undici", "croner");
 const rest = [under("src/server"), others, observing, clouds];
@@ -146,7 +146,7 @@ test("a server that nobody observes loads neither metrics nor traces", async () 
     "src/server/request-observer",
     "src/platform/otlp/otlp-tracing",
   );
-  expect(among(files, [observing, own, under("src/platform/otlp/grpc-exporter")])).toEqual([]);
+  expect(among(files, [observing, own, under("src/platform/otlp/otlp-grpc")])).toEqual([]);
 });
 
 test("help, version and usage errors load nothing of either", () => {

@@ -1,14 +1,18 @@
 /** At most N at a time, over an engine whose time stands still unless a test moves it. */
-import { expect, test, vi } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { apiErrorOf } from "../../src/api/errors.ts";
+import { settled } from "../support/manual-clock.ts";
 import { until } from "../support/until.ts";
 import { advancing, lostAnswer, sessionFixture } from "./session-fixture.ts";
 
 const request = { key: "Jobs", owner: "me", ttlMs: 600_000, slots: 3 };
 
+const tooOld = apiErrorOf("server_too_old", "no such call");
+
 /** All slots are held by others, each named after its slot. */
-async function full(slots = 3) {
+async function full(slots = 3, isOldServer = false) {
   const fixture = sessionFixture();
+  if (isOldServer) fixture.lockd.fail("awaitSlot", tooOld, 200);
   const take = (at: number) =>
     fixture.client.acquire({ key: `jobs/${at + 1}`, owner: `w${at + 1}`, ttlMs: 600_000 });
   const holders = await Promise.all(Array.from({ length: slots }, (_, at) => take(at)));
@@ -16,10 +20,10 @@ async function full(slots = 3) {
   return { ...fixture, holders };
 }
 
-test("slots are taken from the lowest, the first with one request", async () => {
+test("slots are taken from the lowest, each with two requests", async () => {
   const { client, lockd } = sessionFixture();
   const first = await client.acquire(request);
-  expect(lockd.verbs).toBe("acquire");
+  expect(lockd.verbs).toBe("awaitSlot acquire");
   const others = [await client.acquire(request), await client.acquire(request)];
   expect([first, ...others].map(({ key }) => key)).toEqual(["Jobs/1", "Jobs/2", "Jobs/3"]);
   expect((await client.acquire({ ...request, key: "one", slots: 1 })).key).toBe("one/1");
@@ -48,37 +52,70 @@ test("holders are named in the order of their slots, whichever status comes firs
   });
 });
 
-test.each([1, 3])("a waiter gets slot %i as it ends, with no time passing", async (slot) => {
-  const { client, lockd, holders } = await full();
-  const waiting = client.acquire(request);
-  // It has polled twice: before the change stream began, and after.
-  await until(() => lockd.requests("status").length === 6);
-  await holders[slot - 1]?.release();
-  expect(await waiting).toMatchObject({ key: `Jobs/${slot}`, fencingToken: 2 });
-});
+describe.each([false, true])("with a server of 0.3.0: %s", (isOld) => {
+  test.each([1, 3])("a waiter gets slot %i as it ends, with no time passing", async (slot) => {
+    const { client, holders } = await full(3, isOld);
+    const waiting = client.acquire(request);
+    await settled();
+    await holders[slot - 1]?.release();
+    expect(await waiting).toMatchObject({ key: `Jobs/${slot}`, fencingToken: 2 });
+  });
 
-test("who waits for a slot is reported as a waiter of the first", async () => {
-  const { client, lockd, holders } = await full();
-  const waiters = async () => (await lockd.status({ key: "jobs/1" })).waiting;
-  const waiting = client.acquire(request);
-  await until(async () => expect(await waiters()).toMatchObject([{ owner: "me" }]));
-  await holders[2]?.release();
-  await waiting;
-  await until(async () => expect(await waiters()).toBeUndefined());
-});
+  test("who waits for a slot is reported as a waiter of the first", async () => {
+    const { client, lockd, holders } = await full(3, isOld);
+    const waiters = async () => (await lockd.status({ key: "jobs/1" })).waiting;
+    const waiting = client.acquire(request);
+    await until(async () => expect(await waiters()).toMatchObject([{ owner: "me" }]));
+    await holders[2]?.release();
+    await waiting;
+    await until(async () => expect(await waiters()).toBeUndefined());
+  });
 
-test("slots that end together give a waiter one, and leave the others untouched", async () => {
-  const { client, lockd, holders } = await full();
-  const waiting = client.acquire(request);
-  await until(() => lockd.requests("status").length === 6);
-  await Promise.all(holders.map((holder) => holder.release()));
-  await waiting;
-  const found = await Promise.all([1, 2, 3].map((slot) => lockd.status({ key: `jobs/${slot}` })));
-  expect(found.map(({ fencingToken }) => fencingToken).sort()).toEqual([1, 1, 2]);
+  test("slots that end together give a waiter one, and leave the others untouched", async () => {
+    const { client, lockd, holders } = await full(3, isOld);
+    const waiting = client.acquire(request);
+    await settled();
+    await Promise.all(holders.map((holder) => holder.release()));
+    await waiting;
+    const found = await Promise.all([1, 2, 3].map((slot) => lockd.status({ key: `jobs/${slot}` })));
+    expect(found.map(({ fencingToken }) => fencingToken).sort()).toEqual([1, 1, 2]);
+  });
+
+  test("callers that give up hold nothing, and the next in line goes on", async () => {
+    const { client, lockd, holders } = await full(3, isOld);
+    const leaving = new AbortController();
+    const gone = [1, 2].map(() => client.acquire(request, leaving.signal).catch((error) => error));
+    const staying = client.acquire({ ...request, owner: "last" });
+    await settled();
+    leaving.abort("enough");
+    expect(await Promise.all(gone)).toEqual(["enough", "enough"]);
+    await holders[1]?.release();
+    await staying;
+    expect(await lockd.status({ key: "jobs/2" })).toMatchObject({ owner: "last", fencingToken: 2 });
+  });
+
+  test("a crowd in one client runs three at a time, in order, with few requests each", async () => {
+    const { client, lockd } = sessionFixture();
+    if (isOld) lockd.fail("awaitSlot", tooOld, 200);
+    const order: number[] = [];
+    const gate = Promise.withResolvers<void>();
+    const crowd = Array.from({ length: 100 }, (_, at) =>
+      client.acquireForUpdate({ ...request, key: "jobs" }, async () => {
+        order.push(at);
+        await gate.promise;
+      }),
+    );
+    await settled();
+    expect(order).toEqual([0, 1, 2]);
+    gate.resolve();
+    await Promise.all(crowd);
+    expect(order).toEqual(crowd.map((_, at) => at));
+    expect(lockd.requests("acquire").length + lockd.requests("status").length).toBeLessThan(300);
+  });
 });
 
 test("without a change stream or the right to read, a slot that expires is found", async () => {
-  const { client, lockd, clock, holders } = await full();
+  const { client, lockd, clock, holders } = await full(3, true);
   vi.spyOn(lockd.observation, "changes").mockRejectedValue(apiErrorOf("not_found", "no such path"));
   lockd.fail("status", apiErrorOf("namespace_forbidden", "write only", { status: 403 }), 100);
   await holders[1]?.keepAlive({ ttlMs: 2_000 });
@@ -98,38 +135,7 @@ test("a server that remains unreachable ends the wait after the usual retries", 
   await expect(advancing(clock, client.acquire(request))).rejects.toMatchObject({
     code: "transport",
   });
-  expect(lockd.verbs).toBe("acquire acquire acquire");
-});
-
-test("callers that give up hold nothing, and the next in line goes on", async () => {
-  const { client, lockd, holders } = await full();
-  const leaving = new AbortController();
-  const gone = [1, 2].map(() => client.acquire(request, leaving.signal).catch((error) => error));
-  const staying = client.acquire({ ...request, owner: "last" });
-  await until(() => lockd.requests("status").length === 6);
-  leaving.abort("enough");
-  expect(await Promise.all(gone)).toEqual(["enough", "enough"]);
-  await holders[1]?.release();
-  await staying;
-  expect(await lockd.status({ key: "jobs/2" })).toMatchObject({ owner: "last", fencingToken: 2 });
-});
-
-test("a crowd in one client runs three at a time, in order, with few requests each", async () => {
-  const { client, lockd } = sessionFixture();
-  const order: number[] = [];
-  const gate = Promise.withResolvers<void>();
-  const crowd = Array.from({ length: 100 }, (_, at) =>
-    client.acquireForUpdate(request, async () => {
-      order.push(at);
-      await gate.promise;
-    }),
-  );
-  await until(() => lockd.requests("status").length >= 6);
-  expect(order).toEqual([0, 1, 2]);
-  gate.resolve();
-  await Promise.all(crowd);
-  expect(order).toEqual(crowd.map((_, at) => at));
-  expect(lockd.requests("acquire").length + lockd.requests("status").length).toBeLessThan(300);
+  expect(lockd.verbs).toBe("awaitSlot acquire acquire acquire");
 });
 
 test("the last free one of a thousand is found by reading, not by a thousand tries", async () => {

@@ -107,6 +107,13 @@ const leaseSteps: readonly Step[] = [
       await lockd.update({ ...last, release: "commit" }, json({ n: 2 }));
     },
   ],
+  [
+    keyCalls.replace,
+    async ({ lockd, namespace, key, expect }) => {
+      const request = { namespace, key, id: "an-id-of-a-request", ifVersion: 0, state: "1" };
+      expect(await lockd.replace(request)).toMatchObject({ outcome: "needs_lease" });
+    },
+  ],
   [keyCalls.remove, async ({ lockd, lease }) => void (await lockd.remove(lease))],
   [keyCalls.update, async ({ lockd, lease }) => void (await lockd.update(lease, json({ n: 1 })))],
   [
@@ -160,6 +167,15 @@ const leaseSteps: readonly Step[] = [
     keyCalls.release,
     async (scene) => {
       await scene.lockd.release(scene.lease);
+      await expectFree(scene);
+    },
+  ],
+  [
+    keyCalls.abandon,
+    async (scene) => {
+      const request = { ...address(scene), owner: scene.owner, idempotencyKey: "0".repeat(16) };
+      scene.lease = addressOf(await scene.lockd.acquire({ ...request, ...held }));
+      await scene.lockd.abandon(request);
       await expectFree(scene);
     },
   ],
@@ -289,7 +305,7 @@ const queueSteps: readonly Step[] = [
   [
     queueCalls.enqueue,
     async ({ lockd, namespace, group, expect }) => {
-      const request = { namespace, queue: "kept", group, dedupeKey: group };
+      const request = { namespace, queue: "kept", group, dedupeKey: group, unique: group };
       expect(await lockd.queues.enqueue(request, json(1))).toMatchObject({ duplicate: false });
     },
   ],
@@ -309,9 +325,23 @@ const queueSteps: readonly Step[] = [
     observationCalls.messages,
     async ({ lockd, namespace, group, expect }) => {
       const { messages } = await lockd.observation.messages({ namespace, queue: "kept" });
-      expect(messages).toMatchObject([{ group }, { group }]);
+      expect(messages).toMatchObject([{ group, unique: group }, { group }]);
     },
   ],
+];
+
+/** The slot is a further key, so this comes after the steps that list keys. */
+const slotStep: Step = [
+  keyCalls.awaitSlot,
+  async ({ lockd, namespace, key, storedKey, owner, expect }) => {
+    if (Buffer.byteLength(`${storedKey}/1`) > 512) {
+      const tooLong = lockd.awaitSlot({ namespace, key, owner, slots: 2 });
+      return await expect(tooLong).rejects.toMatchObject({ code: "invalid_key" });
+    }
+    const first = await lockd.acquire({ namespace, key: `${key}/1`, owner, ...held });
+    expect(await lockd.awaitSlot({ namespace, key, owner, slots: 2 })).toEqual({ slot: 2 });
+    await lockd.release(addressOf(first));
+  },
 ];
 
 export const steps: readonly Step[] = [
@@ -319,4 +349,5 @@ export const steps: readonly Step[] = [
   ...readSteps,
   ...decisionSteps,
   ...queueSteps,
+  slotStep,
 ];

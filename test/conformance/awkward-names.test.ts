@@ -14,6 +14,7 @@ const nameField = /^(key|owner|group|name|prefix|attachment)s?$|(Key|Owner|Group
 /** Calls in which such fields are something else. */
 const otherMeanings: Readonly<Record<string, RegExp>> = {
   "the names of schedules, which are as strict as those of queues": /^\/v1\/x\/schedule\//,
+  "the owner of a job that has run for minutes, which no step waits for": /^\/v1\/x\/queue\/list$/,
   "the setting `keys`": /^\/v1\/namespace$/,
   "the names of islands, servers and certificates": /^\/v1\/(tc|x\/islands|x\/revocations)\b/,
 };

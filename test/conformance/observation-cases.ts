@@ -199,8 +199,11 @@ export function changeCases(fixture: LockdFixture): void {
     await reader.until(has("lease_granted"));
     await fixture.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 1 });
     await reader.until(has("lease_expired"));
-    expect(reader.kinds).toEqual(["ready", "lease_granted", "lease_renewed", "lease_expired"]);
-    expect(reader.events[3]).toMatchObject({ leaseId: lease.leaseId });
+    // Only a stream that polls, whose events are coalesced, may miss so short a renewal.
+    const isMissed = reader.events[1]?.coalesced && !reader.kinds.includes("lease_renewed");
+    const renewal = isMissed ? [] : ["lease_renewed"];
+    expect(reader.kinds).toEqual(["ready", "lease_granted", ...renewal, "lease_expired"]);
+    expect(reader.events.at(-1)).toMatchObject({ leaseId: lease.leaseId });
     // The write that clears the lease, or grants the key again, does not report it again.
     await fixture.acquire({ key });
     await reader.until(has("lease_granted", 2));

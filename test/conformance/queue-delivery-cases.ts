@@ -339,7 +339,10 @@ export function observerCases(fixture: LockdFixture): void {
     // Ages grow between two calls.
     const listed = async (request: object) => {
       const { queues, ...rest } = await queue.queues.list({ namespace, ...request });
-      return { queues: queues.map((one) => ({ ...one, oldestAgeSeconds: undefined })), ...rest };
+      const counts = queues.map(({ namespace, queue, ready, delayed, inFlight, dead }) => {
+        return { namespace, queue, ready, delayed, inFlight, dead };
+      });
+      return { queues: counts, ...rest };
     };
     const all = await listed({});
     const counts = { ready: 1, delayed: 1, inFlight: 1, dead: 1 };

@@ -89,7 +89,7 @@ export function subscribeCases(fixture: LockdFixture): void {
     const unread = await queue.queues.subscribe(request);
     await unread.close();
     const delivery = await queue.take();
-    expect(delivery.attempts).toBe(2);
+    expect(delivery.attempts).toBe(1);
     const leaving = new AbortController();
     await queue.put("y");
     const call = { signal: leaving.signal };

@@ -1,6 +1,8 @@
 /** Schedules on a real clock. Occurrences are tested in `test/engine/queues/schedules.test.ts`. */
+
+import type { Delivery } from "../../src/api/queues.ts";
 import { type LockdFixture, refusal, test } from "./lockd-suite.ts";
-import { freshQueue } from "./queue-fixture.ts";
+import { freshQueue, identityOf } from "./queue-fixture.ts";
 
 /** Six months away, so that no case sees it fall due. */
 const cron = `0 3 1 ${((new Date().getUTCMonth() + 6) % 12) + 1} *`;
@@ -45,6 +47,25 @@ export function scheduleCases(fixture: LockdFixture): void {
     expect(await delayedIn(address.namespace)).toEqual([["a", 1]]);
   });
 
+  test("a schedule runs now with its options, but not beside its last job", async ({ expect }) => {
+    const { schedules, queues } = fixture.lockd;
+    const address = { namespace: freshQueue(), queue: "a", name: "n" };
+    const options = { group: "é/g", attributes: { a: [1] }, visibilityMs: 61_000, ttlMs: 600_500 };
+    const request = { ...address, ...options, cron, noOverlap: true };
+    expect(await refusal(schedules.run(address))).toBe("schedule_not_found");
+    expect(await schedules.add(request)).toMatchObject(request);
+    expect(await schedules.add(request)).toMatchObject({ outcome: "unchanged" });
+    const runs = await Promise.all([1, 2, 3].map(() => schedules.run(address)));
+    expect(runs.map(({ outcome }) => outcome).sort()).toEqual(["added", "skipped", "skipped"]);
+    const [job] = (await queues.dequeue({ ...address, owner: "w" })) as [Delivery];
+    expect(job).toMatchObject({ attributes: { a: [1] }, visibilityTimeoutSeconds: 61 });
+    expect(runs.map(({ messageId }) => messageId)).toEqual(Array(3).fill(job.messageId));
+    const last = { lastMessageId: job.messageId, lastState: "in_flight" };
+    expect((await schedules.list(address)).schedules).toMatchObject([{ ...options, ...last }]);
+    await queues.ack(identityOf(job));
+    expect(await schedules.run(address)).toMatchObject({ outcome: "added" });
+  });
+
   test("a wrong schedule is refused, and nothing is stored", async ({ expect }) => {
     const { schedules } = fixture.lockd;
     const namespace = freshQueue();
@@ -55,6 +76,9 @@ export function scheduleCases(fixture: LockdFixture): void {
       { timeZone: "Mars/Olympus" },
       { name: "a/b" },
       { payload: "é".repeat(4_097) },
+      { attributes: { lockd_schedule: "other" } },
+      { attributes: { long: "x".repeat(1_800) } },
+      { ttlMs: -1 },
     ];
     for (const part of wrong) {
       expect(await refusal(schedules.add({ ...good, ...part }))).toBe("invalid_schedule");

@@ -5,63 +5,23 @@
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import {
-  type BatchStep,
   changesPrefix,
   getManyMax,
-  type NamedObject,
-  type Precondition,
   type Store,
   scanBytesMax,
   type VersionTag,
 } from "../../src/engine/ports/store.ts";
+import { dependsOnCases } from "./depends-on-cases.ts";
 import { snapshotCases } from "./snapshot-cases.ts";
+import { absent, allChanges, any, fresh, put, tagAfter, textOf } from "./store-steps.ts";
 import { chunksOf, reusing, streamBytes } from "./store-streams.ts";
+import { writtenNamesCases } from "./written-names-cases.ts";
 
 export interface OpenedStore {
   readonly store: Store;
   /** Closes the store and opens the same location again; undefined where nothing survives. */
   readonly reopen?: () => Promise<Store>;
   readonly close: () => Promise<void>;
-}
-
-const absent: Precondition = { kind: "absent" };
-const any: Precondition = { kind: "any" };
-
-function put(name: string, text: string | Uint8Array, when: Precondition = any): BatchStep {
-  return { kind: "put", name, bytes: Buffer.from(text), when };
-}
-
-function fresh(): string {
-  return `t/${randomBytes(8).toString("hex")}`;
-}
-
-async function textOf(store: Store, name: string): Promise<string | undefined> {
-  const stored = await store.get(name);
-  return stored === undefined ? undefined : Buffer.from(stored.bytes).toString();
-}
-
-async function tagAfter(store: Store, ...batch: BatchStep[]): Promise<VersionTag> {
-  const result = await store.apply(batch);
-  const tag = result.kind === "applied" ? result.tags.at(-1) : undefined;
-  if (tag === undefined) throw new Error(`not applied: ${JSON.stringify(result)}`);
-  return tag;
-}
-
-async function allChanges(
-  store: Store,
-  since: string | undefined,
-  limit: number,
-): Promise<{ objects: NamedObject[]; cursor: string | undefined }> {
-  const objects: NamedObject[] = [];
-  let cursor = since;
-  for (let more = true; more; ) {
-    const page = await store.changesSince?.(cursor, limit);
-    expect(page?.objects.length ?? 0).toBeLessThanOrEqual(limit);
-    objects.push(...(page?.objects ?? []));
-    cursor = page?.cursor;
-    more = page?.more ?? false;
-  }
-  return { objects, cursor };
 }
 
 export function describeStore(name: string, open: () => Promise<OpenedStore>): void {
@@ -365,7 +325,9 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       }
     });
 
+    dependsOnCases(() => store);
     snapshotCases(() => store);
+    writtenNamesCases(() => store);
 
     test("what was acknowledged is there after closing and opening again", async ({ skip }) => {
       if (opened.reopen === undefined) return skip();

@@ -4,6 +4,7 @@ import { eligibilityCases } from "./eligibility-cases.ts";
 import { indexCases } from "./index-cases.ts";
 import { exactKeyCases, keyTextCases } from "./key-text-cases.ts";
 import { acquireCases, holdingCases } from "./lease-cases.ts";
+import { modifyCases, replaceCases } from "./modify-cases.ts";
 import { mutateCases, mutateRaceCases } from "./mutate-cases.ts";
 import { namesCases } from "./names-cases.ts";
 import { changeCases, overviewCases, queueChangeCases } from "./observation-cases.ts";
@@ -11,24 +12,31 @@ import { namespaceCases, queryCases } from "./query-cases.ts";
 import { queryTxnCases } from "./query-txn-cases.ts";
 import { ackBatchCases, batchCases, sourceIdCases } from "./queue-batch-cases.ts";
 import { dequeueCases, enqueueCases, observerCases } from "./queue-delivery-cases.ts";
+import { permanentCases, unseenCases } from "./queue-failure-cases.ts";
 import { handlerCases } from "./queue-handler-cases.ts";
 import { cancelCases, pauseCases } from "./queue-operator-cases.ts";
+import { outcomeCases } from "./queue-outcome-cases.ts";
 import { deadLetterCases, settleCases } from "./queue-settle-cases.ts";
 import { extensionCases, stateCases, subscribeCases } from "./queue-state-cases.ts";
+import { workerCases } from "./queue-worker-cases.ts";
+import { retentionCases } from "./retention-cases.ts";
 import { scheduleCases } from "./schedule-cases.ts";
 import { indexedSelectorCases, selectorCases } from "./selector-cases.ts";
 import { stagedBatchCases, stagedMessageCases } from "./staged-message-cases.ts";
 import { fusedCases, removalCases, updateCases } from "./state-cases.ts";
+import { turnCases } from "./turn-cases.ts";
 import { txnApplyCases } from "./txn-apply-cases.ts";
 import { idempotencyCases, txnCommitCases, txnDecisionCases } from "./txn-cases.ts";
 import { txnPreparedCases } from "./txn-prepared-cases.ts";
 import { txnQueueCases } from "./txn-queue-cases.ts";
 import { txnWatchCases } from "./txn-watch-cases.ts";
+import { stagedUniqueKeyCases, uniqueKeyCases } from "./unique-key-cases.ts";
 
 export const suites = {
   keys: [
     acquireCases,
     holdingCases,
+    turnCases,
     keyTextCases,
     exactKeyCases,
     updateCases,
@@ -39,8 +47,11 @@ export const suites = {
     queryCases,
     eligibilityCases,
     namespaceCases,
+    retentionCases,
     queryTxnCases,
     selectorCases,
+    replaceCases,
+    modifyCases,
     mutateCases,
     mutateRaceCases,
     namesCases,
@@ -52,7 +63,10 @@ export const suites = {
     batchCases,
     ackBatchCases,
     sourceIdCases,
+    uniqueKeyCases,
     dequeueCases,
+    unseenCases,
+    permanentCases,
     observerCases,
     settleCases,
     deadLetterCases,
@@ -61,7 +75,9 @@ export const suites = {
     stateCases,
     extensionCases,
     pauseCases,
+    workerCases,
     cancelCases,
+    outcomeCases,
     scheduleCases,
   ],
   transactions: [
@@ -73,6 +89,7 @@ export const suites = {
     txnPreparedCases,
     stagedBatchCases,
     stagedMessageCases,
+    stagedUniqueKeyCases,
     txnWatchCases,
   ],
   "watching queues": [queueChangeCases],

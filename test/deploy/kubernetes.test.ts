@@ -17,6 +17,7 @@ import { TcpProxy } from "../support/tcp-proxy.ts";
 import { until } from "../support/until.ts";
 import { type Pod, type PodSpec, Pods, type Resource } from "./pods.ts";
 import { recipe, recipePath, succeeds } from "./recipes.ts";
+import { imageFiles } from "./shipped.ts";
 
 const [, credentials = "", bundles = "", , storageKey = ""] = shellBlocks(
   recipe("kubernetes/README.md"),
@@ -41,8 +42,9 @@ let store: SharedStore;
 const proxies = new Map<string, TcpProxy>();
 
 beforeEach(async (context) => {
-  sandbox = new Sandbox();
-  pods = new Pods(sandbox);
+  const image = await imageFiles();
+  sandbox = new Sandbox(path.join(image, "bin/lockd.js"));
+  pods = new Pods(sandbox, image);
   for (const name of ["kubectl", "tini"]) needsProgram(name, context);
   if (spawnSync("unshare", ["--mount", "chroot", "/", "true"]).status !== 0) {
     context.skip("needs root and mount namespaces");

@@ -5,7 +5,8 @@ import { serverSettings } from "../../src/cli/serve/settings.ts";
 import type { PodSpec, Resource } from "./pods.ts";
 import { recipe } from "./recipes.ts";
 
-type Workload = { template?: { spec: PodSpec }; jobTemplate?: { spec: Workload } };
+type Template = { metadata?: { labels?: object }; spec: PodSpec & { serviceAccountName?: string } };
+type Workload = { template?: Template; jobTemplate?: { spec: Workload } };
 
 const variables = [
   ...serverSettings.map(([name]) => `LOCKD_${name.toUpperCase().replaceAll("-", "_")}`),
@@ -16,9 +17,19 @@ describe.each(["bundles.yaml", "cert-manager.yaml"])("with %s", (certificates) =
   const resources = [certificates, "servers.yaml", "backup.yaml", "locked-job.yaml"]
     .flatMap((file) => parseAllDocuments(recipe(`kubernetes/${file}`)))
     .map((one) => one.toJS() as Resource<Workload | undefined>);
-  const pods = resources.flatMap(
-    ({ spec }) => (spec?.jobTemplate?.spec ?? spec)?.template?.spec ?? [],
+  const templates = resources.flatMap(
+    ({ spec }) => (spec?.jobTemplate?.spec ?? spec)?.template ?? [],
   );
+  const pods = templates.map(({ spec }) => spec);
+
+  test("the pods that open the bucket can have a workload identity on Azure", () => {
+    const opening = templates.filter(({ spec }) => JSON.stringify(spec).includes("lockd-bucket"));
+    const identified = {
+      metadata: { labels: { "azure.workload.identity/use": "true" } },
+      spec: { serviceAccountName: "lockd" },
+    };
+    expect(opening).toMatchObject([identified, identified]);
+  });
 
   test("every pod is restricted, and mounts the volumes that it has", () => {
     expect(pods).toHaveLength(4);

@@ -7,7 +7,6 @@ import {
   chownSync,
   mkdirSync,
   mkdtempSync,
-  readFileSync,
   renameSync,
   symlinkSync,
   writeFileSync,
@@ -15,6 +14,7 @@ import {
 import path from "node:path";
 import { freePort } from "../../examples/support/free-port.ts";
 import type { ProcessResult, RunningProcess, Sandbox } from "../e2e/sandbox.ts";
+import { instructions } from "./shipped.ts";
 
 type Texts = Record<string, string>;
 type Reference = { readonly name: string; readonly optional?: boolean };
@@ -58,10 +58,7 @@ export interface Pod extends RunningProcess {
   exec(words: readonly string[]): Promise<ProcessResult>;
 }
 
-const repository = path.join(import.meta.dirname, "../..");
-const dockerfile = readFileSync(path.join(repository, "Dockerfile"), "utf8");
-const instruction = (name: string): string =>
-  [...dockerfile.matchAll(new RegExp(`^${name} (.*)$`, "gm"))].at(-1)?.[1] ?? "";
+const instruction = (name: string): string => instructions(name).at(-1) ?? "";
 
 /** The mounts exist only in the process's own namespace, and end with it. */
 const imageMounts = `mount -t tmpfs -o mode=755 image "$root" && cd "$root"
@@ -69,7 +66,7 @@ bind() { mkdir -p "./$2" && mount --bind "$1" "./$2" && mount -o "remount,bind,$
 for name in usr bin lib lib64 etc; do [ ! -e /$name ] || bind /$name $name ro; done
 mkdir dev proc && mount -t proc proc proc
 for name in null urandom; do touch dev/$name && mount --bind /dev/$name dev/$name; done
-bind "${repository}" opt/lockd/app ro && bind "${path.dirname(process.execPath)}" opt/node ro
+bind "$app" opt/lockd/app ro && bind "${path.dirname(process.execPath)}" opt/node ro
 mkdir opt/bin && ln -s /opt/lockd/app/bin/lockd.js opt/bin/lockd`;
 
 export class Pods {
@@ -77,11 +74,14 @@ export class Pods {
   /** The loopback address of each Service, by name. */
   readonly services = new Map<string, string>();
   readonly #sandbox: Sandbox;
+  readonly #image: string;
   readonly #secrets = new Map<string, Texts>();
   readonly #updates: (() => void)[] = [];
   readonly #started: RunningProcess[] = [];
 
-  constructor(sandbox: Sandbox) {
+  /** @param image what the image has in /opt/lockd/app */
+  constructor(sandbox: Sandbox, image: string) {
+    this.#image = image;
     this.#sandbox = sandbox;
   }
 
@@ -114,7 +114,7 @@ export class Pods {
       return `bind "${this.#volume(volume, fsGroup)}" ${mount.mountPath} ${mode}`;
     });
     const script = [
-      `root="${this.#directory("root")}"`,
+      `root="${this.#directory("root")}" app="${this.#image}"`,
       imageMounts,
       ...mounts,
       container.securityContext.readOnlyRootFilesystem ? 'mount -o remount,ro "$root"' : "",

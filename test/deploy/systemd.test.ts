@@ -9,6 +9,7 @@ import { needsProgram } from "../support/needs.ts";
 import { S3Server } from "../support/s3-server.ts";
 import { until } from "../support/until.ts";
 import { recipe, succeeds } from "./recipes.ts";
+import { installedProgram } from "./shipped.ts";
 
 const [, first = "", issueSecond = "", second = "", restore = ""] = shellBlocks(
   recipe("systemd/README.md"),
@@ -24,8 +25,8 @@ while True: print(own.recv(4096).decode(), flush=True)`;
 let sandbox: Sandbox;
 let started: RunningProcess[];
 
-beforeEach((context) => {
-  sandbox = new Sandbox();
+beforeEach(async (context) => {
+  sandbox = new Sandbox(await installedProgram());
   started = [];
   for (const name of ["systemd-analyze", "systemd-notify", "python3"]) needsProgram(name, context);
   Object.assign(sandbox.env, sandbox.pathEnv());

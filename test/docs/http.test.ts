@@ -1,5 +1,5 @@
 /** The HTTP guide runs as printed. `REWRITE=1` puts the real responses into the page. */
-import { readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { withNumberedIds } from "../../scripts/recording/normalise.ts";
@@ -7,15 +7,18 @@ import { Sandbox } from "../e2e/sandbox.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { needsProgram } from "../support/needs.ts";
 import { startRealServer } from "../support/real-server.ts";
+import { servicesHome } from "../support/services.ts";
 import { until } from "../support/until.ts";
 import { shellBlocks } from "./documented-commands.ts";
 
 const file = path.join(import.meta.dirname, "../../docs/guides/http.md");
 const page = readFileSync(file, "utf8");
-const [plain = "", secure = ""] = page.split("## With certificates");
-const [worker = "", extending = "", withTls = ""] = [...page.matchAll(/```python\n(.*?)```/gs)].map(
-  ([, block]) => block,
+const [plain = "", generating = "", secure = ""] = page.split(
+  /## A generated client|## With certificates/,
 );
+const [worker = "", extending = "", generated = "", withTls = ""] = [
+  ...page.matchAll(/```python\n(.*?)```/gs),
+].map(([, block]) => block);
 
 let sandbox: Sandbox;
 beforeEach((context) => {
@@ -83,6 +86,10 @@ test("the worker extends, acks, and nacks a failed job with a delay", async () =
   await lockd.queues.enqueue({ queue: "mail" }, Buffer.from("not JSON"));
   await hasCounts({ delayed: 1 });
   expect(running.stdout()).toContain('"error":"waiting"');
+  // Without a content type, as `lockd enqueue` sends it.
+  await lockd.queues.enqueue({ queue: "mail" }, Buffer.from('{"to":"bob"}'));
+  await clock.advance(1_000);
+  await until(() => expect(running.stdout()).toContain("mail to bob\n"));
 });
 
 test("curl and the worker reach the built server with certificates", async () => {
@@ -102,4 +109,39 @@ test("curl and the worker reach the built server with certificates", async () =>
   expect(called.stdout, called.stderr).toMatch(/"message_id".*\n"3\.1\.0"\n$/);
   const running = startWorker(url, worker.replace("\n", `\n${withTls}`));
   await until(() => expect(running.stdout() + running.stderr()).toBe("mail to ada@example.org\n"));
+});
+
+/** Beyond the page: every module can be imported, and the calls with bytes and states work. */
+const beyondThePage = `
+import importlib, io, pkgutil, lockd_client
+for module in pkgutil.walk_packages(lockd_client.__path__, "lockd_client."):
+    importlib.import_module(module.name)
+from lockd_client.api.attachments import attachments_attach
+from lockd_client.api.backups.backups_restore import sync
+from lockd_client.api.keys import keys_update
+from lockd_client.types import File
+lease = call(keys_acquire, models.KeysAcquireRequest(key="report", owner="web-2", block_seconds=-1))
+held = dict(key="report", x_lease_id=lease.lease_id, x_txn_id=lease.txn_id,
+            x_fencing_token=lease.fencing_token)
+print(call(keys_update, {"n": 1}, **held).new_version)
+print(call(attachments_attach, File(io.BytesIO(b"abc")), name="pdf", **held).attachment.size)
+`;
+
+test("a generated client takes a lock and a job", async (context) => {
+  const bin = path.join(servicesHome, "generator/bin");
+  if (!existsSync(path.join(bin, "openapi-python-client"))) {
+    context.skip("needs openapi-python-client (scripts/service.sh install generator)");
+  }
+  const { url, lockd } = await serverOnManualClock();
+  const env = { URL: url, PATH: `${bin}:${process.env.PATH}`, PYTHONDONTWRITEBYTECODE: "1" };
+  const made = await sandbox.runProgram(["sh", "-ec", shellBlocks(generating).join("")], { env });
+  const said = made.stdout + made.stderr;
+  expect(made.code, said).toBe(0);
+  const warned = [...said.matchAll(/^WARNING.*\n+(.*)/gm)].map(([, reason]) => reason);
+  expect(warned.filter((reason) => !reason?.includes("multipart/related"))).toEqual([]);
+  const ran = await sandbox.runProgram(["python3", "-c", generated + beyondThePage], { env });
+  expect(ran).toEqual({ code: 0, stdout: "report of month 5 with token 1\n1\n3\n", stderr: "" });
+  expect((await lockd.queues.list({})).queues.filter((one) => one.ready + one.inFlight)).toEqual(
+    [],
+  );
 });

@@ -29,6 +29,7 @@ the name of an attachment | engine/keys/attachments/engine-attachments attachmen
 its content type | engine/keys/attachments/engine-attachments attachmentTypeLengthMax
 the name of a queue | api/names queueBytesMax
 the attributes of a message | engine/queues/requests attributesBytesMax
+the attributes of a schedule | engine/queues/schedules scheduleAttributesBytesMax
 the content type of a message | engine/queues/requests contentTypeLengthMax
 the name of a group | engine/queues/requests groupBytesMax
 a dedupe key | engine/queues/requests dedupeKeyBytesMax
@@ -95,6 +96,7 @@ values and field names | server/websocket/session messageValuesMax
 calls in a WebSocket message | server/websocket/session messageCallsMax
 a body that is read over | api/websocket/protocol packetBodyBytesMax
 waiters for one key | engine/keys/leases/wait-queues waitersPerKeyMax
+callers of one client that queue | client/slots queuedCallersMax
 waiters for all keys | engine/keys/leases/wait-queues waitersMax
 consumers that wait | cli/serve/serve-options consumersMaxDefault
 subscriptions and queue watches | engine/queues/queue-directory queueStreamsMax

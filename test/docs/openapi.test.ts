@@ -13,7 +13,10 @@ interface Call {
 }
 
 const file = readFileSync(openApiFile, "utf8");
-const { paths } = JSON.parse(file) as { readonly paths: Readonly<Record<string, Fields>> };
+const { paths, components } = JSON.parse(file) as {
+  readonly paths: Readonly<Record<string, Fields>>;
+  readonly components: { readonly schemas: Readonly<Record<string, Schema>> };
+};
 const calls = Object.values(paths).flatMap((path) => Object.values(path) as Call[]);
 
 test("docs/reference/openapi.json is up to date (npm run docs)", async () => {
@@ -38,6 +41,7 @@ test("the owner of a store and its standby both serve it", async (context) => {
 });
 
 interface Schema {
+  readonly $ref?: string;
   readonly type?: string;
   readonly required?: readonly string[];
   readonly properties?: Readonly<Record<string, Schema>>;
@@ -46,7 +50,8 @@ interface Schema {
 
 /** Where a value differs from its schema. A field that the schema lacks counts too. */
 function faultsOf(value: unknown, schema: Schema, at: string): string[] {
-  const { type, required = [], properties, items = {} } = schema;
+  const named = components.schemas[schema.$ref?.split("/").at(-1) ?? ""];
+  const { type, required = [], properties, items = {} } = named ?? schema;
   const actual = Array.isArray(value)
     ? "array"
     : Number.isInteger(value)
@@ -67,15 +72,32 @@ function faultsOf(value: unknown, schema: Schema, at: string): string[] {
 
 test("the schemas describe every field of the recorded examples", () => {
   const checked: string[][] = [];
-  const error = JSON.parse(file).components.schemas.Error;
   for (const one of calls) {
     JSON.stringify(one, (_name, node) => {
       if (node?.example === undefined) return node;
-      const schema = "$ref" in node.schema ? error : node.schema;
-      checked.push(faultsOf(node.example, schema, one.operationId ?? ""));
+      checked.push(faultsOf(node.example, node.schema, one.operationId ?? ""));
       return undefined;
     });
   }
   expect(checked.length).toBeGreaterThan(50);
   expect(checked.flat()).toEqual([]);
+});
+
+test("descriptions name no identifier of the source", () => {
+  const found: string[] = [];
+  JSON.parse(file, (name, value) => {
+    if (typeof value !== "string" || !/^(description|summary)$/.test(name)) return value;
+    found.push(...(value.match(/(?<![/\w])([a-z]+[A-Z][a-z]\w*|[A-Z]\w+\.[a-z]\w+)/g) ?? []));
+    return value;
+  });
+  expect(found).toEqual([]);
+});
+
+test("every JSON object with fields has a named schema", () => {
+  const inline = calls.flatMap(({ operationId, ...one }) =>
+    /"application\/json":\{"schema":\{"type":"object","properties"/.test(JSON.stringify(one))
+      ? [operationId]
+      : [],
+  );
+  expect(inline).toEqual([]);
 });

@@ -1,4 +1,4 @@
-/** Signing in with Entra ID: a token service of the test's own, and Azurite, both over TLS. */
+/** The image's files sign in with Entra ID: the test's own token service, and Azurite, over TLS. */
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { createServer } from "node:https";
@@ -6,6 +6,7 @@ import type { AddressInfo } from "node:net";
 import path from "node:path";
 import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
+import { imageFiles } from "../deploy/shipped.ts";
 import { TestCa } from "../support/certificates.ts";
 import { azuriteWithOAuth } from "../support/services.ts";
 import { Sandbox } from "./sandbox.ts";
@@ -19,7 +20,7 @@ function accessToken(): string {
 }
 
 test("a command signs in with Entra ID, or says why it cannot", async (context) => {
-  const sandbox = new Sandbox();
+  const sandbox = new Sandbox(path.join(await imageFiles(), "bin/lockd.js"));
   context.onTestFinished(() => sandbox.remove());
   const ca = await TestCa.make();
   const leaf = await ca.leaf({ usages: ["serverAuth"], hosts: ["127.0.0.1"] });
@@ -33,7 +34,8 @@ test("a command signs in with Entra ID, or says why it cannot", async (context) 
 
   const server = createServer({ cert: pem, key: pem }, async (request, response) => {
     const at = `https://${request.headers.host}/tenant`;
-    const isRight = new URLSearchParams(await text(request)).get("client_secret") === "hush-right";
+    const form = new URLSearchParams(await text(request));
+    const isRight = (form.get("client_secret") ?? form.get("client_assertion")) === "hush-right";
     const respond = (status: number, body: object) =>
       response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
     if (request.method === "GET") {
@@ -47,7 +49,7 @@ test("a command signs in with Entra ID, or says why it cannot", async (context) 
 
   const store = `azure://lockdtest/box?endpoint=${await azuriteWithOAuth(context, pemFile)}`;
   const inherited = Object.keys(process.env).filter((name) => name.startsWith("AZURE_"));
-  const run = (secret: string) => {
+  const run = (secret: string, more = {}) => {
     const env = {
       ...Object.fromEntries(inherited.map((name) => [name, ""])),
       NODE_EXTRA_CA_CERTS: caFile,
@@ -57,6 +59,7 @@ test("a command signs in with Entra ID, or says why it cannot", async (context) 
       AZURE_TENANT_ID: "tenant",
       AZURE_CLIENT_ID: "client",
       AZURE_CLIENT_SECRET: secret,
+      ...more,
     };
     const words = ["run", "job", "--store", store, "--", "printenv", "LOCKD_FENCING_TOKEN"];
     return sandbox.run(words, { env });
@@ -66,4 +69,13 @@ test("a command signs in with Entra ID, or says why it cannot", async (context) 
   expect(wrong).toMatchObject({ code: 8, stderr: expect.stringContaining("AADSTS7000215") });
   expect(wrong.stderr).not.toContain("hush");
   expect(none).toMatchObject({ code: 2, stderr: expect.stringContaining("no credentials") });
+
+  // What Azure's webhook gives a pod with a workload identity.
+  const tokenFile = path.join(sandbox.directory, "token");
+  writeFileSync(tokenFile, "hush-right");
+  const ofPod = {
+    AZURE_TOKEN_CREDENTIALS: "WorkloadIdentityCredential",
+    AZURE_FEDERATED_TOKEN_FILE: tokenFile,
+  };
+  expect(await run("", ofPod)).toMatchObject({ code: 0, stdout: "2\n" });
 });

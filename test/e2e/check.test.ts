@@ -46,7 +46,12 @@ test("a queue: ready, dead, and one nobody has used", async () => {
     check: "queue",
     status: "warning",
     exit_code: 1,
-    metrics: [{ name: "ready", value: 2, warning: "1", status: "warning" }, {}, {}, {}, {}, {}],
+    metrics: [
+      { name: "ready", value: 2, warning: "1", status: "warning" },
+      ...["age", "in-flight", "delayed", "dead", "paused", "running", "stuck"].map((name) => ({
+        name,
+      })),
+    ],
   });
   await sandbox.run(["dequeue", "jobs", "--visibility", "10m"]);
   expect((await check("queue", "jobs", "--critical", "in-flight=0")).code).toBe(2);

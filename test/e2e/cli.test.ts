@@ -115,6 +115,7 @@ describe.concurrent("inline", () => {
 describe.concurrent("usage", () => {
   test.each([
     [["acqire"], /did you mean "lockd acquire"/],
+    [["queue", "dlq", "redriv", "q"], /did you mean "lockd queue dlq redrive"/],
     [["lock", "k"], /did you mean "lockd acquire"/],
     [["ls"], /did you mean "lockd top --once"/],
     [["status", "k", "--jsn"], /did you mean --json/],

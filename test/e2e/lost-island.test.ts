@@ -5,6 +5,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { mintTxnId } from "../../src/client/txn/own-txn.ts";
 import { createClient, type Lockd } from "../../src/index.ts";
 import { Cluster, type Island } from "../failover/harness/cluster.ts";
+import { listAsFlaky } from "../support/flaky.ts";
 import { Sandbox } from "./sandbox.ts";
 
 const timeout = 180_000;
@@ -52,7 +53,7 @@ function useCluster(options: Parameters<typeof Cluster.start>[0]): void {
 }
 
 describe("three islands", { timeout }, () => {
-  useCluster({ islands: [disk, disk, disk] });
+  useCluster({ islands: [disk, disk, disk], flags: ["--log-level", "debug"] });
   const sandbox = new Sandbox();
   afterAll(() => sandbox.remove());
 
@@ -73,14 +74,32 @@ describe("three islands", { timeout }, () => {
     }
   }
 
+  const logged = (text: string): number =>
+    cluster.running.flatMap((server) => server.log().split(text).slice(1)).length;
+
+  /**
+   * Only the leader knows that a frozen island takes part. If a busy machine makes an island do
+   * without it, or elect another, the commit rightly waits for nobody, and the case is repeated.
+   */
+  async function underOneLeader(name: string, run: (key: string) => Promise<void>): Promise<void> {
+    const [{ term }, leaderless] = [await cluster.leader(), logged("txn.tc.leaderless")];
+    try {
+      await run(name);
+    } catch (error) {
+      const isSameTerm = (await cluster.restore()).term === term;
+      if (isSameTerm && logged("txn.tc.leaderless") === leaderless) throw error;
+      await run(`${name}-again`);
+      listAsFlaky(`lost island, ${name}`, { message: "the leader was lost during the commit" });
+    }
+  }
+
   let shortWaits = 0;
 
   /** The short wait ended the call, and the island applies the outcome when it is back. */
   async function expectDeliveredLater(home: Island, far: Island, key: string): Promise<void> {
-    const logs = cluster.running.map((server) => server.log()).join("\n");
-    const waits = logs.split("\n").filter((line) => line.includes("no confirmation within"));
-    expect(waits.length).toBeGreaterThan(shortWaits);
-    shortWaits = waits.length;
+    const waits = logged("no confirmation within");
+    expect(waits).toBeGreaterThan(shortWaits);
+    shortWaits = waits;
     expect(await isCommitted(home, key)).toBe(true);
     await cluster.restore();
     await cluster.until("the outcome to arrive", () => isCommitted(far, key));
@@ -88,52 +107,56 @@ describe("three islands", { timeout }, () => {
 
   test.each(["coordinator", "client"] as const)(
     "the library reports a commit with a frozen participant, with a %s's bundle",
-    async (role) => {
-      const { one, two } = await roles();
-      const [home, far] = [one, two].map((island) => clientOf(island, cluster.bundles[role]));
-      await home?.transaction(
-        async (tx) => {
-          for (const on of [tx, tx.on(far ?? home)]) await (await on.acquire(role)).save({ n: 1 });
-          freeze(two);
-        },
-        { islands: true },
-      );
-      await expectDeliveredLater(one, two, role);
-    },
+    (role) =>
+      underOneLeader(role, async (key) => {
+        const { one, two } = await roles();
+        const [home, far] = [one, two].map((island) => clientOf(island, cluster.bundles[role]));
+        await home?.transaction(
+          async (tx) => {
+            for (const on of [tx, tx.on(far ?? home)]) await (await on.acquire(key)).save({ n: 1 });
+            freeze(two);
+          },
+          { islands: true },
+        );
+        await expectDeliveredLater(one, two, key);
+      }),
   );
 
-  test("run succeeds with a frozen participant", async () => {
-    const { one, two } = await roles();
-    const work = "lockd mutate -k run /n=1 && lockd mutate -k run /n=1 --island far && $FREEZE";
-    const { code, stderr } = await shell(
-      one,
-      two,
-      `lockd run run --also run@far -- sh -c '${work}'`,
-    );
-    expect(code, stderr).toBe(0);
-    await expectDeliveredLater(one, two, "run");
-  });
+  test("run succeeds with a frozen participant", () =>
+    underOneLeader("run", async (key) => {
+      const { one, two } = await roles();
+      const change = `lockd mutate -k ${key} /n=1`;
+      const work = `${change} && ${change} --island far && $FREEZE`;
+      const { code, stderr } = await shell(
+        one,
+        two,
+        `lockd run ${key} --also ${key}@far -- sh -c '${work}'`,
+      );
+      expect(code, stderr).toBe(0);
+      await expectDeliveredLater(one, two, key);
+    }));
 
-  test.each(["txn commit", "release", "ack"])("%s says that the commit stands", async (command) => {
-    const { one, two } = await roles();
-    const key = command.replace(" ", "-");
-    const change = (flags: string) =>
-      `eval "$(lockd acquire ${key} --ttl 10m ${flags})"; lockd mutate /n=1 ${flags}`;
-    const bundle = command === "txn commit" ? `--bundle ${cluster.bundles.coordinator}` : "";
-    const script = [
-      "echo order | lockd enqueue orders -",
-      'eval "$(lockd txn begin --islands)"',
-      `(${change("--island far")})`,
-      'eval "$(lockd dequeue orders --txn-id "$LOCKD_CLIENT_TXN_ID")"',
-      change(""),
-      "$FREEZE",
-      `lockd ${command} ${bundle}`,
-    ];
-    const { code, stderr } = await shell(one, two, script.join("\n"));
-    expect(stderr).toMatch(stands);
-    expect(code).toBe(8);
-    await expectDeliveredLater(one, two, key);
-  });
+  test.each(["txn commit", "release", "ack"])("%s says that the commit stands", (command) =>
+    underOneLeader(command.replace(" ", "-"), async (key) => {
+      const { one, two } = await roles();
+      const change = (flags: string) =>
+        `eval "$(lockd acquire ${key} --ttl 10m ${flags})"; lockd mutate /n=1 ${flags}`;
+      const bundle = command === "txn commit" ? `--bundle ${cluster.bundles.coordinator}` : "";
+      const script = [
+        "echo order | lockd enqueue orders -",
+        'eval "$(lockd txn begin --islands)"',
+        `(${change("--island far")})`,
+        'eval "$(lockd dequeue orders --txn-id "$LOCKD_CLIENT_TXN_ID")"',
+        change(""),
+        "$FREEZE",
+        `lockd ${command} ${bundle}`,
+      ];
+      const { code, stderr } = await shell(one, two, script.join("\n"));
+      expect(stderr).toMatch(stands);
+      expect(code).toBe(8);
+      await expectDeliveredLater(one, two, key);
+    }),
+  );
 
   test("`txn commit ID` and a call with the cluster's id need no leader", async () => {
     const { leader, one, two } = await roles();

@@ -115,7 +115,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     const failed = await run(["dequeue", "unwritable", "-o", nowhere, "--block", "5m"]);
     expect([failed.code, failed.stdout]).toEqual([1, "(exit 1)\n"]);
     const again = await run(["dequeue", "unwritable", "--block", "5m", "--json"]);
-    expect(JSON.parse(again.stdout)).toMatchObject({ attempts: 2, failure_attempts: 0 });
+    expect(JSON.parse(again.stdout)).toMatchObject({ attempts: 1, failure_attempts: 0 });
   });
 
   test("a message's state is leased and released with the message", async () => {
@@ -283,7 +283,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
       { namespace: "counted", queue: "a", ready: 1, delayed: 1, in_flight: 1, dead: 1 },
     ]);
     expect((await run(["queue", "ls", ...namespace])).stdout).toMatch(
-      /^NAMESPACE +QUEUE +READY .*\ncounted +a +1 +1 +1 +1 +\d+s\n$/,
+      /^NAMESPACE +QUEUE +READY .*\ncounted +a +1 +1 +1 +1 +\d+s +\d\+? +\d+s\n$/,
     );
     expect((await run(["queue", "ls", "-n", "nowhere", "--json"])).stdout).toBe("[]\n");
   });

@@ -67,12 +67,13 @@ describe.concurrent("a command that runs as root", () => {
 
   test("keeps its key while it lives when lockd run itself is killed", async () => {
     const { start, run, job, file } = userSandbox();
-    const running = start(["run", "orphan", "--ttl", "12s", "--", ...job(file("orphan"), 25)]);
+    // Each renewal is a new process now, which a busy machine may take ten seconds to start.
+    const running = start(["run", "orphan", "--ttl", "21s", "--", ...job(file("orphan"), 32)]);
     await until(() => existsSync(file("orphan")));
     // The command may run before lockd run has had the time to tell its watchdog the process id.
     await sleep(2_000);
     running.child.kill("SIGKILL");
-    const second = await run(["run", "orphan", "--wait", "60s", "--", "date", "+%s"]);
+    const second = await run(["run", "orphan", "--wait", "100s", "--", "date", "+%s"]);
     expect(second.code).toBe(0);
     expect(Number(second.stdout)).toBeGreaterThanOrEqual(
       Number(readFileSync(file("orphan"), "utf8")),

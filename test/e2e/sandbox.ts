@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 
-const program = path.join(import.meta.dirname, "../../bin/lockd.js");
+const ofClone = path.join(import.meta.dirname, "../../bin/lockd.js");
 
 export interface ProcessResult {
   readonly code: number | null;
@@ -28,8 +28,11 @@ export interface RunningProcess {
 export class Sandbox {
   readonly directory = mkdtempSync(path.join(tmpdir(), "lockd-e2e-"));
   readonly env: NodeJS.ProcessEnv;
+  readonly #program: string;
 
-  constructor() {
+  /** @param program the `bin/lockd.js` to run */
+  constructor(program = ofClone) {
+    this.#program = program;
     if (!existsSync(path.join(program, "../../dist/launch.cjs"))) {
       throw new Error("run `npm run build` first: these tests use the built program");
     }
@@ -44,7 +47,7 @@ export class Sandbox {
 
   /** For scripts: `$LOCKD update`. */
   get command(): string {
-    return `${process.execPath} ${program}`;
+    return `${process.execPath} ${this.#program}`;
   }
 
   get storeUrl(): string {
@@ -52,7 +55,7 @@ export class Sandbox {
   }
 
   start(words: readonly string[], options: { input?: string; env?: object } = {}): RunningProcess {
-    return this.#spawn([process.execPath, program, ...words], options);
+    return this.#spawn([process.execPath, this.#program, ...words], options);
   }
 
   /** Starts lockd through a wrapper program, for example to change its privileges. */
@@ -61,7 +64,7 @@ export class Sandbox {
     words: readonly string[],
     options: { env?: object },
   ): RunningProcess {
-    return this.#spawn([...by, process.execPath, program, ...words], options);
+    return this.#spawn([...by, process.execPath, this.#program, ...words], options);
   }
 
   /** Starts another program in this sandbox. */
@@ -84,7 +87,7 @@ export class Sandbox {
   /** An environment with this `lockd` on the PATH. */
   pathEnv(): { readonly PATH: string } {
     const lockd = path.join(this.directory, "lockd");
-    const started = `#!/bin/sh\nexec "${process.execPath}" "${program}" "$@"\n`;
+    const started = `#!/bin/sh\nexec "${process.execPath}" "${this.#program}" "$@"\n`;
     if (!existsSync(lockd)) writeFileSync(lockd, started, { mode: 0o755 });
     return { PATH: `${this.directory}:${process.env.PATH ?? ""}` };
   }

@@ -105,8 +105,9 @@ test.concurrent("server and clients follow renewed files without a signal", asyn
     Promise.all(clients.map((one, n) => one.withLease(`k${n}`, ({ owner }) => owner)));
   await box.run(["enqueue", "jobs", "-d", "1", "-s", url, ...flags]);
   const script = `touch ${at("began")}; until [ -e ${at("enough")} ]; do sleep 0.1; done`;
-  const words = ["work", "jobs", "--max", "1", "-s", url, ...flags, "--", "sh", "-c", script];
-  const worker = box.start(words);
+  // No extension is due while the files do not match, which the worker would warn of.
+  const words = ["work", "jobs", "--max", "1", "--visibility", "20m", "-s", url, ...flags];
+  const worker = box.start([...words, "--", "sh", "-c", script]);
   context.onTestFinished(() => void worker.child.kill("SIGKILL"));
   await until(() => existsSync(at("began")));
 

@@ -102,9 +102,8 @@ describe.each([
     const until = new Promise((resolve) => {
       letGo = resolve;
     });
-    parts.store.scripts.push({ kind: "work" }, { kind: "wait", until });
-    await parts.engine.release(addressOf(holder));
-    await settled();
+    parts.store.scripts.push({ kind: "wait", until });
+    await parts.clock.advance(holder.expiresAtUnix * 1_000 - parts.clock.wallMs());
     leaving.abort(new Error("client gone"));
     await expect(first).rejects.toThrow("client gone");
     letGo();

@@ -14,7 +14,16 @@ const topologyMinutes = {
   "5x2": 12,
 };
 
-const chaosMinutes = { kill: 2, transfer: 3, queue: 2, counter: 1, log: 6, islands: 3, orders: 7 };
+const chaosMinutes = {
+  kill: 2,
+  transfer: 3,
+  queue: 2,
+  deployment: 4,
+  counter: 1,
+  log: 6,
+  islands: 3,
+  orders: 7,
+};
 
 const installationMinutes = { packed: 2, "git project": 5, "git global": 5 };
 

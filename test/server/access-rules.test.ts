@@ -8,6 +8,7 @@ import { failure } from "../../src/api/errors.ts";
 import type { ServedLockd } from "../../src/api/lockd.ts";
 import { noCluster } from "../../src/engine/consensus/no-island.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { Exchange } from "../../src/server/http/exchange.ts";
 import { everyRoute, Router } from "../../src/server/router.ts";
@@ -19,6 +20,7 @@ const requested: string[] = [];
 /** Rejects everybody. There is no engine, so any use of it would throw. */
 const router = new Router({
   lockd: undefined as unknown as ServedLockd,
+  clock: new SystemClock(),
   random: systemRandom(),
   telemetry: silentTelemetry,
   callerOf: () => ({

@@ -132,16 +132,19 @@ const endless: readonly (readonly [string, Request])[] = [
 /** Routes that respond in one write, however much it is. */
 const answeringAtOnce = [
   ...["/v1/acquire", "/v1/keepalive", "/v1/release", "/v1/update", "/v1/remove", "/v1/metadata"],
+  ...["/v1/x/abandon", "/v1/x/await-slot"],
   ...["/v1/mutate", "/v1/describe", "/v1/attachments", "/v1/namespace", "/v1/index/flush"],
   ...["/v1/queue/enqueue", "/v1/queue/ack", "/v1/queue/nack", "/v1/queue/extend"],
   ...["/v1/x/queue/ack-many", "/v1/queue/stats", "/v1/x/queue/list", "/v1/x/queue/dlq/list"],
-  ...["/v1/x/queue/cancel", "/v1/x/queue/configure", "/v1/x/queue/purge"],
+  ...["/v1/x/queue/cancel", "/v1/x/queue/configure", "/v1/x/queue/purge", "/v1/x/queue/outcome"],
+  ...["/v1/x/schedule/run", "/v1/x/replace"],
   ...["/v1/x/schedule/add", "/v1/x/schedule/list", "/v1/x/schedule/remove", "/v1/x/store-id"],
   ...["/v1/x/queue/dlq/redrive", "/v1/x/queue/dlq/purge", "/v1/x/queue/enqueue-many"],
   ...["/v1/txn/decide", "/v1/txn/commit", "/v1/txn/rollback", "/v1/txn/replay"],
   ...["/v1/x/txn/list", "/v1/x/txn/explain", "/v1/x/status", "/v1/x/overview", "/v1/x/names"],
   ...["/v1/x/messages", "/v1/x/restore", "/healthz", "/readyz", "/v1/txn/resolve"],
   ...["/v1/tc/enroll", "/openapi.json", "/v1/x/revocations", "/v1/x/revocations/add"],
+  ...["/v1/x/revocations/clients", "/v1/x/revocations/exchange"],
   ...Object.values({ ...clusterCalls, ...islandCalls }).map(({ path }) => path),
 ];
 

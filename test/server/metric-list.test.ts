@@ -86,6 +86,7 @@ lockd_txn_prepared_age_seconds gauge txn_waits_for
 lockd_sweeper_idle_run_total counter sweeper_result
 lockd_sweeper_idle_duration_ms_milliseconds histogram sweeper_result
 lockd_sweeper_idle_ops histogram sweeper_result
+lockd_sweep_keys_deleted_total counter
 lockd_sweep_lease_cleared_total counter sweep_mode lease_kind
 lockd_lsf_sample_total counter
 lockd_lsf_queue_inflight gauge queue_kind
@@ -130,9 +131,12 @@ lockd_tc_vote_duration_ms_milliseconds histogram tc_voter
 lockd_lsf_lag_ms_milliseconds gauge
 lockd_certificate_expiry_timestamp_seconds gauge certificate_kind
 lockd_certificate_warning_timestamp_seconds gauge certificate_kind
+lockd_client_certificates_expiring gauge
 lockd_denylist_serials gauge
 lockd_storage_failed gauge
 lockd_storage_fault gauge error_code
+lockd_storage_space_left_bytes gauge
+lockd_storage_space_warning_bytes gauge
 lockd_storage_encrypted gauge
 lockd_storage_retired_keys gauge
 `;

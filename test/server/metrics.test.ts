@@ -247,12 +247,14 @@ test("health: ready while the server listens and does not drain", async () => {
   expect([await status("/healthz"), await status("/readyz")]).toEqual([200, 503]);
 });
 
-test("a label never has more than a thousand values", () => {
+test("a label has a thousand values, and as many again for namespaces with few queues", () => {
   const values = new LabelValues();
   for (let n = 0; n < 1_000; n += 1) expect(values.of(`n${n}`, "default")).toBe(`n${n}`);
   expect(values.of("one-more", "default")).toBe("_other");
   expect(values.of("N7 ", "default")).toBe("n7");
   const pairs = new LabelValues();
+  for (let n = 0; n < 1_010; n += 1) pairs.of(`q${n}`, "_none", "many");
+  expect(pairs.of("q1000", "_none", "many")).toBe("_other");
   for (let n = 0; n < 1_000; n += 1) pairs.of(`q${n}`, "_none", `n${n % 40}`);
   expect(pairs.of("q1", "_none", "n1")).toBe("q1");
   expect(pairs.of("q1", "_none", "n2")).toBe("_other");
@@ -275,4 +277,16 @@ test("dead letters and the oldest message's age, also beyond the first 100 queue
   expect(await value("lockd_queue_dead_letters", labels)).toBe(1);
   expect(await value("lockd_queue_oldest_age_seconds", labels)).toBe(7);
   expect(await value("lockd_queue_truncated")).toBe(0);
+});
+
+test("a thousand queues of one namespace leave the others their gauges and counters", async () => {
+  for (let n = 0; n < 1_010; n += 1) {
+    await lockd.queues.enqueue({ namespace: "team-a", queue: `reply-${n}` }, Buffer.from("one"));
+  }
+  await lockd.queues.enqueue({ namespace: "team-b", queue: "mails" }, Buffer.from("one"));
+  const text = await (await scrape()).text();
+  for (const name of ["lockd_queue_pending", "lockd_queue_enqueue_total"]) {
+    expect(text).toContain(`${name}{lockd_namespace="team-b",lockd_queue="mails"} 1\n`);
+  }
+  expect(text).toContain("lockd_queue_truncated 1\n");
 });

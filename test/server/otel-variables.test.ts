@@ -1,10 +1,15 @@
 /** OpenTelemetry's standard variables. Every collector that is contacted is one of the test. */
 import { once } from "node:events";
+import { writeFileSync } from "node:fs";
 import { createServer, type IncomingHttpHeaders } from "node:http2";
 import type { AddressInfo } from "node:net";
+import path from "node:path";
 import { expect, onTestFinished, type TestContext, test, vi } from "vitest";
+import { TestCa } from "../support/certificates.ts";
 import { Fleet, nodeOptionsOf, type Settings } from "../support/fleet.ts";
-import { startCollector } from "../support/otlp-collector.ts";
+import { startCollector, startRawCollector } from "../support/otlp-collector.ts";
+import { ownDirectory } from "../support/test-blobs.ts";
+import { standsStill, until } from "../support/until.ts";
 import { call } from "./raw-http.ts";
 
 type Variables = Readonly<Record<string, string>>;
@@ -35,7 +40,11 @@ test.each<readonly [Variables, string]>([
   [{ ENDPOINT, PROTOCOL: "grpc", TRACES_PROTOCOL: "http/json" }, usual],
   [{ ENDPOINT: "c.invalid", PROTOCOL: "grpc" }, "grpc https://c.invalid:4317"],
   [{ ENDPOINT: "c.invalid:1", PROTOCOL: "grpc", INSECURE: "true" }, "grpc http://c.invalid:1"],
-  [{ ENDPOINT, PROTOCOL: "http/protobuf" }, `${usual}, ignoring OTEL_EXPORTER_OTLP_PROTOCOL`],
+  [{ ENDPOINT, PROTOCOL: "http/protobuf" }, `http/protobuf ${ENDPOINT}/v1/traces`],
+  [{ ENDPOINT, PROTOCOL: "thrift" }, `${usual}, ignoring OTEL_EXPORTER_OTLP_PROTOCOL`],
+  [{ ENDPOINT, TIMEOUT: "10s" }, `${usual}, ignoring OTEL_EXPORTER_OTLP_TIMEOUT`],
+  [{ ENDPOINT, COMPRESSION: "zstd" }, `${usual}, ignoring OTEL_EXPORTER_OTLP_COMPRESSION`],
+  [{ ENDPOINT, CERTIFICATE: "/no/ca.pem" }, `${usual}, ignoring OTEL_EXPORTER_OTLP_CERTIFICATE`],
   [{ ENDPOINT: "c.invalid:4318" }, "off, ignoring OTEL_EXPORTER_OTLP_ENDPOINT"],
   [{ ENDPOINT: "c.invalid:99999", PROTOCOL: "grpc" }, "off, ignoring OTEL_EXPORTER_OTLP_ENDPOINT"],
   [{ ENDPOINT, OTEL_SDK_DISABLED: "TRUE" }, "off"],
@@ -56,6 +65,8 @@ test("lockd's own setting wins", () => {
   const flags = { "otlp-endpoint": ENDPOINT };
   expect(resolved(other, flags)).toBe(`${usual}, ignoring OTEL_SDK_DISABLED`);
   expect(resolved({ ENDPOINT }, { "otlp-endpoint": "" })).toBe("off");
+  // The setting says that it is HTTP, but not which encoding.
+  expect(resolved({ PROTOCOL: "http/protobuf" }, flags)).toMatch(/^http\/protobuf /);
 });
 
 test("a password in lockd's setting is not taken for the port", () => {
@@ -63,8 +74,8 @@ test("a password in lockd's setting is not taken for the port", () => {
   expect(resolved({}, { "otlp-endpoint": url })).toBe(`http ${url}`);
 });
 
-/** Serves one call for each `traceparent`, and returns the log. The SDK reads process.env. */
-async function served(context: TestContext, variables: Variables, parents = [""]) {
+/** Starts a server, and makes one call for each `traceparent`. The SDK reads process.env. */
+async function started(context: TestContext, variables: Variables, parents = [""]) {
   const env = envOf(variables);
   for (const [name, text] of Object.entries(env)) vi.stubEnv(name, text);
   onTestFinished(() => void vi.unstubAllEnvs());
@@ -73,6 +84,12 @@ async function served(context: TestContext, variables: Variables, parents = [""]
     const { status } = await call(`${node.url}/v1/x/overview`, { headers: { traceparent } });
     expect(status).toBe(200);
   }
+  return node;
+}
+
+/** The same; then stops the server, and returns its log. */
+async function served(context: TestContext, variables: Variables, parents?: string[]) {
+  const node = await started(context, variables, parents);
   await node.stop();
   return JSON.stringify(node.logs);
 }
@@ -130,11 +147,12 @@ test.for(["Authorization: Bearer s3cret=x", "Authorization: Bearer s3cret", "a=s
 
 test("gRPC sends the headers too, and a refusal that quotes them is masked", async (context) => {
   const seen: IncomingHttpHeaders[] = [];
-  const collector = createServer((request, response) => {
-    seen.push(request.resume().headers);
+  const collector = createServer().listen(0, "127.0.0.1");
+  collector.on("stream", (stream, headers) => {
+    seen.push(headers);
     const refusal = { "grpc-status": "16", "grpc-message": "bad token s3cret" };
-    response.writeHead(200, refusal).end();
-  }).listen(0, "127.0.0.1");
+    stream.resume().on("end", () => stream.respond(refusal, { endStream: true }));
+  });
   onTestFinished(() => void collector.close());
   await once(collector, "listening");
   const log = await served(context, {
@@ -145,4 +163,78 @@ test("gRPC sends the headers too, and a refusal that quotes them is masked", asy
   });
   expect(seen[0]?.authorization).toBe("Bearer s3cret");
   expect(log).toContain("bad token ***");
+});
+
+test.for(["a-bin=s3cret", "a!=s3cret", "a=s3cret%C3%A4"])(
+  "gRPC cannot send the header %j, which does not stop the server",
+  async (HEADERS, context) => {
+    const { url } = await startRawCollector("grpc", context);
+    const log = await served(context, { ENDPOINT: url, PROTOCOL: "grpc", HEADERS });
+    expect(log).toContain('"variable":"OTEL_EXPORTER_OTLP_HEADERS"');
+    expect(log).not.toContain("s3cret");
+  },
+);
+
+const contentTypes = {
+  grpc: "application/grpc",
+  "http/protobuf": "application/x-protobuf",
+  "http/json": "application/json",
+} as const;
+const protocols = Object.keys(contentTypes) as (keyof typeof contentTypes)[];
+
+test.for(protocols)("%s with a private CA, a client key and gzip", async (PROTOCOL, context) => {
+  const directory = ownDirectory(context);
+  const saved = (name: string, text: string): string => {
+    writeFileSync(path.join(directory, name), text);
+    return path.join(directory, name);
+  };
+  const authority = await TestCa.make();
+  const issue = async (usage: "serverAuth" | "clientAuth") => {
+    const { certificate, key } = await authority.leaf({ usages: [usage], hosts: ["localhost"] });
+    return { cert: `${certificate}`, key: `${key.export({ type: "pkcs8", format: "pem" })}` };
+  };
+  const [ca, client] = [`${authority.issued.certificate}`, await issue("clientAuth")];
+  const tls = { ...(await issue("serverAuth")), ca, requestCert: true };
+  const { url, received } = await startRawCollector(PROTOCOL, context, { tls });
+  const log = await served(context, {
+    ENDPOINT: url,
+    PROTOCOL,
+    CERTIFICATE: saved("ca", ca),
+    CLIENT_CERTIFICATE: saved("certificate", client.cert),
+    TRACES_CLIENT_KEY: saved("key", client.key),
+    COMPRESSION: "gzip",
+    HEADERS: "x-team=a",
+  });
+  expect(log).not.toMatch(/variable.ignored|exporter.error/);
+  const encoding = PROTOCOL === "grpc" ? "grpc-encoding" : "content-encoding";
+  const headers = { "content-type": contentTypes[PROTOCOL], [encoding]: "gzip", "x-team": "a" };
+  expect(received[0]).toMatchObject({ headers, text: expect.stringContaining("lockd.http.") });
+});
+
+test.for(protocols)(
+  "%s repeats what an unavailable collector refused",
+  async (PROTOCOL, context) => {
+    const { url, received } = await startRawCollector(PROTOCOL, context, { first: "unavailable" });
+    await started(context, { ENDPOINT: url, PROTOCOL, TIMEOUT: "600000" });
+    await until(() => received.length > 1);
+    expect(received[1]?.text).toBe(received[0]?.text);
+  },
+);
+
+test.for(protocols)("%s gives a silent collector only the timeout", async (PROTOCOL, context) => {
+  const { url } = await startRawCollector(PROTOCOL, context, { first: "silent" });
+  // With the default, the server would have stopped before the export fails.
+  const node = await started(context, { ENDPOINT: url, PROTOCOL, TIMEOUT: "50" });
+  await node.stop();
+  await standsStill(() => node.logs.length);
+  expect(JSON.stringify(node.logs)).toMatch(/timed out|DEADLINE_EXCEEDED/);
+});
+
+test("gRPC does not go through the proxy of the bucket", async (context) => {
+  const { url, received } = await startRawCollector("grpc", context);
+  const proxy = await collectorOfTest();
+  for (const name of ["grpc_proxy", "no_grpc_proxy", "no_proxy"]) vi.stubEnv(name, undefined);
+  vi.stubEnv("https_proxy", proxy.url);
+  await served(context, { ENDPOINT: url, PROTOCOL: "grpc" });
+  expect(received).toHaveLength(1);
 });

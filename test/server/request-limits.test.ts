@@ -102,7 +102,11 @@ test("the scan finds the namespace wherever the chunks are cut", () => {
 
 describe("a text that is too long is refused in every field", () => {
   const textsOf = (fields: object) =>
-    rowsOf(fields).filter(({ field }) => field.kind === "string" && field.allowed === undefined);
+    rowsOf(fields).filter(
+      // The state of a `replace` may be longer; one that is too large is sent back for a lease.
+      ({ field, wire }) =>
+        field.kind === "string" && !field.allowed && !(field.ownLimit && wire === "state"),
+    );
 
   test("of a body, a URL or the headers", async () => {
     const client = (await tlsFixture()).http2();

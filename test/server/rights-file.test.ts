@@ -137,3 +137,19 @@ test("an incomplete file gives no certificate its own rights back", async (conte
   expect(await reloadWith(narrowing, true)).toEqual([true, false]);
   expect(await reloadWith("none\n", true)).toEqual([true, true]);
 });
+
+test("all is one namespace, and gets a warning whenever the file has changed", async (context) => {
+  const { write, start, as } = site(context);
+  const file = write("rights", `${id("worker")} all=r\n`);
+  const owner = await start("a", { "rights-file": file });
+  const worker = as(await svid("worker"), owner);
+  await worker.status({ key: "k", namespace: "all" });
+  await expect(worker.status({ key: "k" })).rejects.toThrow("for every namespace, write ALL");
+  owner.certificates?.reload();
+  write("rights", `${id("worker")} ALL=r\n${id("other")} All=rw\n`);
+  owner.certificates?.reload();
+  expect(owner.said("rights.namespace_all").map(({ detail }) => detail)).toEqual([
+    expect.stringContaining("worker: all=r is for"),
+    expect.stringContaining("other: all=rw is for"),
+  ]);
+});

@@ -7,7 +7,7 @@ import { parseOtlpEndpoint } from "../../src/platform/otlp/otlp-endpoint.ts";
 import { Front } from "../client/transports/websocket/front.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { startObservedServer } from "../support/observed-server.ts";
-import { startCollector, startGrpcCollector } from "../support/otlp-collector.ts";
+import { startCollector, startRawCollector } from "../support/otlp-collector.ts";
 
 const traceId = "4bf92f3577b34da6a3ce929d0e0e4736";
 const callerSpan = "00f067aa0ba902b7";
@@ -117,20 +117,18 @@ test("without a caller's trace each request starts its own; background work has 
   expect(new Set(roots.map((root) => root.traceId)).size).toBe(2);
 });
 
-test("spans are exported over gRPC", async () => {
-  const collector = await startGrpcCollector();
+test("spans are exported over gRPC", async (context) => {
+  const collector = await startRawCollector("grpc", context);
   const lines: Line[] = [];
   const server = await startObservedServer({
-    otlp: collector.address,
+    otlp: new URL(collector.url).host,
     telemetry: listening(lines),
   });
   const lockd = new HttpLockd({ endpoints: server.url, traceContext });
   await lockd.describe({ key: "a" });
   await lockd.close();
   await server.stop();
-  await collector.stop();
-  const [message = Buffer.alloc(0)] = collector.messages;
-  expect(message.readUInt32BE(1)).toBe(message.length - 5);
+  const message = Buffer.from(collector.received[0]?.text ?? "", "latin1");
   expect(message.includes("lockd.http.describe")).toBe(true);
   expect(message.includes(Buffer.from(traceId, "hex"))).toBe(true);
   expect(lines.filter(({ event }) => event === "telemetry.exporter.error")).toEqual([]);

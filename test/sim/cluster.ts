@@ -11,6 +11,7 @@ import { SimNode } from "./node.ts";
 import { QueueNetwork } from "./queue/queue-network.ts";
 import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
+import type { SimBoard } from "./sim-board.ts";
 import { epochMs } from "./sim-clock.ts";
 import { StoreTruth } from "./store-truth.ts";
 import type { Trace } from "./trace.ts";
@@ -35,7 +36,9 @@ export interface ClusterDependencies {
   readonly nodes?: number;
   readonly mutant: Mutant | undefined;
   readonly log?: OnLog | undefined;
+  readonly board?: SimBoard | undefined;
   readonly isEncrypted?: boolean;
+  readonly queuePageSize?: number | undefined;
   /** False: nodes start no sweeps of their own while the faults last. */
   readonly sweeps?: boolean;
   /** How long decisions are remembered; for ever when absent. */
@@ -56,7 +59,7 @@ export class Cluster {
   constructor(deps: ClusterDependencies) {
     this.#deps = deps;
     const { rng, scheduler, faults, trace, exclusive, clockFaults, mutant } = deps;
-    const { isEncrypted, retentionSeconds } = deps;
+    const { isEncrypted, retentionSeconds, queuePageSize, board } = deps;
     this.truth = isEncrypted ? decryptedTruth(this.stored) : this.stored;
     this.network = new QueueNetwork({ scheduler, faults, rng: rng.fork("network"), trace });
     const healed = new Promise<void>((resolve) => {
@@ -71,7 +74,7 @@ export class Cluster {
       (_, number) =>
         new SimNode({
           ...{ name: `n${number}`, number: number + 1, truth: this.stored, exclusive },
-          ...{ isEncrypted, retentionSeconds },
+          ...{ isEncrypted, retentionSeconds, queuePageSize, board },
           ...{ scheduler, faults, trace, healed, clockFaults, mutant, log },
           rng: rng.fork(`node ${number}`),
           onPoint: () => {},
@@ -144,6 +147,10 @@ export class Cluster {
   pass(ms: number): Promise<void> {
     const { scheduler } = this.#deps;
     return scheduler.run(scheduler.now + ms);
+  }
+
+  get isOnLog(): boolean {
+    return this.#deps.log !== undefined;
   }
 
   /** Runs `rounds` full sweeps on every node, with pauses between them. */

@@ -19,6 +19,7 @@ import type { SimWorld } from "./seed-selection.ts";
 import { swarmWorld } from "./swarm/main.ts";
 import { runTxnSeed } from "./txn/world.ts";
 import { runMoveSeed } from "./txn-move/world.ts";
+import { runWaitingSeed } from "./waiting/world.ts";
 
 const { values } = parseArgs({
   options: {
@@ -39,6 +40,8 @@ const { values } = parseArgs({
     "txn-seeds": { type: "string", default: "1000" },
     "txn-move": { type: "boolean", default: false },
     "txn-move-seeds": { type: "string", default: "100" },
+    waiting: { type: "boolean", default: false },
+    "waiting-seeds": { type: "string", default: "150" },
     clock: { type: "boolean", default: false },
     "clock-seeds": { type: "string", default: "1000" },
     log: { type: "boolean", default: false },
@@ -119,6 +122,12 @@ const others: readonly WorldEntry[] = [
     }),
     isChosen: values["txn-move"],
     seeds: values["txn-move-seeds"],
+  },
+  {
+    flag: "waiting",
+    world: plainWorld({ flag: "waiting", run: runWaitingSeed, counts: ({ counts }) => counts }),
+    isChosen: values.waiting,
+    seeds: values["waiting-seeds"],
   },
   {
     flag: "clock",

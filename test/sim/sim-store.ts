@@ -6,6 +6,7 @@
  * lands whatever becomes of the sender. Exclusive: the node's own disk with a volatile cache; what
  * is not synced when the node dies may be lost, and nothing lands after it died.
  */
+import type { WrittenNames } from "../../src/engine/ports/recent-writes.ts";
 import {
   type ApplyResult,
   type ChangePage,
@@ -132,7 +133,8 @@ export class SimStore implements Store {
 
   async apply(batch: WriteBatch): Promise<ApplyResult> {
     this.calls += 1;
-    const fault = this.#drawFault();
+    const addsData = batch.some((step) => step.kind === "put" && step.adds === "data");
+    const fault = addsData && this.#deps.truth.hasOnlyReserve ? "store-full" : this.#drawFault();
     if (fault !== "works") this.#note(`${fault} ${batch[0]?.name ?? ""}`);
     const way = this.#travel("store-write-slow", "write-sent");
     if (this.#deps.inOrder === true) this.#arrived = Promise.all([this.#arrived, way]).then(noop);
@@ -181,6 +183,7 @@ export class SimStore implements Store {
       await this.#travel(undefined, "stream-part");
     }
     if (this.#deps.faults.strikes("store-stream-broken")) throw this.#unavailable(name);
+    if (this.#deps.truth.hasOnlyReserve) throw new StoreFailure("full", "only the reserve is left");
     const bytes = Buffer.concat(chunks);
     this.#deps.truth.setStream(name, bytes);
     this.#note(`put ${name}`);
@@ -220,6 +223,17 @@ export class SimStore implements Store {
     const page = this.#deps.truth.changesSince(cursor, limit);
     await this.#travel();
     return page;
+  }
+
+  /** Now and then the store cannot tell, as after a commit of 0.3.0. */
+  async writtenSince(prefix: string, cursor: number | undefined): Promise<WrittenNames> {
+    const { faults, truth, rng } = this.#deps;
+    this.calls += 1;
+    await this.#travel("store-read-slow");
+    if (faults.strikes("store-read-unavailable")) throw this.#unavailable(prefix);
+    const written = truth.recent.since(prefix, rng.chance(0.05) ? undefined : cursor);
+    await this.#travel("store-read-slow");
+    return written;
   }
 
   async listStreams(prefix: string, { after, limit }: PageOptions): Promise<StreamPage> {

@@ -7,10 +7,12 @@ import {
   type ChangePage,
   changesPrefix,
   type NamedObject,
+  type NamedPrecondition,
   type StoredObject,
   type VersionTag,
   type WriteBatch,
 } from "../../src/engine/ports/store.ts";
+import { RecentNames } from "../../src/storage/common/recent-names.ts";
 import type { Rng } from "./rng.ts";
 
 interface PendingWrite {
@@ -24,10 +26,13 @@ type Watcher = (name: string, object: StoredObject | undefined, isRestored: bool
 export class StoreTruth {
   readonly durable = new Map<string, StoredObject>();
   readonly streams = new Map<string, Uint8Array>();
+  readonly recent = new RecentNames();
   /** Called after each change of a stream by `setStream`. */
   onStream: ((name: string, bytes: Uint8Array | undefined) => void) | undefined;
   /** Raised when the store is given up; writes that were under way by then never land. */
   generation = 0;
+  /** While true, new data is refused. */
+  hasOnlyReserve = false;
   readonly #watchers: Watcher[] = [];
   /** Write batches in the volatile cache. */
   #pending: (readonly PendingWrite[])[] = [];
@@ -65,13 +70,14 @@ export class StoreTruth {
   /** Puts a batch into the volatile cache if its preconditions hold there. */
   stage(batch: WriteBatch): Exclude<ApplyResult, { kind: "unknown" }> {
     const writes: PendingWrite[] = [];
-    for (const [at, step] of batch.entries()) {
-      const { name, when } = step;
+    const holds = ({ name, when }: NamedPrecondition): boolean => {
       const earlier = writes.findLast((write) => write.name === name);
       const tag = (earlier === undefined ? this.#latest(name) : earlier.object)?.tag;
-      const holds =
-        when.kind === "any" || (when.kind === "absent" ? tag === undefined : tag === when.tag);
-      if (!holds) return { kind: "conflict", step: at };
+      return when.kind === "any" || (when.kind === "absent" ? tag === undefined : tag === when.tag);
+    };
+    for (const [at, step] of batch.entries()) {
+      const { name, dependsOn = step } = step;
+      if (!holds(step) || !holds(dependsOn)) return { kind: "conflict", step: at };
       writes.push({ name, object: step.kind === "delete" ? undefined : this.#tagged(step.bytes) });
     }
     this.#pending.push(writes);
@@ -147,6 +153,7 @@ export class StoreTruth {
   #land(batch: readonly PendingWrite[], isRestored = false): void {
     for (const { name, object } of batch) {
       for (const watcher of this.#watchers) watcher(name, object, isRestored);
+      this.recent.add(name);
       if (object === undefined) this.durable.delete(name);
       else {
         this.durable.set(name, object);

@@ -20,6 +20,7 @@ import { SimNode } from "./node.ts";
 import { Rng } from "./rng.ts";
 import type { Scenario } from "./scenario.ts";
 import { Scheduler } from "./scheduler.ts";
+import { SimBoard } from "./sim-board.ts";
 import { StoreTruth } from "./store-truth.ts";
 import { Trace } from "./trace.ts";
 import type { Violation } from "./violation.ts";
@@ -88,6 +89,8 @@ export class World {
     const violate = (property: string, text: string): void => this.violate(property, "", text);
     const shared = { scheduler, rng: this.rng, truth, faults, healed, violate };
     const log = options.log && new LogCluster(options.log, shared);
+    const board = new SimBoard(scheduler, new Rng(scenario.seed, "board"), true);
+    void healed.then(() => board.faults.stop());
     this.nodes = Array.from(
       { length: scenario.nodes },
       (_, number) =>
@@ -105,6 +108,7 @@ export class World {
           clockFaults: scenario.clockFaults,
           mutant: options.mutant,
           log,
+          board: scenario.hasBoard && !this.isOnLog ? board : undefined,
         }),
     );
   }

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { LockdError } from "../../src/api/errors.ts";
 import type { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import type { LockdClient } from "../../src/client/types.ts";
+import { ListeningWork } from "./listening-work.ts";
 import { keysOfKind, ordersQueue, sharedKey, soakTxnId } from "./names.ts";
 
 /** Producers pause while more messages than this are waiting. */
@@ -22,6 +23,7 @@ export interface Counts {
   killed: number;
   enqueued: number;
   acked: number;
+  handled: number;
 }
 
 export class SoakClients {
@@ -33,9 +35,11 @@ export class SoakClients {
     killed: 0,
     enqueued: 0,
     acked: 0,
+    handled: 0,
   };
   /** How often lockd refused, by code. */
   readonly refusals = new Map<string, number>();
+  readonly listening: ListeningWork;
   readonly #client: LockdClient;
   readonly #lockd: HttpLockd;
   readonly #port: number;
@@ -46,6 +50,9 @@ export class SoakClients {
     this.#client = options.client;
     this.#lockd = options.lockd;
     this.#port = options.port;
+    this.listening = new ListeningWork(options.client, () => {
+      this.counts.handled += 1;
+    });
   }
 
   /** Resolves when all of them have stopped. */
@@ -59,6 +66,7 @@ export class SoakClients {
       this.#runClient(5, () => this.#produce()),
       this.#runClient(5, () => this.#produce()),
       this.#runClient(20, () => this.#consume()),
+      this.#runClient(50, () => this.listening.produce()),
       this.#runClient(2_000, () => this.#killed()),
     ]);
   }

@@ -18,6 +18,9 @@ const { values } = parseArgs({
 /** Allowed heap growth factor in a short run, after its warm-up. */
 const growthMax = 1.5;
 
+/** A worker that waits may still refer to its last job, which has five pieces of work. */
+const keptMax = 5;
+
 /** Leftovers that are named; the rest is only counted. */
 const namedMax = 20;
 
@@ -34,12 +37,13 @@ function kindsOf(left: readonly string[]): string {
 }
 
 /** The problems of a report, one sentence each. */
-function problemsOf({ left, memory, counts }: SoakReport): readonly string[] {
+function problemsOf({ left, memory, counts, kept }: SoakReport): readonly string[] {
   const problems = left.slice(0, namedMax).map((text) => `left over: ${text}`);
   if (left.length > namedMax) problems.push(`left over in all: ${kindsOf(left)}`);
   for (const [what, count] of Object.entries(counts)) {
     if (count === 0) problems.push(`nothing was ${what}: no soak of that`);
   }
+  if (kept > keptMax) problems.push(`the client keeps ${kept} pieces of finished work`);
   const limit = values["slope-max"];
   const slope = slopePerHour(memory.heapUsed) ?? Number.POSITIVE_INFINITY;
   if (limit !== undefined && slope > Number(limit)) {
@@ -59,6 +63,7 @@ function listed(entries: Iterable<readonly [string, number]>): string {
 }
 
 log(listed(Object.entries(counts)));
+log(`the client keeps ${report.kept} pieces of finished work`);
 log(`refused: ${listed(refusals)}`);
 const { heapUsed, external, rss } = memory;
 const used = [

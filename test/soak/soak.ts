@@ -26,6 +26,8 @@ export interface SoakReport {
   readonly counts: Counts;
   readonly refusals: ReadonlyMap<string, number>;
   readonly left: readonly string[];
+  /** Finished handlers, leases and transactions that the client still refers to. */
+  readonly kept: number;
   readonly memory: Readonly<Record<keyof Memory, readonly Sample[]>>;
 }
 
@@ -60,12 +62,13 @@ export async function soak({ seconds, log }: SoakOptions): Promise<SoakReport> {
     clients.stop();
     await running;
     const memory = await watching;
+    const kept = await clients.listening.end();
     await clients.drain(maxTtlSeconds * 1_000);
     await Promise.all([client.close(), lockd.close()]);
     await sleep(quietMs);
     await server.stop();
     const { counts, refusals } = clients;
-    return { counts, refusals, memory, left: await leftIn(directory) };
+    return { counts, refusals, memory, kept, left: await leftIn(directory) };
   } finally {
     server.kill();
     await Promise.all([client.close(), lockd.close()]);

@@ -102,3 +102,29 @@ test("uploads that keep failing are reported, but ask for no restart", async () 
   }
   expect(faults.current()).toMatchObject({ code: "store_failed", needsRestart: false });
 });
+
+test.for([
+  ["a refused key", true],
+  ["a missing bucket", false],
+] as const)("after 30 s, only a restart ends %s: %s", async ([why, refusesCredentials]) => {
+  const { clock, faults } = await failing("corrupt");
+  faults.unwatch();
+  const error = openError(new StoreFailure("failed", why, { refusesCredentials }));
+  for (const ms of [0, 29_000]) {
+    await clock.advance(ms);
+    faults.failed("poll", error);
+    expect(faults.incurable()).toBeUndefined();
+  }
+  await clock.advance(1_000);
+  faults.failed("poll", error);
+  expect(faults.incurable()?.detail).toBe(refusesCredentials ? why : undefined);
+});
+
+test.for([
+  ["failed", "why"],
+  ["replaced", undefined],
+] as const)("a store that has stopped writing as %s is incurable: %s", async ([kind, detail]) => {
+  const { faults, inner } = await failing("corrupt");
+  faults.watch(Object.assign(inner, { fatalFailure: () => new StoreFailure(kind, "why") }));
+  expect(faults.incurable()?.detail).toBe(detail);
+});

@@ -85,7 +85,7 @@ test("fails a store of a newer lockd", async () => {
   db.close();
   const found = storedData(directory);
   expect(found).toMatchObject({ ok: false });
-  expect(found.error).toContain("has format 3; this lockd knows formats 1 and 2");
+  expect(found.error).toContain("has format 3; this lockd knows formats 1, 2 and 4");
 });
 
 test("fails a dead owner's damaged journal", async () => {

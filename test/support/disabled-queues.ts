@@ -20,6 +20,7 @@ export const disabledQueues: ServedQueues = {
   list: disabled,
   configure: disabled,
   cancel: disabled,
+  outcome: disabled,
   purgeMessages: disabled,
   deadLetters: disabled,
   deadLetter: disabled,

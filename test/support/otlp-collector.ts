@@ -1,6 +1,15 @@
-import { createServer } from "node:http";
-import { createServer as createHttp2Server } from "node:http2";
-import type { AddressInfo, Server } from "node:net";
+import { createServer, type IncomingHttpHeaders } from "node:http";
+import {
+  createServer as createHttp2Server,
+  createSecureServer,
+  type Http2ServerRequest as Request,
+  type Http2ServerResponse as Response,
+} from "node:http2";
+import type { AddressInfo, Server, Socket } from "node:net";
+import { buffer } from "node:stream/consumers";
+import type { TlsOptions } from "node:tls";
+import { gunzipSync } from "node:zlib";
+import type { TestContext } from "vitest";
 
 /** A span as a collector receives it, flattened for assertions. */
 export interface CollectedSpan {
@@ -70,41 +79,47 @@ export async function startCollector(): Promise<Collector> {
   return { url: `http://127.0.0.1:${port}`, spans, services, exports, stop: () => closed(server) };
 }
 
-/** A gRPC collector that keeps the raw messages. */
-export async function startGrpcCollector(): Promise<{
-  readonly address: string;
-  readonly messages: Buffer[];
-  stop(): Promise<void>;
-}> {
-  const messages: Buffer[] = [];
-  const server = createHttp2Server();
-  const sessions = new Set<{ destroy(): void }>();
-  server.on("session", (session) => sessions.add(session));
-  server.on("stream", (stream, headers) => {
-    const chunks: Buffer[] = [];
-    stream.on("data", (chunk: Buffer) => chunks.push(chunk));
-    stream.on("end", () => {
-      const isExport = String(headers[":path"]).endsWith("TraceService/Export");
-      messages.push(Buffer.concat(chunks));
-      stream.respond(
-        { ":status": 200, "content-type": "application/grpc" },
-        { waitForTrailers: true },
-      );
-      stream.on("wantTrailers", () =>
-        stream.sendTrailers({ "grpc-status": isExport ? "0" : "12" }),
-      );
-      stream.end(Buffer.from([0, 0, 0, 0, 0]));
-    });
+interface RawCollector {
+  readonly url: string;
+  /** Each export, with its message unpacked and read as Latin-1. */
+  readonly received: { readonly headers: IncomingHttpHeaders; readonly text: string }[];
+}
+
+/** A collector that decodes no span, and ends with the test. `first` is for its first export. */
+export async function startRawCollector(
+  protocol: "grpc" | "http/protobuf" | "http/json",
+  { onTestFinished }: Pick<TestContext, "onTestFinished">,
+  { tls, first }: { readonly tls?: TlsOptions; readonly first?: "unavailable" | "silent" } = {},
+): Promise<RawCollector> {
+  const isGrpc = protocol === "grpc";
+  const received: RawCollector["received"] = [];
+  const answer = async (request: Request, response: Response): Promise<void> => {
+    const { headers, url } = request;
+    // A gRPC message is prefixed by one byte of flags and four of length.
+    const body = (await buffer(request)).subarray(isGrpc ? 5 : 0);
+    const isPacked = (headers["grpc-encoding"] ?? headers["content-encoding"]) === "gzip";
+    if (!url?.endsWith(isGrpc ? "TraceService/Export" : "/v1/traces")) return;
+    received.push({ headers, text: (isPacked ? gunzipSync(body) : body).toString("latin1") });
+    const fault = received.length === 1 ? first : undefined;
+    if (fault === "silent") return;
+    response.statusCode = fault && !isGrpc ? 503 : 200;
+    if (!isGrpc) return void response.end();
+    response.setHeader("content-type", "application/grpc");
+    response.addTrailers({ "grpc-status": fault ? "14" : "0" });
+    response.end(Buffer.alloc(fault ? 0 : 5));
+  };
+  const plain = (): Server => (isGrpc ? createHttp2Server() : createServer());
+  const server: Server = tls ? createSecureServer({ ...tls, allowHTTP1: true }) : plain();
+  // A client that gives up resets its request.
+  server.on("request", (request, response) => answer(request, response).catch(() => {}));
+  const sockets: Socket[] = [];
+  server.on("connection", (socket) => sockets.push(socket));
+  onTestFinished(() => {
+    for (const socket of sockets) socket.destroy();
+    server.close();
   });
   const port = await listening(server);
-  return {
-    address: `127.0.0.1:${port}`,
-    messages,
-    stop: () => {
-      for (const session of sessions) session.destroy();
-      return closed(server);
-    },
-  };
+  return { url: `${tls ? "https://localhost" : "http://127.0.0.1"}:${port}`, received };
 }
 
 function collected({ attributes, events, status, ...span }: OtlpSpan): CollectedSpan {

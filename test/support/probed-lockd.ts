@@ -118,6 +118,8 @@ export class ProbedLockd implements Lockd {
     this.#run("update", request, { call, through: () => this.#inner.update(request, body, call) });
   mutate: Lockd["mutate"] = (request, call) =>
     this.#run("mutate", request, { call, through: () => this.#inner.mutate(request, call) });
+  replace: Lockd["replace"] = (request, call) =>
+    this.#run("replace", request, { call, through: () => this.#inner.replace(request, call) });
   remove: Lockd["remove"] = (request, call) =>
     this.#run("remove", request, { call, through: () => this.#inner.remove(request, call) });
   updateMetadata: Lockd["updateMetadata"] = (request, call) =>
@@ -129,6 +131,12 @@ export class ProbedLockd implements Lockd {
     this.#run("describe", request, { call, through: () => this.#inner.describe(request, call) });
   status: Lockd["status"] = (request, call) =>
     this.#run("status", request, { call, through: () => this.#inner.status(request, call) });
+  abandon: Lockd["abandon"] = (request, call) =>
+    this.#run("abandon", request, { call, through: () => this.#inner.abandon(request, call) });
+
+  awaitSlot: Lockd["awaitSlot"] = (request, call) =>
+    this.#run("awaitSlot", request, { call, through: () => this.#inner.awaitSlot(request, call) });
+
   storeId: Lockd["storeId"] = (request, call) =>
     this.#run("storeId", request, { call, through: () => this.#inner.storeId(request, call) });
 

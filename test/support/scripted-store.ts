@@ -1,5 +1,6 @@
 import type {
   ApplyResult,
+  NamedPrecondition,
   NamePage,
   ObjectPage,
   ObjectStream,
@@ -116,13 +117,12 @@ export class ScriptedStore implements Store {
   }
 
   #perform(batch: WriteBatch): ApplyResult {
-    for (const [step, { name, when }] of batch.entries()) {
-      const stored = this.objects.get(name);
-      const holds =
-        when.kind === "any" ||
-        (when.kind === "absent" ? stored === undefined : stored?.tag === when.tag);
-      if (!holds) return { kind: "conflict", step };
-    }
+    const holds = ({ name, when }: NamedPrecondition): boolean => {
+      const tag = this.objects.get(name)?.tag;
+      return when.kind === "any" || (when.kind === "absent" ? tag === undefined : tag === when.tag);
+    };
+    const step = batch.findIndex((one) => !holds(one) || !holds(one.dependsOn ?? one));
+    if (step !== -1) return { kind: "conflict", step };
     const tags = batch.map((step) => {
       if (step.kind === "delete") {
         this.objects.delete(step.name);

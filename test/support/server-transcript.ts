@@ -14,7 +14,8 @@ const responseMsMax = 120_000;
 /** Fields whose values differ in every run. */
 const changing =
   /"(lease_id|txn_id|meta_etag|state_txn_id|state_lease_id|flush_id|cursor|id|store)":"[^"]+"/g;
-const changingNumber = /"(\w+_ms|oldest_age_seconds|head_age_seconds|retry_after_seconds)":\d+/g;
+const changingNumber =
+  /"(\w+_ms|(?:oldest_age|head_age|retry_after|running|unserved)_seconds)":\d+/g;
 
 export const boundary = /(boundary=|--)[0-9a-f]{32,40}/g;
 

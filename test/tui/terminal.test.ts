@@ -191,7 +191,7 @@ describe("in a terminal", () => {
   });
 
   test("screen-reader mode prints sentences, without the alternate screen", async () => {
-    const terminal = started("ordinary --spoken");
+    const terminal = started("ordinary --spoken", large);
     await terminal.shows("12 keys held.", "Stuck: 4 waiting");
     expect(terminal.flag("alternate_on")).toBe("0");
     terminal.press("2");

@@ -1,7 +1,7 @@
 /** The attachment calls. Uploads and downloads are raw bytes, the rest is JSON. */
 import type * as api from "../attachments.ts";
 import * as is from "./fields.ts";
-import { fencingToken, lease, readAccess } from "./keys.ts";
+import { fencingToken, lease, optionalLease, readAccess } from "./keys.ts";
 import { type AnyOperation, type Operation, plainOperations } from "./operation.ts";
 
 export const attachmentInfo: is.Fields<api.AttachmentInfo> = {
@@ -16,7 +16,10 @@ export const attachmentInfo: is.Fields<api.AttachmentInfo> = {
 
 const selector: is.Fields<api.AttachmentSelector> = { id: is.textInQuery, name: is.textInQuery };
 
-const listing: is.Fields<api.ListAttachmentsRequest> = { ...lease, public: is.optionalFlag };
+const listing: is.Fields<api.ListAttachmentsRequest> = {
+  ...optionalLease,
+  public: is.optionalFlag,
+};
 
 const version = { ...is.count, omitEmpty: true, orHeader: "X-Key-Version" } as const;
 
@@ -79,7 +82,7 @@ const attach: Operation<api.AttachRequest, api.AttachResult> = {
   timeout: "full",
   request: {
     ...lease,
-    name: is.textInQuery,
+    name: is.required(is.textInQuery),
     contentType: is.textInQuery,
     maxBytes: { kind: "decimal", inQuery: true },
     preventOverwrite: { kind: "boolean", inQuery: true },

@@ -7,7 +7,7 @@ import { clusterStatus, config, name } from "./islands.ts";
 import { type AnyPlainOperation, type Operation, plainOperations } from "./operation.ts";
 import { betweenServers, coordinatorPermissions, operatorPermissions } from "./transactions.ts";
 
-const asServer = (): readonly Permission[] => [{ role: "server" }, ...operatorPermissions()];
+export const asServer = (): readonly Permission[] => [{ role: "server" }, ...operatorPermissions()];
 
 const writing = { ...betweenServers, standby: true } as const;
 const reading = {
@@ -35,7 +35,7 @@ const leader: is.Fields<api.LeaderInfo> = {
   expiresAtMs: { ...is.optionalMilliseconds, wire: "expires_at", omitEmpty: true },
 };
 const grant: is.Fields<api.LeaderGrant> = { granted: is.yes, renewed: is.optionalYes, ...leader };
-const holder = { leaderId: is.optionalText, term: is.decimal };
+const holder = { leaderId: is.text, term: is.required(is.decimal) };
 
 function registryCall(
   verb: "register" | "unregister",
@@ -46,8 +46,8 @@ function registryCall(
     path: `/v1/tc/rm/${verb}`,
     access: asServer,
     request: {
-      backendHash: is.optionalText,
-      endpoint: is.optionalText,
+      backendHash: is.text,
+      endpoint: is.text,
       replicate: is.inHeader("X-Lockd-TC-Replicate"),
     },
     response: backend,
@@ -61,7 +61,7 @@ export const clusterCalls = plainOperations("cluster", {
     path: "/v1/tc/cluster/announce",
     access: asServer,
     request: {
-      selfEndpoint: is.optionalText,
+      selfEndpoint: is.text,
       backendHash: is.optionalText,
       storeId: is.optionalText,
     },
@@ -81,6 +81,7 @@ export const clusterCalls = plainOperations("cluster", {
     ...writing,
     name: "tc.cluster.revoke",
     path: "/v1/tc/cluster/revoke",
+    administrative: true,
     access: operatorPermissions,
     request: { backendHash: is.optionalText, name: is.optionalText, serials: is.texts },
     response: { revoked: is.texts },
@@ -90,6 +91,7 @@ export const clusterCalls = plainOperations("cluster", {
     ...writing,
     name: "tc.cluster.leave",
     path: "/v1/tc/cluster/leave",
+    administrative: ({ fanout }) => fanout?.trim() !== "1",
     access: asServer,
     request: { fanout: is.inHeader("X-Lockd-TC-Leave-Fanout") },
     response: members,
@@ -115,10 +117,10 @@ export const clusterCalls = plainOperations("cluster", {
     path: "/v1/tc/lease/acquire",
     access: operatorPermissions,
     request: {
-      candidateId: is.optionalText,
-      candidateEndpoint: is.optionalText,
-      term: is.decimal,
-      ttlMs: is.optionalInteger,
+      candidateId: is.text,
+      candidateEndpoint: is.text,
+      term: is.required(is.decimal),
+      ttlMs: is.integer,
     },
     response: grant,
   },
@@ -128,7 +130,7 @@ export const clusterCalls = plainOperations("cluster", {
     name: "tc.lease.renew",
     path: "/v1/tc/lease/renew",
     access: operatorPermissions,
-    request: { ...holder, ttlMs: is.optionalInteger },
+    request: { ...holder, ttlMs: is.integer },
     response: grant,
   },
 

@@ -6,6 +6,7 @@ import type { Operation } from "./operation.ts";
 const enrol: Operation<EnrolRequest, Enrolment> = {
   name: "tc.enroll",
   path: "/v1/tc/enroll",
+  administrative: true,
   methods: ["POST"],
   access: () => [],
   changes: true,
@@ -18,8 +19,8 @@ const enrol: Operation<EnrolRequest, Enrolment> = {
     expectedName: is.optionalText,
   },
   response: {
-    name: is.text,
-    rights: is.text,
+    name: { ...is.text, logged: true },
+    rights: { ...is.text, logged: true },
     ca: is.text,
     certificate: is.text,
     tcCertificate: is.optionalText,

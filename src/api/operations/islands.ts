@@ -88,6 +88,7 @@ export const clusterStatus = {
     copies: is.optionalTexts,
     leaving: is.optionalYes,
     refuses: is.optionalYes,
+    expired: is.optionalYes,
     version: is.optionalText,
   }),
   witnesses: is.listOf<api.WitnessSighting>({
@@ -111,7 +112,12 @@ export const islandsStatus: is.Fields<api.IslandsStatus> = {
   ...clusterStatus,
 };
 
-const changing = { ...betweenServers, routine: false, access: operatorPermissions };
+const changing = {
+  ...betweenServers,
+  routine: false,
+  administrative: true,
+  access: operatorPermissions,
+} as const;
 const changed = { config: is.objectOf(configFields) };
 
 export const islandCalls = plainOperations("islands", {
@@ -191,7 +197,7 @@ export const islandCalls = plainOperations("islands", {
     request: {
       storeId: is.optionalText,
       epoch: is.optionalInteger,
-      config,
+      config: is.required(config),
       ...optionalWatermarks,
       since: is.optionalInteger,
     },
@@ -213,7 +219,7 @@ export const islandCalls = plainOperations("islands", {
     verb: "name the voters",
     path: "/v1/tc/cluster/vote",
     timeout: "long",
-    request: { voters: is.listOf<Omit<api.Voter, "storeId">>(voterName) },
+    request: { voters: is.required(is.listOf<Omit<api.Voter, "storeId">>(voterName)) },
     response: changed,
   },
 
@@ -223,7 +229,7 @@ export const islandCalls = plainOperations("islands", {
     verb: "remove an island",
     path: "/v1/tc/cluster/remove",
     timeout: "long",
-    request: { backendHash: is.optionalText },
+    request: { backendHash: is.text },
     response: changed,
   },
 
@@ -247,7 +253,7 @@ export const islandCalls = plainOperations("islands", {
     path: "/v1/tc/departure",
     access: operatorPermissions,
     request: {
-      config,
+      config: is.required(config),
       backendHash: is.optionalText,
       epoch: is.optionalInteger,
       isFinal: is.optionalFlag,

@@ -84,6 +84,8 @@ export const queuedMessage: is.Fields<api.QueuedMessage> = {
   priority: is.optionalInteger,
   owner: is.optionalText,
   notVisibleUntilUnix: is.count,
+  startedAtUnix: is.optionalInteger,
+  payloadStartBase64: is.optionalText,
   payloadBase64: is.optionalText,
 };
 
@@ -110,6 +112,7 @@ const plainCalls = plainOperations("observation", {
       store: is.textOr(""),
       uptimeMs: is.milliseconds,
       draining: is.flag,
+      spaceLeftBytes: is.optionalInteger,
       nowUnixMs: is.milliseconds,
       counts: is.objectOf(counts),
       complete: { kind: "boolean", fallback: true },
@@ -143,7 +146,7 @@ const plainCalls = plainOperations("observation", {
     // Namespaces and transactions are listed across all namespaces, whichever is named.
     access: ({ kind, namespace }) => toRead(kind === "key" || kind === "queue" ? [namespace] : []),
     request: {
-      kind: is.optionalText,
+      kind: is.text,
       namespace: is.optionalText,
       prefix: is.optionalText,
       limit: is.optionalInteger,
@@ -160,10 +163,11 @@ const plainCalls = plainOperations("observation", {
     access: "read",
     request: {
       namespace: is.optionalText,
-      queue: is.optionalText,
+      queue: is.text,
       messageId: is.optionalText,
       limit: is.optionalInteger,
       cursor: is.optionalText,
+      payloadStarts: is.optionalFlag,
     },
     response: { messages: is.listOf(queuedMessage), more: is.flag, cursor: is.optionalText },
   },

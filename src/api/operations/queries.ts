@@ -11,6 +11,7 @@ const orBody = { ...is.textInQuery, orBody: true } as const;
 const config: is.Fields<api.NamespaceConfig> = {
   namespace: is.text,
   keys: { kind: "string", optional: true, allowed: ["exact"] },
+  retentionSeconds: { kind: "integer", optional: true },
   preferredEngine: { ...is.oneOf(["index", "scan"]), within: "query" },
   fallbackEngine: { ...is.oneOf(["scan", "none"]), within: "query" },
   etag: is.inHeader("ETag"),
@@ -21,6 +22,7 @@ const plainCalls = plainOperations("queries", {
     name: "index.flush",
     verb: "index flush",
     path: "/v1/index/flush",
+    administrative: true,
     methods: ["POST"],
     access: "read and write",
     // A flush changes nothing that a caller could observe.
@@ -57,10 +59,12 @@ const plainCalls = plainOperations("queries", {
     verb: "namespace set",
     path: "/v1/namespace",
     methods: ["POST", "PUT"],
+    administrative: true,
     access: "read and write",
     changes: true,
     noNewline: true,
     bodyBytesMax: configBodyBytesMax,
+    isNew: ({ retentionSeconds }) => retentionSeconds !== undefined,
     request: {
       namespace: is.textOrQuery,
       query: is.objectOf<NonNullable<api.SetNamespaceConfigRequest["query"]>>({
@@ -68,6 +72,7 @@ const plainCalls = plainOperations("queries", {
         fallbackEngine: is.optionalText,
       }),
       keys: is.optionalText,
+      retentionSeconds: is.optionalInteger,
       ifMatch: is.inHeader("If-Match"),
     },
     response: config,

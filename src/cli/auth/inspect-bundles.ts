@@ -1,5 +1,6 @@
 /** `auth inspect` and `auth verify`. */
 
+import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { configDirectory } from "../../platform/home-directory.ts";
@@ -91,7 +92,7 @@ export async function verifyBundles(wanted: BundleFamily | undefined, flags: Ins
   const paths = await loadServerPaths(flags, process.env);
   const files = filesToCheck(wanted, flags, paths);
   const hasClients = files.some(({ family }) => family === "client");
-  const admission = hasClients ? admissionFor(flags["server-in"], paths) : undefined;
+  const admission = hasClients ? await admissionFor(flags["server-in"], paths) : undefined;
   const bundles = files.map(({ file, family }) => {
     const problems = bundleProblems(file, family, { nowMs: Date.now(), admission });
     return {
@@ -119,9 +120,17 @@ export async function verifyBundles(wanted: BundleFamily | undefined, flags: Ins
  * What the server admits; undefined on a client's machine, which has no server bundle. Client
  * bundles are then checked by themselves.
  */
-function admissionFor(provided: string | undefined, paths: ServerPaths) {
+async function admissionFor(provided: string | undefined, paths: ServerPaths) {
   const file = paths.bundle(provided);
-  if (provided !== undefined || bundleExists(file)) return admissionOf(file, paths);
+  if (provided !== undefined || bundleExists(file)) {
+    const admission = admissionOf(file, paths);
+    // What was revoked on another island is only in the list of islands, and in the store.
+    const { IslandFile } = await import("../../storage/island-file.ts");
+    const home = () =>
+      file === paths.bundle() ? configDirectory(process.env) : path.dirname(file);
+    const spread = orUndefined(() => new IslandFile(home()).current.revoked) ?? [];
+    return { ...admission, revoked: [...admission.revoked, ...spread] };
+  }
   note(plainText(`note: without ${file} or --server-in, revocation is not checked`));
   return undefined;
 }

@@ -1,57 +1,59 @@
 /** `auth revoke`: changes the server bundles of this host, and then the store. */
-import path from "node:path";
-import { LockdConfigError } from "../../api/errors.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import { isServerTooOld } from "../../client/transports/http/old-servers.ts";
 import { plainText } from "../../platform/text.ts";
-import { bundleExists } from "../../security/bundle-file.ts";
 import { readDenylist } from "../../security/denylist.ts";
-import { readRevokingBundle, revoke, serialsOf, shortSerialNotes } from "../../security/revoke.ts";
-import { filesOfBundle, isSeparate } from "../../security/separate-files.ts";
-import type { ConnectInput } from "../connection/mode.ts";
-import { type FormatFlags, note, writeResult } from "../output/output.ts";
-import { asLines, columns } from "../output/plain-text.ts";
-import { loadServerPaths, resolveConfigPath } from "./bundle-paths.ts";
 import {
+  readRevokingBundle,
+  refuseOwn,
+  revoke,
+  serialsOf,
+  shortSerialNotes,
+} from "../../security/revoke.ts";
+import { isSeparate } from "../../security/separate-files.ts";
+import type { ConnectInput } from "../connection/mode.ts";
+import { note, writeResult } from "../output/output.ts";
+import { asLines, columns } from "../output/plain-text.ts";
+import { resolveConfigPath } from "./bundle-paths.ts";
+import { knownClients, type ServerHost, type SourceFlags, sourceOf } from "./known-clients.ts";
+import {
+  addToStore,
   namesStore,
   notInStoreNote,
   onServersStore,
   reachedLines,
   storeFailureNote,
+  unconfirmedNotes,
 } from "./store-revocations.ts";
 
-interface RevokeFlags extends FormatFlags {
-  readonly config?: string | undefined;
-  readonly bundle?: string | undefined;
-  readonly "server-in"?: string | undefined;
+interface RevokeFlags extends SourceFlags {
   readonly out?: string | undefined;
   readonly force?: boolean | undefined;
   readonly repair?: boolean | undefined;
   readonly propagate: boolean;
 }
 
-async function sourceOf(flags: RevokeFlags, env: NodeJS.ProcessEnv) {
-  const paths = await loadServerPaths(flags, env);
-  const provided = flags["server-in"] ?? flags.bundle;
-  const source = paths.bundle(provided);
-  if (!isSeparate(source) && !bundleExists(source)) {
-    const advice =
-      "use the server's config directory or --config, or name its bundle with --server-in; for " +
-      "separate files, pass its --tls-cert, --tls-key and --tls-ca, and --server URL";
-    throw new LockdConfigError("invalid_bundle", `bundle ${source} not found: ${advice}`, {
-      cause: { code: "ENOENT" },
-    });
-  }
-  // Another bundle may belong to another cluster than the store of this host's settings.
-  return { paths, source, isOwn: provided === undefined || source === paths.bundle() };
+/** The serials that the words stand for. `failure` says why the store's clients are unknown. */
+async function resolve(words: string[], flags: RevokeFlags, input: ConnectInput, host: ServerHost) {
+  const { source, directory, islands } = host;
+  const known = await knownClients(input, host);
+  const failure = isServerTooOld(known.failure) ? undefined : known.failure;
+  const { servers = [] } = islands?.current ?? {};
+  const context = { directory, clients: known.clients, servers, failure };
+  const found = serialsOf(words, context);
+  refuseOwn(found.serials, readRevokingBundle(source), flags.force ? [] : servers);
+  return { ...found, failure };
 }
 
 /** @throws UsageError, invalid_bundle, and the store's error once the bundles are changed */
 export async function revokeCertificates(words: string[], flags: RevokeFlags, input: ConnectInput) {
-  const { source, isOwn } = await sourceOf(flags, input.env);
-  const directory = path.dirname(filesOfBundle(source)[0] ?? source);
+  const host = await sourceOf(flags, input.env);
+  const { source, directory, isOwn, islands } = host;
   const repair = flags.repair || undefined;
-  const { serials, named } =
-    repair && words.length === 0 ? { serials: [], named: [] } : serialsOf(words, directory);
+  const { serials, named, failure } =
+    repair && words.length === 0
+      ? { serials: [], named: [], failure: undefined }
+      : await resolve(words, flags, input, host);
   const file =
     flags.out === undefined ? source : resolveConfigPath(flags.out, "a bundle", input.env);
   const target = { file, ifExists: flags.force || file === source ? "replace" : "fail" } as const;
@@ -67,7 +69,9 @@ export async function revokeCertificates(words: string[], flags: RevokeFlags, in
   // The whole denylist is sent, so that earlier revocations reach the other servers too.
   const [stored] = await Promise.allSettled([
     changesStore
-      ? onServersStore(input, source, (lockd) => lockd.revocations.add(request))
+      ? onServersStore(input, source, (lockd) =>
+          addToStore(lockd, request, islands?.current.servers ?? []),
+        )
       : undefined,
   ]);
   const store = stored.status === "fulfilled" ? stored.value : undefined;
@@ -76,24 +80,29 @@ export async function revokeCertificates(words: string[], flags: RevokeFlags, in
     const why = repair ? "there is no store to repair" : "separate files hold no revocations";
     throw new UsageError(`${why}; name the store with --server URL or --store URL`);
   }
+  const { location, server, repaired, unconfirmed } = store ?? {};
   const text = asLines([
     ...named.map(({ name, serial }) => `${name} has the serial ${serial}`),
     ...(hasBundle ? [`bundle updated: ${done.updated}`] : []),
     ...(propagates ? [`denylist propagated to ${done.propagated.length} server bundle(s)`] : []),
     ...(store === undefined ? [] : reachedLines(store)),
+    ...(unconfirmed?.length === 0 ? ["every island has confirmed it"] : []),
   ]);
   await writeResult(
     flags,
-    { ...done, serials, store: store?.location, server: store?.server, repaired: store?.repaired },
+    { ...done, serials, store: location, server, repaired, unconfirmed },
     text,
   );
   for (const reason of done.failures) note(`not changed: ${plainText(reason)}`);
   for (const line of shortSerialNotes(serials, directory)) {
     note(`note: ${plainText(line)}`);
   }
+  for (const line of unconfirmedNotes(unconfirmed ?? [])) note(plainText(line));
   if (done.failures.length > 0) process.exitCode = 1;
   if (stored.status === "fulfilled") {
     if (store === undefined) note(notInStoreNote);
+    // The name may have enrolments that only the store knows.
+    else if (failure !== undefined && named.length > 0) throw failure;
     return;
   }
   if (!input.typed.has("json")) note(storeFailureNote(stored.reason));
@@ -102,10 +111,11 @@ export async function revokeCertificates(words: string[], flags: RevokeFlags, in
 
 /** Prints each revoked serial with the places that list it. */
 export async function listRevoked(flags: RevokeFlags, input: ConnectInput): Promise<void> {
-  const { paths, source, isOwn } = await sourceOf(flags, input.env);
+  const { paths, source, isOwn, islands } = await sourceOf(flags, input.env);
   const lists = new Map([[source, readRevokingBundle(source).denylist]]);
   const file = isOwn ? paths.denylist() : undefined;
   if (file !== undefined) lists.set(file, readDenylist(file).serials);
+  if (islands !== undefined) lists.set(islands.path, islands.current.revoked);
   const store =
     isOwn || namesStore(input)
       ? await onServersStore(input, source, (lockd) => lockd.revocations.list({}))

@@ -1,15 +1,21 @@
 /** The store that `auth revoke` changes, and what the command says about whom it has reached. */
 import { LockdApiError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { type RevokedSerials, repairCommand } from "../../api/revocations.ts";
+import {
+  type RevokedSerials,
+  type RevokeRequest,
+  repairCommand,
+  type Unconfirmed,
+} from "../../api/revocations.ts";
 import { reasonOf } from "../../api/usage-error.ts";
+import type { ListedServer } from "../../engine/ports/island-list.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { loadConfig, serverValue } from "../connection/config-file.ts";
 import { connect } from "../connection/connect.ts";
 import { type ConnectInput, locationText } from "../connection/mode.ts";
 import { inlineStoreOf } from "../store/store-options.ts";
 
-export interface StoreReport extends RevokedSerials {
+export interface StoreReport {
   readonly location: string;
   /** False if no server runs on the store. */
   readonly isServed: boolean;
@@ -25,11 +31,11 @@ export function namesStore({ typed }: ConnectInput): boolean {
  * server bundle supplies the storage key, and is presented to the store's owner.
  * @returns undefined if this host's settings name no store that exists
  */
-export async function onServersStore(
+export async function onServersStore<Result extends object>(
   provided: ConnectInput,
   serverBundle: string,
-  call: (lockd: Lockd) => Promise<RevokedSerials>,
-): Promise<StoreReport | undefined> {
+  call: (lockd: Lockd) => Promise<Result>,
+): Promise<(Result & StoreReport) | undefined> {
   const { flags, env } = provided;
   const config = await loadConfig(flags.config, env);
   const store = firstGiven(env.LOCKD_STORE, serverValue(config, "store"));
@@ -73,11 +79,48 @@ const repairLines = {
     "are lost. Repeat this command on each server's host, and revoke again what is still missing",
 };
 
-export function reachedLines({ location, server, isServed, repaired }: StoreReport): string[] {
+export function reachedLines({
+  location,
+  server,
+  isServed,
+  repaired,
+}: StoreReport & RevokedSerials): string[] {
   const saved = [`saved in the store: ${location}`, ...(repaired ? [repairLines[repaired]] : [])];
   if (!isServed) return [...saved, "no server runs on it; each applies this when it starts"];
   if (server === undefined) return [...saved, "its server uses no TLS, so it refuses nobody"];
   return [...saved, `applied by its owner ${server}; a standby applies it before it serves a call`];
+}
+
+/** Adds the serials. If the store's owner is down or of 0.3.0, no other island has confirmed. */
+export async function addToStore(
+  lockd: Lockd,
+  request: RevokeRequest,
+  listed: readonly ListedServer[],
+): Promise<RevokedSerials> {
+  const stored = await lockd.revocations.add(request);
+  if (stored.unconfirmed !== undefined) return stored;
+  const status = await lockd.islands.status({}).catch(() => undefined);
+  const reason = "no server of this store has passed it on";
+  const others = (status?.config?.islands ?? []).filter((hash) => hash !== status?.backendHash);
+  const unconfirmed = others.map((hash): Unconfirmed => {
+    const seen = status?.islands.find(({ backendHash }) => backendHash === hash);
+    const server = listed.find(({ backendHash }) => backendHash === hash);
+    const endpoint = server?.endpoint ?? seen?.endpoints?.[0] ?? hash;
+    return { island: server?.name ?? seen?.name, endpoint, reason };
+  });
+  return others.length === 0 ? stored : { ...stored, unconfirmed };
+}
+
+export function unconfirmedNotes(unconfirmed: readonly Unconfirmed[]): string[] {
+  if (unconfirmed.length === 0) return [];
+  return [
+    ...unconfirmed.map(({ island, endpoint, reason }) => {
+      const name = island === undefined ? endpoint : `${island} (${endpoint})`;
+      return `warning: not confirmed by ${name}, which may still accept this: ${reason}`;
+    }),
+    "An island learns it when it reaches one that has it; one of 0.2.0 needs this command on its " +
+      "own host, and SIGHUP. Repeat the command until all have confirmed.",
+  ];
 }
 
 export const notInStoreNote =

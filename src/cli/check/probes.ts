@@ -9,14 +9,15 @@ import type { LockdError } from "../../api/errors.ts";
 import { islandProblems, islandsSummary, quorumOf } from "../../api/island-health.ts";
 import type { StatusResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import type { QueueAddress } from "../../api/queues.ts";
+import type { QueueAddress, QueueSummary } from "../../api/queues.ts";
 import { type HealthProblem, healthOf } from "../../api/server-health.ts";
 import type { DamagedTxn, TxnSummary } from "../../api/transactions.ts";
 import { listedQueues } from "../../client/queue/bulk-calls.ts";
 import { spanText } from "../../platform/text.ts";
 import { heldForMs } from "../lease/lease-output.ts";
 import { haStatusOf, isAboutStore } from "../observe/ha-report.ts";
-import { countText } from "../queue/queue-output.ts";
+import { countText, isFromOldServer, runningText, workersPhrase } from "../queue/queue-output.ts";
+import { findProblems, problemText } from "../queue/queue-problems.ts";
 import type { CheckFinding, Metric, ProbeResult } from "./verdict.ts";
 
 const metric = (name: string, value: number, unit: Metric["unit"] = "") => ({ name, value, unit });
@@ -80,7 +81,17 @@ function isOwner(holder: string, owner: string): boolean {
   return /^(\/([\w.]+=.*)?#[0-9a-f]+)?$/.test(holder.slice(owner.length));
 }
 
-export const queueMetrics = ["ready", "age", "in-flight", "delayed", "dead", "paused"] as const;
+export const queueMetrics = [
+  "ready",
+  "age",
+  "in-flight",
+  "delayed",
+  "dead",
+  "paused",
+  "workers",
+  "running",
+  "stuck",
+] as const;
 
 /** A queue without messages is not listed; all its metrics are 0. */
 export async function probeQueue(
@@ -89,13 +100,22 @@ export async function probeQueue(
   call: LockdCall,
 ): Promise<ProbeResult> {
   // `stats` normalizes the names and rejects invalid ones.
-  const { namespace, queue } = await lockd.queues.stats(probe, call);
+  const stats = await lockd.queues.stats({ ...probe, withWorkers: true }, call);
+  const { namespace, queue, workers, workersAtLeast } = stats;
   const listed = await listedQueues(lockd.queues, { namespace, queue }, call);
   const none = { ready: 0, delayed: 0, inFlight: 0, dead: 0, oldestAgeSeconds: undefined };
-  const found = listed.find((one) => one.queue === queue) ?? { namespace, queue, ...none };
+  const found: QueueSummary = listed.find((one) => one.queue === queue) ?? {
+    namespace,
+    queue,
+    ...none,
+  };
   const { ready, delayed, inFlight, dead, oldestAgeSeconds = 0 } = found;
   const isPaused = listed.some((one) => one.queue === queue && one.paused);
   const oldest = ready === 0 ? "" : ` (oldest ${spanText(oldestAgeSeconds * 1000)})`;
+  const { runningSeconds } = found;
+  const longest = runningSeconds === undefined ? "" : `, longest job ${runningText(found)}`;
+  const problems = await findProblems(lockd, { namespace, queue }, [found], call);
+  const isOld = isFromOldServer(stats);
   return {
     subject: `${namespace}/${queue}`,
     metrics: [
@@ -105,12 +125,20 @@ export async function probeQueue(
       metric("delayed", delayed),
       metric("dead", dead),
       metric("paused", Number(isPaused)),
+      ...(workers === undefined
+        ? []
+        : [{ ...metric("workers", workers), atLeast: workersAtLeast }]),
+      ...(isOld
+        ? []
+        : [metric("running", runningSeconds ?? 0, "s"), metric("stuck", problems.length)]),
     ],
+    unknown: isOld ? ["workers", "running", "stuck"] : workers === undefined ? ["workers"] : [],
     findings: [],
     text:
       `${countText(found, "ready")} ready${oldest}, ${countText(found, "inFlight")} in flight, ` +
       `${countText(found, "delayed")} delayed, ${countText(found, "dead")} dead` +
-      (isPaused ? ", paused" : ""),
+      `${isPaused ? ", paused" : ""}, ${workersPhrase(stats)}${longest}` +
+      problems.map((one) => `; stuck: ${problemText(one)}; ${one.next}`).join(""),
   };
 }
 

@@ -21,6 +21,8 @@ export interface Metric {
   readonly value: number;
   /** As monitoring systems spell it: `s`, `ms`, or nothing for a count. */
   readonly unit: "" | "s" | "ms";
+  /** The value is a lower bound, so one that is too low proves nothing. */
+  readonly atLeast?: true | undefined;
 }
 
 export interface Thresholds {
@@ -38,6 +40,8 @@ export interface ProbeResult {
   /** What was probed, for example `default/jobs`. */
   readonly subject: string;
   readonly metrics: readonly Metric[];
+  /** The metrics that could not be found out; a threshold for one makes the check UNKNOWN. */
+  readonly unknown?: readonly string[];
   readonly findings: readonly CheckFinding[];
   /** Summary that is always printed, after any problems. */
   readonly text: string;
@@ -56,6 +60,9 @@ export function judge(check: string, probed: ProbeResult, thresholds: Thresholds
   const metrics = probed.metrics.map((metric) => judgeMetric(metric, thresholds));
   const reasons = [
     ...probed.findings,
+    ...(probed.unknown ?? [])
+      .filter((name) => thresholds.warning.has(name) || thresholds.critical.has(name))
+      .map((name): CheckFinding => ({ status: "UNKNOWN", text: `${name} is not known` })),
     ...metrics.map((metric) => ({ status: metric.status, text: reasonOf(metric) })),
   ].filter(({ status }) => status !== "OK");
   const worst = [...reasons].sort(
@@ -70,11 +77,15 @@ function judgeMetric(metric: Metric, { warning, critical }: Thresholds) {
   const [warn, crit] = [warning.get(metric.name), critical.get(metric.name)];
   const alerts = (range: Range | undefined): boolean =>
     range !== undefined && isAlert(range, metric.value);
-  const status: CheckStatus = alerts(crit) ? "CRITICAL" : alerts(warn) ? "WARNING" : "OK";
+  const found: CheckStatus = alerts(crit) ? "CRITICAL" : alerts(warn) ? "WARNING" : "OK";
+  const { start = 0, inside } = (found === "CRITICAL" ? crit : warn) ?? {};
+  const isOpen = found !== "OK" && metric.atLeast && (inside || metric.value < start);
+  const status: CheckStatus = isOpen ? "UNKNOWN" : found;
   return { ...metric, status, warning: warn?.text, critical: crit?.text };
 }
 
 function reasonOf({ name, value, unit, status, warning, critical }: JudgedMetric): string {
+  if (status === "UNKNOWN") return `${name} is only known to be at least ${value}`;
   const range = status === "CRITICAL" ? critical : warning;
   const limit = range?.startsWith("@") === true ? `inside ${range.slice(1)}` : `outside ${range}`;
   return `${name} ${numberText(value)}${unit} is ${limit}`;

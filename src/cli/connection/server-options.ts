@@ -148,6 +148,7 @@ export async function openServer(
     ...transportOptions(input, config, isLongRunning),
     ...retryOptions(input, config),
     logger: { warn: (_, { error }) => note(`warning: the old certificate stays in use: ${error}`) },
+    onExpiring: expiryNote(input),
     traceContext: inheritedTraceContext(process.env),
     shuffle:
       options.shuffle ??
@@ -155,6 +156,10 @@ export async function openServer(
         ? (flags["endpoint-shuffle"] ?? true)
         : parseSwitch(shuffle, "endpoint-shuffle")),
   });
+}
+
+export function expiryNote(input: ConnectInput): (message: string) => void {
+  return (message) => isQuiet(input) || note(`warning: ${message}`);
 }
 
 /** Retries are mentioned on stderr once their pauses add up to this. */

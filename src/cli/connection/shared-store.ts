@@ -5,7 +5,7 @@ import type { LocalLockdOptions } from "../../client/transports/in-process/local
 import { commandBlobSettings } from "../store/blob-settings.ts";
 import type { LoadedConfig } from "./config-file.ts";
 import type { ConnectInput, Mode, Variables } from "./mode.ts";
-import { routeTo } from "./server-options.ts";
+import { expiryNote, routeTo } from "./server-options.ts";
 
 interface SharedStore {
   readonly options: Pick<LocalLockdOptions, "log" | "needsPermit" | "ownerAccess">;
@@ -32,7 +32,7 @@ export function sharedStore(
     async ownerAccess(endpoint) {
       const server = { kind: "server", source: mode.source, endpoints: endpoint } as const;
       const { credentials, bundleAdvice } = await routeTo(asClient, config, server);
-      return { credentials, bundleAdvice };
+      return { credentials, bundleAdvice, onExpiring: expiryNote(input) };
     },
   };
   // The token's file must also be found after a `cd`.

@@ -32,6 +32,7 @@ import {
   foreignCaRisk,
   readRightsFile,
   rightsAdvice,
+  rightsWarnings,
   serverNamesIn,
 } from "../../security/rights-file.ts";
 import { isSeparate } from "../../security/separate-files.ts";
@@ -136,13 +137,17 @@ function rightsFindings(paths: ServerPaths): Finding[] {
   }
   try {
     const table = readRightsFile(file);
+    const doubts = rightsWarnings(table).map((text) =>
+      warnFinding("rights", `${file}: ${text}`, "correct the line, unless that namespace is meant"),
+    );
     if (leaf === undefined || !serverNameRefusal(leaf, serverNamesIn(table) ?? [])) {
       return [
         okFinding("rights", `${file} has ${plural(table.entries.length, "entry", "entries")}`),
+        ...doubts,
       ];
     }
     const text = `${file} does not list this server, so a standby or island would refuse it`;
-    return [warnFinding("rights", text, rightsAdvice(table, leaf, "server"))];
+    return [warnFinding("rights", text, rightsAdvice(table, leaf, "server")), ...doubts];
   } catch (error) {
     return [failFinding("rights", reasonOf(error), "correct it; no server starts with this file")];
   }

@@ -166,7 +166,7 @@ export function sampleFindings(label: string, sample: ServerSample): Finding[] {
     clockFinding(label, sample),
   ];
   // The role and the store are reported by `roleFinding`: `overview.ha` may be another server's.
-  const { problems } = healthOf({ draining: overview.draining });
+  const { problems } = healthOf({ ...overview, ha: undefined });
   findings.push(...problems.map((one) => healthFinding(label, one)));
   for (const { part, code, detail } of overview.trouble) {
     const fix = detail.includes(repairCommand) ? repairCommand : "see its log";

@@ -6,6 +6,7 @@ import { reasonOf } from "../../api/usage-error.ts";
 import type { StoreTarget } from "../../client/admin/existing-store.ts";
 import { verifyStoreAndTransactions } from "../../client/admin/verify-store.ts";
 import { checkedQueues } from "../../client/queue/bulk-calls.ts";
+import type { StoreSpace } from "../../engine/ports/store-space.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
@@ -18,10 +19,6 @@ import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts"
 import { deniedFinding, permissionFindings } from "./permission-findings.ts";
 import { preparedFindings } from "./server-findings.ts";
 import { sweepFindings } from "./sweep-findings.ts";
-
-/** Free space that triggers a warning, and that below which writes are about to fail. */
-export const freeBytesWarn = 1024 ** 3;
-export const freeBytesFail = 64 * 1024 ** 2;
 
 /** Fewer free inodes than this trigger a warning. */
 const freeFilesWarn = 10_000;
@@ -62,7 +59,7 @@ export async function storeFindings(
   }
   const { fileSystemOf } = await import("../../storage/disk/file-systems.ts");
   const system = await fileSystemOf(directory);
-  const ofDisk = [fileSystemFinding(directory, system), spaceFinding(directory, system)];
+  const ofDisk = [fileSystemFinding(directory, system), await measuredSpace(directory, system)];
   const denied = await deniedFinding(directory);
   // Every other check would only repeat it.
   if (denied !== undefined) return [...ofDisk, denied];
@@ -89,7 +86,7 @@ export async function logDirectoryFindings(directory: string): Promise<Finding[]
     system.trait === "network"
       ? okFinding("file system", `${system.name}, shared`)
       : fileSystemFinding(directory, system),
-    spaceFinding(directory, system),
+    await measuredSpace(directory, system),
     ...[await deniedFinding(directory)].filter((finding) => finding !== undefined),
     ...leftoverProbes(directory),
   ];
@@ -132,13 +129,24 @@ export function fileSystemFinding(directory: string, { name, trait }: FileSystem
   return okFinding(what, `${name}, local`);
 }
 
-export function spaceFinding(directory: string, system: FileSystem): Finding {
-  const { freeBytes, freeFiles } = system;
+async function measuredSpace(directory: string, system: FileSystem): Promise<Finding> {
+  const { diskSpaceOf } = await import("../../storage/disk/reserve.ts");
+  return spaceFinding(directory, system, diskSpaceOf(directory));
+}
+
+export function spaceFinding(
+  directory: string,
+  { freeBytes, freeFiles }: FileSystem,
+  { leftBytes, warningBytes }: StoreSpace,
+): Finding {
   const free = `${(freeBytes / 1024 ** 2).toFixed(0)} MiB free`;
   const fix = `make room: du -xh ${shellWord(directory)} | sort -h | tail`;
-  if (freeBytes < freeBytesFail) return failFinding("disk space", `${free}: writes will fail`, fix);
+  if (leftBytes <= 0) {
+    const purge = `${fix}; lockd queue ls; lockd queue purge QUEUE`;
+    return failFinding("disk space", `${free}: writes of new data will fail`, purge);
+  }
   if (freeFiles === 0) return failFinding("disk space", "no file can be made any more", fix);
-  if (freeBytes < freeBytesWarn) return warnFinding("disk space", free, fix);
+  if (leftBytes < warningBytes) return warnFinding("disk space", free, fix);
   if (freeFiles !== undefined && freeFiles < freeFilesWarn) {
     return warnFinding("disk space", `only ${freeFiles} files can still be made`, fix);
   }

@@ -161,7 +161,7 @@ export async function leaseToForce(
     throw failure(status.decider === undefined ? "txn_pending" : "txn_prepared", lease);
   }
   const { namespace, key, leaseId, txnId, fencingToken, owner } = lease;
-  const request = { namespace, key, leaseId, txnId, fencingToken, rollback: true };
+  const request = { namespace, key, leaseId, txnId, fencingToken, rollback: true, forced: "1" };
   note(`${name} is held by ${plainText(owner)} (token ${fencingToken})`);
   if (flags.yes || flags["dry-run"]) return request;
   const { participants } = await previewRelease(lockd, request, call);

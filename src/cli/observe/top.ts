@@ -182,7 +182,9 @@ export function overviewText(overview: Overview, width = Infinity, height = Infi
     ...[countLine(overview), ...islandLine(overview)].flatMap(wrap),
   ];
   const notes = [
-    ...healthOf({ ha: overview.ha }).problems.map(({ text, fix }) => `the server ${text}; ${fix}`),
+    ...healthOf({ ...overview, draining: false }).problems.map(
+      ({ text, fix }) => `the server ${text}; ${fix}`,
+    ),
     ...trouble.map(({ part, code, detail }) => `${part}: ${code}: ${detail}`),
   ].flatMap((text) => wrap(plainText(`! ${text}`)));
   const unseen = overview.cursor === undefined ? 0 : counts.keysMatching - leases.length;

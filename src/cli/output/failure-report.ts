@@ -89,6 +89,9 @@ function nextStep(error: LockdError, detail: string): string | undefined {
     const check = "check the server with `lockd doctor`, and the effect before you repeat it";
     return `this request may have been carried out; ${check}`;
   }
+  if (code === "timeout" && error.operation === "wait") {
+    return "wait longer with --wait; `lockd queue show --finished` shows where the job stands";
+  }
   if (code === "not_found" && /^there is no \S+ message \S+$/.test(detail)) {
     return "the message was acknowledged already, or is dead, cancelled or expired";
   }

@@ -15,6 +15,7 @@ const firstCommands: ReadonlySet<string> = new Set([
   "enqueue",
   "mutate",
   "namespace:set:keys",
+  "namespace:set:retention",
   "namespace:set:query",
   "queue:set",
   "restore",

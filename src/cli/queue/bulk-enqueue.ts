@@ -180,6 +180,8 @@ const optionFields = {
   group: ["group", textOf],
   dedupe_key: ["dedupeKey", textOf],
   dedupe_window: ["dedupeWindowSeconds", secondsBy(secondsInput)],
+  unique: ["unique", textOf],
+  replace: ["replace", flagOf],
   attributes: ["attributes", objectOf],
 } as const satisfies Readonly<
   Record<string, [keyof MessageOptions, (value: unknown, name: string) => unknown]>
@@ -253,6 +255,12 @@ function payloadOf(payload: unknown, provided: unknown): Uint8Array {
 function textOf(value: unknown, name: string): string {
   if (typeof value === "string") return value;
   throw new UsageError(`${name} must be a text`);
+}
+
+/** Undefined for false, which old servers would refuse as an unknown field. */
+function flagOf(value: unknown, name: string): true | undefined {
+  if (typeof value === "boolean") return value || undefined;
+  throw new UsageError(`${name} must be true or false`);
 }
 
 function wholeOf(value: unknown, name: string): unknown {

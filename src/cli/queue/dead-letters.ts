@@ -9,10 +9,12 @@ import type {
   DeadLetterChange,
   QueueAddress,
   Queues,
+  SkippedLetter,
 } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { deadLetterSteps, previewDeadLetters } from "../../client/queue/bulk-calls.ts";
 import { damagedLetters } from "../../client/queue/message-fields.ts";
+import { withSkippedLetters } from "../../client/queue/skipped-letters.ts";
 import { abortLater } from "../../platform/pause.ts";
 import { isoTime } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";
@@ -119,7 +121,7 @@ interface SteppedWork extends LetterWork {
 export async function changeInSteps(
   queues: Queues,
   work: SteppedWork,
-  stepsOf: (call: LockdCall) => AsyncIterable<Pick<DeadLetterChange, "changed" | "damaged">>,
+  stepsOf: (call: LockdCall) => AsyncIterable<Omit<DeadLetterChange, "more">>,
 ): Promise<number> {
   const { kind, address, chosen, progress: mode, stop, counted, field = countFields[kind] } = work;
   const call = { signal: abortLater(stop, graceMs), correlationId: work.correlationId };
@@ -127,6 +129,7 @@ export async function changeInSteps(
   const label = `${kind} ${address.queue}`;
   const progress = new Progress({ label, total, counted }, mode);
   const damaged: DamagedLetter[] = [];
+  const skipped: SkippedLetter[] = [];
   const done = { field, total };
   let count = 0;
   progress.start();
@@ -134,6 +137,7 @@ export async function changeInSteps(
     for await (const step of stepsOf(call)) {
       count += step.changed;
       damaged.push(...step.damaged);
+      skipped.push(...(step.skipped ?? []));
       progress.reach(count);
     }
   } catch (cause) {
@@ -150,7 +154,8 @@ export async function changeInSteps(
   } finally {
     progress.stop();
   }
-  const cause = damagedLetters(address.queue ?? "", damaged, counted);
+  const { queue = "" } = address;
+  const cause = withSkippedLetters(damagedLetters(queue, damaged, counted), queue, skipped);
   if (cause === undefined) return count;
   throw new PartialFailure({ ...done, cause, count, isOutcomeUnknown: false, isResumable: false });
 }

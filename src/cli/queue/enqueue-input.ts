@@ -6,9 +6,10 @@ import type { BodyIn } from "../../api/lockd.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
+import type { AddScheduleRequest } from "../../api/schedules.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { maxDeliveriesDefault } from "../../client/queue/message-fields.ts";
-import { firstGiven } from "../../platform/values.ts";
+import { firstGiven, parseDuration } from "../../platform/values.ts";
 import { Flags, type ParsedFlags } from "../flags.ts";
 import { delaySeconds, lifetimeSeconds } from "../input/dates.ts";
 import { commandInput, noteFileAsData } from "../input/input.ts";
@@ -37,6 +38,10 @@ export const enqueueFlags = {
   "dedupe-key": Flags.string({ description: "add no second message with this dedupe key" }),
   "dedupe-window": Flags.string({
     description: "how long the dedupe key is remembered; default 5m",
+  }),
+  unique: Flags.string({ description: "add nothing while a message with this key waits or runs" }),
+  replace: Flags.boolean({
+    description: "with --unique: replace a waiting message, or wait behind a running one",
   }),
   "txn-id": Flags.string({
     description:
@@ -77,8 +82,24 @@ export function enqueueOptionsOf(flags: ParsedFlags<typeof enqueueFlags>): Messa
     group: firstGiven(flags.group),
     dedupeKey: firstGiven(flags["dedupe-key"]),
     dedupeWindowSeconds: secondsInput(flags["dedupe-window"], "--dedupe-window"),
+    unique: flags.unique,
+    replace: flags.replace || undefined,
     txnId: firstGiven(flags["txn-id"]),
     attributes: attributesInput(flags.attr ?? [], flags["attr-json"] ?? []),
+  };
+}
+
+/** As `enqueueOptionsOf`, but the TTL is no date: it counts from each occurrence. */
+export function scheduleOptionsOf({
+  ttl,
+  ...flags
+}: ParsedFlags<typeof enqueueFlags> & { readonly "no-overlap"?: boolean }): AddScheduleRequest {
+  const { visibilityTimeoutSeconds: visibility, ...options } = enqueueOptionsOf(flags);
+  return {
+    ...options,
+    visibilityMs: visibility ? visibility * 1000 : undefined,
+    ttlMs: (ttl !== undefined && parseDuration(ttl, "--ttl")) || undefined,
+    noOverlap: flags["no-overlap"],
   };
 }
 
@@ -118,8 +139,8 @@ function checkedJson(name: string, text: string): string {
 }
 
 export function enqueueText(result: EnqueueResult): string {
-  const { messageId, attempts, maxAttempts, duplicate, txnId } = result;
-  const known = duplicate ? " duplicate=true" : "";
+  const { messageId, attempts, maxAttempts, duplicate, replaced, txnId } = result;
+  const known = (duplicate ? " duplicate=true" : "") + (replaced ? " replaced=true" : "");
   const waits = txnId === undefined ? "" : ` txn_id=${txnId}`;
   const counts = `attempts=${attempts} max_attempts=${maxAttempts}`;
   return asLines(`message_id=${messageId} ${counts}${known}${waits}`);

@@ -9,6 +9,7 @@ import { optionalArg, outputFlag, type ParsedFlags } from "../flags.ts";
 import { note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { namedQueueFlags, queueAndRest, queueArgs } from "./queue-input.ts";
+import { keepText } from "./queue-output.ts";
 
 export const operateFlags = { ...namedQueueFlags, output: outputFlag("text", "json") };
 
@@ -33,7 +34,7 @@ export function onlyQueue(flags: ParsedFlags<typeof namedQueueFlags>, words: rea
   throw new UsageError(`the queue is given twice: ${rest[0]} and --queue ${address.queue}`);
 }
 
-/** Changes the pause or rate of a queue, and prints both. */
+/** Changes the settings of a queue, and prints them. */
 export async function configure(
   lockd: Pick<Lockd, "queues" | "observation">,
   flags: Parameters<typeof writeResult>[0],
@@ -41,8 +42,12 @@ export async function configure(
   call: LockdCall,
 ): Promise<void> {
   const config = await lockd.queues.configure(request, call);
-  const text = `paused=${config.paused === true} rate=${config.rate ?? "none"}`;
+  const hasKeep = (request.keepSeconds ?? config.keepSeconds) !== undefined;
+  const keep = hasKeep ? ` keep=${keepText(config) || "none"}` : "";
+  const text = `paused=${config.paused === true} rate=${config.rate ?? "none"}${keep}`;
   await writeResult(flags, { paused: false, ...writeFields(queueConfig, config) }, asLines(text));
+  // A keep time is best set before the first message.
+  if (request.keepSeconds && request.rate === undefined) return;
   // Any name can be paused, so a mistyped one would look like success while the real queue runs on.
   const { namespace, queue } = request;
   const first = lockd.observation.messages({ namespace, queue, limit: 1 }, call);

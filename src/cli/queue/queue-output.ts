@@ -2,7 +2,9 @@
  * Output of the queue commands: a delivery as shell assignments, variables or JSON, and queue
  * counts.
  */
-import type { Delivery, QueueSummary } from "../../api/queues.ts";
+import type { WorkerCount } from "../../api/queue-workers.ts";
+import type { Delivery, QueueConfig, QueueSummary } from "../../api/queues.ts";
+import { plural, spanText } from "../../platform/text.ts";
 import { queueTargetVariables } from "../connection/exported-target.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { txnClusterVariable } from "../txn/txn-locality.ts";
@@ -107,7 +109,39 @@ export function countText(
   return `${queue[name]}${queue.atLeast?.includes(kind) === true ? "+" : ""}`;
 }
 
+/** `3`, `3+` for at least three, or `?` if no worker is known and there may be some. */
+export function workersText({ workers, workersAtLeast }: WorkerCount): string {
+  return workers === undefined ? "?" : `${workers}${workersAtLeast ? "+" : ""}`;
+}
+
+/** The same in words. */
+export function workersPhrase({ workers, workersAtLeast }: WorkerCount): string {
+  if (workers === undefined) return "workers unknown";
+  return `${workersAtLeast ? "at least " : ""}${plural(workers, "worker")}`;
+}
+
+/** For how long the oldest job in flight has run; `?` if an old server does not say. */
+export function runningText(
+  queue: QueueSummary,
+  format: (ms: number) => string = spanText,
+): string {
+  if (queue.runningSeconds !== undefined) return format(queue.runningSeconds * 1000);
+  return queue.inFlight > 0 && isFromOldServer(queue) ? "?" : "-";
+}
+
+export function isFromOldServer({ workers, workersAtLeast }: WorkerCount): boolean {
+  return workers === undefined && workersAtLeast === undefined;
+}
+
 /** What holds back the deliveries of a queue, such as `paused, 100/m`; empty if nothing does. */
 export function deliveryText({ paused, rate }: QueueSummary): string {
   return [paused && "paused", rate].filter(Boolean).join(", ");
+}
+
+/** For how long a queue keeps outcomes, as `--keep` takes it; empty if it keeps none. */
+export function keepText({ keepSeconds: seconds }: QueueConfig): string {
+  if (seconds === undefined) return "";
+  if (seconds > 86_400 && seconds % 86_400 === 0) return `${seconds / 86_400}d`;
+  if (seconds % 3_600 === 0) return `${seconds / 3_600}h`;
+  return seconds % 60 === 0 ? `${seconds / 60}m` : `${seconds}s`;
 }

@@ -83,6 +83,7 @@ export async function printDeliveries(queues: Queues, options: PrintOptions): Pr
     for await (const _ of reconnecting(printAll, {
       clock: new SystemClock(),
       signal,
+      waitMs: take.waitSeconds ? take.waitSeconds * 1_000 : Infinity,
       isFinal: (error) => isEmptyQueue(error) && take.waitSeconds !== 0,
       onOutage: (error) => say(`${(error as Error).message}; trying again`),
     })) {

@@ -1,8 +1,8 @@
 /** The flags of `lockd run`, and the runner's options that they stand for. */
 import type { KeyAddress } from "../../api/keys.ts";
+import { slotsMax } from "../../api/keys.ts";
 import { keyName } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { slotsMax } from "../../client/call-options.ts";
 import { closeTimeoutMsDefault } from "../../client/common-options.ts";
 import { plainText } from "../../platform/text.ts";
 import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/values.ts";

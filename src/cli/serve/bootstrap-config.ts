@@ -30,7 +30,7 @@ function givenNames(settings: SettingValues): SettingName[] {
 }
 
 /** The value without secrets; undefined if they cannot be taken out. */
-function publicText(name: SettingName, text: string): string | undefined {
+export function publicText(name: SettingName, text: string): string | undefined {
   if (secretSettings.includes(name)) return undefined;
   if (name === "store" || name === "tc-witness") return withoutToken(text);
   if (name === "otlp-endpoint") return bareEndpoint.test(text) ? text : undefined;

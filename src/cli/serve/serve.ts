@@ -67,6 +67,7 @@ export async function serve(input: ServeInput): Promise<number> {
     telemetry,
     config,
     onReload: onHangUp,
+    stopsOnFailure: true,
     task: print && ((node) => announce(() => print(node))),
   });
 }

@@ -3,14 +3,17 @@ import { existsSync } from "node:fs";
 import path from "node:path";
 import { isatty } from "node:tty";
 import { checkIslandName } from "../../api/island-name.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { createFirstIsland, namesInUse } from "../../client/admin/invite.ts";
 import { expandStoreUrl } from "../../platform/home-directory.ts";
 import { describeFailure, withoutSecrets } from "../../platform/text.ts";
 import { listItems } from "../../platform/values.ts";
-import { readCa } from "../../security/bundle-file.ts";
+import { bundleFilesIn, readCa, readClient } from "../../security/bundle-file.ts";
+import { isEnrolled, kindOf } from "../../security/certificate.ts";
 import { serverValue } from "../connection/config-file.ts";
-import type { ConnectInput } from "../connection/mode.ts";
+import { type ConnectInput, defaultStoreUrl } from "../connection/mode.ts";
+import { note } from "../output/output.ts";
 import { columns } from "../output/plain-text.ts";
 import { storeIdentity } from "../serve/config-conflicts.ts";
 import { invite } from "./invitations.ts";
@@ -51,7 +54,9 @@ export async function initIsland(input: ConnectInput, request: InitRequest): Pro
   // The island runs without its CA, which may have been moved to a safer place.
   const isCaAway = ca === undefined && knownName !== undefined;
   if (!isCaAway) refuseOtherCa(directory, ({ raw }) => ca?.raw.equals(raw) === true);
+  refuseHandMadeIsland(directory);
   await refuseUnreadableStore(setup);
+  await warnOfNewStore(setup);
   const witness = request.witness && (await checkedWitness(setup, request.witness));
   if (!isCaAway) await createFirstIsland({ directory, name, self, nowMs: Date.now() });
   await saveSettings(setup, { "island-name": name, ...(witness && { "tc-witness": witness }) });
@@ -60,6 +65,38 @@ export async function initIsland(input: ConnectInput, request: InitRequest): Pro
   return await serveIsland(setup, { ...request, name }, async () =>
     isCaAway ? { json: {}, lines: [] } : await invitationsFor(setup, open),
   );
+}
+
+/** New certificates would make a second island of the name, and replace `tc-client.pem`. */
+function refuseHandMadeIsland(directory: string): void {
+  if (existsSync(path.join(directory, "server.pem"))) return;
+  const found = bundleFilesIn(directory, "").find((file) => {
+    const leaf = orUndefined(() => readClient(file).leaf);
+    if (leaf === undefined || isEnrolled(leaf)) return false;
+    return kindOf(leaf) === "server" || path.basename(file) === "tc-client.pem";
+  });
+  if (found === undefined) return;
+  throw new UsageError(
+    `${found} belongs to a server that was set up by hand. To go on with that server, copy its ` +
+      "bundle to server.pem, and repeat this with its --store and --self; for a new cluster, " +
+      "move the file away, or set LOCKD_CONFIG_DIR to a new directory",
+  );
+}
+
+/** A server that has run with flags alone has left no sign of where its store is. */
+async function warnOfNewStore({
+  directory,
+  input,
+  knownName,
+  options,
+}: IslandSetup): Promise<void> {
+  const { storeUrl } = options;
+  const isDefault = storeUrl === defaultStoreUrl(input.env) && !input.typed.has("store");
+  if (!isDefault || knownName !== undefined || !existsSync(path.join(directory, "server.pem")))
+    return;
+  const { storeExists } = await import("../../storage/open.ts");
+  if (await storeExists(storeUrl, { settings: options.blobs })) return;
+  note(`warning: ${storeUrl} is a new store; if this server has data, repeat this with --store`);
 }
 
 /** The witness's canonical URL. @throws UsageError if it cannot serve this cluster */

@@ -34,7 +34,9 @@ export async function invite({ flags, typed, env }: ConnectInput, invitee: Invit
     }
     const client = `to invite a client, say lockd tc invite --client ${name}`;
     throw new UsageError(
-      `this server is no island yet; run lockd tc init NAME first, or ${client}`,
+      "this server has no island-name in its config file. If it is in a cluster already, write " +
+        "`island-name: NAME` and `self: URL` there, and restart it; if not, run lockd tc init " +
+        `NAME first, with the --store that has its data; ${client}`,
     );
   }
   const { token, expiresAtMs } = await createInvitation({

@@ -11,7 +11,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import type { ListedServer } from "../../engine/ports/island-list.ts";
 import { configDirectory, homeDirectory } from "../../platform/home-directory.ts";
 import { replaceFile, writing } from "../../platform/replace-file.ts";
-import { withoutSecrets, withoutToken } from "../../platform/text.ts";
+import { withoutSecrets } from "../../platform/text.ts";
 import { certificatesIn } from "../../security/bundle.ts";
 import { bundleFamilies, bundlesIn } from "../../security/bundle-file.ts";
 import type { PemBlock } from "../../security/pem.ts";
@@ -27,6 +27,7 @@ import { fileText } from "../input/input-text.ts";
 import { parseYaml } from "../input/yaml-json.ts";
 import { type FormatFlags, formatOf, note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
+import { publicText } from "../serve/bootstrap-config.ts";
 import { isLoopback, listenAddressOf } from "../serve/listener-options.ts";
 import { serve } from "../serve/serve.ts";
 import { serveOptionsOf } from "../serve/serve-options.ts";
@@ -36,7 +37,6 @@ import {
   requiredStoreUrl,
   type SettingName,
   type SettingValues,
-  secretSettings,
   settingReaders,
 } from "../serve/settings.ts";
 import { selfAt } from "./invitations.ts";
@@ -234,7 +234,7 @@ export async function saveSettings(setup: IslandSetup, island: SettingTexts): Pr
 
 /** The value without its secret, and valid in any working directory. */
 function savedValue(name: SettingName, text: string): string | undefined {
-  const value = secretSettings.includes(name) ? undefined : withoutToken(text);
+  const value = publicText(name, text);
   if (value !== text) note(`note: the secret in ${name} is not saved; lockd serve needs it too`);
   const isPath = /(path|dir|file|bundle)$/.test(name) && /^[^~$]/.test(text);
   return isPath ? path.resolve(text) : value;

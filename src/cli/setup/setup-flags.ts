@@ -49,8 +49,9 @@ export async function tokenInput(argument: string | undefined, env: NodeJS.Proce
   const provided = argument ?? (env.LOCKD_TOKEN || "-");
   if (provided !== "-") return parseToken(provided);
   const { ask, canAsk } = await import("../input/prompt.ts");
-  const { text } = await import("node:stream/consumers");
-  const entered = canAsk() ? await ask("Token:") : await text(process.stdin);
+  const { buffer } = await import("node:stream/consumers");
+  const { fileText } = await import("../input/input-text.ts");
+  const entered = canAsk() ? await ask("Token:") : fileText(await buffer(process.stdin), "stdin");
   if (entered.trim() !== "") return parseToken(entered);
   throw new UsageError(
     "give the token of lockd tc invite: as argument, in LOCKD_TOKEN or on stdin",

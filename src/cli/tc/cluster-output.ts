@@ -1,5 +1,11 @@
 /** Output of `lockd tc list` and of the commands that reconfigure the voters. */
-import { islandProblems, quorumOf, shortHash, termText } from "../../api/island-health.ts";
+import {
+  islandProblems,
+  missingWitness,
+  quorumOf,
+  shortHash,
+  termText,
+} from "../../api/island-health.ts";
 import type {
   IslandSighting,
   IslandsStatus,
@@ -12,9 +18,10 @@ import { islandCalls } from "../../api/operations/islands.ts";
 import { rejoinAdvice } from "../../client/admin/cluster.ts";
 import { plainText, plural, spanText } from "../../platform/text.ts";
 import type { IslandNames } from "../connection/island-names.ts";
-import { type FormatFlags, writeResult } from "../output/output.ts";
+import { type FormatFlags, formatOf, note, writeResult } from "../output/output.ts";
 import { columns, paragraphs, table } from "../output/plain-text.ts";
 import { islandVersion } from "../server-versions.ts";
+import type { ClusterView } from "./cluster-command.ts";
 
 function labels(some: readonly Omit<Voter, "storeId">[], names: IslandNames): string {
   return some.map(({ backendHash = "", store }) => store ?? names.label(backendHash)).join(", ");
@@ -108,6 +115,18 @@ export async function writeConfig(flags: FormatFlags, config: VoterConfig, names
     ["epoch", String(config.epoch)],
   ]);
   await writeResult(flags, writeFields(islandCalls.nameVoters.response, { config }), text);
+}
+
+/** Warns if a change has left two islands with one voter. */
+export function warnOfOneVoter(
+  flags: FormatFlags,
+  config: VoterConfig,
+  { status, names }: Pick<ClusterView, "status" | "names">,
+): void {
+  if (formatOf(flags) === "json") return;
+  for (const { text, fix } of missingWitness({ ...status, config })) {
+    note(plainText(names.inText(`warning: ${text}; ${fix}`)));
+  }
 }
 
 /** The live members, one a line. */

@@ -12,6 +12,7 @@ import { confirm } from "../input/prompt.ts";
 import { type FormatFlags, formatOf, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import type { ClusterView } from "./cluster-command.ts";
+import { warnOfOneVoter } from "./cluster-output.ts";
 
 const pollMs = 500;
 
@@ -54,6 +55,7 @@ export async function leaveIsland(
   const json = writeFields(islandCalls.depart.response, result);
   await writeResult(flags, json, asLines(sentences.join(" ")));
   for (const line of notesOn(result, label, view)) say(line);
+  warnOfOneVoter(flags, config, view);
 }
 
 function noting(flags: FormatFlags): (line: string) => void {

@@ -29,6 +29,10 @@ export const workFlags = {
       "pause before a failed message is delivered again, 0 for none; default 10s, then four " +
       "times longer each time, up to 15m",
   }),
+  "permanent-exit": Flags.string({
+    description: "the exit code with which the command makes its message a dead letter at once",
+    helpValue: "CODE",
+  }),
   "term-grace": Flags.string({
     description: "time between SIGTERM and SIGKILL; both come before the lease ends; default 5s",
   }),
@@ -49,6 +53,18 @@ type WorkFlags = ParsedFlags<typeof workFlags> & {
   readonly "close-timeout"?: string | undefined;
   readonly stateful?: boolean | undefined;
 };
+
+/** @throws UsageError */
+function permanentExitOf(text: string | undefined, command: unknown): number | undefined {
+  if (text === undefined) return undefined;
+  if (command === undefined) throw new UsageError("--permanent-exit needs a command; add --exec");
+  const code = /^\d+$/.test(text) ? Number(text) : 0;
+  if (code >= 1 && code <= 125 && code !== 75) return code;
+  throw new UsageError(
+    "--permanent-exit must be one exit code from 1 to 125, and not 75, which defers a message; " +
+      "higher codes mean that a command could not be started or was killed",
+  );
+}
 
 /** `database` implies `--transaction`. @throws UsageError */
 export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: NamedDatabase) {
@@ -94,6 +110,7 @@ export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: Na
     overIslands: flags.islands === true,
     maxDeliveries: wholeInput(flags["max-deliveries"], "--max-deliveries", 1) ?? Infinity,
     nackDelayMs: nackDelay === undefined ? undefined : parseDuration(nackDelay, "--nack-delay"),
+    permanentExit: permanentExitOf(flags["permanent-exit"], command),
     termGraceMs,
     payloadDirectory: flags["payload-dir"],
   };

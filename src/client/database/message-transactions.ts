@@ -72,6 +72,10 @@ export class MessageTransactions<Handle> {
     if (failure !== undefined || message.settled) {
       return await this.#giveBack(tx, message, failure ?? { failed: false, error: undefined });
     }
+    await message.stageResult().catch(async (error: unknown) => {
+      await this.#giveBack(tx, message, { failed: false, error });
+      throw error;
+    });
     // Until the prepare, a nack can still count the failure and delay the next delivery.
     await tx.checkCommit().catch(async (error: unknown) => {
       const isLost = error instanceof LeaseLostError || meansMessageLost(error);

@@ -2,8 +2,10 @@
 
 import { LockdConfigError } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace, normalizeQueue, shown } from "../../api/names.ts";
+import { entryFor } from "../../api/nearest.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { commonNames, suggestOptions } from "./option-suggestions.ts";
+import { commonNames, stem, suggestOptions } from "./option-suggestions.ts";
+import { adviceForCall } from "./other-queue-libraries.ts";
 
 interface KindCheck {
   readonly expected: string;
@@ -82,8 +84,10 @@ export function checkArguments(method: string, parameters: Signature, args: unkn
     // A falsy value omits an optional argument, as in `isUrgent && { priority }`.
     if (!value && name.endsWith("?")) continue;
     if (typeof kind === "string" ? kindChecks[kind].is(value) : isObject(value)) {
-      if (typeof kind !== "string")
-        checkOptions(method, kind, value as Fields, { parameters, args });
+      if (typeof kind === "string") continue;
+      checkOptions(method, kind, value as Fields, { parameters, args });
+      const followsText = parameters[at - 2]?.[1] === "payload" && typeof args[at - 2] === "string";
+      if (followsText) warnOfDataAsOptions(method, kind, value as Fields);
       continue;
     }
     // Drops the index, as in `keys.map(lockd.load)`.
@@ -113,16 +117,48 @@ export function checkOptions(
     if (value === undefined || value === null) continue;
     const kind = Object.hasOwn(options, name) ? options[name] : undefined;
     if (kind === undefined) {
-      const advice = misplacedOptionAdvice(name, call) ?? spellingAdvice(name, options, values);
-      if (advice === undefined) continue;
-      const error = invalidOption(`${method}: unknown option "${shown(name)}"; ${advice}`);
-      throwOrWarn(error, call, commonNames.has(name));
+      checkUnknownOption(method, name, { options, values }, call);
     } else if (typeof kind === "string" ? !kindChecks[kind].is(value) : !isObject(value)) {
       throwOrWarn(mismatch(method, name, kind, value), call, isCoercible(kind, value));
     } else if (typeof kind !== "string") {
       checkOptions(`${method}: ${name}`, kind, value as Fields, { isStrict: !!call.isStrict });
     }
   }
+}
+
+/** BullMQ takes a job's name and then its data, which would be dropped here as unknown options. */
+function warnOfDataAsOptions(method: string, options: Options, values: Fields): void {
+  const names = Object.keys(values);
+  if (names.length === 0 || names.some((name) => Object.hasOwn(options, name))) return;
+  const { byName = {} } = adviceForCall(Object.keys(options)) ?? {};
+  // Such a name has had its own warning.
+  if (names.some((name) => entryFor(stem(name), byName) ?? spellingAdvice(name, options, {})))
+    return;
+  const text = `${method}: the object after the payload has no option of lockd, and is not sent`;
+  throwOrWarn(invalidOption(`${text}; if it is the job's data, make it the payload`), {}, true);
+}
+
+/** Refuses only what 0.3.0 has refused, so that no advice or new option breaks a program. */
+function checkUnknownOption(
+  method: string,
+  name: string,
+  { options, values }: { readonly options: Options; readonly values: Fields },
+  call: CallContext,
+): void {
+  const known = Object.keys(options);
+  if (suggestOptions(name, known).some((one) => values[one] !== undefined)) {
+    if (misplacedOptionAdvice(name, call) === undefined) return;
+  }
+  const { added = [], byName = {}, otherwise } = adviceForCall(known) ?? {};
+  const released = Object.entries(options).filter(([one]) => !added.includes(one));
+  const refusal =
+    misplacedOptionAdvice(name, call) ?? spellingAdvice(name, Object.fromEntries(released), values);
+  const advice =
+    entryFor(stem(name), byName) ?? refusal ?? spellingAdvice(name, options, values) ?? otherwise;
+  if (advice === undefined) return;
+  const error = invalidOption(`${method}: unknown option "${shown(name)}"; ${advice}`);
+  if (refusal === undefined) throwOrWarn(error, {}, true);
+  else throwOrWarn(error, call, commonNames.has(name));
 }
 
 /**

@@ -47,7 +47,7 @@ export const commonNames: ReadonlySet<string> = new Set([
 ]);
 
 /** Without case, separators and unit: `ttl_seconds` and `ttlMs` are both `ttl`. */
-function stem(name: string): string {
+export function stem(name: string): string {
   const unit =
     /(?<=[a-z])(In)?(Ms|MS|Millis|Milliseconds|Secs?|Seconds|Minutes|Hours)$|_(ms|seconds)$/;
   return name.replace(unit, "").toLowerCase().replace(/[_-]/g, "");

@@ -13,6 +13,7 @@ import { callOptions } from "../call-options.ts";
 import type { Call } from "../call-types.ts";
 import { copyOfTree } from "../guard/copies.ts";
 import { ReadOnceBody } from "../once-body.ts";
+import { secondsOrNone } from "../queue/queue-admin.ts";
 import { QueueCalls } from "../queue/queue-calls.ts";
 import { withoutEmpty } from "../results.ts";
 import type {
@@ -64,11 +65,16 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
   };
 
   readonly updateNamespaceConfig: QueryMethods["updateNamespaceConfig"] = async (config, o) => {
-    const { preferredEngine, fallbackEngine, keys } = config;
+    const { preferredEngine, fallbackEngine, keys, retentionMs } = config;
     const { namespace = this.namespace, ifMatch } = callOptions(o);
-    const isOnlyKeys = keys !== undefined && (preferredEngine ?? fallbackEngine) === undefined;
-    const query = isOnlyKeys ? undefined : { preferredEngine, fallbackEngine };
-    const request = { namespace, query, keys, ifMatch };
+    const hasEngine = (preferredEngine ?? fallbackEngine) !== undefined;
+    const needsQuery = hasEngine || (keys ?? retentionMs) === undefined;
+    const query = needsQuery ? { preferredEngine, fallbackEngine } : undefined;
+    const retentionSeconds =
+      retentionMs === undefined
+        ? undefined
+        : secondsOrNone(retentionMs, "updateNamespaceConfig: retentionMs");
+    const request = { namespace, query, keys, retentionSeconds, ifMatch };
     const call = this.carrierCall(o);
     return configState(await this.lockd.queries.setNamespaceConfig(request, call));
   };
@@ -105,9 +111,11 @@ function keysResult({ namespace, keys, cursor, indexSeq, metadata }: QueryKeys):
   };
 }
 
-function configState({ preferredEngine, fallbackEngine, keys, etag }: ConfigResult) {
+function configState(result: ConfigResult) {
+  const { preferredEngine, fallbackEngine, keys, retentionSeconds, etag } = result;
+  const retention = retentionSeconds === undefined ? {} : { retentionMs: retentionSeconds * 1000 };
   return {
-    config: { preferredEngine, fallbackEngine, ...(keys && { keys }) },
+    config: { preferredEngine, fallbackEngine, ...(keys && { keys }), ...retention },
     ...withoutEmpty({ etag }),
   };
 }

@@ -69,10 +69,15 @@ export interface IndexFlushResult {
   readonly flushId?: string;
 }
 
-/** Whether a namespace is queried by index or by scan, and what to use if that fails. */
+/** How a namespace treats its keys, and whether it is queried by index or by scan. */
 export interface NamespaceConfig {
   /** Upper and lower case differ in the keys. It cannot be undone; absent, keys are folded. */
   readonly keys?: "exact" | undefined;
+  /**
+   * How long the record of a key without state and attachments outlives its last lease. Absent or
+   * "none": for ever. A new time needs `ALL=rw`, and locks releases up to 0.3.0 out of the store.
+   */
+  readonly retentionMs?: number | "none" | undefined;
   preferredEngine: QueryEngine;
   fallbackEngine: FallbackEngine;
 }

@@ -17,7 +17,7 @@ export interface ConsumerContext {
   readonly client: LockdClient;
   readonly logger: ClientLogger;
   readonly name: string;
-  /** Aborts when the group stops, at `limitMs`, and when the message's lease is lost. */
+  /** Aborts at `stop()`, at the timeout of a drain, at `limitMs`, and when the lease is lost. */
   readonly signal: AbortSignal;
   /** Deliveries of this message so far. */
   readonly attempt: number;
@@ -40,6 +40,11 @@ export interface ConsumerEvent {
 /** What `onError` receives. */
 export interface ConsumerFailure extends ConsumerEvent {
   readonly error: unknown;
+  /**
+   * The message that failed; absent if the subscription did. It is settled already. A payload of
+   * up to 8 KiB can be read again.
+   */
+  readonly message?: QueueMessage;
   /** Milliseconds until the next try; 0 if it is immediate or there is none. */
   readonly restartInMs: number;
 }
@@ -52,9 +57,9 @@ export interface RestartPolicy {
   baseMs: number;
   /** Factor by which each pause grows. Default: 2. */
   multiplier: number;
-  /** Longest pause. Default: 300 000. */
+  /** Longest pause. Default: 30 000. */
   maxMs: number;
-  /** Most that is randomly added to or taken from a pause. Default: 0. */
+  /** Most that is randomly added to or taken from a pause. Default: a fifth of the pause. */
   jitterMs: number;
   /** Consecutive failures to tolerate before giving up; 0 (default) for no limit. */
   maxFailures: number;
@@ -74,30 +79,53 @@ export interface ConsumerConfig<Handle = never> extends HandlerOptions {
    * failure. Nor does an outage of the database, during which the worker pauses as `restart` says.
    */
   database?: Database<Handle> | undefined;
-  handler: (context: ConsumerContext & TransactionContext<Handle>) => Promise<void> | void;
+  /** What it returns is the job's result, if the queue keeps outcomes. */
+  handler: (context: ConsumerContext & TransactionContext<Handle>) => unknown;
   /**
    * "auto" (default): ack when the handler resolves, nack with its error when it throws, unless it
    * settled itself. "manual": the handler settles; what it leaves is nacked, and a throw ends the
-   * subscription. `subscribe.onCloseDelayMs` says when a message is tried again.
+   * subscription. `retryDelayMs` says when a message is tried again.
    */
   settle?: "auto" | "manual" | undefined;
+  /**
+   * The pause before a failed message is delivered again, or a function of its failures so far (1
+   * at the first). It overrides `subscribe.onCloseDelayMs`, and applies to a `nack` without
+   * `delayMs`. If the function fails, `onError` hears of it and the default pause applies.
+   */
+  retryDelayMs?: number | ((failures: number) => number) | undefined;
   /** Parallel subscriptions. Default: 1. */
   workers?: number | undefined;
   subscribe?: Partial<Omit<SubscribeOptions, "namespace" | "withState" | "startAfter">> | undefined;
   restart?: Partial<RestartPolicy> | undefined;
   onStart?: ((event: ConsumerEvent) => Promise<void> | void) | undefined;
   onStop?: ((event: ConsumerEvent) => Promise<void> | void) | undefined;
-  /** Throwing or returning an Error stops the whole group, whose `done` rejects with it. */
+  /**
+   * Throwing or returning an Error stops the whole group, whose `done` rejects with it. Without
+   * `onError`, the first failed message of a queue gives a process warning.
+   */
   onError?: ((event: ConsumerFailure) => unknown) | undefined;
 }
 
-/** Consumers that run until they are stopped. */
+/** The options of `group.drain`. */
+export interface DrainOptions {
+  /** How long handlers may go on; 0 aborts them at once, `Infinity` never. Default: 30 000. */
+  timeoutMs?: number | undefined;
+}
+
+/** Consumers that run until they are drained or stopped. `await using` stops them. */
 export interface ConsumerGroup extends AsyncDisposable {
   /** Resolves when all have stopped; rejects with the failure of the first that gave up. */
   readonly done: Promise<void>;
   /**
-   * Stops taking messages and aborts the handlers' signals. A handler that resolves within
-   * `closeTimeoutMs` is acked; otherwise its message goes back at once, not counted as a failure.
+   * Stops taking messages, lets the handlers finish, and resolves when all workers have ended.
+   * After `timeoutMs` it aborts the handlers that are left. Their messages come again however they
+   * end, not counted as a failure. Rejects only for a wrong option.
+   */
+  drain(options?: DrainOptions): Promise<void>;
+  /**
+   * Stops taking messages and aborts the handlers' signals at once. A handler that resolves within
+   * `closeTimeoutMs` is acked, so one that gives up must throw. Otherwise its message goes back at
+   * once, not counted as a failure.
    */
   stop(): Promise<void>;
 }

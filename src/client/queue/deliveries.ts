@@ -1,13 +1,13 @@
 /** Taking and returning deliveries, for callers that use the `Queues` interface directly. */
 import { open } from "node:fs/promises";
 import { chunksOf } from "../../api/bodies.ts";
-import { failure } from "../../api/errors.ts";
+import { failure, LockdError } from "../../api/errors.ts";
 import type { BodyOut, LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { abortLater } from "../../platform/pause.ts";
 import { writing } from "../../platform/replace-file.ts";
-import { addressOf } from "./message-fields.ts";
+import { addressOf, withCurrentEtag } from "./message-fields.ts";
 
 /** Timeout of the nack that returns a message. */
 const giveBackMsMax = 5_000;
@@ -32,27 +32,31 @@ export async function receiveOne(
   const call = { ...options.call, signal: signal === undefined ? undefined : abortLater(signal) };
   const [delivery] = await queues.dequeue({ ...request, pageSize: 1 }, call);
   if (delivery === undefined) throw failure("waiting", `queue ${request.queue} is empty`);
+  const isLate = signal?.aborted === true;
   try {
     signal?.throwIfAborted();
     await options.receive(delivery);
     return delivery;
   } catch (error) {
-    await giveBack(queues, delivery, options.warn);
+    // After any other failure, a part of the payload may have reached a program.
+    const isUnseen = isLate || (error instanceof LockdError && error.code === "file_unwritable");
+    await giveBack(queues, delivery, options.warn, isUnseen ? "unseen" : "defer");
     throw error;
   }
 }
 
-/** Nacks without counting a failure. Best effort: the message also returns when its lease ends. */
+/** Returns a message that no handler has seen. Best effort: it also returns when its lease ends. */
 export async function giveBack(
   queues: Queues,
   delivery: Delivery,
   warn: (text: string) => void,
+  intent: "unseen" | "defer" = "unseen",
 ): Promise<void> {
   const { correlationId } = delivery;
   const signal = AbortSignal.timeout(giveBackMsMax);
   try {
-    const request = { ...addressOf(delivery), intent: "defer" };
-    await queues.nack(request, { signal, correlationId: correlationId || undefined });
+    const call = { signal, correlationId: correlationId || undefined };
+    await withCurrentEtag({ ...addressOf(delivery), intent }, (one) => queues.nack(one, call));
   } catch (error) {
     warn(`message ${delivery.messageId} comes back when its lease ends: ${reasonOf(error)}`);
   }

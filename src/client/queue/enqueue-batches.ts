@@ -156,10 +156,10 @@ function isSmall(payload: BodyIn): payload is Uint8Array {
 /** Infinite for a message that must be sent alone, such as one whose attributes are not JSON. */
 function bytesInBatch({ request, payload, call: { correlationId } }: OutgoingMessage): number {
   if (!isSmall(payload)) return Number.POSITIVE_INFINITY;
-  const { attributes, group, dedupeKey, sourceId, payloadContentType } = request;
+  const { attributes, group, dedupeKey, sourceId, unique, payloadContentType: type } = request;
   const json = attributes === undefined ? "" : (orUndefined(() => printJson(attributes)) ?? null);
   let bytes = optionBytes + payload.length;
-  for (const text of [json, group, dedupeKey, sourceId, payloadContentType, correlationId]) {
+  for (const text of [json, group, dedupeKey, sourceId, unique, type, correlationId]) {
     if (typeof text === "string") bytes += text.length;
     else if (text !== undefined) return Number.POSITIVE_INFINITY;
   }
@@ -182,6 +182,8 @@ function inBatch({ request, payload }: OutgoingMessage, correlationId?: string):
     dedupeKey: request.dedupeKey,
     dedupeWindowMs: msOf(request.dedupeWindowSeconds),
     sourceId: request.sourceId,
+    unique: request.unique,
+    replace: request.replace,
     correlationId,
   };
 }

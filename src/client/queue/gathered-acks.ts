@@ -81,8 +81,8 @@ export class GatheredAcks {
     const client = this.#client;
     const [{ namespace, queue, endpoint, correlationId }] = held as [Message];
     const next = !this.#stopped.aborted;
-    const messages = held.map(({ messageId, leaseId, fencingToken }) => {
-      return { messageId, leaseId, fencingToken, next };
+    const messages = held.map(({ messageId, leaseId, fencingToken, result }) => {
+      return { messageId, leaseId, fencingToken, next, result: result?.json };
     });
     const isShared = held.every((message) => message.correlationId === correlationId);
     const timeoutMs = client.options.closeTimeoutMs + lateResponseMs;

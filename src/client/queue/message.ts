@@ -1,18 +1,15 @@
 import { LockdApiError, LockdConfigError, MessageSettledError } from "../../api/errors.ts";
 import { errorInfo } from "../../api/last-error.ts";
 import type {
-  Delivery,
   DequeueRequest,
   ExtendResult,
   MessageAddress,
   NackRequest,
-  Queues,
 } from "../../api/queues.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { callOptions, secondsOf } from "../call-options.ts";
 import type { Call } from "../call-types.ts";
-import type { ResolvedSessionOptions } from "../client-options.ts";
 import { isRetryable } from "../error-tests.ts";
 import { guard } from "../guard/guard.ts";
 import { messageSignatures } from "../guard/signatures.ts";
@@ -22,49 +19,29 @@ import { ReadOnceBody } from "../once-body.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
 import { CallLimit } from "../retry/call-limit.ts";
+import { isProxyResponse } from "../retry/failures.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
 import { deliveryShortenedTo, warnOfShort } from "../short-lease.ts";
+import { isServerTooOld } from "../transports/http/old-servers.ts";
+import { JobResult, resultWarning } from "./job-result.ts";
 import {
   addressOf,
   attributesOf,
   copyOfLastError,
+  holdOnArrival,
   isStaleEtag,
   meansMessageLost,
+  visibilityMsUnknown,
   visibilityOf,
   withCurrentEtag,
 } from "./message-fields.ts";
+import type { Extender, MessageHost, MessageInfo } from "./message-parts.ts";
+import { type Failure, isPermanent } from "./permanent-error.ts";
 import { QueueState } from "./queue-state.ts";
 import type { QueueMessage } from "./queue-types.ts";
 import { redeliveryPauseMs } from "./retry-pauses.ts";
 
 type Settlement = "ack" | "nack" | "defer";
-
-/** Extends a message's lease in the background; stopped while other calls change the message. */
-export interface Extender {
-  start(): void;
-  /** Resolves when no extension is under way any more. */
-  stop(): Promise<void>;
-}
-
-/** Assumed visibility timeout when the server reports none. */
-const visibilityMsUnknown = 30_000;
-
-/** The parts of a client that a message uses; `lockd work` provides its own. */
-interface MessageHost {
-  readonly lockd: { readonly queues: Pick<Queues, "ack" | "nack" | "extend"> };
-  readonly options: Pick<ResolvedSessionOptions, "clock" | "random" | "closeTimeoutMs">;
-  readonly carrierCall: (options: Call<object> | undefined) => TransportCall;
-}
-
-interface MessageInfo {
-  readonly delivery: Delivery;
-  readonly endpoint: string;
-  readonly onCloseDelayMs?: number | undefined;
-  /** By the client's clock, from before the message was asked for. */
-  readonly sentAt?: number;
-  /** Reads the state of the caller's transaction, if the message was dequeued in one. */
-  readonly txnState?: ((call: TransportCall) => Promise<TxnState>) | undefined;
-}
 
 /** Wraps a delivery for library users, with its state if that was requested. */
 export function receivedMessage(
@@ -111,6 +88,14 @@ export class Message implements QueueMessage {
   hasDatabase = false;
   /** Set in a transaction, which an ack commits. It throws if that must not commit. */
   beforeAck: (() => void) | undefined;
+  /** Only if the queue keeps outcomes. */
+  readonly result: JobResult | undefined;
+  /** True once a handler may have seen it. Until then, `putBack` undoes the delivery. */
+  isSeen = false;
+  /** Its consumer's pause after so many failures; undefined for the default. */
+  retryDelayMs: ((failures: number) => number | undefined) | undefined;
+  /** Set for a handler. Once it has aborted, the message must come again, uncounted. */
+  drainOver: AbortSignal | undefined;
   readonly #host: MessageHost;
   readonly #info: MessageInfo;
   readonly #calls = new SerialQueue();
@@ -141,12 +126,13 @@ export class Message implements QueueMessage {
     const { visibilityMs, leaseExpiresAt } = visibilityOf(delivery);
     this.visibilityMs = visibilityMs;
     this.leaseExpiresAt = leaseExpiresAt;
-    this.hold = this.#holdOnArrival();
+    this.hold = holdOnArrival(this, host.options.clock, info.sentAt);
     this.attributes = attributesOf(delivery);
     this.payload = new ReadOnceBody(delivery.payload, delivery.payloadBytes);
     if (delivery.txnId !== "") this.txnId = delivery.txnId;
     if (delivery.correlationId !== "") this.correlationId = delivery.correlationId;
     if (state !== undefined) this.state = state;
+    this.result = delivery.keepsResult && new JobResult(this, resultWarning(host.options.logger));
   }
 
   get notVisibleUntil(): Date {
@@ -156,6 +142,10 @@ export class Message implements QueueMessage {
   /** The server that has delivered it. */
   get endpoint(): string {
     return this.#info.endpoint;
+  }
+
+  get hasWholePayload(): boolean {
+    return this.#info.delivery.payload instanceof Uint8Array;
   }
 
   get settled(): boolean {
@@ -170,7 +160,8 @@ export class Message implements QueueMessage {
     return this.#settled === "ack";
   }
 
-  ack(o?: Call): Promise<void> {
+  ack(o?: Call<{ result?: unknown }>): Promise<void> {
+    if (!this.settled) this.result?.set(callOptions(o).result);
     return this.#settle("ack", o, async (call) => {
       if (this.hasDatabase) {
         const advice = "the commit of the database acks this message: return, or throw";
@@ -181,17 +172,27 @@ export class Message implements QueueMessage {
       const stateEtag = this.#info.delivery.state?.etag || undefined;
       const request = { ...this.address(), stateEtag };
       const limit = new CallLimit(this.#host.options.clock, call);
+      const ack = (fields: MessageAddress, how: TransportCall) =>
+        this.result?.send((result) => queues.ack({ ...fields, result }, how)) ??
+        queues.ack(fields, how);
       try {
-        await queues.ack(request, call).catch(async (error: unknown) => {
+        await ack(request, call).catch(async (error: unknown) => {
           if (!isStaleEtag(error)) throw error;
           // Our etag is stale if the response to an extension was lost. The lease id alone is
           // enough.
-          await queues.ack({ ...request, metaEtag: undefined }, limit.left);
+          await ack({ ...request, metaEtag: undefined }, limit.left);
         });
       } catch (error) {
         if (!(await this.#isAckedDespite(error, limit.left))) throw error;
       }
     });
+  }
+
+  /** Stores the result with the delivery, for a commit that acks it. @throws as extend */
+  async stageResult(): Promise<void> {
+    if (this.result?.json === undefined || this.settled) return;
+    const { closeTimeoutMs: timeoutMs } = this.#host.options;
+    await this.result.send((result) => this.extendNow({ timeoutMs, result }));
   }
 
   /** As `ack` once the extender has stopped, but `send` makes the call. */
@@ -218,13 +219,14 @@ export class Message implements QueueMessage {
    * As `ack`, but retried while the lease surely lasts, since a redelivery would repeat finished
    * work. @throws the error of the last attempt
    */
-  async ackSurely(withinMs = Number.POSITIVE_INFINITY): Promise<void> {
+  async ackSurely(withinMs = Number.POSITIVE_INFINITY, over?: AbortSignal): Promise<void> {
     const { clock, closeTimeoutMs } = this.#host.options;
     const until = Math.min(this.hold.sureUntil, clock.monotonicMs() + withinMs);
     const policy = (error: unknown, failures: number): RetryDecision => {
       const pauseMs = updatePauseMs(failures);
-      const isLate = clock.monotonicMs() + pauseMs >= until;
-      const isFinal = isLate || meansMessageLost(error) || !isRetryable(error);
+      const isLate = clock.monotonicMs() + pauseMs >= until || over?.aborted === true;
+      const mayPass = isRetryable(error) || isProxyResponse(error);
+      const isFinal = isLate || meansMessageLost(error) || !mayPass;
       return isFinal ? giveUp(error) : retryAfter(pauseMs);
     };
     const timeoutMs = Math.min(closeTimeoutMs, withinMs);
@@ -233,13 +235,33 @@ export class Message implements QueueMessage {
 
   nack(o?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void> {
     const { error, delayMs } = callOptions(o);
-    const { random } = this.#host.options;
-    const pauseMs = delayMs ?? redeliveryPauseMs(this.failureAttempts + 1, random);
-    return this.#requeue("nack", o, pauseMs, { lastError: copyOfLastError(error) });
+    return this.fail({ error, delayMs, isPermanent: isPermanent(error) }, o);
+  }
+
+  /** @throws server_too_old if a permanent failure has only counted as an ordinary one */
+  async fail(failure: Failure, o?: Call<object>): Promise<void> {
+    if (this.drainOver?.aborted === true) return await this.putBack(o);
+    const lastError = copyOfLastError(failure.error);
+    const count = (): Promise<void> => {
+      const failures = this.failureAttempts + 1;
+      const chosenMs = failure.delayMs ?? this.retryDelayMs?.(failures) ?? failure.defaultDelayMs;
+      const pauseMs = chosenMs ?? redeliveryPauseMs(failures, this.#host.options.random);
+      return this.#requeue("nack", o, pauseMs, { lastError });
+    };
+    if (!failure.isPermanent) return await count();
+    await this.#requeue("nack", o, 0, { lastError, intent: "permanent" }).catch(async (error) => {
+      if (isServerTooOld(error)) await count();
+      throw error;
+    });
   }
 
   defer(o?: Call<{ delayMs?: number | undefined }>): Promise<void> {
     return this.#requeue("defer", o, callOptions(o).delayMs, { intent: "defer" });
+  }
+
+  /** Returns it at once and without a failure. */
+  putBack(o?: Call<object>): Promise<void> {
+    return this.#requeue("defer", o, 0, { intent: this.isSeen ? "defer" : "unseen" });
   }
 
   #requeue(
@@ -262,15 +284,15 @@ export class Message implements QueueMessage {
   }
 
   /** As `extend`, without stopping the extender: for the extender's own use. */
-  extendNow(o?: Call<{ byMs?: number | undefined }>): Promise<Date> {
-    const { byMs, signal } = callOptions(o);
+  extendNow(o?: Call<{ byMs?: number | undefined; result?: unknown }>): Promise<Date> {
+    const { byMs, signal, result } = callOptions(o);
     return this.#calls.run(async () => {
       this.#assertUnsettled("extend");
       const { queues } = this.#host.lockd;
       // The server remembers a lease time in whole seconds only.
       const ownMs = this.#info.delivery.visibilityMs === undefined ? 0 : this.visibilityMs;
       const extendBySeconds = secondsOf("byMs", byMs) ?? secondsOf("visibilityMs", ownMs);
-      const fields = { ...this.address(), extendBySeconds, exact: true };
+      const fields = { ...this.address(), extendBySeconds, exact: true, result };
       const sentAt = this.#host.options.clock.monotonicMs();
       const limit = new CallLimit(this.#host.options.clock, this.#carrierCall(o));
       this.adopt(await withCurrentEtag(fields, (one) => queues.extend(one, limit.left)), sentAt);
@@ -292,39 +314,24 @@ export class Message implements QueueMessage {
     this.hold = heldSince(sentAt, this.visibilityMs || visibilityMsUnknown);
   }
 
-  /**
-   * The delivery may have been buffered for a while. Its age can only be estimated from wall
-   * clocks, which may disagree, so it is capped at half the lease time: enough to extend at once.
-   */
-  #holdOnArrival(): Hold {
-    const { clock } = this.#host.options;
-    const ttlMs = this.visibilityMs || visibilityMsUnknown;
-    const { sentAt } = this.#info;
-    if (sentAt !== undefined) return heldSince(sentAt, ttlMs);
-    const leftMs = this.leaseExpiresAt.getTime() - clock.wallMs();
-    const waitedMs = Math.min(ttlMs / 2, Math.max(0, ttlMs - leftMs));
-    return heldSince(clock.monotonicMs() - waitedMs, ttlMs);
-  }
-
   close(): Promise<void> {
     this.#closing ??= this.giveBack({ failed: true });
     return this.#closing;
   }
 
   /**
-   * Discards the rest of the payload and returns an unsettled message to the queue: by a nack if it
-   * `failed`, otherwise at once and uncounted. Does nothing if the lease is already lost.
+   * Discards the rest of the payload and returns an unsettled message to the queue: as a failure if
+   * it `failed`, otherwise at once. Does nothing if the lease is already lost.
    */
   async giveBack(why: { readonly failed: boolean; readonly error?: unknown }): Promise<void> {
     await this.payload.close();
     if (this.settled) return;
     const { closeTimeoutMs: timeoutMs } = this.#host.options;
     try {
-      if (!why.failed) await this.defer({ timeoutMs });
-      else {
-        const error = "error" in why ? errorInfo(why.error) : undefined;
-        await this.nack({ delayMs: this.#info.onCloseDelayMs, timeoutMs, error });
-      }
+      if (!why.failed) return await this.putBack({ timeoutMs });
+      const error = "error" in why ? errorInfo(why.error) : undefined;
+      const failure = { error, isPermanent: isPermanent(why.error) };
+      await this.fail({ ...failure, defaultDelayMs: this.#info.onCloseDelayMs }, { timeoutMs });
     } catch (error) {
       if (!(error instanceof MessageSettledError) && !meansMessageLost(error)) throw error;
     }
@@ -346,6 +353,7 @@ export class Message implements QueueMessage {
     o: Call<object> | undefined,
     work: (call: TransportCall) => Promise<void>,
   ): Promise<void> {
+    if (how === "ack" && !this.settled) this.drainOver?.throwIfAborted();
     const settle = () => this.#settleNow(how, () => work(this.#carrierCall(o)));
     await this.#withoutExtender(() => this.#calls.run(settle, callOptions(o).signal));
   }

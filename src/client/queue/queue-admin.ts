@@ -1,13 +1,24 @@
 import { pagesOf } from "../../api/call.ts";
-import type { ConfigureRequest, DamagedLetter, MessageAddress } from "../../api/queues.ts";
-import { callOptions, secondsOf } from "../call-options.ts";
-import type { InNamespace } from "../call-types.ts";
+import { plainJson } from "../../api/json-text.ts";
+import type {
+  ConfigureRequest,
+  DamagedLetter,
+  MessageAddress,
+  SkippedLetter,
+} from "../../api/queues.ts";
+import { closedError } from "../../api/transport-call.ts";
+import { anySignal, callOptions, secondsOf } from "../call-options.ts";
+import type { Call, InNamespace } from "../call-types.ts";
 import type { ClientBase } from "../client-base.ts";
+import { invalidOption } from "../guard/argument-checks.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import * as results from "../results.ts";
 import { deadLetterSteps, shownMessage } from "./bulk-calls.ts";
+import { shownJob, waitForJob } from "./job-outcomes.ts";
+import { JobResult, resultWarning } from "./job-result.ts";
 import { copyOfLastError, damagedLetters, visibilityOf } from "./message-fields.ts";
 import type { MessageIds, QueueAdmin } from "./queue-types.ts";
+import { withSkippedLetters } from "./skipped-letters.ts";
 
 /** Whole queues, dead letters, and deliveries known only by their ids. */
 export function queueAdmin(client: ClientBase): QueueAdmin {
@@ -20,6 +31,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
     },
 
     ...operatorCalls(client),
+    ...jobCalls(client),
 
     async *deadLetters(queue, o) {
       const address = addressOf(client, queue, o);
@@ -44,8 +56,10 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
     purge: changeAll(client, "purge"),
 
     async ack(ids, o) {
-      const { stateEtag } = callOptions(o);
-      await queues().ack({ ...messageOf(client, ids), stateEtag }, client.carrierCall(o));
+      const { stateEtag, result } = callOptions(o);
+      const { json } = new JobResult(ids, resultWarning(client.options.logger)).set(result);
+      const request = { ...messageOf(client, ids), stateEtag, result: json };
+      await queues().ack(request, client.carrierCall(o));
     },
 
     async nack(ids, o) {
@@ -75,18 +89,14 @@ function operatorCalls(client: ClientBase) {
     pause: (queue, o) => configure(queue, o, { paused: true }),
     resume: (queue, o) => configure(queue, o, { paused: false }),
     setRate: (queue, rate, o) => configure(queue, o, { rate }),
+    setKeep: async (queue, keepMs, o) =>
+      configure(queue, o, { keepSeconds: secondsOrNone(keepMs, "setKeep: keepMs") }),
 
     async *peek(queue, o) {
       const address = addressOf(client, queue, o);
       const read = (cursor?: string) =>
         client.lockd.observation.messages({ ...address, cursor }, client.carrierCall(o));
       for await (const page of pagesOf(read)) yield* page.messages.map(results.queuedMessage);
-    },
-
-    async show(queue, messageId, o) {
-      const request = { ...addressOf(client, queue, o), messageId };
-      const shown = await shownMessage(client.lockd.observation, request, client.carrierCall(o));
-      return { ...results.queuedMessage(shown.message), payload: shown.payload };
     },
 
     async cancel(queue, messageId, o) {
@@ -110,6 +120,43 @@ function operatorCalls(client: ClientBase) {
   } satisfies Partial<QueueAdmin>;
 }
 
+/** @throws LockdConfigError */
+/** How long something is kept, as the protocol counts it. @throws invalid_option */
+export function secondsOrNone(ms: number | "none", option: string): number {
+  if (ms === "none") return 0;
+  if (Number.isFinite(ms) && ms >= 0) return Math.ceil(Math.min(ms, 1e15) / 1000);
+  throw invalidOption(`${option} must be a number of milliseconds, or "none"`);
+}
+
+function jobCalls(client: ClientBase): Pick<QueueAdmin, "show" | "wait"> {
+  const { lockd } = client;
+  type ShowOptions = Call<{ namespace?: string | undefined; finished?: boolean }>;
+  const show = async (queue: string, messageId: string, o?: ShowOptions) => {
+    const request = { ...addressOf(client, queue, o), messageId };
+    const call = client.carrierCall(o);
+    const shown = callOptions(o).finished
+      ? await shownJob(lockd, request, call)
+      : await shownMessage(lockd.observation, request, call);
+    if ("state" in shown) return results.finishedJob(shown);
+    return { ...results.queuedMessage(shown.message), payload: shown.payload };
+  };
+  return {
+    show: show as QueueAdmin["show"],
+
+    async wait<Result>(queue: string, messageId: string, o?: InNamespace) {
+      const request = { ...addressOf(client, queue, o), messageId };
+      const given = client.carrierCall(o);
+      const closing = new AbortController();
+      const call = { ...given, signal: anySignal(given.signal, closing.signal) };
+      const forget = client.atClose(async () => closing.abort(closedError()));
+      const job = await waitForJob(lockd.queues, client.options.clock, request, call).finally(
+        forget,
+      );
+      return plainJson(job.result) as Result;
+    },
+  };
+}
+
 function addressOf(client: ClientBase, queue: string, o: InNamespace | undefined) {
   const { namespace = client.namespace } = callOptions(o);
   return { namespace, queue };
@@ -128,14 +175,17 @@ function changeAll(client: ClientBase, verb: "redrive" | "purge"): QueueAdmin["r
   return async (queue, choice, o) => {
     const all = { ...addressOf(client, queue, o), ...choice };
     const damaged: DamagedLetter[] = [];
+    const skipped: SkippedLetter[] = [];
     let changed = 0;
     const change = (cursor: string | undefined) =>
       client.lockd.queues[verb]({ ...all, cursor }, client.carrierCall(o));
     for await (const step of deadLetterSteps(change)) {
       changed += step.changed;
       damaged.push(...step.damaged);
+      skipped.push(...(step.skipped ?? []));
     }
-    throwIfAny(queue, damaged);
+    const error = withSkippedLetters(damagedLetters(queue, damaged), queue, skipped);
+    if (error !== undefined) throw error;
     return changed;
   };
 }

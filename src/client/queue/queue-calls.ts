@@ -64,6 +64,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const limit = new CallLimit(this.options.clock, call);
     const common = callOptions(o);
     if (common.dedupeKey) throw invalidOption("enqueueMany: give each message its own dedupeKey");
+    if (common.unique) throw invalidOption("enqueueMany: give each message its own unique key");
     const defaults = { namespace: this.namespace, call };
     const all = mapMessages(given, (one) =>
       outgoingMessage(queue, one.payload, withDefaults(one, common), defaults),
@@ -236,6 +237,9 @@ function enqueueRequest(
     attributes: copyOfJson(attributes),
     priority: o.priority,
     group: o.group,
+    unique: o.unique,
+    // Left out unless set: old servers refuse the field.
+    replace: o.replace || undefined,
     txnId: o.txnId,
     txnLocal: o.txnLocal,
     delaySeconds: secondsOf("delayMs", o.delayMs),

@@ -1,5 +1,6 @@
 /** The library's public types for queues. Durations are milliseconds. */
 
+import type { QueueActivity } from "../../api/queue-workers.ts";
 import type * as protocol from "../../api/queues.ts";
 import type { BodyInput, Call, CallOptions, InNamespace, OnceBody } from "../call-types.ts";
 import type { StateAccess } from "../lease-types.ts";
@@ -37,6 +38,16 @@ export interface EnqueueOptions {
   dedupeKey?: string | false | undefined;
   /** How long the key is remembered. Default for a key that you set: 300 000. */
   dedupeWindowMs?: number | undefined;
+  /**
+   * While a message with this key waits or runs, an enqueue adds nothing and returns that message.
+   * In a transaction, the commit decides, and the result describes the staged message.
+   */
+  unique?: string | undefined;
+  /**
+   * With `unique`: a waiting message takes the new payload and options, and its delay starts again.
+   * A running one gets one successor, which waits for it.
+   */
+  replace?: boolean | undefined;
   /** The message appears when this transaction commits, and never when it is rolled back. */
   txnId?: string | undefined;
   /** As in `AcquireRequest`. */
@@ -62,8 +73,10 @@ export interface EnqueueResult extends Pick<protocol.EnqueueResult, CommonField>
   readonly notVisibleUntil: Date;
   readonly visibilityMs: number;
   readonly correlationId?: string;
-  /** True when the message was there already under this dedupe key. */
+  /** True when the message was there already under this dedupe key or unique key. */
   readonly duplicate: boolean;
+  /** Only if nothing was added because of the unique key: whether its message took the payload. */
+  readonly replaced?: boolean;
   /** The transaction whose commit lets the message appear. */
   readonly txnId?: string;
 }
@@ -151,13 +164,16 @@ export interface QueueMessage
   readonly payload: OnceBody;
   readonly state?: QueueStateHandle;
   readonly settled: boolean;
-  /** Removes the message. @throws MessageSettledError, LockdApiError when its lease is lost */
-  ack(o?: Call): Promise<void>;
+  /**
+   * Removes the message. `result` is any JSON value, and is kept if the queue keeps outcomes.
+   * @throws MessageSettledError, LockdApiError when its lease is lost
+   */
+  ack(o?: Call<{ result?: unknown }>): Promise<void>;
   /**
    * Reports a failure, which counts against `maxAttempts`; `error` is any JSON value. The message
    * is redelivered after `delayMs` (0: at once). Default: 10 s after the first failure, then four
    * times longer each time up to 15 minutes, with jitter, so that an outage does not use up its
-   * attempts.
+   * attempts. If `error` is a `PermanentError`, the message becomes a dead letter at once.
    */
   nack(o?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void>;
   /** Puts the message back without counting a failure; redelivered at once by default. */
@@ -209,7 +225,12 @@ export interface QueueStats {
 
 /** The numbers of a queue's messages, by their state. */
 export interface QueueSummary
-  extends Omit<protocol.QueueSummary, "oldestAgeSeconds" | "lostPayloads" | "atLeast"> {
+  extends Omit<
+    protocol.QueueSummary,
+    "oldestAgeSeconds" | "lostPayloads" | "atLeast" | "keepSeconds" | keyof QueueActivity
+  > {
+  /** For how long the outcome of a finished job is kept. */
+  readonly keepMs?: number;
   readonly oldestAgeMs?: number;
   /** Names the counts that are only lower bounds, because counting stopped early. */
   readonly atLeast?: NonNullable<protocol.QueueSummary["atLeast"]>;
@@ -227,6 +248,8 @@ export interface DeadLetter
   readonly contentType: string;
   readonly correlationId?: string;
   readonly lastError?: unknown;
+  /** Its unique key. */
+  readonly unique?: string;
 }
 
 /** A message in its queue, as seen without taking it. */
@@ -238,6 +261,13 @@ export interface QueuedMessage extends Omit<DeadLetter, "diedAt"> {
   readonly group?: string;
   /** The consumer that holds it. */
   readonly owner?: string;
+}
+
+/** A job that is done, cancelled or dead. */
+export interface FinishedJob
+  extends Omit<protocol.FinishedJob, "enqueuedAtUnix" | "finishedAtUnix"> {
+  readonly enqueuedAt: Date;
+  readonly finishedAt: Date;
 }
 
 /** One dead letter, or all of a queue. */
@@ -268,6 +298,18 @@ export interface QueueAdmin {
     messageId: string,
     o?: InNamespace,
   ): Promise<QueuedMessage & { readonly payload: Uint8Array }>;
+  /** With `finished`, also finds a dead letter or a kept outcome; `state` tells them apart. */
+  show(
+    queue: string,
+    messageId: string,
+    o: Call<{ namespace?: string | undefined; finished: boolean }>,
+  ): Promise<(QueuedMessage & { readonly payload: Uint8Array }) | FinishedJob>;
+  /**
+   * Waits until a job has finished, for ever unless `timeoutMs` or `signal` is given. The queue
+   * must keep outcomes (`setKeep`). @returns the job's result; undefined if it has none
+   * @throws LockdApiError with code job_dead, job_cancelled or outcome_not_found; LockdTimeoutError
+   */
+  wait<Result = unknown>(queue: string, messageId: string, o?: InNamespace): Promise<Result>;
   /**
    * Deletes a message. The signal of a handler that works on it aborts at the next renewal, and its
    * transaction is rolled back. @returns what the message was
@@ -284,6 +326,8 @@ export interface QueueAdmin {
   resume(queue: string, o?: InNamespace): Promise<void>;
   /** Limits the deliveries to all consumers together: `"100/m"`, `"5/10s"` or `"none"`. */
   setRate(queue: string, rate: string, o?: InNamespace): Promise<void>;
+  /** Keeps the outcome of each job that finishes from now on: 1 s to 365 days, or "none". */
+  setKeep(queue: string, keepMs: number | "none", o?: InNamespace): Promise<void>;
   /**
    * Oldest first.
    * @throws LockdApiError with code store_corrupt after the last one, if any were damaged
@@ -297,13 +341,17 @@ export interface QueueAdmin {
   ): Promise<DeadLetter & { readonly payload: OnceBody }>;
   /**
    * Moves dead letters back into the queue with fresh counters. @returns how many
-   * @throws LockdApiError with code store_corrupt at the end, if any were damaged
+   * @throws LockdApiError at the end, with code store_corrupt if any were damaged, or
+   * unique_key_taken if any were skipped because their unique keys are taken
    */
   redrive(queue: string, choice: DeadLetterChoice, o?: InNamespace): Promise<number>;
   /** Deletes dead letters for good. @returns how many @throws as redrive */
   purge(queue: string, choice: DeadLetterChoice, o?: InNamespace): Promise<number>;
   /** Settles a delivery by its ids. */
-  ack(ids: MessageIds, o?: Call<{ stateEtag?: string | undefined }>): Promise<void>;
+  ack(
+    ids: MessageIds,
+    o?: Call<{ stateEtag?: string | undefined; result?: unknown }>,
+  ): Promise<void>;
   nack(ids: MessageIds, o?: Call<NackOptions>): Promise<{ metaEtag: string }>;
   extend(
     ids: MessageIds,

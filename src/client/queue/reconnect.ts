@@ -3,12 +3,20 @@
 import { exitCodes } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import { exitCodeOf } from "../../api/usage-error.ts";
-import type { ClientClock } from "../../platform/client-ports.ts";
-import { doublingPauses } from "../retry/backoff.ts";
+import {
+  type ClientClock,
+  type ClientRandom,
+  systemClientRandom,
+} from "../../platform/client-ports.ts";
+import { isProxyResponse } from "../retry/failures.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
+import { restartDefault, restartPauseMs } from "./retry-pauses.ts";
 
-/** The pause doubles with each consecutive failure, up to the maximum. */
-const pauseMs = doublingPauses(250, 30_000);
+/** Milliseconds for which a command that waits less, or not at all, still outlasts an outage. */
+const outageMsMin = 10_000;
+
+/** The transport of a command has made the immediate retries already. */
+const commandRestart = { ...restartDefault, immediateRetries: 0 };
 
 const transientExits: ReadonlySet<number> = new Set([
   exitCodes.unavailable,
@@ -36,38 +44,82 @@ export function isRefusal(error: unknown): boolean {
   return exitCodeOf(error) === exitCodes.denied;
 }
 
-/** Backoff after consecutive failures; honours the server's retry delay, up to the maximum. */
-export function reconnectPauseMs(failures: number, error?: unknown): number {
-  return pauseMs(failures + 1, error instanceof LockdApiError ? error.retryAfterMs : 0);
-}
-
 /** The pause after a refusal: servers block an address that keeps failing its handshakes. */
 export const refusedPauseMs = 60_000;
 
-interface ReconnectOptions {
+interface OutageOptions {
   readonly clock: ClientClock;
+  readonly random?: ClientRandom;
+  /** Called for the first of several failures in a row. */
+  readonly onOutage: (error: unknown) => void;
+}
+
+/** Decides whether a command asks again after a failure, with the pauses of a consumer. */
+export class Outages {
+  readonly #options: OutageOptions;
+  #isFirstRequest = true;
+  /** When the current outage began. */
+  #sinceMs: number | undefined;
+
+  constructor(options: OutageOptions) {
+    this.#options = options;
+  }
+
+  /** A request has succeeded, if only by finding the queue empty. */
+  responded(): void {
+    this.#isFirstRequest = false;
+    this.#sinceMs = undefined;
+  }
+
+  /**
+   * The pause after so many failures in a row, or undefined to give up: the error is permanent, or
+   * the outage has lasted longer than the command would wait for a message.
+   */
+  failed(error: unknown, failures: number, waitMs = Infinity): number | undefined {
+    const { clock, random = systemClientRandom, onOutage } = this.#options;
+    // A proxy that refuses the very first request more likely means a wrong address or login.
+    if (!mayRetry(error) && (this.#isFirstRequest || !isProxyResponse(error))) return undefined;
+    this.#isFirstRequest = false;
+    const nowMs = clock.monotonicMs();
+    if (this.#sinceMs === undefined) onOutage(error);
+    this.#sinceMs ??= nowMs;
+    const leftMs = this.#sinceMs + Math.max(waitMs, outageMsMin) - nowMs;
+    if (leftMs <= 0) return undefined;
+    return Math.min(leftMs, restartPauseMs(commandRestart, random, { failures, error }));
+  }
+}
+
+interface ReconnectOptions extends OutageOptions {
   readonly signal: AbortSignal;
   /** True for an error that ends the stream although another attempt could succeed. */
   readonly isFinal: (error: unknown) => boolean;
-  /** Called for the first of several failures in a row. */
-  readonly onOutage: (error: unknown) => void;
+  /** How long the command waits for an item. Default: forever. */
+  readonly waitMs?: number;
 }
 
 /**
  * Yields the items of a stream, and reopens it whenever it ends, finds its queue empty or fails
  * transiently. @throws the signal's reason, permanent errors
  */
-export function reconnecting<Item>(
+export async function* reconnecting<Item>(
   open: () => AsyncIterable<Item>,
-  { clock, signal, isFinal, onOutage }: ReconnectOptions,
+  options: ReconnectOptions,
 ): AsyncGenerator<Item> {
+  const { clock, random = systemClientRandom, signal, isFinal, waitMs } = options;
+  const outages = new Outages(options);
   const policy: RetryPolicy = (error, failures) => {
     if (signal.aborted) return giveUp(signal.reason);
     const hasEnded = error instanceof StreamEnded;
-    const hasFailed = !hasEnded && !isEmptyQueue(error);
-    if ((!hasEnded && isFinal(error)) || (hasFailed && !mayRetry(error))) return giveUp(error);
-    if (hasFailed && failures === 1) onOutage(error);
-    return retryAfter(reconnectPauseMs(failures - 1, error));
+    if (!hasEnded && isFinal(error)) return giveUp(error);
+    if (hasEnded || isEmptyQueue(error)) {
+      outages.responded();
+      return retryAfter(restartPauseMs(commandRestart, random, { failures, error }));
+    }
+    const pauseMs = outages.failed(error, failures, waitMs);
+    return pauseMs === undefined ? giveUp(error) : retryAfter(pauseMs);
   };
-  return retryStream(open, { clock, signal, policy, endless: true });
+  for await (const item of retryStream(open, { clock, signal, policy, endless: true })) {
+    outages.responded();
+    yield item;
+  }
 }

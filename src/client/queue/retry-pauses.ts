@@ -1,7 +1,7 @@
 /** Backoff for the redelivery of a failed message, and for the restart of a failed consumer. */
 import { LockdApiError, LockdConfigError, LockdTransportError } from "../../api/errors.ts";
 import type { ClientRandom } from "../../platform/client-ports.ts";
-import { retryHintMsMax } from "../retry/backoff.ts";
+import { isProxyResponse } from "../retry/failures.ts";
 import type { RestartPolicy } from "./consumer-types.ts";
 
 /**
@@ -21,20 +21,27 @@ export function redeliveryPauseMs(failures: number, random: ClientRandom): numbe
   return Math.min(redeliveryMsMax, grown * (1 + random.fraction() * redeliveryJitter));
 }
 
-const restartDefault: Readonly<RestartPolicy> = {
+/** Without `jitterMs`, the jitter is a fraction of each pause. */
+export type ResolvedRestartPolicy = Omit<RestartPolicy, "jitterMs"> & Partial<RestartPolicy>;
+
+/** Fraction added or taken at random, so that workers do not all return at the same moment. */
+const restartJitter = 0.2;
+
+/** For the library's consumers and for long-running commands. */
+export const restartDefault: Readonly<ResolvedRestartPolicy> = {
   immediateRetries: 3,
   baseMs: 250,
   multiplier: 2,
-  maxMs: 300_000,
-  jitterMs: 0,
+  maxMs: 30_000,
   maxFailures: 0,
 };
 
 /** Fills in the defaults. @throws LockdConfigError for values out of range */
-export function restartPolicy(given: Partial<RestartPolicy> = {}): RestartPolicy {
-  const policy: RestartPolicy = { ...restartDefault };
-  for (const name of Object.keys(policy) as (keyof RestartPolicy)[]) {
+export function restartPolicy(given: Partial<RestartPolicy> = {}): ResolvedRestartPolicy {
+  const policy: ResolvedRestartPolicy = { ...restartDefault };
+  for (const name of [...Object.keys(policy), "jitterMs"] as (keyof RestartPolicy)[]) {
     const value = given[name] ?? policy[name];
+    if (value === undefined) continue;
     const least = name === "baseMs" || name === "multiplier" || name === "maxMs" ? 1 : 0;
     if (typeof value !== "number" || !(value >= least)) {
       const message = `restart.${name} must be a number of at least ${least}`;
@@ -47,25 +54,25 @@ export function restartPolicy(given: Partial<RestartPolicy> = {}): RestartPolicy
 
 /** Milliseconds before the next try after so many failures in a row, the last one `error`. */
 export function restartPauseMs(
-  { immediateRetries, baseMs, multiplier, maxMs, jitterMs }: RestartPolicy,
+  { immediateRetries, baseMs, multiplier, maxMs, jitterMs }: ResolvedRestartPolicy,
   random: ClientRandom,
   { failures, error }: { readonly failures: number; readonly error: unknown },
 ): number {
   // Retry-After counts only from a server that is overloaded or unavailable.
   const isAway = error instanceof LockdApiError && (error.status === 429 || error.status === 503);
-  const hintMs = isAway ? Math.min(error.retryAfterMs ?? 0, retryHintMsMax) : 0;
+  const hintMsMax = Math.max(maxMs, restartDefault.maxMs);
+  const hintMs = isAway ? Math.min(error.retryAfterMs ?? 0, hintMsMax) : 0;
   if (failures <= immediateRetries) return hintMs;
-  const grown = baseMs * multiplier ** (failures - immediateRetries - 1);
-  const jitter = (random.fraction() * 2 - 1) * jitterMs;
-  return Math.max(hintMs, Math.min(maxMs, Math.min(maxMs, grown) + jitter));
+  const grown = Math.min(maxMs, baseMs * multiplier ** (failures - immediateRetries - 1));
+  const spread = grown + (random.fraction() * 2 - 1) * (jitterMs ?? grown * restartJitter);
+  // Mirrored at the maximum: cutting it off would give half of the workers the same pause.
+  return Math.max(hintMs, Math.round(spread > maxMs ? 2 * maxMs - spread : spread));
 }
 
 /** True when a retry cannot help, because the request itself is refused. */
 export function isFatal(error: unknown): boolean {
   if (error instanceof LockdConfigError) return true;
   if (error instanceof LockdTransportError) return error.fatal;
-  if (!(error instanceof LockdApiError)) return false;
-  // An error page from a proxy (code `http_400`) does not prove that the request is wrong.
-  if (error.status === 400) return !error.code.startsWith("http_");
-  return error.status === 401 || error.status === 403;
+  if (!(error instanceof LockdApiError) || isProxyResponse(error)) return false;
+  return error.status === 400 || error.status === 401 || error.status === 403;
 }

@@ -5,10 +5,11 @@ import type { EnqueueOptions } from "./queue-types.ts";
 
 /** When a schedule sends which message. */
 export interface ScheduleOptions
-  extends Pick<
-    EnqueueOptions,
-    "namespace" | "contentType" | "maxAttempts" | "maxDeliveries" | "priority"
-  > {
+  extends protocol.OccurrenceOptions,
+    Pick<
+      EnqueueOptions,
+      "namespace" | "contentType" | "maxAttempts" | "maxDeliveries" | "priority"
+    > {
   /** Five fields, such as `0 3 * * *`, or a name such as `@daily`. */
   cron: string;
   /** An IANA name such as `Europe/Berlin`. Default: `UTC`. */
@@ -19,9 +20,14 @@ export interface ScheduleOptions
 }
 
 /** A schedule as it is stored. */
-export interface ScheduleInfo extends Omit<protocol.Schedule, "nextAtUnix"> {
+export interface ScheduleInfo
+  extends Omit<protocol.Schedule, "nextAtUnix" | "lastAtUnix" | "lastSkippedAtUnix"> {
   /** The next occurrence. In the past while its message waits for a consumer. */
   readonly nextAt: Date;
+  /** The last occurrence that a consumer has come to, or the last `run`, if any. */
+  readonly lastAt?: Date;
+  /** The last occurrence that overlapped, expired before its delivery, or was cancelled. */
+  readonly lastSkippedAt?: Date;
 }
 
 /** Repeating jobs. Their messages have the attributes `lockd_schedule` and `lockd_scheduled_at`. */
@@ -38,4 +44,9 @@ export interface ScheduleApi {
   list(options?: InNamespace): AsyncIterable<ScheduleInfo>;
   /** Ends a schedule; false if there was none. Messages that are already due stay in the queue. */
   remove(name: string, options?: InNamespace): Promise<boolean>;
+  /**
+   * Adds the schedule's message now. `noOverlap` skips it while the last one waits or runs.
+   * @throws schedule_not_found
+   */
+  run(name: string, options?: InNamespace): Promise<protocol.RunScheduleResult>;
 }

@@ -1,14 +1,18 @@
 /** The library's calls for repeating jobs. */
 import { pagesOf } from "../../api/call.ts";
+import { msOfSeconds } from "../../api/exact-seconds.ts";
+import { plainJson } from "../../api/json-text.ts";
 import type * as protocol from "../../api/schedules.ts";
 import { utf8Text } from "../../platform/bytes/buffers.ts";
 import { jsonBody } from "../body-input.ts";
-import { callOptions } from "../call-options.ts";
+import { callOptions, secondsOf } from "../call-options.ts";
 import type { InNamespace } from "../call-types.ts";
 import type { ClientBase } from "../client-base.ts";
 import { invalidOption, isJsonPayload } from "../guard/argument-checks.ts";
+import { copyOfJson } from "../guard/copies.ts";
 import { guard } from "../guard/guard.ts";
 import { inNamespace, type Signatures } from "../guard/signatures.ts";
+import { mintRepeatKey } from "../retry/repeats.ts";
 import { maxDeliveriesDefault } from "./message-fields.ts";
 import type { ScheduleApi, ScheduleOptions } from "./schedule-types.ts";
 
@@ -21,8 +25,18 @@ const options = {
   maxAttempts: "number",
   maxDeliveries: "number",
   priority: "number",
+  group: "text",
+  attributes: "any",
+  visibilityMs: "ms",
+  ttlMs: "ms",
+  noOverlap: "flag",
   ...inNamespace,
 } as const;
+
+const byName = [
+  ["name", "text"],
+  ["options?", inNamespace],
+] as const;
 
 const signatures = {
   add: [
@@ -30,20 +44,24 @@ const signatures = {
     ["options", options],
   ],
   list: [["options?", inNamespace]],
-  remove: [
-    ["name", "text"],
-    ["options?", inNamespace],
-  ],
+  remove: byName,
+  run: byName,
 } as const satisfies Signatures<ScheduleApi>;
 
 export function scheduleApi(client: ClientBase): ScheduleApi {
   const namespaceOf = (o: InNamespace | undefined) => callOptions(o).namespace ?? client.namespace;
   const api: ScheduleApi = {
     async add(name, o) {
-      const { cron, timeZone, queue, maxAttempts, priority } = o;
+      const { cron, timeZone, queue, maxAttempts, priority, group } = o;
       const { maxDeliveries = maxDeliveriesDefault } = o;
-      const when = { namespace: namespaceOf(o), name, cron, timeZone, queue };
-      const request = { ...when, ...payloadOf(o), maxAttempts, maxDeliveries, priority };
+      const request = {
+        ...{ namespace: namespaceOf(o), name, cron, timeZone, queue, ...payloadOf(o) },
+        ...{ maxAttempts, maxDeliveries, priority, group: group || undefined },
+        attributes: copyOfJson(o.attributes),
+        visibilityMs: msOf("visibilityMs", o.visibilityMs),
+        ttlMs: msOf("ttlMs", o.ttlMs),
+        noOverlap: Boolean(o.noOverlap),
+      };
       return infoOf(await client.lockd.schedules.add(request, client.carrierCall(o)));
     },
 
@@ -56,6 +74,11 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
     async remove(name, o) {
       const request = { namespace: namespaceOf(o), name };
       return (await client.lockd.schedules.remove(request, client.carrierCall(o))).removed;
+    },
+
+    run(name, o) {
+      const request = { namespace: namespaceOf(o), name, idempotencyKey: mintRepeatKey() };
+      return client.lockd.schedules.run(request, client.carrierCall(o));
     },
   };
   return guard(api, signatures, ["list"]);
@@ -73,6 +96,19 @@ function payloadOf({ payload, contentType }: ScheduleOptions) {
   };
 }
 
-function infoOf<Stored extends protocol.Schedule>({ nextAtUnix, ...rest }: Stored) {
-  return { ...rest, nextAt: new Date(nextAtUnix * 1000) };
+/** @throws LockdConfigError */
+function msOf(name: string, ms: number | undefined): number | undefined {
+  const seconds = secondsOf(name, ms);
+  return seconds && msOfSeconds(seconds);
+}
+
+function infoOf<Stored extends protocol.Schedule>(stored: Stored) {
+  const { nextAtUnix, lastAtUnix, lastSkippedAtUnix, ...rest } = stored;
+  return {
+    ...rest,
+    ...(rest.attributes && { attributes: plainJson(rest.attributes) as Record<string, unknown> }),
+    nextAt: new Date(nextAtUnix * 1000),
+    ...(lastAtUnix && { lastAt: new Date(lastAtUnix * 1000) }),
+    ...(lastSkippedAtUnix && { lastSkippedAt: new Date(lastSkippedAtUnix * 1000) }),
+  };
 }

@@ -8,7 +8,9 @@ import type { ClientBase } from "../client-base.ts";
 import { checkedNamespace } from "../client-options.ts";
 import { timeLimit } from "../common-options.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
+import { isServerTooOld } from "../transports/http/old-servers.ts";
 import type { CallOptions } from "../types.ts";
+import { WorkSignal } from "../work-signal.ts";
 import { Consumer, idlePauseMs } from "./consumer.ts";
 import { loopExtender } from "./extending-thread.ts";
 import { type Message, receivedMessage } from "./message.ts";
@@ -121,7 +123,7 @@ export async function handleAll(
       const failed = handled.kind !== "stopped" && !stopped.aborted;
       await message.giveBack({ failed, ...failure }).catch((error: unknown) => {
         // The handler's error matters more than a failed nack.
-        if (failure === undefined) throw error;
+        if (failure === undefined || isServerTooOld(error)) throw error;
         logger.warn("client.queue.nack_failed", { error: String(error) });
       });
       if (failure !== undefined) throw failure.error;
@@ -151,40 +153,40 @@ interface HandlerLimits {
   readonly limitMs: number | undefined;
   /** Whether a stop, like the limit, leaves the handler only `closeTimeoutMs` to end. */
   readonly abandonsAtStop: boolean;
+  /** The signal of the message's transaction, which aborts the handler's too. */
+  readonly txSignal?: AbortSignal | undefined;
+  /** Aborts with `stopped` if a drain's time is over. */
+  readonly drainOver?: AbortSignal;
 }
 
 /**
  * Runs a handler for a message while the message's lease is extended. A lost lease aborts the
  * handler's signal, too; the handler is still awaited. A handler that reaches its limit has failed
- * however it ends then, because it may have returned early. Never rejects.
+ * however it ends then, because it may have returned early. For the same reason, one that outlasts
+ * a drain was stopped. Never rejects.
  */
 export async function handleMessage(
   client: ClientBase,
   message: Message,
-  { stopped, limitMs, abandonsAtStop }: HandlerLimits,
+  { stopped, limitMs, abandonsAtStop, txSignal, drainOver }: HandlerLimits,
   run: (signal: () => AbortSignal) => Promise<void>,
 ): Promise<HandlerResult> {
   const { clock, closeTimeoutMs } = client.options;
   const limit = { signal: abandonsAtStop ? stopped : undefined, timeoutMs: limitMs };
   const { signal: ending, done } = limitedSignal(clock, limit, "the handler");
   let lost: { readonly error: unknown } | undefined;
-  let abort: AbortController | undefined;
-  let either: AbortSignal | undefined;
-  // Created on demand: a signal costs more than the rest of a short handler's run.
-  const signal = (): AbortSignal => {
-    abort ??= new AbortController();
-    if (lost !== undefined) abort.abort(lost.error);
-    either ??= AbortSignal.any([stopped, ending ?? stopped, abort.signal]);
-    return either;
-  };
+  const work = new WorkSignal([stopped, ending, txSignal]);
+  const signal = (): AbortSignal => work.signal;
   const onLost = (error: unknown): void => {
     lost = { error };
-    abort?.abort(error);
+    work.abort(error);
   };
   const { extending } = client.shared;
   const extender =
     extending?.extender(message, clock, onLost) ?? loopExtender(message, clock, onLost);
+  message.isSeen = true;
   message.extender = extender;
+  message.drainOver = drainOver;
   extender.start();
   if (extending?.isMissing === true) {
     const effect = "a handler that keeps the event loop busy for too long loses its message";
@@ -200,6 +202,9 @@ export async function handleMessage(
     outcome = { kind: stopped.aborted ? "stopped" : "failed", error };
   }
   done();
+  work.end();
+  if (drainOver?.aborted === true) outcome = { kind: "stopped", error: drainOver.reason };
+  else message.drainOver = undefined;
   const isOverLimit = ending?.aborted === true && ending.reason !== stopped.reason;
   if (isOverLimit) outcome = { kind: "failed", error: ending.reason };
   await extender.stop();

@@ -58,6 +58,11 @@ export function lacksLeader(error: unknown): boolean {
   return error.code === "tc_not_leader";
 }
 
+/** True for an error page that is not lockd's. It does not prove that the request is wrong. */
+export function isProxyResponse(error: unknown): boolean {
+  return error instanceof LockdApiError && error.code.startsWith("http_");
+}
+
 /**
  * True if a proxy says that it got no response from lockd. As after a broken connection, the
  * request may have been carried out.
@@ -65,7 +70,7 @@ export function lacksLeader(error: unknown): boolean {
 export function isGatewayFailure(
   error: unknown,
 ): error is LockdApiError & { code: `http_${number}` } {
-  if (!(error instanceof LockdApiError) || !error.code.startsWith("http_")) return false;
+  if (!(error instanceof LockdApiError) || !isProxyResponse(error)) return false;
   return error.status >= 500 && error.status !== 501;
 }
 

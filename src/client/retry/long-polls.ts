@@ -117,6 +117,8 @@ export function acquireAgain(input: RuleInput, error: Error): RetryDecision | un
   // A silent server has had more time than the retries would give one that is down.
   const outlastsSilence = error instanceof LockdTimeoutError && backoff.failureRetries < 0;
   if (error instanceof LockdApiError && isWorthWaiting(error)) {
+    // A disk stays full until somebody acts, and cron would start one more command each time.
+    if (error.code === "store_full" && settings.command !== undefined) return undefined;
     // A proxy that ends a long poll is no more of a failure than a held key.
     const counts = settings.command === "explicit" && ![409, 504].includes(error.status);
     history.acquireFailures = counts ? history.acquireFailures + 1 : 0;

@@ -1,4 +1,5 @@
 /** The deliveries of a subscription, over HTTP and over the WebSocket. */
+import { setTimeout } from "node:timers/promises";
 import { LockdApiError, LockdProtocolError, LockdTransportError } from "../../api/errors.ts";
 import { deliveredState, jsonDelivery, queueCalls } from "../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream, ExtendResult } from "../../api/queues.ts";
@@ -37,6 +38,22 @@ export class HeldMessages {
   mayHold(queue: string): boolean {
     return this.#clock.monotonicMs() < (this.#untilMs.get(queue) ?? -Infinity);
   }
+}
+
+/** Most deliveries that a subscription has unsettled. */
+const windowMax = 64;
+
+/** A stream is quiet after this many pauses. One long pause could pass without any I/O. */
+const quietPauses = 10;
+const quietPauseMs = 5;
+
+/** On the real clock, because it waits for the network. */
+async function arrivesSoon(next: Promise<Delivery | undefined>): Promise<boolean> {
+  for (let pauses = 0; pauses < quietPauses; pauses += 1) {
+    const first = await Promise.race([next, setTimeout(quietPauseMs, "quiet")]);
+    if (first !== "quiet") return first !== undefined;
+  }
+  return false;
 }
 
 /** Deliveries over HTTP. Closing returns prefetched, unread messages to the queue. */
@@ -95,12 +112,18 @@ export class HttpDeliveries implements DeliveryStream {
   }
 
   async #close(): Promise<void> {
-    const next = this.#next;
+    const read: UnreadDelivery[] = [];
+    let next = (this.#next ?? this.#read()).catch(() => undefined);
+    // The cut would lose what is on its way, and the server cannot know that nobody saw it.
+    while (read.length < windowMax && (await arrivesSoon(next))) {
+      read.push((await next) as Delivery);
+      next = this.#read().catch(() => undefined);
+    }
     const unread = this.#unread();
     await this.#reader.close();
-    // A pending read fails with the connection; a completed one is the first unread delivery.
-    const pending = await next?.catch(() => undefined);
-    await this.#giveBack(pending === undefined ? unread : [pending, ...unread]);
+    // A pending read fails with the connection, unless it has completed meanwhile.
+    const pending = await next;
+    await this.#giveBack([...read, ...(pending === undefined ? [] : [pending]), ...unread]);
   }
 
   #unread(): UnreadDelivery[] {

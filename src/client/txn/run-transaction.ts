@@ -12,6 +12,7 @@ import type { HeldLease } from "../held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { backoffPauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
+import { WorkSignal } from "../work-signal.ts";
 import { type RunningTransaction, type RunOptions, runOptions } from "./running-transaction.ts";
 import type { TransactionOptions } from "./txn-types.ts";
 
@@ -31,11 +32,16 @@ export async function runTransaction<T, Tx extends RunningTransaction>(
   let mayRerun = false;
   const run = async (attempt: number): Promise<T> => {
     mayRerun = false;
-    const tx = begin(runOptions(clock, { ...options, signal }, attempt));
-    const result = await runOnce(tx, work, signal);
-    if (result.kind === "done") return result.value;
-    mayRerun = result.again;
-    throw result.error;
+    const workSignal = new WorkSignal([signal]);
+    try {
+      const tx = begin(runOptions(clock, options, attempt, workSignal));
+      const result = await runOnce(tx, work, signal);
+      if (result.kind === "done") return result.value;
+      mayRerun = result.again;
+      throw result.error;
+    } finally {
+      workSignal.end();
+    }
   };
   const policy = (error: unknown, failures: number): RetryDecision => {
     if (!mayRerun || failures > retries || signal?.aborted === true) return giveUp(error);

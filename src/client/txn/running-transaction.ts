@@ -21,6 +21,7 @@ import { type HeldLease, isOwnConflict } from "../held-lease.ts";
 import { asUnknown } from "../outcome.ts";
 import { copyOfMessage, copyOfMessages, type QueueCalls } from "../queue/queue-calls.ts";
 import type { Transaction } from "../types.ts";
+import { WorkSignal } from "../work-signal.ts";
 import { decideTransaction } from "./decision.ts";
 import { assertFinished } from "./failed-calls.ts";
 import { OneCluster } from "./one-cluster.ts";
@@ -51,14 +52,14 @@ export interface RunOptions extends Omit<TransactionContext, "cluster" | "isOver
 /** Milliseconds that a transaction waits for all of its keys. */
 const transactionWaitMsDefault = 30_000;
 
-/** The options of a new run, with a new id. `signal` must include the limit of the whole call. */
+/** The options of a new run, with a new id. `work` must follow the limit of the whole call. */
 export function runOptions(
   clock: ClientClock,
-  options: TransactionOptions & CallOptions,
+  options: TransactionOptions & Pick<CallOptions, "correlationId">,
   attempt: number,
+  work = new WorkSignal([]),
 ): RunOptions {
   const { owner = defaultOwner(), ttlMs = ttlMsDefault, correlationId } = options;
-  const lost = new AbortController();
   return {
     txnId: mintTxnId(clock.wallMs()),
     attempt,
@@ -67,8 +68,8 @@ export function runOptions(
     islands: options.islands === true,
     correlationId,
     budget: new WaitBudget(clock, options.waitMs ?? transactionWaitMsDefault),
-    signal: anySignal(options.signal, lost.signal),
-    lost: (error) => lost.abort(error),
+    signal: work.signal,
+    lost: (error) => work.abort(error),
   };
 }
 

@@ -6,8 +6,9 @@ export default class AuthRevoke extends BaseCommand {
   static override summary = "Revoke certificates by their serials or names";
   static override description =
     "Adds the serials to the denylist in the server bundle and in every server*.pem beside it, " +
-    "and saves them in the server's store. All servers of that store then refuse those clients " +
-    "and close their connections. A bucket needs its credentials, unless --server names a " +
+    "and saves them in the server's store. All servers of all islands then refuse those clients " +
+    "and their renewals, and close their connections; the command names the islands that have " +
+    "not confirmed. A bucket needs its credentials, unless --server names a " +
     "running server. With --out, --no-propagate or another --server-in, a store changes only if " +
     "--store or --server names it. Exit code 1 when one of the bundles could not be changed, and " +
     "that of the cause when the store could not be reached. For a server with separate " +
@@ -34,7 +35,9 @@ export default class AuthRevoke extends BaseCommand {
       description: "replace the store's list if it is damaged; needs no serial",
     }),
     out: Flags.string({ description: "file to write; default: that of --server-in" }),
-    force: Flags.boolean({ description: "replace the file of --out if it exists" }),
+    force: Flags.boolean({
+      description: "replace the file of --out if it exists; accept the serial of an island",
+    }),
     propagate: Flags.boolean({
       description: "change every server*.pem beside --server-in, and the store",
       allowNo: true,

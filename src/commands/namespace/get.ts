@@ -5,7 +5,8 @@ import { writeNamespaceConfig } from "../../cli/query.ts";
 import { firstGiven } from "../../platform/values.ts";
 
 export default class NamespaceGet extends BaseCommand {
-  static override summary = "Show how a namespace is searched, and whether its keys are exact";
+  static override summary =
+    "Show the settings of a namespace: its queries, and the case and retention of keys";
   static override description =
     "If the output has no etag, the namespace has no settings and uses the store's defaults.";
   static override hiddenAliases = ["ns:get"];

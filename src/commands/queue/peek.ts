@@ -1,22 +1,23 @@
 import { pagesOf } from "../../api/call.ts";
-import { isHeldUntilDecided, type QueuedMessage } from "../../api/observation.ts";
+import type { QueuedMessage } from "../../api/observation.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queuedMessage } from "../../api/operations/observation.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
 import { warnOfStoreClock } from "../../cli/observe/store-clock.ts";
-import { note, writeList } from "../../cli/output/output.ts";
-import { table } from "../../cli/output/plain-text.ts";
+import { formatOf, note, writeList } from "../../cli/output/output.ts";
+import { messageTable } from "../../cli/queue/message-table.ts";
 import { onlyQueue, operateFlags } from "../../cli/queue/operate.ts";
 import { queueArgs, wholeInput } from "../../cli/queue/queue-input.ts";
-import { isoTime } from "../../platform/text.ts";
+import { problemLines } from "../../cli/queue/queue-problems.ts";
 
 export default class QueuePeek extends BaseCommand {
   static override summary = "List the messages of a queue, oldest first, without taking them";
   static override description =
     "UNTIL is the end of a message's delay or of its delivery, and OWNER the consumer that holds " +
     "it. UNTIL is 'decided' while a prepared transaction holds the message. A ready message may " +
-    "still wait for an earlier one of its group.";
+    "still wait for an earlier one of its group. STARTED is when the delivery began, and " +
+    "PAYLOAD the beginning of the payload.";
   static override hiddenAliases = ["q:peek"];
   static override examples = [
     "lockd queue peek jobs",
@@ -38,7 +39,7 @@ export default class QueuePeek extends BaseCommand {
     let hasMore = false;
     const read = (cursor: string | undefined) =>
       lockd.observation.messages(
-        { ...address, cursor, limit: Math.min(1_000, limit - all.length) },
+        { ...address, cursor, limit: Math.min(1_000, limit - all.length), payloadStarts: true },
         call,
       );
     for await (const page of pagesOf(read)) {
@@ -46,28 +47,10 @@ export default class QueuePeek extends BaseCommand {
       if (all.push(...page.messages) >= limit) break;
     }
     const json = all.map((one) => writeFields(queuedMessage, one));
-    await writeList(flags, json, tableText(all), `no messages in ${address.queue}`);
+    await writeList(flags, json, messageTable(all), `no messages in ${address.queue}`);
     if (hasMore) note("there are more; see --limit");
     await warnOfStoreClock(lockd, address.namespace, call);
+    if (formatOf(flags) === "json") return;
+    for (const line of await problemLines(lockd, address, call)) note(line);
   }
-}
-
-function untilText(message: QueuedMessage): string {
-  if (message.state === "ready") return "-";
-  return isHeldUntilDecided(message) ? "decided" : isoTime(message.notVisibleUntilUnix);
-}
-
-function tableText(messages: readonly QueuedMessage[]): string {
-  const head = ["MESSAGE", "STATE", "SENT", "UNTIL", "ATTEMPTS", "BYTES", "GROUP", "OWNER"];
-  const rows = messages.map((one) => [
-    one.messageId,
-    one.state,
-    isoTime(one.enqueuedAtUnix),
-    untilText(one),
-    String(one.attempts),
-    String(one.payloadBytes),
-    one.group ?? "-",
-    one.owner ?? "-",
-  ]);
-  return table(head, rows);
 }

@@ -1,31 +1,43 @@
 import { writeFields } from "../../api/operations/fields.ts";
 import { queuedMessage } from "../../api/operations/observation.ts";
+import { finishedJob } from "../../api/operations/queues.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
+import { Flags } from "../../cli/flags.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
 import { messageArgs, namedMessage } from "../../cli/queue/operate.ts";
 import { namedQueueFlags } from "../../cli/queue/queue-input.ts";
 import { payloadFields } from "../../cli/queue/receive.ts";
 import { shownMessage } from "../../client/queue/bulk-calls.ts";
+import { shownJob } from "../../client/queue/job-outcomes.ts";
 
 export default class QueueShow extends BaseCommand {
   static override summary = "Show one message and its payload, without taking it";
   static override description =
     "Text of up to 64 KiB is printed as payload, anything else as payload_base64. Of a payload " +
-    "above 256 KiB only the beginning is printed, with payload_truncated.";
+    "above 256 KiB only the beginning is printed, with payload_truncated. A finished job is " +
+    "shown without its payload.";
   static override usage = "queue show QUEUE MESSAGE [FLAGS]";
   static override hiddenAliases = ["q:show"];
   static override examples = [
     "lockd queue show jobs 019301d0-7a5e-7f3a-9b1c-2f9e6a0c4d11",
     "lockd queue show jobs 019301d0-7a5e-7f3a-9b1c-2f9e6a0c4d11 | jq -r .payload",
+    "lockd queue show jobs 019301d0-7a5e-7f3a-9b1c-2f9e6a0c4d11 --finished | jq -r .state",
   ];
   static override args = messageArgs;
-  static override flags = namedQueueFlags;
+  static override flags = {
+    ...namedQueueFlags,
+    finished: Flags.boolean({ description: "also find a job that is done, cancelled or dead" }),
+  };
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(QueueShow);
     const request = namedMessage(flags, argv);
     const { lockd } = await this.connect();
-    const { message, payload } = await shownMessage(lockd.observation, request, this.call);
+    const shown = flags.finished
+      ? await shownJob(lockd, request, this.call)
+      : await shownMessage(lockd.observation, request, this.call);
+    if ("state" in shown) return await writeOut(jsonText(writeFields(finishedJob, shown)));
+    const { message, payload } = shown;
     const cut = payload.length < message.payloadBytes ? { payload_truncated: true } : {};
     const fields = writeFields(queuedMessage, message);
     await writeOut(jsonText({ ...fields, ...payloadFields(payload), ...cut }));

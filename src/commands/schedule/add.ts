@@ -7,7 +7,7 @@ import { fileText } from "../../cli/input/input-text.ts";
 import { warnOfStoreClock } from "../../cli/observe/store-clock.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
-import { enqueueFlags, enqueueOptionsOf, payloadInput } from "../../cli/queue/enqueue-input.ts";
+import { enqueueFlags, payloadInput, scheduleOptionsOf } from "../../cli/queue/enqueue-input.ts";
 import { queueFlags, queueNamespace } from "../../cli/queue/queue-input.ts";
 import { readAll } from "../../platform/bytes/chunks.ts";
 import { isoTime } from "../../platform/text.ts";
@@ -20,7 +20,7 @@ export default class ScheduleAdd extends BaseCommand {
     "attributes lockd_schedule and lockd_scheduled_at.";
   static override examples = [
     "lockd schedule add nightly '0 3 * * *' --queue reports --tz Europe/Berlin",
-    "lockd schedule add poll '*/5 * * * *' -q jobs '{\"task\": \"poll\"}'",
+    "lockd schedule add poll '*/5 * * * *' -q jobs --no-overlap '{\"task\": \"poll\"}'",
   ];
   static override strict = false;
   static override args = {
@@ -38,6 +38,12 @@ export default class ScheduleAdd extends BaseCommand {
     "max-attempts": enqueueFlags["max-attempts"],
     "max-deliveries": enqueueFlags["max-deliveries"],
     priority: enqueueFlags.priority,
+    group: enqueueFlags.group,
+    attr: enqueueFlags.attr,
+    "attr-json": enqueueFlags["attr-json"],
+    visibility: enqueueFlags.visibility,
+    ttl: Flags.string({ description: "drop a message this long after its occurrence" }),
+    "no-overlap": Flags.boolean({ description: "skip an occurrence while the last waits or runs" }),
     output: outputFlag("text", "json"),
   };
 
@@ -53,8 +59,8 @@ export default class ScheduleAdd extends BaseCommand {
     );
     const when = { name: args.name, cron: args.cron, timeZone: flags.tz, queue: flags.queue };
     const namespace = queueNamespace(flags, process.env);
+    const request = { ...scheduleOptionsOf(flags), ...when, namespace, payload };
     const { lockd } = await this.connect();
-    const request = { ...enqueueOptionsOf(flags), ...when, namespace, payload };
     const added = await lockd.schedules.add(request, this.call);
     const { name, outcome, nextAtUnix } = added;
     const text = `schedule=${name} outcome=${outcome} next=${isoTime(nextAtUnix)}`;

@@ -9,8 +9,10 @@ import { table } from "../../cli/output/plain-text.ts";
 import { queueFlags, queueNamespace } from "../../cli/queue/queue-input.ts";
 import { isoTime } from "../../platform/text.ts";
 
+const heads = ["NAME", "CRON", "TIME ZONE", "QUEUE", "NEXT", "LAST", "STATE", "LAST SKIPPED"];
+
 export default class ScheduleLs extends BaseCommand {
-  static override summary = "List the schedules of a namespace, and their next occurrences";
+  static override summary = "List the schedules of a namespace, with their next and last jobs";
   static override description =
     "A next occurrence in the past means that its message still waits for a consumer.";
   static override hiddenAliases = ["schedule:list"];
@@ -24,9 +26,13 @@ export default class ScheduleLs extends BaseCommand {
     const pages = pagesOf((cursor) => lockd.schedules.list({ namespace, cursor }, this.call));
     const all = (await Array.fromAsync(pages)).flatMap((page) => page.schedules);
     const rows = all.map((one) => {
-      return [one.name, one.cron, one.timeZone, one.queue, isoTime(one.nextAtUnix)];
+      const { name, cron, timeZone, queue, nextAtUnix, lastState = "-" } = one;
+      const [last, skipped] = [one.lastAtUnix, one.lastSkippedAtUnix].map((unix) =>
+        unix === undefined ? "-" : isoTime(unix),
+      );
+      return [name, cron, timeZone, queue, isoTime(nextAtUnix), `${last}`, lastState, `${skipped}`];
     });
-    const text = table(["NAME", "CRON", "TIME ZONE", "QUEUE", "NEXT"], rows);
+    const text = table(heads, rows);
     const json = all.map((one) => writeFields(scheduleFields, one));
     await writeList(flags, json, text, "this namespace has no schedules");
     await warnOfStoreClock(lockd, namespace, this.call);

@@ -47,7 +47,17 @@ export default class TcInvite extends BaseCommand {
     };
     const { invite } = await import("../../cli/setup/invitations.ts");
     const invitation = await invite(this.input, invitee, flags.self);
-    await writeResult(flags, invitation, asLines(invitation.command));
+    const { earlierCertificates } = await import("../../cli/auth/list-clients.ts");
+    const revoke = flags.client ? await earlierCertificates(args.name, this.input) : undefined;
+    await writeResult(
+      flags,
+      { ...invitation, revoke_earlier: revoke },
+      asLines(invitation.command),
+    );
+    if (revoke !== undefined) {
+      note(`note: the earlier certificates of ${args.name} stay valid, with their old rights`);
+      note(`to revoke them, but not the new one: ${revoke}`);
+    }
     for (const line of lostRightNotes(flags)) note(`note: ${line}`);
   }
 }

@@ -1,7 +1,7 @@
 import { requiredArg } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
 import { atLeader, LeaderCommand, leaderFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
-import { writeConfig } from "../../cli/tc/cluster-output.ts";
+import { warnOfOneVoter, writeConfig } from "../../cli/tc/cluster-output.ts";
 import { plainText } from "../../platform/text.ts";
 
 export default class TcRemove extends LeaderCommand {
@@ -32,5 +32,6 @@ export default class TcRemove extends LeaderCommand {
       islands.remove({ backendHash }, call),
     );
     await writeConfig(flags, config, view.names);
+    warnOfOneVoter(flags, config, view);
   }
 }

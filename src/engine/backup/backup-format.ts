@@ -15,13 +15,15 @@
 
 import { createHash } from "node:crypto";
 import type { BackupCounts } from "../../api/backups.ts";
+import { isEnrolledClient } from "../../api/client-serials.ts";
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { isSerial } from "../../api/revocations.ts";
+import { type EnrolledClient, isSerial } from "../../api/revocations.ts";
 import { crc32 } from "../../platform/bytes/checksums.ts";
 import { ExactReads } from "../../platform/bytes/exact-reads.ts";
-import { type Cipher, nameBytesMax } from "../ports/store.ts";
+import { nameBytesMax } from "../ports/store.ts";
+import type { Cipher } from "../ports/store-encryption.ts";
 import { isDamage } from "../store-failure.ts";
 
 const magic = "LOCKDBAK";
@@ -67,6 +69,7 @@ const headerChecks: FieldChecks<BackupHeader> = {
   otherIslands: optional((value) => typeof value === "boolean"),
   tokenFloor: isCount,
   revoked: optional((value) => Array.isArray(value) && value.every(isSerial)),
+  clients: optional((value) => Array.isArray(value) && value.every(isEnrolledClient)),
 };
 
 const endChecks: FieldChecks<BackupEnd & { proof?: string }> = {
@@ -273,6 +276,8 @@ export interface BackupHeader {
   readonly tokenFloor: number;
   /** Revoked serials. Not a record, because 0.2.0 refuses kinds that it does not know. */
   readonly revoked?: readonly string[];
+  /** The enrolled clients, in a backup of all namespaces. No record either. */
+  readonly clients?: readonly EnrolledClient[];
 }
 
 /** The last section. */

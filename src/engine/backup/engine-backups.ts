@@ -12,7 +12,9 @@ import type { SteppedClock } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { NamedObject, ObjectStream, Snapshot, Store } from "../ports/store.ts";
 import { configName } from "../query/config-codec.ts";
+import { keepPrefix, outcomePrefix } from "../queues/kept-outcomes.ts";
 import { deadLetterPrefix, messagePrefix, stateOwnerOf } from "../queues/message.ts";
+import { clientsIn, clientsName } from "../revocations/client-list.ts";
 import { revokedName, serialsIn } from "../revocations/revoked-serials.ts";
 import { callStore, isDamage, scanPages, unlessDamaged } from "../store-failure.ts";
 import { decodeMarker, decodeTxn } from "../transactions/txn-codec.ts";
@@ -58,6 +60,9 @@ export class EngineBackups implements Backups {
       const stored = await callStore(() => store.get(revokedName));
       const revoked = unlessDamaged(() => serialsIn(stored?.bytes));
       const damaged = "damage" in revoked ? [revokedName] : [];
+      const listed = chosen.length > 0 ? undefined : await callStore(() => store.get(clientsName));
+      const clients = unlessDamaged(() => clientsIn(listed?.bytes));
+      if ("damage" in clients) damaged.push(clientsName);
       const createdAtMs = clock.wallMs();
       // A step during the backup is already part of its age at the restore.
       const atSnapshot = { wallMs: () => createdAtMs, steps: clock.steps ?? [] };
@@ -71,6 +76,7 @@ export class EngineBackups implements Backups {
         otherIslands: await hasOtherIslands(store),
         tokenFloor: mark?.tokenFloor ?? 0,
         ...("value" in revoked && revoked.value.length > 0 && { revoked: revoked.value }),
+        ...("value" in clients && clients.value.length > 0 && { clients: clients.value }),
       });
       return {
         async *[Symbol.asyncIterator]() {
@@ -224,7 +230,7 @@ function isWanted(object: NamedObject, namespaces: readonly string[] | undefined
 
 /** A misspelled namespace must not make an empty backup. @throws not_found, store errors */
 async function refuseEmpty(snapshot: Snapshot, namespace: string): Promise<void> {
-  for (const prefix of [recordPrefix, messagePrefix, deadLetterPrefix]) {
+  for (const prefix of [recordPrefix, messagePrefix, deadLetterPrefix, keepPrefix, outcomePrefix]) {
     const page = { limit: 1 };
     const { objects } = await callStore(() => snapshot.scan(`${prefix}${namespace}/`, page));
     if (objects.length > 0) return;

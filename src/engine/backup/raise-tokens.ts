@@ -3,11 +3,13 @@
  * database. Unlike a restore, it ends no lease, because the holders are still at work. A key's
  * token cannot change under its lease, so this lifts the floor above all keys, in one write.
  */
+
+import { floorsPrefix } from "../keys/key-floors.ts";
 import { recordPrefix } from "../keys/key-record.ts";
-import { keyCodec } from "../keys/record-codec.ts";
 import { listLimitMax, type Store } from "../ports/store.ts";
 import { callStore, scanPages, unlessDamaged } from "../store-failure.ts";
 import { raiseTokenFloor, tokenJumpMin, tokensPerSecondMax } from "./restore-mark.ts";
+import { tokenIn } from "./stored-kinds.ts";
 
 /** To be awaited before an engine opens on the store. @throws store errors */
 export async function raiseTokensAfterLoss(store: Store): Promise<void> {
@@ -25,10 +27,13 @@ export async function raiseTokensAfterLoss(store: Store): Promise<void> {
 
 async function highestToken(store: Store): Promise<number> {
   let highest = 0;
-  for await (const page of scanPages(store, recordPrefix, { limit: listLimitMax })) {
-    for (const { name, bytes } of page) {
-      const read = unlessDamaged(() => keyCodec.decode(name, bytes).value.fencingToken);
-      if ("value" in read) highest = Math.max(highest, read.value);
+  // The floors last: a key that is deleted during the scan has raised them by then.
+  for (const prefix of [recordPrefix, floorsPrefix]) {
+    for await (const page of scanPages(store, prefix, { limit: listLimitMax })) {
+      for (const record of page) {
+        const read = unlessDamaged(() => tokenIn(record));
+        if ("value" in read) highest = Math.max(highest, read.value);
+      }
     }
   }
   return highest;

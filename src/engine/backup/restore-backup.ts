@@ -7,10 +7,12 @@ import type { RestoreResult } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
 import { keyCasePrefix } from "../keys/key-case.ts";
+import { floorsPrefix } from "../keys/key-floors.ts";
 import { BulkWriter } from "../ports/bulk-writer.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
-import { batchStepsMax, type Cipher, type Store } from "../ports/store.ts";
+import { batchStepsMax, type Store } from "../ports/store.ts";
+import type { Cipher } from "../ports/store-encryption.ts";
 import { configCodec, configPrefix } from "../query/config-codec.ts";
 import { Records } from "../records/records.ts";
 import { StoredRevocations } from "../revocations/revoked-serials.ts";
@@ -24,13 +26,15 @@ import {
   unlessAbandoned,
 } from "./backup-format.ts";
 import {
-  markStep,
+  laterFormat,
+  type MarkFormat,
+  markSteps,
   type RestoreMark,
   readRestoreMark,
   tokenJumpMin,
   tokensPerSecondMax,
 } from "./restore-mark.ts";
-import { isUndecided, kindOf, txnIn } from "./stored-kinds.ts";
+import { isUndecided, kindOf, type NamedBytes, tokenIn, txnIn } from "./stored-kinds.ts";
 
 interface OpenBackup {
   readonly frames: FrameReader;
@@ -112,14 +116,18 @@ async function writeParts(
   await empty(store, writer);
   /** Names of the last record's bodies, which follow it in the backup. */
   let bodies: readonly string[] = [];
-  let hasExact = false;
+  let format: MarkFormat = "plain";
+  let highestToken = 0;
   for await (const part of readParts(frames)) {
     signal?.throwIfAborted();
     if (part.kind === "end") {
-      const serials = header.revoked;
-      if (serials)
-        await new StoredRevocations(new Records({ store, clock, random })).add({ serials });
-      await writeMark(writer, { ...mark, isWhole: true }, hasExact);
+      const { revoked: serials = [], clients = [] } = header;
+      const lists = new StoredRevocations(new Records({ store, clock, random }));
+      if (serials.length + clients.length > 0)
+        await lists.exchange({ digest: "", serials, clients });
+      // After the backup, a retention may have made any of its tokens the floor of new keys.
+      const tokenFloor = Math.max(header.tokenFloor, highestToken) + tokenJump;
+      await writeMark(writer, { ...mark, tokenFloor, isWhole: true }, format);
       const { sha256: _sha256, ...counts } = part.end;
       return { ...counts, undecided, createdAtMs };
     }
@@ -143,10 +151,19 @@ async function writeParts(
     bodies = restored?.bodies ?? [];
     if (restored === undefined) continue;
     const { name, bytes } = restored;
-    hasExact ||= name.startsWith(configPrefix) && !!configCodec.decode(name, bytes).value.keys;
+    format = laterFormat(format, formatFor(restored));
+    highestToken = Math.max(highestToken, tokenIn(part));
     await writer.add({ kind: "put", name, bytes, when: { kind: "any" } });
   }
   throw new Error("a backup without an end was read to its end");
+}
+
+/** The format of the mark that keeps releases away which would misread this record. */
+function formatFor({ name, bytes }: NamedBytes): MarkFormat {
+  if (name.startsWith(floorsPrefix)) return "retention";
+  if (!name.startsWith(configPrefix)) return "plain";
+  const { keys, retentionSeconds } = configCodec.decode(name, bytes).value;
+  return retentionSeconds === undefined ? (keys ?? "plain") : "retention";
 }
 
 /** @throws store_not_empty */
@@ -162,9 +179,13 @@ export async function refuseFilled(store: Store): Promise<void> {
 }
 
 /** Writes the mark after all that was added so far. @throws store errors */
-async function writeMark(writer: BulkWriter, mark: RestoreMark, hasExact = false): Promise<void> {
+async function writeMark(
+  writer: BulkWriter,
+  mark: RestoreMark,
+  format?: MarkFormat,
+): Promise<void> {
   await writer.flush();
-  await writer.add(markStep(mark, hasExact));
+  for (const step of markSteps(mark, format)) await writer.add(step);
   await writer.flush();
 }
 

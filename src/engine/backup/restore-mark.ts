@@ -4,25 +4,33 @@
  * lost its newest writes gets the same mark.
  *
  * Every release reads this record when it opens a store, and again for each acquire unless it owns
- * the store. So its format is also what keeps releases that would fold the keys of an exact
- * namespace away from the store.
+ * the store. So its format is also what keeps releases away that would fold the keys of an exact
+ * namespace, or repeat the tokens of a deleted key.
  */
 import { failure } from "../../api/errors.ts";
 import type { ServedLockd } from "../../api/lockd.ts";
-import { BulkWriter } from "../ports/bulk-writer.ts";
 import {
-  type BatchStep,
+  lockOutName,
   type Precondition,
   refuseUnreadable,
   type Store,
   StoreFailure,
+  type WriteBatch,
 } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 
 const markName = ".lockd/restored";
-const formatVersion = 1;
-/** Release 0.2.0 prints the version that it refuses, so it names the cause. */
-const exactVersion = "2 (with exact namespaces)";
+
+/** Oldest first. */
+const markFormats = ["plain", "exact", "retention"] as const;
+export type MarkFormat = (typeof markFormats)[number];
+
+/** A release prints the version that it refuses, so the version names the cause. */
+const versions = {
+  plain: 1,
+  exact: "2 (with exact namespaces)",
+  retention: "3 (with a retention of keys, which needs lockd 0.4.0)",
+} satisfies Record<MarkFormat, unknown>;
 
 /** Tokens a key may have issued since the backup: at least this many, more for an old backup. */
 export const tokenJumpMin = 1_000_000;
@@ -38,37 +46,67 @@ export interface RestoreMark {
   readonly restoredAtMs: number;
 }
 
-/** Undefined for a store that was never restored. @throws store errors */
-export async function readRestoreMark(store: Pick<Store, "get">): Promise<RestoreMark | undefined> {
+/** @throws store errors */
+async function readStoredMark(store: Pick<Store, "get">) {
   const stored = await callStore(async () => {
     const found = await store.get(markName);
     if (found !== undefined) refuseUnreadable(found.bytes);
     return found;
   });
   if (stored === undefined) return undefined;
-  const { v, ...mark } = JSON.parse(Buffer.from(stored.bytes).toString()) as { v: unknown };
-  if (v === exactVersion && !("isWhole" in mark)) return undefined;
-  if (v === formatVersion || v === exactVersion) return mark as RestoreMark;
-  throw new StoreFailure("corrupt", `${markName}: format ${v} is unknown to this lockd`);
+  const { v, ...fields } = JSON.parse(Buffer.from(stored.bytes).toString()) as { v: unknown };
+  const format = markFormats.find((one) => versions[one] === v);
+  if (format === undefined) {
+    throw new StoreFailure("corrupt", `${markName}: format ${v} is unknown to this lockd`);
+  }
+  const mark = "isWhole" in fields ? (fields as RestoreMark) : undefined;
+  return { mark, format, tag: stored.tag };
 }
 
-export function markStep(mark: RestoreMark | undefined, hasExact = false): BatchStep {
-  const v = hasExact ? exactVersion : formatVersion;
-  const bytes = Buffer.from(JSON.stringify({ v, ...mark }));
-  return { kind: "put", name: markName, bytes, when: { kind: "any" } };
+/** Undefined for a store that was never restored. @throws store errors */
+export async function readRestoreMark(store: Pick<Store, "get">): Promise<RestoreMark | undefined> {
+  return (await readStoredMark(store))?.mark;
+}
+
+export function markSteps(
+  mark: RestoreMark | undefined,
+  format: MarkFormat = "plain",
+  when: Precondition = { kind: "any" },
+): WriteBatch {
+  const bytes = Buffer.from(JSON.stringify({ v: versions[format], ...mark }));
+  const step = { kind: "put", name: markName, bytes, when } as const;
+  if (format !== "retention") return [step];
+  return [
+    step,
+    { kind: "put", name: lockOutName, bytes: new Uint8Array(1), when: { kind: "any" } },
+  ];
+}
+
+export function laterFormat(one: MarkFormat, other: MarkFormat): MarkFormat {
+  return markFormats.indexOf(one) > markFormats.indexOf(other) ? one : other;
+}
+
+/** The mark never returns to an earlier format. @throws store errors */
+async function changeMark(
+  store: Store,
+  formatMin: MarkFormat,
+  change: (mark: RestoreMark | undefined) => RestoreMark | undefined,
+): Promise<void> {
+  for (;;) {
+    const stored = await readStoredMark(store);
+    const format = laterFormat(stored?.format ?? "plain", formatMin);
+    const when: Precondition = stored ? { kind: "tag", tag: stored.tag } : { kind: "absent" };
+    const result = await store.apply(markSteps(change(stored?.mark), format, when));
+    if (result.kind === "applied") return;
+  }
 }
 
 /** Raises the floor by `jump` above itself and `highestToken`. @throws store errors */
-export async function raiseTokenFloor(store: Store, highestToken: number, jump: number) {
-  for (;;) {
-    const stored = await store.get(markName);
-    const mark = (await readRestoreMark(store)) ?? neverRestored;
-    const tokenFloor = Math.max(mark.tokenFloor, highestToken) + jump;
-    const hasExact = stored !== undefined && Buffer.from(stored.bytes).includes(exactVersion);
-    const when: Precondition = stored ? { kind: "tag", tag: stored.tag } : { kind: "absent" };
-    const result = await store.apply([{ ...markStep({ ...mark, tokenFloor }, hasExact), when }]);
-    if (result.kind === "applied") return;
-  }
+export function raiseTokenFloor(store: Store, highestToken: number, jump: number): Promise<void> {
+  return changeMark(store, "plain", (mark = neverRestored) => ({
+    ...mark,
+    tokenFloor: Math.max(mark.tokenFloor, highestToken) + jump,
+  }));
 }
 
 const neverRestored: RestoreMark = {
@@ -78,11 +116,9 @@ const neverRestored: RestoreMark = {
   restoredAtMs: 0,
 };
 
-/** Makes 0.2.0 refuse the store; 0.1.0 does not read the mark. @throws store errors */
-export async function lockOutOlderReleases(store: Store): Promise<void> {
-  const writer = new BulkWriter(store);
-  await writer.add(markStep(await readRestoreMark(store), true));
-  await callStore(() => writer.flush());
+/** Makes the releases that do not know `format` refuse the store. @throws store errors */
+export function lockOutOlderReleases(store: Store, format: MarkFormat): Promise<void> {
+  return callStore(() => changeMark(store, format, (mark) => mark));
 }
 
 /** The error for a store that holds only part of its backup. */
@@ -99,6 +135,8 @@ export class TokenFloor {
   readonly #store: Pick<Store, "get" | "capabilities" | "log">;
   /** The cached floor; set only if no other process can change it. */
   known: number | undefined;
+  /** What `read` has found last; undefined before that. */
+  last: number | undefined;
   /**
    * The floor for deliveries; undefined until `read` has found it. A restore raises the token of
    * each message, so only a log needs one, and its engine is replaced when the floor rises.
@@ -112,8 +150,9 @@ export class TokenFloor {
 
   /** @throws store errors */
   async read(): Promise<number> {
-    const floor = (await readRestoreMark(this.#store))?.tokenFloor ?? 0;
+    const floor = (await readStoredMark(this.#store))?.mark?.tokenFloor ?? 0;
     if (this.#store.capabilities.exclusive) this.known = floor;
+    this.last = floor;
     this.ofDeliveries ??= floor;
     return floor;
   }

@@ -8,6 +8,7 @@
  * distributed, so that a request for its outcome is answered by the voters and not by this store.
  */
 
+import { floorsCodec, floorsPrefix } from "../keys/key-floors.ts";
 import { type KeyRecord, recordPrefix, referencedObjects } from "../keys/key-record.ts";
 import { rolledBack } from "../keys/leases/lease-rules.ts";
 import { keyCodec } from "../keys/record-codec.ts";
@@ -15,6 +16,7 @@ import type { SteppedClock } from "../ports/clock.ts";
 import { StoreFailure } from "../ports/store.ts";
 import { configCodec, configPrefix } from "../query/config-codec.ts";
 import { type DedupeRecord, dedupeCodec, groupCodec } from "../queues/groups-and-dedupe.ts";
+import { keepCodec, keepPrefix, outcomeCodec, outcomePrefix } from "../queues/kept-outcomes.ts";
 import {
   deadLetterPrefix,
   dedupePrefix,
@@ -29,7 +31,7 @@ import {
 } from "../queues/message.ts";
 import { messageCodec } from "../queues/message-codec.ts";
 import { queueConfigCodec, queueConfigPrefix } from "../queues/queue-config.ts";
-import { scheduleCodec, schedulePrefix } from "../queues/schedules.ts";
+import { scheduleCodec, schedulePrefix } from "../queues/schedule-record.ts";
 import { requeued } from "../queues/transitions.ts";
 import { afterClockSteps, type Codec } from "../records/record-kind.ts";
 import { ceilToSecond } from "../time/seconds.ts";
@@ -166,6 +168,12 @@ export function txnIn({ name, bytes }: NamedBytes): TxnRecord | undefined {
   return name.startsWith(txnPrefix) ? decodeTxn(name, bytes) : undefined;
 }
 
+/** The token of a key, or the floor of a namespace; else 0. @throws StoreFailure "corrupt" */
+export function tokenIn({ name, bytes }: NamedBytes): number {
+  if (name.startsWith(floorsPrefix)) return floorsCodec.decode(name, bytes).value.token;
+  return name.startsWith(recordPrefix) ? keyCodec.decode(name, bytes).value.fencingToken : 0;
+}
+
 /** True if other islands may commit the transaction that a restore rolls back. */
 export function isUndecided(txn: TxnRecord, { otherIslands }: BackupHeader): boolean {
   return txn.shared === true && txn.state === "pending" && otherIslands !== false;
@@ -247,6 +255,7 @@ export const storedKinds: readonly StoredKind[] = [
   },
   kind(markerPrefix, markerCodec, restoredMarker),
   kind(configPrefix, configCodec),
+  kind(floorsPrefix, floorsCodec),
   kind(recordPrefix, keyCodec, restoredKey, referencedObjects),
   messagesBelow(messagePrefix),
   messagesBelow(deadLetterPrefix),
@@ -254,6 +263,11 @@ export const storedKinds: readonly StoredKind[] = [
   kind(dedupePrefix, dedupeCodec, restoredDedupeKey),
   kind(queueConfigPrefix, queueConfigCodec, ({ paused, rate }) => ({ paused, rate })),
   kind(schedulePrefix, scheduleCodec),
+  kind(keepPrefix, keepCodec),
+  kind(outcomePrefix, outcomeCodec, (outcome, options) => ({
+    ...outcome,
+    kept: { writtenMs: options.nowMs, endsMs: later(outcome.kept.endsMs, options) },
+  })),
 ];
 
 /** The kind of a record; undefined for names that this lockd does not know. */

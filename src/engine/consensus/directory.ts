@@ -46,6 +46,8 @@ export class Directory {
   awaited: readonly string[] = [];
   /** The servers that refused this server's certificate in the last poll. */
   refusing: readonly string[] = [];
+  /** The servers that presented an expired certificate in the last poll. */
+  expired: readonly string[] = [];
   readonly #deps: Dependencies;
   readonly #own: RemoteIsland;
   /** By backend hash. */
@@ -216,6 +218,7 @@ export class Directory {
     const responded = new Set<string>();
     const owners = new Map<string, string>();
     const refusing: string[] = [];
+    const expired: string[] = [];
     const ask = async (endpoint: string): Promise<readonly PolledIsland[]> => {
       try {
         const found = await (endpoint === node.self
@@ -224,7 +227,9 @@ export class Directory {
         responded.add(endpoint);
         return [this.noteIsland({ ...found, backendHash: found.backendHash ?? "", endpoint })];
       } catch (error) {
-        if ((error as { cause?: { by?: string } }).cause?.by === "them") refusing.push(endpoint);
+        const { cause } = error as { cause?: { by?: string; isExpired?: boolean } };
+        if (cause?.by === "them") refusing.push(endpoint);
+        if (cause?.isExpired === true) expired.push(endpoint);
         const isPassive = error instanceof LockdApiError && error.code === "node_passive";
         if (isPassive && error.leaderEndpoint) owners.set(endpoint, error.leaderEndpoint);
         else this.#deps.log("debug", "tc.island.silent", { endpoint, error: String(error) });
@@ -251,6 +256,7 @@ export class Directory {
       if (!byHash.has(hash)) this.#islands.set(hash, { ...seen, isReachable: false });
     }
     this.refusing = refusing;
+    this.expired = expired;
     this.awaited = node.join.filter((endpoint) => !responded.has(endpoint));
     return { islands, responded, servers };
   }

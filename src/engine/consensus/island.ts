@@ -288,6 +288,7 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
       copies: seen?.isReachable ? seen.copies : undefined,
       leaving: isLeaving(deps.acceptorState(), backendHash) || undefined,
       refuses: address.endpoints.some((one) => directory.refusing.includes(one)) || undefined,
+      expired: address.endpoints.some((one) => directory.expired.includes(one)) || undefined,
     };
     // A silent server may be down for an upgrade, so its last report does not count.
     const reported = seen?.isReachable ? seen.report.version : undefined;

@@ -41,7 +41,7 @@ export async function keyStatus(
 ): Promise<StatusResult> {
   const { clock } = deps;
   const { name, record, running, description, isInDoubt } = await readDescription(deps, request);
-  const waitersByKey = known ?? (await deps.waitQueues().allWaiters(name));
+  const waitersByKey = known ?? deps.waitQueues().allWaiters(name);
   const queue = waitersByKey?.get(name) ?? [];
   const waiting = queue
     .slice(0, namedWaitersMax)

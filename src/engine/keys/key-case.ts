@@ -64,7 +64,7 @@ export class KeyCases {
     if (decision === "exact") return;
     await this.#refuseKeysWithLetters(namespace);
     if (decision === "fold") throw hasFolded(namespace);
-    await lockOutOlderReleases(this.#store);
+    await lockOutOlderReleases(this.#store, "exact");
     // A release before 0.3.0 records no decision, and may have taken a key until now.
     await this.#refuseKeysWithLetters(namespace);
   }

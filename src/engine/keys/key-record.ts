@@ -89,6 +89,18 @@ export interface KeyRecord {
   readonly binding: AcquireBinding | undefined;
   /** Ids of the latest leases whose staged changes were discarded without their holder asking. */
   readonly lostLeases?: readonly string[] | undefined;
+  /** The first token is above this. It is not stored. */
+  readonly tokenFloor?: number | undefined;
+  /** The first version is above this; see `key-floors.ts`. */
+  readonly versionFloor?: number | undefined;
+}
+
+export function nextToken({ fencingToken, tokenFloor = 0 }: KeyRecord, storeFloor: number): number {
+  return Math.max(fencingToken, tokenFloor, storeFloor) + 1;
+}
+
+export function nextVersion({ version, versionFloor = 0 }: KeyRecord): number {
+  return Math.max(version, versionFloor) + 1;
 }
 
 export const noAttachments: readonly AttachmentEntry[] = [];
@@ -107,9 +119,7 @@ export const absentRecord: KeyRecord = {
   binding: undefined,
 };
 
-/**
- * True if the key was ever acquired. Its record is never deleted, as it holds the fencing token.
- */
+/** True if the key was acquired, and its record has not been deleted since. */
 export function exists(record: KeyRecord): boolean {
   return record.fencingToken > 0;
 }

@@ -14,10 +14,12 @@ import { RecordKind, type Ref } from "../records/record-kind.ts";
 import { Records } from "../records/records.ts";
 import { unlessDamaged } from "../store-failure.ts";
 import { KeyCases } from "./key-case.ts";
+import { KeyFloors } from "./key-floors.ts";
 import { KeyLookup } from "./key-lookup.ts";
 import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts";
 import type { TtlLimits } from "./leases/lease-rules.ts";
 import { committedOf, isUndecided, redateFutureLease } from "./leases/lease-rules.ts";
+import { keyGrowth } from "./new-data.ts";
 import { keyCodec } from "./record-codec.ts";
 import type {
   ChangeExtras,
@@ -66,6 +68,7 @@ export class KeyRepository {
   readonly records: Records;
   readonly cases: KeyCases;
   readonly lookup: KeyLookup;
+  readonly floors = new KeyFloors();
   readonly #ports: RepositoryDependencies;
   readonly #observer: KeyObserver;
   readonly #keys = new RecordKind(keyCodec, {
@@ -73,6 +76,7 @@ export class KeyRepository {
     isPermanent: true,
     keepsGuess: () => true,
     chargeOf,
+    growth: keyGrowth,
   });
 
   constructor(ports: RepositoryDependencies, observer: KeyObserver) {
@@ -147,16 +151,16 @@ export class KeyRepository {
     // Another writer may have replaced and deleted the object since.
     if (!isSeen) throw failure("cas_mismatch", `${name}: ${object} may be gone`);
     if (!skipsInDoubtCheck && isUndecided(name, record, nowMs)) throw new InDoubt(name, record);
-    const decision = decide(record ?? absentRecord, nowMs, view);
+    const decision = decide(record ?? this.floors.firstRecord(view, name), nowMs, view);
     if (decision.kind === "keep") {
       const stored = this.#keys.peek(name)?.value;
       if (record === undefined || record === stored) return decision;
       // The lease was re-dated: persist that, so that it is done once and all processes agree.
-      const writes = [this.put(name, stored, { record, garbage: [] })];
+      const writes = [this.put(view, name, stored, { record, garbage: [] })];
       return { kind: "write", result: decision.result, writes };
     }
     const { next, garbage } = decision;
-    const writes = next === undefined ? [] : [this.put(name, record, { record: next, garbage })];
+    const writes = next ? [this.put(view, name, record, { record: next, garbage })] : [];
     if (decision.kind === "refuse") return { kind: "refuse", error: decision.error, writes };
     if (also !== undefined) writes.push(...also(view, decision.next));
     const hasFinalWrites = finalWrites !== undefined && decision.next.lease !== undefined;
@@ -172,17 +176,24 @@ export class KeyRepository {
     return record && redateFutureLease(record, nowMs, maxTtlMs);
   }
 
-  /** The write of a key's next record; the observer is notified once it is durable. */
-  put(name: string, before: KeyRecord | undefined, { record, garbage }: Cleaned): Write {
-    return put(this.ref(name), record, () => {
+  /**
+   * The write of a key's next record; the observer is notified once it is durable. If it ends the
+   * lease, it may also grant the next one.
+   */
+  put(view: View, name: string, before: KeyRecord | undefined, next: Cleaned): Write {
+    const ended = next.record.lease === undefined ? before?.lease : undefined;
+    const handed = ended && this.#observer.handOver(name, { ended, freed: next.record, view });
+    const record = handed ?? next.record;
+    const write = put(this.ref(name), record, () => {
       this.#observer.changed(name, before, record);
-      this.#observer.garbage(unreferenced(garbage, record));
+      this.#observer.garbage(unreferenced(next.garbage, record));
     });
+    return handed ? { ...write, unsure: () => this.#observer.mayBeHanded(name) } : write;
   }
 
   /**
-   * The writes that delete a record and discard its objects. Only for keys that can never be leased
-   * again, because the record holds the key's fencing counter.
+   * The writes that delete a record and discard its objects. The record holds the key's fencing
+   * counter: either the key can never be leased again, or the same batch raises the floors.
    */
   erased(view: View, name: string): readonly Write[] {
     const ref = this.ref(name);

@@ -48,6 +48,8 @@ interface Header extends AttachmentHeader {
   c?: [string, number, string, number];
   /** lost leases */
   d?: string[];
+  /** version floor, until the first commit */
+  f?: number;
 }
 
 function inlineBytes(state: StoredState | undefined): Uint8Array | undefined {
@@ -90,6 +92,7 @@ function headerText(record: KeyRecord, writeId: string): string {
     text += `,"i":["${keyHash}","${requestHash}","${leaseId}",${toSeconds(untilMs)}]`;
   }
   if (lostLeases !== undefined) text += `,"d":${JSON.stringify(lostLeases)}`;
+  if (record.versionFloor && record.version === 0) text += `,"f":${record.versionFloor}`;
   text += attachmentText(attachments, staged?.attachments);
   return `${text}}`;
 }
@@ -201,6 +204,7 @@ function recordOf(header: Header, inline: Buffer): KeyRecord {
     lastCommit: c && { leaseId: c[0], version: c[1], etag: c[2], bytes: c[3] },
     binding: i && { keyHash: i[0], requestHash: i[1], leaseId: i[2], untilMs: i[3] * 1000 },
     ...(header.d === undefined ? {} : { lostLeases: header.d }),
+    ...(header.f === undefined ? {} : { versionFloor: header.f }),
   };
 }
 

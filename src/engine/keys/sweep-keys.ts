@@ -1,6 +1,7 @@
 /**
- * Sweeps keys: clears expired leases on keys that nobody touches, and deletes state and attachment
- * objects that no record references, left by a crash between writing a body and its record.
+ * Sweeps keys: clears expired leases on keys that nobody touches, deletes the records whose
+ * retention has ended, and deletes state and attachment objects that no record references, left by
+ * a crash between writing a body and its record.
  *
  * A body that was just written, and whose record is still to come, must survive. So an object is
  * deleted only after being unreferenced for longer than the longest lease: by then its writer can
@@ -21,14 +22,15 @@ import {
   referencedObjects,
   stateObjectPrefix,
 } from "./key-record.ts";
-import { InDoubt, type KeyRepository } from "./key-repository.ts";
+import { InDoubt } from "./key-repository.ts";
+import { KeyRetention, type RetentionDependencies } from "./key-retention.ts";
 import { cleanedIfExpired, type TtlLimits } from "./leases/lease-rules.ts";
 import { decodeRecord } from "./record-codec.ts";
 import { keep, write } from "./transition.ts";
 
-interface KeySweepDependencies extends Pick<EnginePorts, "store">, Pick<TtlLimits, "maxTtlMs"> {
-  readonly keys: KeyRepository;
-}
+type KeySweepDependencies = Pick<EnginePorts, "store"> &
+  Pick<TtlLimits, "maxTtlMs"> &
+  RetentionDependencies;
 
 /** Milliseconds an object must be seen unreferenced before the sweeper may delete it, at least. */
 export const orphanAgeMsMin = 10 * 60_000;
@@ -38,11 +40,13 @@ export const sweepSafetyMarginMs = 5 * 60_000;
 
 /** `alsoRecord` is called with the name of every key record, to sweep what depends on it. */
 export function keyPhases(
-  { store, maxTtlMs, keys }: KeySweepDependencies,
+  deps: KeySweepDependencies,
   meter: Meter,
   orphans: Orphans,
   alsoRecord: (name: string) => Promise<void>,
 ): readonly SweepPhase[] {
+  const { store, maxTtlMs, keys } = deps;
+  const retention = new KeyRetention(deps);
   const orphanAgeMs = Math.max(orphanAgeMsMin, maxTtlMs + sweepSafetyMarginMs);
 
   /** True when an expired lease was cleared. */
@@ -64,12 +68,19 @@ export function keyPhases(
     {
       prefix: recordPrefix,
       async record({ name, bytes }, run, mode) {
-        if (await clear(decodeRecord(name, bytes).record, name)) {
+        const { record } = decodeRecord(name, bytes);
+        if (await retention.collect(name, record)) return;
+        if (await clear(record, name)) {
           run.expiredCleared += 1;
           const kind = isQueueStateKey(keyOfRecordName(name)) ? "queue_state" : "lock";
           meter.count("sweep.lease.cleared", [mode, kind]);
         }
         await alsoRecord(name);
+      },
+      async endPage(run) {
+        const count = await retention.deleteCollected();
+        run.orphansDeleted += count;
+        if (count > 0) meter.count("sweep.keys.deleted", [], count);
       },
     },
     {

@@ -1,7 +1,7 @@
 /** Transitions of a key: pure functions from its record to the next one. */
 import type { LockdApiError } from "../../api/errors.ts";
 import type { View, Write } from "../records/decision.ts";
-import type { KeyRecord } from "./key-record.ts";
+import type { KeyRecord, Lease } from "./key-record.ts";
 
 /**
  * What a transition wants done. `KeyRepository` carries it out: it writes `next` with
@@ -48,7 +48,7 @@ export interface Cleaned {
   readonly garbage: readonly string[];
 }
 
-/** A pure transition of a record at the time `nowMs`; a key that is new has `absentRecord`. */
+/** A pure transition of a record at the time `nowMs`; a new key has an empty record. */
 export type Transition<Result> = (record: KeyRecord, nowMs: number) => KeyDecision<Result>;
 
 export type ViewTransition<Result> = (
@@ -57,7 +57,18 @@ export type ViewTransition<Result> = (
   view: View,
 ) => KeyDecision<Result>;
 
+/** A write that is about to end a key's lease. */
+export interface Freeing {
+  readonly ended: Lease;
+  readonly freed: KeyRecord;
+  readonly view: View;
+}
+
 export interface KeyObserver {
+  /** The record to write instead of the freed one, if that can grant the key to a waiter. */
+  handOver(name: string, freeing: Freeing): KeyRecord | undefined;
+  /** The outcome of a hand-over stays unknown. */
+  mayBeHanded(name: string): void;
   /** A record changed from `before` to `after`, consecutive versions as this process saw them. */
   changed(name: string, before: KeyRecord | undefined, after: KeyRecord): void;
   /** State objects that nothing points at any more. */

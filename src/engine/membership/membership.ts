@@ -80,7 +80,7 @@ export class Membership {
 
   /** True if there is nobody to announce this server to. */
   get isAlone(): boolean {
-    return this.#contacts().length === 0;
+    return this.contacts().length === 0;
   }
 
   /**
@@ -159,7 +159,7 @@ export class Membership {
   async round(): Promise<boolean> {
     const { join, clock } = this.#deps;
     const isDiscovering = this.#discoveryUntilMs === undefined;
-    const contacts = this.#contacts();
+    const contacts = this.contacts();
     this.#roundAtMs = this.#nowMs + this.#leaseMs / 3;
     this.#updatedAtMs = clock.wallMs();
     for (const known of [this.#responses, this.#failing]) {
@@ -275,7 +275,8 @@ export class Membership {
     return [...leases.values()].filter(({ untilMs }) => untilMs > this.#nowMs);
   }
 
-  #contacts(): readonly string[] {
+  /** Every other server that this one knows of, also those that are down. */
+  contacts(): readonly string[] {
     if (this.#host.isApart()) return [];
     const known = [...this.#live(this.#leases), ...this.#live(this.#former)];
     return this.#others([
@@ -327,7 +328,7 @@ export class Membership {
 
   #onResponse(endpoint: string, named: readonly string[]): void {
     const { self } = this.#deps;
-    const known = this.#contacts();
+    const known = this.contacts();
     // A server lists whoever has just announced itself, unless it takes the caller for itself.
     const wasListed = this.#responses.get(endpoint)?.includes(self) ?? true;
     if (wasListed && !named.includes(self)) this.#warnOfSharedIdentity(endpoint);

@@ -202,6 +202,11 @@ export class ServerNode implements ClusterNode {
     return isOut ? [] : this.#membership.list().endpoints;
   }
 
+  /** Every other server that this one knows of, also those that are down. */
+  contacts(): readonly string[] {
+    return this.#membership.contacts();
+  }
+
   liveLeader(): Leader | undefined {
     return this.#election.liveLeader();
   }

@@ -15,7 +15,7 @@ import {
   overviewLeasesDefault,
   overviewLeasesMax,
 } from "../../api/observation.ts";
-import type { Queues } from "../../api/queues.ts";
+import type { QueueSummary } from "../../api/queues.ts";
 import type { Transactions } from "../../api/transactions.ts";
 import { type DescribeDependencies, keyStatus } from "../keys/describe-key.ts";
 import { recordName } from "../keys/key-record.ts";
@@ -23,6 +23,8 @@ import type { KeyTransactions } from "../keys/key-transactions.ts";
 import type { WaitersByKey } from "../keys/leases/wait-queues.ts";
 import type { Monotonic } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
+import { lowSpace } from "../ports/store-space.ts";
+import type { EngineQueues } from "../queues/engine-queues.ts";
 import { type RevokingServer, StoredRevocations } from "../revocations/revoked-serials.ts";
 import { toSeconds } from "../time/seconds.ts";
 import type { HeldKey, KnownLeases } from "./known-leases.ts";
@@ -32,7 +34,7 @@ export interface OverviewDependencies extends DescribeDependencies, Pick<EngineP
   readonly version?: string | undefined;
   readonly qrfState?: (() => Overview["qrfState"]) | undefined;
   readonly revokingServer?: RevokingServer | undefined;
-  readonly queues: () => Pick<Queues, "list">;
+  readonly queues: () => Pick<EngineQueues, "list" | "inTurn">;
   readonly transactions: () => KeyTransactions & Pick<Transactions, "list">;
 }
 
@@ -77,7 +79,7 @@ export async function makeOverview(
       trouble.push({ part, code: error.code, detail: error.message });
       return otherwise;
     };
-  const waitersByKey = await deps.waitQueues().allWaiters();
+  const waitersByKey = deps.waitQueues().allWaiters();
   const visibleQueues = [...(waitersByKey ?? [])].filter(([name]) =>
     isWithin(window.prefixes, name),
   );
@@ -104,6 +106,7 @@ export async function makeOverview(
     store: store.label,
     uptimeMs: clock.monotonicMs() - engine.startedAt,
     draining: engine.draining(),
+    ...lowSpace(store),
     nowUnixMs: clock.wallMs(),
     counts: {
       keysHeld: selection.keysHeld,
@@ -163,8 +166,8 @@ function leaseRow(
 
 /** Splits the limit among the namespaces, so that one with many queues hides no other. */
 async function queueRows({ queues }: OverviewDependencies, namespaces: readonly string[]) {
-  const requested: readonly (string | undefined)[] =
-    namespaces.length === 0 ? [undefined] : namespaces.slice(0, overviewRowsMax);
+  if (namespaces.length === 0) return await queuesOfAll(queues().inTurn());
+  const requested = namespaces.slice(0, overviewRowsMax);
   const limit = Math.floor(overviewRowsMax / requested.length);
   const pages = await Promise.all(
     requested.map((namespace) => queues().list({ namespace, limit })),
@@ -174,6 +177,14 @@ async function queueRows({ queues }: OverviewDependencies, namespaces: readonly 
     queues: pages.flatMap((page) => page.queues),
     moreQueues: isMore || requested.length < namespaces.length,
   };
+}
+
+async function queuesOfAll(inTurn: AsyncIterable<QueueSummary>) {
+  const found: QueueSummary[] = [];
+  for await (const one of inTurn) if (found.push(one) > overviewRowsMax) break;
+  const nameOf = ({ namespace, queue }: QueueSummary): string => `${namespace}/${queue}/`;
+  const queues = found.slice(0, overviewRowsMax).sort((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1));
+  return { queues, moreQueues: found.length > overviewRowsMax };
 }
 
 /**

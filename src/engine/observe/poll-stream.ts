@@ -39,7 +39,9 @@ const pollPauseShare = 4;
 
 export class PollStream {
   readonly #deps: StreamDependencies;
-  readonly #seen = new Map<string, KeySnapshot>();
+  /** The keys of the running poll, and those of the one before that it has not met yet. */
+  #seen = new Map<string, KeySnapshot>();
+  #earlier = new Map<string, KeySnapshot>();
   /** True once the watched transaction's decision was seen. */
   #isDecided = false;
   /** False during the first poll, which only records the initial state. */
@@ -80,6 +82,7 @@ export class PollStream {
 
   async *#poll(): AsyncGenerator<ChangeDraft> {
     const { store, clock, filter, ended } = this.#deps;
+    [this.#earlier, this.#seen] = [this.#seen, new Map()];
     for await (const page of filteredRecords(this.#deps, filter)) {
       for (const { name, record } of page) {
         if (ended()) return;
@@ -100,7 +103,10 @@ export class PollStream {
   #compare(name: string, found: KeySnapshot): readonly ChangeDraft[] {
     const { clock, filter } = this.#deps;
     const nowMs = clock.wallMs();
-    const before = this.#seen.get(name) ?? absentSnapshot;
+    const earlier = this.#earlier.get(name) ?? absentSnapshot;
+    this.#earlier.delete(name);
+    // The record may have been deleted and created again between two polls.
+    const before = found.version === 0 ? { ...earlier, version: 0 } : earlier;
     const subject = subjectOf(name, nowMs);
     const { lease } = found;
     const isOver = lease !== undefined && lease.expiresAtMs <= nowMs;
@@ -127,7 +133,7 @@ export class PollStream {
   }
 
   #remember(name: string, seen: KeySnapshot): void {
-    if (!this.#seen.has(name) && this.#seen.size >= watchedKeysMax) {
+    if (this.#seen.size >= watchedKeysMax) {
       const detail = `more than ${watchedKeysMax} keys to compare; watch a narrower prefix`;
       throw failure("overloaded", detail, { retryAfterMs: 60_000 });
     }

@@ -38,7 +38,7 @@ export class BulkWriter {
     const bytes = step.kind === "put" ? step.bytes.length : 0;
     const isFull = this.#steps.length === batchStepsMax || this.#stepBytes + bytes > batchBytesMax;
     if (isFull) await this.#sendSteps();
-    this.#steps.push(step);
+    this.#steps.push(step.kind === "put" ? { ...step, adds: "data" } : step);
     this.#stepBytes += bytes;
   }
 
@@ -77,7 +77,7 @@ export class BulkWriter {
   }
 
   async #start(bytes: number, write: () => Promise<unknown>): Promise<void> {
-    while (this.#running.size >= writesMax || this.#runningBytes > bytesMax) {
+    while (this.#running.size >= writesMax || this.#runningBytes > this.#bytesMax()) {
       await Promise.race(this.#running);
     }
     if (this.#failed !== undefined) throw this.#failed.error;
@@ -91,6 +91,12 @@ export class BulkWriter {
       });
     this.#running.add(running);
     this.#runningBytes += bytes;
+  }
+
+  /** Writes in flight take more space than stored ones, so a small disk gets fewer of them. */
+  #bytesMax(): number {
+    const leftBytes = this.#store.space?.().leftBytes ?? Number.POSITIVE_INFINITY;
+    return Math.min(bytesMax, Math.max(0, leftBytes / 8));
   }
 
   async #apply(steps: readonly BatchStep[]): Promise<void> {

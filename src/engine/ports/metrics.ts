@@ -37,6 +37,7 @@ export const engineCounters = {
   "staging.orphans": metric(["staging.kind"], "unreferenced staged objects deleted, by kind"),
   "sweeper.idle.run": metric(["sweeper.result"], "runs of the sweeper"),
   "sweep.lease.cleared": metric(["sweep.mode", "lease.kind"], "expired leases the sweeper cleared"),
+  "sweep.keys.deleted": metric([], "records of keys that were deleted after their retention"),
 } as const;
 
 export const engineHistograms = {

@@ -5,7 +5,7 @@ export interface Random {
   /** A fresh xid: 20 characters of lower-case base32hex, unique in this process for ever. */
   xid(): string;
   /** A fresh xid that cannot be guessed from others: all of it but the time is random. */
-  secretXid(): string;
+  secretXid(atMs?: number): string;
   /** A fresh UUIDv7 in canonical lower-case text. */
   uuid(): string;
 }

@@ -4,7 +4,10 @@
  *
  * Names are non-empty UTF-8 strings of at most {@link nameBytesMax} bytes, compared byte by byte.
  */
+import type { RecentWrites } from "./recent-writes.ts";
 import type { LogOwner, SharedLog } from "./shared-log.ts";
+import type { StoreEncryption } from "./store-encryption.ts";
+import type { Addition, ReportsSpace } from "./store-space.ts";
 
 /** Longest object name in bytes: namespace and key, plus room for a prefix and an id. */
 export const nameBytesMax = 768;
@@ -43,18 +46,27 @@ export type Precondition =
   | { readonly kind: "absent" }
   | { readonly kind: "tag"; readonly tag: VersionTag };
 
+/** A precondition on the object of this name. */
+export interface NamedPrecondition {
+  readonly name: string;
+  readonly when: Precondition;
+}
+
 /**
  * One change inside a {@link WriteBatch}. Deleting an absent object with precondition `any`
  * succeeds.
  */
-export type BatchStep =
-  | {
-      readonly kind: "put";
-      readonly name: string;
-      readonly bytes: Uint8Array;
-      readonly when: Precondition;
-    }
-  | { readonly kind: "delete"; readonly name: string; readonly when: Precondition };
+export type BatchStep = NamedPrecondition & {
+  /** A further precondition of the step, on an object that the batch does not write. */
+  readonly dependsOn?: NamedPrecondition | undefined;
+} & (Put | { readonly kind: "delete" });
+
+interface Put {
+  readonly kind: "put";
+  readonly bytes: Uint8Array;
+  /** Lets a store that is short of space refuse the batch as "full". */
+  readonly adds?: Addition | undefined;
+}
 
 /**
  * Steps in the order in which they take effect, at most {@link batchStepsMax}. A batch is atomic on
@@ -134,9 +146,15 @@ export interface ChangePage {
 
 /**
  * Only objects under this prefix are tracked by `changesSince`, so others do not pay for it. It is
- * the prefix of key records, which are never deleted; deletions are not reported.
+ * the prefix of key records. Deletions are not reported.
  */
 export const changesPrefix = "k/";
+
+/**
+ * Release 0.1.0 reads no object that could keep it away from a store. So a disk store that gets an
+ * object of this name changes its format, and no release up to 0.3.0 opens it any more.
+ */
+export const lockOutName = ".lockd/needs-0.4";
 
 /** One page of {@link Store.listStreams}. */
 export interface StreamPage {
@@ -179,44 +197,7 @@ export interface PageOptions {
   readonly limit: number;
 }
 
-/** Encrypts and authenticates values, each bound to a context. */
-export interface Cipher {
-  encrypt(context: string, plain: Uint8Array): Buffer;
-  /** @throws StoreFailure "corrupt" naming the context */
-  decrypt(context: string, encrypted: Uint8Array): Buffer;
-}
-
-/** One page of {@link StoreEncryption.reencrypt}. */
-export interface ReencryptedPage {
-  readonly looked: number;
-  /** One message for each object that could not be decrypted. */
-  readonly damage: readonly string[];
-  readonly isLast: boolean;
-}
-
-/** `id` is that of the root key. */
-interface StoreKey {
-  readonly id: string;
-  readonly bytes: Uint8Array;
-}
-
-/** What an encrypted store offers beyond a plaintext one. */
-export interface StoreEncryption {
-  /** Derived for this store alone from the root keys it depended on when it was opened. */
-  readonly keys: { readonly active: StoreKey; readonly retired: readonly StoreKey[] };
-  /** How many retired keys it still depends on. */
-  retiredKeysInUse(): number;
-  /**
-   * Moves the next `limit` objects from retired keys to the active one; their tags change, their
-   * contents do not. Ends early once `isOver`. After the last page no retired key is in use.
-   * @throws StoreFailure
-   */
-  reencrypt(limit: number, isOver: () => boolean): Promise<ReencryptedPage>;
-  /** The cipher of backups under this root key; undefined if the key is not available. */
-  backupCipher(keyId: string): Cipher | undefined;
-}
-
-export interface Store {
+export interface Store extends RecentWrites, ReportsSpace {
   /** Short text for messages and logs, without secrets: `disk:///var/lib/lockd`. */
   readonly label: string;
   readonly capabilities: StoreCapabilities;
@@ -357,15 +338,18 @@ export class StoreFailure extends Error {
   readonly kind: StoreFailureKind;
   /** Set if the service itself said that it is busy: the pause it asked for, or 0. */
   readonly retryAfterMs: number | undefined;
+  /** The service does not accept the key or password, which the process has read at its start. */
+  readonly refusesCredentials: boolean;
 
   constructor(
     kind: StoreFailureKind,
     message: string,
-    options?: { readonly cause?: unknown; readonly retryAfterMs?: number | undefined },
+    options?: ErrorOptions & Partial<Pick<StoreFailure, "retryAfterMs" | "refusesCredentials">>,
   ) {
     super(message, options);
     this.kind = kind;
     this.retryAfterMs = options?.retryAfterMs;
+    this.refusesCredentials = options?.refusesCredentials ?? false;
   }
 }
 

@@ -1,21 +1,37 @@
-/** A caller that waits for a key. */
-export interface PostedWaiter {
-  /** The key's record name. */
+/** What a caller waits for: a key, or any slot of a semaphore. */
+export interface WaitTarget {
+  /** The record name of the key, or of the semaphore's first slot. */
   readonly name: string;
+  /** The number of slots; absent for a key. */
+  readonly slots?: number | undefined;
+}
+
+export interface PostedWaiter extends WaitTarget {
   readonly owner: string;
   readonly sinceUnixMs: number;
 }
 
-/** A process posts its waiters this often. A post stays valid for a few such intervals. */
+/** A process posts its waiters at least this often. */
 export const repostMs = 1_000;
 
+/** An older post is ignored: its process is dead or frozen. */
+export const postValidMs = 2_500;
+
 /**
- * Where the processes that share a store list their waiters, for `lockd status`. No grant depends
- * on the list, so no method rejects, and nothing is durable.
+ * Where the processes that share a store list their waiters, so that they can be shown, and served
+ * in order. Exclusion never depends on the list, so no method throws, and nothing is durable.
  */
 export interface WaitBoard {
-  /** Replaces this process's list; an empty one removes it. Calls must not overlap. */
-  post(waiters: readonly PostedWaiter[]): Promise<void>;
-  /** The waiters of the other living processes; undefined if they cannot be read. */
-  others(): Promise<readonly PostedWaiter[] | undefined>;
+  /** Replaces this process's list; an empty one removes it. */
+  post(waiters: readonly PostedWaiter[]): void;
+  /**
+   * The waiters of the other living processes by record name; undefined if they cannot be read.
+   * Every acquire asks, so the answer may be a few milliseconds old.
+   */
+  others(): ReadonlyMap<string, readonly PostedWaiter[]> | undefined;
+  /** Wakes the process of a waiter that `others` has returned. Only a hint. */
+  wake(waiter: PostedWaiter): void;
 }
+
+/** Opens a board, which calls `woken` when another process wakes this one. */
+export type OpenWaitBoard = (woken: () => void) => WaitBoard;

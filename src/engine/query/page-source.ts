@@ -2,8 +2,8 @@
 
 import { byBytes } from "../../platform/bytes/buffers.ts";
 import { recordName } from "../keys/key-record.ts";
-import type { Store } from "../ports/store.ts";
-import { callStore } from "../store-failure.ts";
+import { type Store, StoreFailure } from "../ports/store.ts";
+import { callStore, engineErrorOf } from "../store-failure.ts";
 import type { CandidatePage, CandidateQuery, IndexStand, NamespaceIndex } from "./candidates.ts";
 
 /**
@@ -53,6 +53,21 @@ export function scanSource(store: Store, namespace: string): PageSource {
       return { entries, more };
     },
   };
+}
+
+/** False if the disk has no room to update the index; a scan finds the same documents. */
+export async function flushUnlessFull(
+  index: NamespaceIndex,
+  namespace: string,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  try {
+    await index.flush(namespace, signal);
+    return true;
+  } catch (error) {
+    if (error instanceof StoreFailure && error.kind === "full") return false;
+    throw engineErrorOf(error);
+  }
 }
 
 /** The index's candidates, each with its current record so that the match can be verified. */

@@ -13,16 +13,19 @@ import {
 } from "../../api/message-batch.ts";
 import type { AckManyResult, Delivery } from "../../api/queues.ts";
 import { forItem } from "../../api/with-details.ts";
-import { type View, type Write, writesOf } from "../records/decision.ts";
+import { batchStepsMax } from "../ports/store.ts";
+import { also, type View, type Write, writesOf } from "../records/decision.ts";
 import { unlessDamaged } from "../store-failure.ts";
-import { deliverAlong, deliveryOf } from "./deliver.ts";
+import { deliverAlong } from "./deliver.ts";
+import { deliveryOf } from "./delivery-fields.ts";
 import { type DeliveryWindow, endMsOf } from "./delivery-window.ts";
 import { type ConsumerDependencies, tryCandidate, untouched } from "./dequeue.ts";
+import { withResult } from "./kept-outcomes.ts";
 import type { LiveQueue } from "./live-queue.ts";
 import { describeMessage, type MessageLocator, type QueueId } from "./message.ts";
-import type { MessageRead } from "./queue-records.ts";
+import type { MessageRead } from "./message-records.ts";
 import { type CheckedDequeue, checkBatchAck, checkQueue, type DeliveryClaim } from "./requests.ts";
-import { ack, undoDelivery } from "./transitions.ts";
+import { ack } from "./transitions.ts";
 import type { Offer } from "./waiting-consumers.ts";
 
 /** A subscription that gets its next message in the response. */
@@ -33,6 +36,12 @@ interface Recipient {
   readonly request: CheckedDequeue;
   delivery: Delivery | undefined;
 }
+
+/** `result` is JSON text. */
+type Claim = DeliveryClaim & { readonly result?: string | undefined };
+
+/** The steps of a batch that are no ack or lease: the preconditions on the queue's settings. */
+const preconditionsMax = 2;
 
 /** A candidate that was taken for a recipient. */
 interface Candidate extends MessageLocator {
@@ -46,7 +55,7 @@ export async function ackMany(
   call: LockdCall,
 ): Promise<AckManyResult> {
   const target = checkQueue(request, deps.defaultNamespace);
-  const claims = checkClaims(target, request);
+  const claims = checkClaims(deps, target, request);
   return await deps.directory.with(target, async (queue) => {
     const recipients: Recipient[] = [];
     for (const [index, claim] of claims.entries()) {
@@ -63,9 +72,7 @@ export async function ackMany(
       return { next };
     } finally {
       const unsent = next.length > 0 ? [] : deliveriesOf(recipients, deps.clock.wallMs());
-      await Promise.allSettled(
-        unsent.map(({ delivery }) => deps.records.giveBack(delivery, undoDelivery)),
-      );
+      await Promise.allSettled(unsent.map(({ delivery }) => deps.records.giveBack(delivery)));
       for (const { window } of recipients) window.endReservation();
     }
   });
@@ -90,7 +97,11 @@ function isWaiting({ delivery, window }: Recipient): boolean {
   return delivery === undefined && !window.isClosed;
 }
 
-function checkClaims(target: QueueId, { messages }: AckBatch): readonly DeliveryClaim[] {
+function checkClaims(
+  { records }: ConsumerDependencies,
+  target: QueueId,
+  { messages }: AckBatch,
+): readonly Claim[] {
   if (messages === undefined) throw failure("missing_fields", "missing: messages");
   if (messages.length > ackBatchMax) {
     throw failure("invalid_body", `a batch may acknowledge at most ${ackBatchMax} messages`);
@@ -98,8 +109,12 @@ function checkClaims(target: QueueId, { messages }: AckBatch): readonly Delivery
   const ids = new Set<string>();
   return messages.map((one, index) =>
     forItem("messages", index, () => {
-      if (ids.add(one.messageId).size > index) return checkBatchAck(target, one);
-      throw failure("invalid_body", "a batch may name each message only once");
+      if (ids.add(one.messageId).size <= index) {
+        throw failure("invalid_body", "a batch may name each message only once");
+      }
+      const claim = checkBatchAck(target, one);
+      if (one.result === undefined) return claim;
+      return { ...claim, result: records.outcomes.resultText(claim, one.result) };
     }),
   );
 }
@@ -115,13 +130,16 @@ class AckWriter {
   }
 
   /** Writes the acks, and sets the `delivery` of each recipient for which a message is ready. */
-  async run(claims: readonly DeliveryClaim[], recipients: readonly Recipient[]): Promise<void> {
+  async run(claims: readonly Claim[], recipients: readonly Recipient[]): Promise<void> {
     const { known } = this.#queue;
     // An ack in a group frees the group's next message, which may be the first in the queue.
     const early = recipients
       .filter(isWaiting)
       .filter(({ index }) => !known.hasGroup(claims[index]?.messageId ?? ""));
-    const candidates = this.#take(early);
+    // Without a server each write is a commit, so that message is leased by the write of the ack.
+    const candidates = this.#deps.store.capabilities.exclusive
+      ? this.#take(early)
+      : known.asIfGone(claims, () => this.#take(recipients.filter(isWaiting)));
     // Messages that are leased already must not wait for the enqueue of another.
     const endWait = this.#waitForEnqueues(candidates.length === 0 ? early : []);
     await this.#write(claims, candidates).finally(endWait);
@@ -179,7 +197,7 @@ class AckWriter {
     return candidates;
   }
 
-  async #write(claims: readonly DeliveryClaim[], candidates: readonly Candidate[]): Promise<void> {
+  async #write(claims: readonly Claim[], candidates: readonly Candidate[]): Promise<void> {
     const [deps, queue] = [this.#deps, this.#queue];
     const readAll = deps.records.readerOf([...claims, ...candidates], claims.length);
     const deliveries = await deps.records
@@ -194,12 +212,13 @@ class AckWriter {
           );
         }
         const result = candidates.map((at, index) => {
+          if (writes.length + preconditionsMax >= batchStepsMax) return undefined;
           const found = seen[claims.length + index];
           const current = found?.current;
           const leased = deliverAlong(
             deps,
             view,
-            { queue, request: at.recipient.request },
+            { queue, request: at.recipient.request, acked: claims },
             current,
           );
           if (found === undefined || leased === undefined) return undefined;
@@ -208,6 +227,7 @@ class AckWriter {
           return deliveryOf(at, leased, at.recipient.request);
         });
         if (result.some(Boolean)) writes.push(queue.config.whileUnrestricted);
+        if (writes.length > 0) writes.push(...deps.records.outcomes.preconditions(queue.target));
         return { kind: "write", writes, result };
       })
       .catch((error: unknown) => {
@@ -222,14 +242,17 @@ class AckWriter {
     await Promise.all(others);
   }
 
-  #ackWrites(view: View, claim: DeliveryClaim, seen: MessageRead) {
+  #ackWrites(view: View, claim: Claim, seen: MessageRead) {
+    const { records } = this.#deps;
     try {
-      const decision = ack(seen.current, { claim, stateEtag: "" }, view.nowMs);
+      const current = withResult(seen.current, claim.result);
+      const decision = ack(current, { claim, stateEtag: "" }, view.nowMs);
       if (decision.kind === "keep") {
         const detail = `${describeMessage(claim)} is in a transaction, and needs an ack of its own`;
         throw failure("invalid_body", detail);
       }
-      return writesOf(this.#deps.records.toWrites(view, seen, decision));
+      const outcome = records.outcomes.writes(view, claim, decision.result.message, "done");
+      return writesOf(also(records.toWrites(view, seen, decision), outcome));
     } catch (error) {
       // The status 404 tells a client that the server does not know this call.
       if (!(error instanceof LockdApiError) || error.code !== "not_found") throw error;

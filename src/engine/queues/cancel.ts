@@ -14,7 +14,14 @@ import { messageKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
 import { present } from "../keys/checked-requests.ts";
 import { listLimitMax } from "../ports/store.ts";
-import { BatchBuilder, type Decision, type View, writesOf } from "../records/decision.ts";
+import {
+  also,
+  BatchBuilder,
+  BatchTooLarge,
+  type Decision,
+  type View,
+  writesOf,
+} from "../records/decision.ts";
 import { callStore, isDamage, unlessDamaged } from "../store-failure.ts";
 import { changeWithLookups, type RemovalDependencies } from "./deliver.ts";
 import {
@@ -29,11 +36,12 @@ import {
   type MessageLocator,
   messagePrefix,
   nameOf,
+  predecessorsOf,
   timeOfMessageId,
 } from "./message.ts";
 import { decodeMessage } from "./message-codec.ts";
+import type { MessageRead } from "./message-records.ts";
 import { stateOf } from "./peek.ts";
-import type { MessageRead } from "./queue-records.ts";
 import { checkMessageId, checkQueue } from "./requests.ts";
 import { type Lookups, requeued } from "./transitions.ts";
 
@@ -44,6 +52,9 @@ interface CancelDependencies extends RemovalDependencies {
 
 /** Messages in one write batch of a purge. Each takes two steps if it has a state. */
 const purgeBatchMax = 125;
+
+/** The same if each leaves an outcome too. */
+const keptPurgeBatchMax = 83;
 
 /** Rollbacks of one cancel, if other transactions keep taking the message. */
 const rollbacksMax = 8;
@@ -57,15 +68,16 @@ function cancelStep<Result>(
 ): Decision<Result> {
   const message = seen.current?.message;
   if (message === undefined) return { kind: "keep", result };
-  const { group, previous } = message;
-  const isBehind =
-    previous !== undefined &&
-    records.readIn(view, { ...seen.at, messageId: previous }).current !== undefined;
-  if (!isBehind && (group === undefined || busyUntilMs <= view.nowMs)) {
-    return records.toWrites(view, seen, { kind: "delete", isCancel: true, result });
+  const isBehind = predecessorsOf(message).some(
+    (messageId) => records.readIn(view, { ...seen.at, messageId }).current !== undefined,
+  );
+  const isAlone = message.group === undefined && message.unique === undefined;
+  const outcome = records.outcomes.finish(view, seen.at, message, "cancelled");
+  if (!isBehind && (isAlone || busyUntilMs <= view.nowMs)) {
+    return also(records.toWrites(view, seen, { kind: "delete", isCancel: true, result }), outcome);
   }
   const next = { ...requeued(message, busyUntilMs), expiresAtMs: cancelledExpiryMs };
-  return records.toWrites(view, seen, { kind: "put", next, result });
+  return also(records.toWrites(view, seen, { kind: "put", next, result }), outcome);
 }
 
 /** @throws message_not_found, txn_conflict, txn_prepared, txn_pending, store errors */
@@ -118,7 +130,7 @@ async function rollBack(
   const expiresAtMs = message.notVisibleUntilMs;
   const delayMs = expiresAtMs - clock.wallMs();
   const addresses = [{ namespace: at.namespace, key: messageKeyOf(at) }];
-  records.nacksUnderWay.set(id, { isFailure: false, lastError: undefined, delayMs });
+  records.nacksUnderWay.set(id, { intent: "defer", lastError: undefined, delayMs });
   await transactions()
     .settleDelivery(txnId, "rollback", { addresses, expiresAtMs, caller })
     .finally(() => records.nacksUnderWay.delete(id));
@@ -161,8 +173,9 @@ export async function purgeMessages(
     else waiting.push({ ...target, messageId });
   }
   const outcomes: Purged[] = request.dryRun === true ? waiting.map(() => "removed") : [];
+  const batchMax = (await deps.records.outcomes.read(target)) ? keptPurgeBatchMax : purgeBatchMax;
   while (outcomes.length < waiting.length) {
-    const batch = waiting.slice(outcomes.length, outcomes.length + purgeBatchMax);
+    const batch = waiting.slice(outcomes.length, outcomes.length + batchMax);
     outcomes.push(...(await purgeBatch(deps, batch, damaged)));
   }
   const count = (kind: Purged): number => outcomes.filter((one) => one === kind).length;
@@ -207,7 +220,7 @@ async function purgeBatch(
     .catch((error: unknown) => {
       // Consumers in other processes can defeat a large batch again and again.
       const isDefeated = error instanceof LockdError && error.code === "cas_mismatch";
-      if (isDefeated || isDamage(error)) return [];
+      if (isDefeated || isDamage(error) || error instanceof BatchTooLarge) return [];
       throw error;
     });
   const alone = async (at: MessageLocator): Promise<Purged> => {

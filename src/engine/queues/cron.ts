@@ -27,6 +27,24 @@ const jumpsMax = 40;
 
 const example = '"0 3 * * *" is every day at 03:00';
 
+/**
+ * Spells a step from a number as a range, `5/15` as `5-59/15`, which is the only form that 0.3.0
+ * can read from the store. Not for the day of the week: programs with such steps count it from 1.
+ */
+export function withStepRanges(cron: string): string {
+  const words = cron.split(" ");
+  if (words.length !== fields.length) return cron;
+  const spelled = words.map((word, at) => {
+    const [field, , values = ""] = fields[at] ?? [];
+    const [min = 0, max = 0] = values.split(/\D/, 2).map(Number);
+    return word.replace(/(?<=^|,)(\d+)\/(\d+)(?=,|$)/g, (whole, from: string, step: string) => {
+      const isValid = Number(from) >= min && Number(from) <= max && Number(step) > 0;
+      return isValid && field !== "dayOfWeek" ? `${from}-${max}/${step}` : whole;
+    });
+  });
+  return spelled.join(" ");
+}
+
 /** The first occurrence after `afterMs`. @throws invalid_schedule */
 export type NextOccurrence = (
   when: Pick<ScheduleDefinition, "cron" | "timeZone">,
@@ -44,7 +62,10 @@ export async function loadCron(): Promise<NextOccurrence> {
     if (words.length !== fields.length && !nicknames.includes(cron)) {
       if (cron.startsWith("@")) throw wrong(`is none of ${nicknames.join(", ")}`);
       const names = fields.map(([, name]) => name).join(", ");
-      throw wrong(`needs 5 fields (${names}), not ${words.length}`);
+      const middle = shown(words.slice(1, 6).join(" "));
+      const seconds = `; without seconds or a year, it may be "${middle}"`;
+      const hint = words.length === 6 || words.length === 7 ? seconds : "";
+      throw wrong(`needs 5 fields (${names}), not ${words.length}${hint}`);
     }
     // croner reads any text with a colon as a date.
     const checked = Cron.validate(cron.replaceAll(":", "!"), dialect);

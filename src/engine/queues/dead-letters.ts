@@ -27,9 +27,11 @@ import {
   type StoredMessage,
 } from "./message.ts";
 import { decodeMessage } from "./message-codec.ts";
+import { copyPayload } from "./payload-copies.ts";
 import { inspectedFields } from "./peek.ts";
 import type { QueueRecords } from "./queue-records.ts";
 import { checkMessageId, checkQueue, rowLimit } from "./requests.ts";
+import { placeMessage } from "./unique-keys.ts";
 
 interface DeadLetterDependencies extends Pick<EnginePorts, "store" | "clock"> {
   readonly defaultNamespace: string;
@@ -41,6 +43,9 @@ interface DeadLetterDependencies extends Pick<EnginePorts, "store" | "clock"> {
 interface Letter extends StoredMessage {
   readonly at: MessageLocator;
 }
+
+/** What became of a letter: false if another call was faster. */
+type Change = boolean | api.SkippedLetter;
 
 export async function listLetters(
   deps: DeadLetterDependencies,
@@ -81,56 +86,66 @@ export function purgeLetters(
 async function changeLetters(
   deps: DeadLetterDependencies,
   request: api.DeadLetterSelection,
-  change: (letter: Letter) => Promise<boolean>,
+  change: (letter: Letter) => Promise<Change>,
 ): Promise<api.DeadLetterChange> {
   if (request.all !== true) {
-    const isChanged = await change(await readLetter(deps, request));
-    return { changed: isChanged ? 1 : 0, damaged: [], more: false };
+    const done = await change(await readLetter(deps, request));
+    return { ...summaryOf([done]), damaged: [], more: false };
   }
   const page = { ...request, limit: request.limit ?? listLimitMax };
   const { letters, damaged, cursor } = await pageOf(deps, page);
   const done = await Promise.all(letters.map(change));
-  return { changed: done.filter(Boolean).length, damaged, more: cursor !== undefined, cursor };
+  return { ...summaryOf(done), damaged, more: cursor !== undefined, cursor };
 }
 
-/**
- * Requeues the message and deletes the letter in one write batch. False if another call was faster.
- */
-function redrive(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
+function summaryOf(done: readonly Change[]): Pick<api.DeadLetterChange, "changed" | "skipped"> {
+  const changed = done.filter((one) => one === true).length;
+  const skipped = done.filter((one) => typeof one === "object");
+  return skipped.length === 0 ? { changed } : { changed, skipped };
+}
+
+/** Requeues the message and deletes the letter in one write batch. */
+function redrive(deps: DeadLetterDependencies, letter: Letter): Promise<Change> {
   const { records } = deps;
+  const { at } = letter;
   return takeLetter(deps, letter, (view) => {
-    const next = resetCounters(letter.message, view.nowMs);
-    return records.toWrites(view, records.readIn(view, letter.at), {
-      kind: "put",
-      next,
-      result: true,
-    });
+    const placed = placeMessage(records, view, at, resetCounters(letter.message, view.nowMs));
+    if (placed.replaced !== undefined) return skip(letter, placed.at);
+    const step = { kind: "put", next: placed.message, result: true } as const;
+    return also(records.toWrites(view, records.readIn(view, at), step), placed.writes);
   });
 }
 
 /** Appends the message to its group under a new id: its successor may refer to the old one. */
-async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
-  const { records, discard, ids } = deps;
+async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Promise<Change> {
+  const { records, discard, ids, store } = deps;
   const { message } = letter;
   const at: MessageLocator = { ...letter.at, messageId: ids.next() };
-  const payload = await copyPayload(deps, letter, at);
-  const copy = payload.location.kind === "object" ? payload.location.name : undefined;
+  const name = nameOf(payloadPrefix, at, at.messageId);
+  const payload = await copyPayload(store, message.payload, name);
+  const copy = payload.location.kind === "object" ? name : undefined;
   const checkAge = bodyAgeCheck(deps.clock, copy);
-  const take = (): Promise<boolean> =>
+  const take = (): Promise<Change> =>
     takeLetter(deps, letter, (view) => {
       checkAge();
       const next = { ...resetCounters(message, view.nowMs), payload, stateEtag: undefined };
       const decision = records.enqueue(view, at, next);
       if (decision.kind !== "write") return nothingToDo;
+      if (decision.result.kind === "duplicate") return skip(letter, decision.result.of);
       return { ...also(decision, stateErasure(deps, view, letter)), result: true };
     });
-  const isBack = await writeOrDiscard(deps, copy, take, (result) => result);
-  if (isBack) discard(payloadObjects(message));
-  return isBack;
+  const change = await writeOrDiscard(deps, copy, take, (result) => result === true);
+  if (change === true) discard(payloadObjects(message));
+  return change;
 }
 
-/** Deletes a letter with its payload and state. False if another call was faster. */
-async function purge(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
+function skip({ at, message }: Letter, holder: { readonly messageId: string }): Decision<Change> {
+  const unique = message.unique?.key ?? "";
+  return { kind: "keep", result: { messageId: at.messageId, unique, heldBy: holder.messageId } };
+}
+
+/** Deletes a letter with its payload and state. */
+async function purge(deps: DeadLetterDependencies, letter: Letter): Promise<Change> {
   const isOurs = await takeLetter(deps, letter, (view) => {
     return { kind: "write", writes: stateErasure(deps, view, letter), result: true };
   });
@@ -146,14 +161,14 @@ function stateErasure(
   return message.stateEtag === undefined ? [] : records.stateErasure(view, at);
 }
 
-const nothingToDo: Decision<boolean> = { kind: "keep", result: false };
+const nothingToDo: Decision<Change> = { kind: "keep", result: false };
 
 /** Deletes the letter in one write batch with `others`, unless it has changed since it was read. */
 function takeLetter(
   { records }: DeadLetterDependencies,
   { at, etag }: Letter,
-  others: (view: View) => Decision<boolean>,
-): Promise<boolean> {
+  others: (view: View) => Decision<Change>,
+): Promise<Change> {
   const ref = records.letter(at);
   return records.change((view) => {
     if (view.read(ref)?.etag === etag) return also(others(view), [remove(ref)]);
@@ -161,20 +176,6 @@ function takeLetter(
     // An earlier attempt of this same change may have deleted it.
     throw failure("cas_mismatch", `dead letter ${at.messageId} is gone`);
   });
-}
-
-/** A payload object is named after its message, so a new message id needs a copy. */
-async function copyPayload(
-  deps: DeadLetterDependencies,
-  letter: Letter,
-  to: MessageLocator,
-): Promise<Message["payload"]> {
-  const { payload } = letter.message;
-  if (payload.location.kind !== "object") return payload;
-  const name = nameOf(payloadPrefix, to, to.messageId);
-  const { body } = await openPayload(deps, letter, payload.location.name);
-  await callStore(() => deps.store.putStream(name, body.lent?.() ?? body));
-  return { ...payload, location: { kind: "object", name } };
 }
 
 async function openPayload(

@@ -26,7 +26,7 @@ export interface ConsumerDependencies extends DeliveryDependencies {
 /** Undeliverable candidates one call may try before it pauses to let other calls run. */
 const candidatesBetweenPausesMax = 64;
 
-/** Storage errors in a row before a dequeue fails with `waiting`. */
+/** Failed deliveries before a dequeue gives up. */
 const failuresMax = 5;
 
 /** Milliseconds a damaged message is hidden from consumers. */
@@ -65,12 +65,13 @@ export async function withConsumer<Result>(
   if (checked.txnId !== undefined && caller !== undefined) await deps.loadLeases();
   await deps.transactions().recovery.beforeDequeue();
   deps.refuseWhenDraining();
-  return deps.directory.with(checked.target, (queue) =>
-    use({ deps, queue, request: checked, caller, payloadBytesMax }),
-  );
+  return deps.directory.with(checked.target, (queue) => {
+    queue.workers.saw(checked.owner);
+    return use({ deps, queue, request: checked, caller, payloadBytesMax });
+  });
 }
 
-/** At least one delivery. @throws waiting, queue_busy, shutdown_draining, use_http */
+/** At least one delivery. @throws waiting, and as `take` */
 export function dequeue(
   deps: ConsumerDependencies,
   request: DequeueRequest,
@@ -87,7 +88,9 @@ export function dequeue(
     // After `waitSignal`, ready messages are still returned, but awaited ones are given back.
     const cancellation = page.length === 0 ? signal : call.signal;
     if (page.length === 0) page.push(await takeFirst(consumer, signal));
-    if (page.length < count) await fill(consumer, page, count, signal);
+    // The jobs of a page start together, which a rate does not allow.
+    if (page.length < count && !consumer.queue.config.hasRate)
+      await fill(consumer, page, count, signal);
     if (cancellation?.aborted === true) {
       await Promise.all(page.map((delivery) => deps.records.giveBack(delivery)));
       throw cancellation.reason;
@@ -112,7 +115,7 @@ export async function takeFirst(
 
 /**
  * One delivery, or undefined when there is none within the wait time.
- * @throws the reason of an aborted signal, queue_busy, shutdown_draining, use_http
+ * @throws the reason of an aborted signal, queue_busy, shutdown_draining, use_http, store errors
  */
 export async function take(consumer: Consumer, wait: WaitOptions): Promise<Delivery | undefined> {
   const { deps, queue } = consumer;
@@ -127,10 +130,10 @@ export async function take(consumer: Consumer, wait: WaitOptions): Promise<Deliv
       await pause(clock, candidateRetryMs);
     }
     const leftMs = until - clock.monotonicMs();
-    if (leftMs < -overtimeMsMax) return undefined;
+    if (leftMs < -overtimeMsMax) break;
     const waitMs = wait.waitMs === undefined ? undefined : Math.max(0, leftMs);
     const offer = await nextOffer(consumer, position, { signal, waitMs });
-    if (offer === undefined) return undefined;
+    if (offer === undefined) break;
     const isCandidate = typeof offer === "string";
     if (isCandidate && (hasLeft() || queue.known.payloadBytes(offer) > consumer.payloadBytesMax)) {
       queue.setAside(offer, untouched);
@@ -144,6 +147,7 @@ export async function take(consumer: Consumer, wait: WaitOptions): Promise<Deliv
       throw signal?.reason;
     }
   }
+  queue.storeErrors.refuseEmpty(clock.wallMs());
   return undefined;
 }
 
@@ -230,6 +234,7 @@ async function nextOffer(
     return await waiting;
   } finally {
     leave();
+    queue.workers.saw(consumer.request.owner);
   }
 }
 
@@ -238,6 +243,7 @@ export async function tryCandidate(
   { deps, queue, request }: Pick<Consumer, "deps" | "queue" | "request">,
   messageId: string,
 ): Promise<Delivery | undefined | "failed"> {
+  queue.storeErrors.retrying(messageId);
   try {
     const result = await deliverTo(deps, request, { ...request.target, messageId }, queue.config);
     if (!("kind" in result)) return result;
@@ -249,6 +255,7 @@ export async function tryCandidate(
     const isRefused = joinRefusals.has(code);
     const retryMs = isRefused ? 0 : candidateRetryMs;
     queue.retryLater(messageId, code === "store_corrupt" ? damagedHideMs : retryMs);
+    queue.storeErrors.deliveryFailed(messageId, error, deps.clock.wallMs(), retryMs);
     if (!(error instanceof LockdError) || isRefused) throw error;
     // The transaction may now hold a message that its consumer never got: deliver no more in it.
     if (error.outcomeUnknown && request.txnId !== undefined) throw error;
@@ -256,6 +263,7 @@ export async function tryCandidate(
       queue: queue.target.queue,
       code: error.code,
     });
-    return "failed";
+    // Damaged messages must not make a consumer give up before it reaches a sound one.
+    return code === "store_corrupt" ? undefined : "failed";
   }
 }

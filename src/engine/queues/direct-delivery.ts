@@ -4,7 +4,8 @@
  */
 import type { Delivery } from "../../api/queues.ts";
 import type { View, Write } from "../records/decision.ts";
-import { type DeliveryDependencies, deliverAlong, deliveryOf } from "./deliver.ts";
+import { type DeliveryDependencies, deliverAlong } from "./deliver.ts";
+import { deliveryOf } from "./delivery-fields.ts";
 import { endMsOf } from "./delivery-window.ts";
 import type { LiveQueue } from "./live-queue.ts";
 import type { Message, MessageLocator, QueueId } from "./message.ts";
@@ -35,9 +36,9 @@ export class DirectDelivery {
     if (config.isRestricted || this.#deps.directory.isEnqueuing(queue.target)) return;
     if (queue.head() !== undefined) return;
     const highest = Math.max(...messages.map(({ priority }) => priority));
-    for (const { priority, group, payload, notVisibleUntilMs, enqueuedAtMs } of messages) {
+    for (const { priority, group, unique, payload, notVisibleUntilMs, enqueuedAtMs } of messages) {
       const isNext = priority === highest && !group && notVisibleUntilMs <= enqueuedAtMs;
-      if (!isNext || payload.location.kind !== "inline") return;
+      if (!isNext || unique !== undefined || payload.location.kind !== "inline") return;
       const consumer = queue.consumers.reserve(payload.size);
       if (consumer === undefined) return;
       this.#consumers.push(consumer);
@@ -48,9 +49,11 @@ export class DirectDelivery {
     return this.#consumers.length > 0;
   }
 
-  /** What a batch with a lease depends on: that nobody has set a pause or a rate meanwhile. */
+  /** What a batch with a lease depends on: that nobody has set a pause, rate or keep time. */
   get preconditions(): readonly Write[] {
-    return this.#queue === undefined ? [] : [this.#queue.config.whileUnrestricted];
+    if (this.#queue === undefined) return [];
+    const ofKeep = this.#deps.records.outcomes.preconditions(this.#target);
+    return [this.#queue.config.whileUnrestricted, ...ofKeep];
   }
 
   /** The message at `index` with its lease; undefined if it is to be stored as it is. */

@@ -14,10 +14,12 @@
  *     dead-letters.ts   keeps messages that failed too often, until redrive or purge
  *     cancel.ts         removes messages at an operator's request
  *     queue-config.ts   holds deliveries back: pause and rate
+ *     kept-outcomes.ts  keeps what became of a job, which find-outcome.ts looks up
  *     schedules.ts      creates a message for each occurrence of a repeating job
  *
- * Each step is a pure function in transitions.ts. queue-records.ts writes its effect in one atomic
- * batch, together with the records of groups and dedupe keys (groups-and-dedupe.ts).
+ * Each step is a pure function in transitions.ts or nack.ts, and message-records.ts writes its
+ * effect in one atomic batch. For a new message, queue-records.ts adds the records of its group,
+ * dedupe key (groups-and-dedupe.ts) and unique key (unique-keys.ts).
  */
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import type { AckBatch, MessageBatch } from "../../api/message-batch.ts";
@@ -31,7 +33,8 @@ import { remove } from "./deliver.ts";
 import { type ConsumerDependencies, dequeue } from "./dequeue.ts";
 import { type EnqueueDependencies, enqueue } from "./enqueue.ts";
 import { enqueueMany } from "./enqueue-many.ts";
-import { listQueues, queueStats, watchQueue } from "./inspect.ts";
+import { findOutcome } from "./find-outcome.ts";
+import { listQueues, queueStats, queuesInTurn, watchQueue } from "./inspect.ts";
 import { MessageIds } from "./message.ts";
 import { MessageParticipants } from "./message-participants.ts";
 import { QueueDirectory } from "./queue-directory.ts";
@@ -50,6 +53,8 @@ interface QueueDependencies
     "records" | "directory" | "ids" | "schedules" | "drained"
   > {
   readonly queueSettings: Partial<QueueSettings> | undefined;
+  /** When the engine was opened, on the monotonic clock. */
+  readonly startedAt: number;
 }
 
 const noCall: LockdCall = {};
@@ -118,7 +123,7 @@ export class EngineQueues implements api.ServedQueues {
     return extendDelivery(this.#deps, request);
   }
 
-  stats(request: api.QueueAddress, call = noCall): Promise<api.QueueStats> {
+  stats(request: api.StatsRequest, call = noCall): Promise<api.QueueStats> {
     return queueStats(this.#deps, request, call);
   }
 
@@ -133,10 +138,26 @@ export class EngineQueues implements api.ServedQueues {
     return listQueues(this.#deps, request, call);
   }
 
+  /** The queues of all namespaces, for a listing with a limit: one of each namespace in turn. */
+  inTurn(): AsyncIterable<api.QueueSummary> {
+    return queuesInTurn(this.#deps);
+  }
+
   async configure(request: api.ConfigureRequest): Promise<api.QueueConfig> {
     const { directory, records, defaultNamespace } = this.#deps;
     const target = checkQueue(request, defaultNamespace);
-    return directory.with(target, ({ config }) => config.change(records, request));
+    const { outcomes } = records;
+    const given = request.keepSeconds;
+    const writes = given === undefined ? [] : [outcomes.setWrite(target, given)];
+    const keepSeconds = given ?? (await outcomes.read(target));
+    const set = await directory.with(target, ({ config }) =>
+      config.change(records, request, writes),
+    );
+    return keepSeconds ? { ...set, keepSeconds } : set;
+  }
+
+  outcome(request: api.OutcomeRequest, call = noCall): Promise<api.OutcomeResult> {
+    return findOutcome(this.#deps, request, call);
   }
 
   cancel(request: api.CancelRequest, call = noCall): Promise<api.CancelResult> {
@@ -170,6 +191,7 @@ export class EngineQueues implements api.ServedQueues {
   /** Called when another process has written to the store. */
   storeChanged(): void {
     this.#deps.directory.storeChanged();
+    this.#deps.records.jobWaiters.wakeAll();
   }
 
   /** Ends every wait, subscription and watch; ack, nack and extend keep working. */

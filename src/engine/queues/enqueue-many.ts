@@ -34,7 +34,8 @@ export async function enqueueMany(
   const records = given.reduce((sum, one) => sum + recordsOf(one), 0);
   if (records > batchRecordsMax) {
     const limit = `${batchRecordsMax} messages, groups, dedupe keys and source ids together`;
-    throw failure("invalid_body", `a batch may have at most ${limit}`);
+    const unique = given.some((one) => one.unique) ? "; a unique key counts 3, with replace 5" : "";
+    throw failure("invalid_body", `a batch may have at most ${limit}${unique}`);
   }
   // A cached message needs a copy of its payload, which does not pay in a queue without consumers.
   const isBacklog = records === given.length && deps.directory.peek(target)?.isIdle !== false;
@@ -93,6 +94,7 @@ function digestOf(given: readonly BatchMessage[], options: readonly CheckedEnque
     one.dedupe?.key,
     one.dedupe?.windowMs,
     ...((one.sourceId ?? one.txnId) === undefined ? [] : [one.sourceId, one.txnId]),
+    ...(one.unique === undefined ? [] : [one.unique.key, one.unique.replace]),
   ]);
   const parts = [Buffer.from(JSON.stringify(fields)), ...given.map(({ payload }) => payload)];
   return hash("sha256", Buffer.concat(parts), "base64");
@@ -121,6 +123,8 @@ function checkMessage(
     dedupeKey: one.dedupeKey,
     dedupeWindowSeconds: one.dedupeWindowMs && one.dedupeWindowMs / 1_000,
     sourceId: one.sourceId,
+    unique: one.unique,
+    replace: one.replace,
     txnId,
   });
 }

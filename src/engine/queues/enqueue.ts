@@ -1,15 +1,16 @@
 /**
- * Enqueue: reads the payload, then writes the message, its group's tail and its dedupe key in one
+ * Enqueue: reads the payload, then writes the message, its group's tail and its keys in one
  * batch. In a transaction the message is staged instead, until the transaction is decided.
  */
 
+import { neverUnix } from "../../api/exact-seconds.ts";
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import { inlinePayloadBytesMax } from "../../api/message-batch.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
 import { ownedBytes } from "../../platform/bytes/buffers.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
 import type { Store } from "../ports/store.ts";
-import { type Discard, writeOrDiscard } from "../records/garbage.ts";
+import type { Discard } from "../records/garbage.ts";
 import { callStore } from "../store-failure.ts";
 import { bodyAgeCheck } from "../sweep/orphans.ts";
 import { toSeconds } from "../time/seconds.ts";
@@ -24,6 +25,7 @@ import {
   payloadPrefix,
   type QueueId,
 } from "./message.ts";
+import { writeWithPayload } from "./payload-copies.ts";
 import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts";
 import { beginStaging, type StageDependencies, stageMessages } from "./stage-messages.ts";
 import { writeMessages } from "./write-messages.ts";
@@ -54,14 +56,14 @@ export async function enqueue(
   const message = messageOf(request, payload, { correlationId, nowMs: deps.clock.wallMs() });
   const object = location.kind === "object" ? location.name : undefined;
   const checkAge = bodyAgeCheck(deps.clock, object);
-  const record = async (): Promise<BatchEntry> => {
+  const record = async (one: Message): Promise<BatchEntry> => {
     const options = { ids: [at.messageId], sourceIds: [request.sourceId], check: checkAge };
     const { entries } = await (staging
-      ? stageMessages(deps, target, [message], { ...options, ...staging })
-      : writeMessages(deps, target, [message], options));
+      ? stageMessages(deps, target, [one], { ...options, ...staging })
+      : writeMessages(deps, target, [one], options));
     return entries[0] as BatchEntry;
   };
-  const entry = await writeOrDiscard(deps, object, record, (one) => typeof one === "string");
+  const entry = await writeWithPayload(deps, message, record);
   return enqueueResultOf(deps, target, message, entry);
 }
 
@@ -86,6 +88,11 @@ export function enqueueResultOf(
     correlationId: of.correlationId,
     duplicate: isDuplicate,
   };
+  if (of.replaced !== undefined) {
+    // A prepared transaction may hold the key's message without an end.
+    const notVisibleUntilUnix = Math.min(result.notVisibleUntilUnix, neverUnix);
+    return { ...result, notVisibleUntilUnix, replaced: of.replaced };
+  }
   return message.staged === undefined ? result : { ...result, txnId: message.staged.txnId };
 }
 
@@ -135,7 +142,7 @@ function inline(chunks: readonly Uint8Array[]): Pick<Payload, "size" | "location
 /**
  * The new message. In a transaction it is staged: stored under its final name but marked invisible,
  * with its delay, TTL and dedupe window not yet running. The commit removes the mark, and only then
- * does the message join its group and take its dedupe key; a rollback deletes it
+ * does the message join its group and take its keys; a rollback deletes it
  * (docs/decisions/0010-staged-messages.md).
  */
 export function messageOf(
@@ -156,6 +163,7 @@ export function messageOf(
     expiresAtMs: undefined,
     dedupe: dedupe && { key: dedupe.key, untilMs: instantMsMax },
     group: request.group,
+    unique: request.unique,
     attempts: 0,
     failureAttempts: 0,
     fencingToken: 0,

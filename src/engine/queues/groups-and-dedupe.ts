@@ -28,8 +28,8 @@ import {
  */
 export const dedupeKeyGraceMs = 60_000;
 
-/** Stored under `g/`: the predecessor for the group's next message. */
-interface GroupRecord {
+/** Stored under `g/`: the predecessor for the next message of a group, or of a unique key. */
+export interface GroupRecord {
   readonly writeId: string;
   /** Id of the group's newest message; it may be gone by now. */
   readonly tail: string;
@@ -50,6 +50,8 @@ export interface DedupeRecord
   readonly batch?: readonly BatchEntry[];
   /** With `batch`: a hash of its messages. Absent in records of 0.3.0, which ignores it. */
   readonly digest?: string;
+  /** Set if the enqueue added nothing because of its unique key: see `EnqueueResult`. */
+  readonly replaced?: boolean | undefined;
 }
 
 /** The id of a new message, or the record of the message that it duplicates. */

@@ -16,6 +16,7 @@ import type { EnginePorts } from "../ports/engine-ports.ts";
 import { listLimitMax, type NamePage, type PageOptions, type Store } from "../ports/store.ts";
 import { callStore, openUnlessLost, unlessDamaged } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
+import { keepPrefix } from "./kept-outcomes.ts";
 import type { LiveQueue } from "./live-queue.ts";
 import {
   deadLetterPrefix,
@@ -27,10 +28,11 @@ import {
   type QueueId,
 } from "./message.ts";
 import { decodeMessage, readSchedule } from "./message-codec.ts";
+import { activityOf, workerCount } from "./queue-activity.ts";
 import { queueConfigPrefix } from "./queue-config.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
 import type { QueueRecords } from "./queue-records.ts";
-import { type ReadyCounts, ReadySet } from "./ready-set.ts";
+import { type ReadyCounts, ReadySet, type RunningJob } from "./ready-set.ts";
 import { checkQueue, correlationOf, rowLimit } from "./requests.ts";
 
 interface InspectionDependencies extends Pick<EnginePorts, "store" | "clock" | "random"> {
@@ -55,7 +57,7 @@ const payloadsCheckedMax = 1_000;
 
 export async function queueStats(
   deps: InspectionDependencies,
-  request: api.QueueAddress,
+  request: api.StatsRequest,
   call: LockdCall,
 ): Promise<api.QueueStats> {
   const { clock, store, random, defaultNamespace } = deps;
@@ -70,6 +72,7 @@ export async function queueStats(
       pendingCandidates: pending.ready,
       ...(pending.isAll ? {} : { pendingAtLeast: true }),
       totalConsumers: deps.directory.consumers,
+      ...(request.withWorkers && workerCount(deps, queue, pending.running)),
       hasActiveWatcher: queue.isComplete || store.capabilities.watch,
       available: head !== undefined && !queue.config.fields.paused,
       headMessageId: head?.messageId,
@@ -144,9 +147,7 @@ export async function listQueues(
   const queues: api.QueueSummary[] = [];
   const add = async (target: QueueId): Promise<void> => {
     const found = await summaryOf(deps, target, count, checksPayloads);
-    // A queue that holds only staged messages counts as empty.
-    const isEmpty = found.ready + found.delayed + found.inFlight + found.dead === 0;
-    if (!isEmpty || found.paused || found.rate !== undefined) queues.push(found);
+    if (isListed(found)) queues.push(found);
   };
   if (present(request.queue) !== "") {
     await add(checkQueue(request, defaultNamespace));
@@ -166,7 +167,37 @@ export async function listQueues(
   return { queues, cursor: after };
 }
 
-/** The first queue after `after` that has messages, dead letters, a pause or a rate. */
+/** However many queues one namespace has, those of the others come early. */
+export async function* queuesInTurn(
+  deps: InspectionDependencies,
+): AsyncGenerator<api.QueueSummary> {
+  const { store } = deps;
+  const count = new QueueCounter(deps);
+  // The last queue of each namespace that may have more. It grows while it is walked.
+  const turns: QueueId[] = [];
+  async function* visit(target: QueueId): AsyncGenerator<api.QueueSummary> {
+    turns.push(target);
+    const found = await summaryOf(deps, target, count, false);
+    if (isListed(found)) yield found;
+  }
+  let first = await nextQueue(store, undefined, undefined);
+  for (; first !== undefined; first = await nextQueue(store, undefined, first.namespace)) {
+    yield* visit(first);
+  }
+  for (const { namespace, queue } of turns) {
+    const next = await nextQueue(store, namespace, `${namespace}/${queue}`);
+    if (next !== undefined) yield* visit(next);
+  }
+}
+
+/** A queue that holds only staged messages counts as empty. */
+function isListed({ ready, delayed, inFlight, dead, ...set }: api.QueueSummary): boolean {
+  return (
+    ready + delayed + inFlight + dead > 0 || Boolean(set.paused || set.rate || set.keepSeconds)
+  );
+}
+
+/** The first queue after `after` that has messages, dead letters or a setting. */
 async function nextQueue(
   store: Store,
   namespace: string | undefined,
@@ -181,7 +212,8 @@ async function nextQueue(
     const first = ownerOf(names[0]);
     return { namespace: first.namespace, queue: first.queue };
   };
-  const found = await Promise.all([messagePrefix, deadLetterPrefix, queueConfigPrefix].map(nextOf));
+  const kinds = [messagePrefix, deadLetterPrefix, queueConfigPrefix, keepPrefix];
+  const found = await Promise.all(kinds.map(nextOf));
   // Compare in the store's name order, or the next listing would skip a queue.
   return found
     .filter((one) => one !== undefined)
@@ -197,10 +229,11 @@ function summaryOf(
   const { clock, store } = deps;
   return deps.directory.with(target, async (queue) => {
     await queue.scan();
-    const { isAll, ...messages } = await count.messages(queue);
+    const { isAll, running, ...messages } = await count.messages(queue);
     const dead = await count.dead(target);
     const head = await headOf(deps, queue);
     const lost = checksPayloads ? await lostPayloads(store, target) : 0;
+    const keepSeconds = await deps.records.outcomes.read(target);
     const atLeast: api.QueueCounted[] = isAll ? [] : ["messages"];
     if (!dead.isAll) atLeast.push("dead");
     return {
@@ -208,7 +241,9 @@ function summaryOf(
       ...messages,
       dead: dead.count,
       oldestAgeSeconds: head && ageOf(head, clock.wallMs()),
+      ...(await activityOf(deps, queue, running, head)),
       ...queue.config.fields,
+      ...(keepSeconds && { keepSeconds }),
       ...(atLeast.length === 0 ? {} : { atLeast }),
       ...(lost === 0 ? {} : { lostPayloads: lost }),
     };
@@ -240,6 +275,11 @@ function ageOf({ enqueuedAtMs }: Message, nowMs: number): number {
   return Math.max(0, toSeconds(nowMs - enqueuedAtMs));
 }
 
+interface CountedMessages extends ReadyCounts {
+  readonly running: readonly RunningJob[];
+  readonly isAll: boolean;
+}
+
 /** Counts for one call. All queues share one scan budget, but each gets at least one page. */
 class QueueCounter {
   readonly #ports: Pick<EnginePorts, "store" | "clock">;
@@ -250,8 +290,8 @@ class QueueCounter {
   }
 
   /** Call `queue.scan()` first. @throws store errors */
-  async messages(queue: LiveQueue): Promise<ReadyCounts & { readonly isAll: boolean }> {
-    if (queue.knowsAll) return { ...queue.counts(), isAll: true };
+  async messages(queue: LiveQueue): Promise<CountedMessages> {
+    if (queue.knowsAll) return { ...queue.counts(), running: queue.known.running(), isAll: true };
     const found = new ReadySet();
     found.advance(this.#ports.clock.wallMs());
     const prefix = nameOf(messagePrefix, queue.target);
@@ -266,7 +306,7 @@ class QueueCounter {
       }
       return { names: objects.map(({ name }) => name), more };
     });
-    return { ...found.counts(), isAll };
+    return { ...found.counts(), running: found.running(), isAll };
   }
 
   async dead(target: QueueId): Promise<{ readonly count: number; readonly isAll: boolean }> {

@@ -3,26 +3,18 @@
  * while the queue is in use and can be dropped and reloaded at any time.
  *
  * If this process is the only writer, the queue is read once. Otherwise the store is scanned
- * (`scan`) before the queue is reported empty, and polled while consumers wait. A scan is paged and
- * takes time, so this process's own writes during a scan take precedence over its pages.
+ * (`scan`) before the queue is reported empty, and polled while consumers wait.
  */
-import { pause, type ScheduledCall } from "../ports/clock.ts";
+import type { ScheduledCall } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
-import { callStore } from "../store-failure.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
-import {
-  isMessageId,
-  type Message,
-  type MessageLocator,
-  messagePrefix,
-  nameOf,
-  type QueueId,
-  scheduleOf,
-} from "./message.ts";
-import { readSchedule } from "./message-codec.ts";
+import { type Message, type MessageLocator, type QueueId, scheduleOf } from "./message.ts";
 import { LiveConfig } from "./queue-config.ts";
+import { QueueScanner } from "./queue-scanner.ts";
 import type { QueueSettings } from "./queue-settings.ts";
 import { type ReadyCounts, ReadySet } from "./ready-set.ts";
+import { RecentWorkers } from "./recent-workers.ts";
+import { StoreErrors } from "./store-errors.ts";
 import type { Obstacle } from "./transitions.ts";
 import { WaitingConsumers } from "./waiting-consumers.ts";
 
@@ -31,12 +23,6 @@ export const candidateRetryMs = 50;
 
 /** Concurrent removals of expired or exhausted messages. */
 const removalsMax = 64;
-
-/** Records per page when a whole queue is loaded into memory. */
-const loadPageSize = 1_000;
-
-/** Pages of a load after which other calls may run: a store can answer without any I/O. */
-const pagesBetweenPauses = 8;
 
 /**
  * Milliseconds between polls for watchers when the store has no change feed, so that they see every
@@ -57,9 +43,11 @@ export class LiveQueue {
   readonly target: QueueId;
   readonly known = new ReadySet();
   readonly consumers: WaitingConsumers;
+  readonly workers: RecentWorkers;
   readonly config: LiveConfig;
   readonly #ports: LiveQueuePorts;
   readonly windows = new DeliveryWindows();
+  readonly storeErrors = new StoreErrors();
   /** Called on every change, and when a timer or a scan has run. */
   readonly #listeners = new Set<() => void>();
   /** Subscriptions and watches. */
@@ -68,16 +56,10 @@ export class LiveQueue {
   users = 0;
   /** True when memory holds the whole queue, so that no scan is needed. */
   isComplete = false;
-  /** The last scan reached the end of the queue. */
-  #sawEnd = false;
-  /** The last name of a scan that stopped before the end. */
-  #scannedTo: string | undefined;
+  readonly #scanner: QueueScanner;
   #scanning: Promise<void> | undefined;
   /** Calls that wait to scan from the head, and so must not join a scan that reads ahead. */
   #scansWanted = 0;
-  #scanNumber = 1;
-  /** Ids of the messages this process has written during the current scan. */
-  #touched: Set<string> | undefined;
   #removals = 0;
   #timer: ScheduledCall | undefined;
   #timerAt = 0;
@@ -90,9 +72,19 @@ export class LiveQueue {
     this.target = target;
     this.#ports = ports;
     this.consumers = new WaitingConsumers(ports.clock, () => this.#arm());
+    this.workers = new RecentWorkers(ports.clock);
     this.config = new LiveConfig(target, ports, () => {
       this.#notify();
       this.serve();
+    });
+    this.#scanner = new QueueScanner(target, {
+      store: ports.store,
+      clock: ports.clock,
+      settings: ports.settings,
+      known: this.known,
+      config: this.config,
+      knowsEnough: () => this.#knowsEnough(),
+      onDamage: (error) => this.#warn(error),
     });
   }
 
@@ -102,7 +94,7 @@ export class LiveQueue {
 
   /** True when memory held the whole queue as of the last scan. */
   get knowsAll(): boolean {
-    return this.isComplete || this.#sawEnd;
+    return this.isComplete || this.#scanner.sawEnd;
   }
 
   /** How many known messages are ready, delayed or in flight. */
@@ -111,19 +103,22 @@ export class LiveQueue {
     return this.known.counts();
   }
 
-  /** True if memory holds the whole queue, and so shows without a read that a message is gone. */
+  /** True if memory shows without a read that a message is gone. */
   isGone(messageId: string): boolean {
-    return this.isComplete && !this.known.has(messageId);
+    return (this.isComplete || this.#scanner.sawLeave(messageId)) && !this.known.has(messageId);
   }
 
   /** Records that this process wrote a message, or (undefined) that the message is gone. */
   changed(messageId: string, message: Message | undefined): void {
     if (message?.staged !== undefined) return;
-    this.#touched?.add(messageId);
+    this.#scanner.written(messageId);
     const nowMs = this.#ports.clock.wallMs();
     this.known.advance(nowMs);
-    if (message === undefined) this.known.remove(messageId);
-    else this.known.set(messageId, scheduleOf(message), this.#scanNumber);
+    // A worker that settles a long job is about to ask for the next.
+    const holder = this.known.holderOf(messageId);
+    if (holder !== undefined) this.workers.saw(holder);
+    if (message === undefined) this.#scanner.remove(messageId);
+    else this.known.set(messageId, scheduleOf(message), this.#scanner.scanNumber);
     this.windows.changed(messageId, message);
     this.#notify();
     this.serve(nowMs);
@@ -158,10 +153,11 @@ export class LiveQueue {
   /** Returns a taken candidate that was not delivered; it is offered again after the obstacle. */
   setAside(messageId: string, obstacle: Obstacle): void {
     this.known.advance(this.#ports.clock.wallMs());
+    this.#scanner.readAgain(messageId);
     switch (obstacle.kind) {
       case "gone":
         // Unless it has been redriven from the dead letters since.
-        if (this.known.isTaken(messageId)) this.known.remove(messageId);
+        if (this.known.isTaken(messageId)) this.#scanner.remove(messageId);
         break;
       case "behind":
         if (!this.known.waitBehind(messageId, obstacle.messageId)) this.retryLater(messageId);
@@ -220,9 +216,9 @@ export class LiveQueue {
 
   /** Continues the last scan in the background, before the known ready messages run out. */
   readAhead(): void {
-    if (this.#scansWanted > 0 || this.#scanning || this.#scannedTo === undefined) return;
+    if (this.#scansWanted > 0 || this.#scanning || this.#scanner.scannedTo === undefined) return;
     if (this.#knowsEnough()) return;
-    this.#joinScan(this.#scannedTo).catch((error: unknown) => this.#warn(error));
+    this.#joinScan(true).catch((error: unknown) => this.#warn(error));
   }
 
   close(): void {
@@ -232,43 +228,17 @@ export class LiveQueue {
     this.#watchers.clear();
   }
 
-  #joinScan(from?: string): Promise<void> {
-    this.#scanning ??= this.#scan(from).finally(() => {
+  #joinScan(readsAhead = false): Promise<void> {
+    this.#scanning ??= this.#scan(readsAhead).finally(() => {
       this.#scanning = undefined;
     });
     return this.#scanning;
   }
 
-  async #scan(from: string | undefined): Promise<void> {
-    const { store, clock, settings } = this.#ports;
-    const { exclusive } = store.capabilities;
-    this.#scanNumber += 1;
-    this.#touched = new Set();
-    const prefix = nameOf(messagePrefix, this.target);
-    const limit = exclusive ? loadPageSize : settings.pageSize;
-    let after = from;
-    this.#sawEnd = false;
-    try {
-      for (let pages = 1; !this.#sawEnd; pages += 1) {
-        if (exclusive && pages % pagesBetweenPauses === 0) await pause(clock, 0);
-        const [{ objects, more }] = await Promise.all([
-          callStore(() => store.scan(prefix, { after, limit })),
-          after === undefined && this.config.refresh(),
-        ]);
-        this.known.advance(clock.wallMs());
-        for (const { name, bytes } of objects) this.#seen(name, prefix, bytes);
-        after = objects.at(-1)?.name ?? after;
-        this.#sawEnd = !more;
-        // Only a sole writer loads the whole queue.
-        if (!exclusive && this.#knowsEnough()) break;
-      }
-    } finally {
-      this.#touched = undefined;
-    }
-    this.isComplete = exclusive;
-    this.#scannedTo = this.#sawEnd ? undefined : after;
-    const lastId = this.#scannedTo?.slice(prefix.length);
-    if (from === undefined) this.known.forgetUnseen(this.#scanNumber, lastId);
+  async #scan(readsAhead: boolean): Promise<void> {
+    await this.#scanner.read(readsAhead);
+    this.storeErrors.ofScan = undefined;
+    this.isComplete = this.#ports.store.capabilities.exclusive;
     this.#notify();
     this.serve();
   }
@@ -277,22 +247,6 @@ export class LiveQueue {
   #knowsEnough(): boolean {
     const wanted = Math.max(this.#ports.settings.pageSize, 2 * this.#watchers.size);
     return this.known.counts().ready >= wanted;
-  }
-
-  #seen(name: string, prefix: string, bytes: Uint8Array): void {
-    const messageId = name.slice(prefix.length);
-    if (!isMessageId(messageId)) return;
-    if (this.#touched?.has(messageId) === true || this.known.isReserved(messageId)) {
-      this.known.markSeen(messageId, this.#scanNumber);
-      return;
-    }
-    try {
-      const schedule = readSchedule(name, bytes);
-      if (!schedule.staged) this.known.set(messageId, schedule, this.#scanNumber);
-    } catch (error) {
-      // One damaged record must not keep the others from their consumers.
-      this.#warn(error);
-    }
   }
 
   /** Starts removing expired or exhausted messages from the head; true if more may remain. */
@@ -346,9 +300,11 @@ export class LiveQueue {
       this.#timer = undefined;
       return;
     }
-    const { clock } = this.#ports;
+    const { clock, settings } = this.#ports;
     const nowMs = knownMs ?? clock.wallMs();
     if (!this.isComplete && this.#pollAt <= nowMs) this.#pollAt = nowMs + this.#pollMs();
+    // The commit behind such a message has been reported already, and there may be no other.
+    if (this.#scanner.hasUnread) this.#pollAt = Math.min(this.#pollAt, nowMs + settings.pollMs);
     // No advance here: a message that fell due since the last one would be ready, yet not served.
     const dueMs = this.known.nextChangeMs() ?? Number.POSITIVE_INFINITY;
     const pollMs = this.isComplete ? Number.POSITIVE_INFINITY : this.#pollAt;
@@ -375,7 +331,12 @@ export class LiveQueue {
   }
 
   #rescan(): void {
-    this.scan().catch((error: unknown) => this.#warn(error));
+    this.scan().catch((error: unknown) => {
+      this.#warn(error);
+      // Waiting consumers sit out one failure, but not a store that stays unreadable.
+      if (this.storeErrors.ofScan !== undefined) this.consumers.failAll(() => error);
+      this.storeErrors.ofScan = error;
+    });
   }
 
   #pollMs(): number {

@@ -11,6 +11,9 @@
  *
  * Format 2 adds `r`, and is written only for the next occurrence of a schedule. Releases before
  * 0.3.0 refuse that message, which they would deliver without creating its successor.
+ *
+ * Format 3 adds `u`, and is written only for a message with a unique key. 0.3.0 refuses it. It
+ * would run a successor beside its predecessor, and drop the key when it rewrites the record.
  */
 
 import { JsonText, jsonString, parseJson, printJson } from "../../api/json-text.ts";
@@ -20,6 +23,7 @@ import { checkEnvelope, newRecord, writeEnvelope } from "../records/envelope.ts"
 import { afterClockSteps, type Codec } from "../records/record-kind.ts";
 import { toSeconds, toSecondsUp } from "../time/seconds.ts";
 import {
+  chainGroup,
   isExhausted,
   leaseEndMsMax,
   type Message,
@@ -29,6 +33,7 @@ import {
   type StagedEnqueue,
   type StoredMessage,
   shiftMessageTimes,
+  type UniqueKey,
 } from "./message.ts";
 
 const dueAt = 12;
@@ -36,7 +41,7 @@ const expiresAt = 20;
 const priorityAt = 28;
 const flagsAt = 29;
 const headerAt = 32;
-const envelope = { letter: "Q", noun: "message", bytesMin: headerAt, formatMax: 2 };
+const envelope = { letter: "Q", noun: "message", bytesMin: headerAt, formatMax: 3 };
 
 const leasedFlag = 1;
 const exhaustedFlag = 2;
@@ -58,6 +63,8 @@ interface Header {
   p: [size: number, contentType: string, object: string | 0];
   /** `expires` repeats "not visible until", rounded up; only servers before 0.3.0 read it. */
   l?: [id: string, owner: string, txn: string, explicit: 0 | 1, token: number, expires: number];
+  /** With `l`: the due time and last error before it. Releases up to 0.3.0 ignore it. */
+  b?: { t: number; e?: Header["e"] };
   /** attributes */
   a?: Record<string, unknown>;
   /** in an array because it may be null */
@@ -73,6 +80,9 @@ interface Header {
   d?: number;
   /** next occurrence of this schedule */
   r?: string;
+  u?: [uniqueKey: string, replace: 0 | 1, chain: string | 0, follows: string | 0];
+  /** the lease's result; releases up to 0.3.0 ignore it */
+  v?: string;
 }
 
 /**
@@ -102,6 +112,10 @@ function rareText(message: Message): string {
   let text = "";
   if (message.attributes !== undefined) text += `,"a":${printJson(message.attributes)}`;
   if (message.lastError !== undefined) text += `,"e":[${printJson(message.lastError)}]`;
+  if (message.lease?.before !== undefined) {
+    const { dueMs, lastError } = message.lease.before;
+    text += `,"b":{"t":${dueMs}${lastError === undefined ? "" : `,"e":[${printJson(lastError)}]`}}`;
+  }
   if (message.group !== undefined) {
     const previous = message.previous === undefined ? 0 : `"${message.previous}"`;
     text += `,"g":[${JSON.stringify(message.group)},${previous}]`;
@@ -117,6 +131,11 @@ function rareText(message: Message): string {
   if (message.committedBy !== undefined) text += `,"o":"${message.committedBy}"`;
   if (message.diedAtMs !== undefined) text += `,"d":${message.diedAtMs}`;
   if (message.nextOf !== undefined) text += `,"r":"${message.nextOf}"`;
+  if (message.unique !== undefined) {
+    const { key, replace, chain = 0, follows = 0 } = message.unique;
+    text += `,"u":${JSON.stringify([key, replace ? 1 : 0, chain, follows])}`;
+  }
+  if (message.lease?.result !== undefined) text += `,"v":${JSON.stringify(message.lease.result)}`;
   return text;
 }
 
@@ -124,7 +143,7 @@ function flagsOf(message: Message): number {
   return (
     (message.lease === undefined ? 0 : leasedFlag) |
     (isExhausted(message) ? exhaustedFlag : 0) |
-    (message.group === undefined ? 0 : groupFlag) |
+    (message.group === undefined && message.unique === undefined ? 0 : groupFlag) |
     (message.staged === undefined ? 0 : stagedFlag)
   );
 }
@@ -144,7 +163,13 @@ export function encodeMessage(message: Message, etag: string): Uint8Array {
   bytes.writeUInt16LE(0, flagsAt + 1);
   bytes.write(header, headerAt, "utf8");
   if (inline !== undefined) bytes.set(inline, headerAt + headerLength);
-  return writeEnvelope(envelope, bytes, message.nextOf === undefined ? 1 : 2);
+  return writeEnvelope(envelope, bytes, formatOf(message));
+}
+
+/** The oldest format that holds the message. */
+function formatOf({ unique, nextOf }: Message): number {
+  if (unique !== undefined) return 3;
+  return nextOf === undefined ? 1 : 2;
 }
 
 /** Header fields that hold caller-supplied JSON, which is preserved as written. */
@@ -158,23 +183,29 @@ function headerIn(name: string, bytes: Buffer): { header: Header; inline: Buffer
 }
 
 /**
- * The fields that the ready set needs; parses JSON only for a group, or without inline payload.
+ * The fields that the ready set needs; parses JSON only for a lease, a group or a unique key, or
+ * without inline payload.
  * @throws StoreFailure "corrupt"
  */
 export function readSchedule(name: string, stored: Uint8Array): ScheduleInfo {
   const bytes = checkEnvelope(name, envelope, stored);
   const flags = bytes[flagsAt] ?? 0;
   const inlineBytes = bytes.length - headerAt - bytes.readUInt32LE(8);
-  const isPlain = (flags & groupFlag) === 0 && inlineBytes > 0;
+  const isPlain = (flags & (groupFlag | leasedFlag)) === 0 && inlineBytes > 0;
   const header = isPlain ? undefined : headerIn(name, bytes).header;
   return {
     dueMs: bytes.readDoubleLE(dueAt),
     expiresMs: bytes.readDoubleLE(expiresAt),
     priority: bytes.readInt8(priorityAt),
     leased: (flags & leasedFlag) !== 0,
+    delivery: header?.l && {
+      leaseId: header.l[0],
+      owner: header.l[1],
+      visibilityMs: visibilityMsOf(header.c[3]),
+    },
     exhausted: (flags & exhaustedFlag) !== 0,
     staged: (flags & stagedFlag) !== 0,
-    group: header?.g?.[0],
+    group: header?.g?.[0] ?? chainGroup(header?.u?.[2] || undefined),
     payloadBytes: header?.p[0] ?? inlineBytes,
   };
 }
@@ -186,7 +217,7 @@ export function decodeMessage(name: string, stored: Uint8Array): StoredMessage {
   const expires = bytes.readDoubleLE(expiresAt);
   const [enqueuedAtMs, maxAttempts, maxDeliveries, defaultVisibility] = header.n;
   const [attempts, failureAttempts, fencingToken, visibilitySeconds] = header.c;
-  const previous = header.g?.[1];
+  const unique = header.u && uniqueOf(header.u);
   const message: Message = {
     enqueuedAtMs,
     correlationId: header.i,
@@ -199,14 +230,15 @@ export function decodeMessage(name: string, stored: Uint8Array): StoredMessage {
     expiresAtMs: expires === 0 ? undefined : expires,
     dedupe: header.k === undefined ? undefined : { key: header.k[0], untilMs: header.k[1] },
     group: header.g?.[0],
-    previous: previous === 0 ? undefined : previous,
+    previous: header.g?.[1] || unique?.follows,
+    unique,
     attempts,
     failureAttempts,
     fencingToken,
     notVisibleUntilMs: bytes.readDoubleLE(dueAt),
     visibilityMs: visibilityMsOf(visibilitySeconds),
     lastError: lastErrorIn(header.e),
-    lease: header.l === undefined ? undefined : leaseOf(header.l),
+    lease: header.l === undefined ? undefined : leaseOf(header.l, header),
     stateEtag: header.s,
     staged: header.t === undefined ? undefined : stagedOf(header.t),
     committedBy: header.o,
@@ -242,9 +274,16 @@ function payloadOf([size, contentType, object]: Header["p"], inline: Buffer): Pa
   return { size, contentType, location: { kind: "inline", bytes } };
 }
 
-function leaseOf(fields: NonNullable<Header["l"]>): MessageLease {
+function leaseOf(fields: NonNullable<Header["l"]>, { b, v: result }: Header): MessageLease {
   const [id, owner, txnId, explicit, fencingToken] = fields;
-  return { id, owner, txnId, explicit: explicit === 1, fencingToken };
+  const before = b && { dueMs: b.t, lastError: lastErrorIn(b.e) };
+  const lease = { id, owner, txnId, explicit: explicit === 1, fencingToken };
+  if (before === undefined && result === undefined) return lease;
+  return { ...lease, ...(before && { before }), ...(result && { result }) };
+}
+
+function uniqueOf([key, replace, chain, follows]: NonNullable<Header["u"]>): UniqueKey {
+  return { key, replace: replace === 1, chain: chain || undefined, follows: follows || undefined };
 }
 
 function stagedOf([txnId, delayMs, ttlMs, dedupeWindowMs]: NonNullable<

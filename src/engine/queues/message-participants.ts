@@ -8,7 +8,7 @@ import type { Namespace } from "../../api/names.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import { rolledBack } from "../keys/leases/lease-rules.ts";
 import { keep as keepKey, write as writeKey } from "../keys/transition.ts";
-import { type Decision, type View, type Write, writesOf } from "../records/decision.ts";
+import { also, type Decision, type View, type Write, writesOf } from "../records/decision.ts";
 import { toSeconds } from "../time/seconds.ts";
 import {
   describeMessage,
@@ -20,9 +20,11 @@ import {
   type MessageLocator,
   type QueueName,
 } from "./message.ts";
+import { stateName } from "./message-records.ts";
 import type { ParticipantAddress, ParticipantStatus } from "./message-transactions.ts";
-import { type QueueRecords, stateName } from "./queue-records.ts";
-import { applyNack, keep, type MessageDecision, requeued } from "./transitions.ts";
+import { applyNack } from "./nack.ts";
+import type { QueueRecords } from "./queue-records.ts";
+import { keep, type MessageDecision, requeued } from "./transitions.ts";
 
 interface ParticipantDependencies {
   readonly keys: KeyRepository;
@@ -61,7 +63,7 @@ export class MessageParticipants {
     const needed = seen.flatMap(({ at, current }) =>
       current?.message.staged === undefined ? [] : records.readByEnqueue(at, [current.message]),
     );
-    view.readAll(needed);
+    records.readAhead(view, needed);
   }
 
   applyOutcome(
@@ -121,10 +123,12 @@ export class MessageParticipants {
       const nack =
         message.lease?.txnId === decided.txnId && records.nacksUnderWay.get(message.lease.id);
       if (nack && decided.state === "rollback") {
-        const next = applyNack(message, nack, view.nowMs + nack.delayMs);
-        return records.toWrites(view, seen, { kind: "put", next, result });
+        return records.toWrites(view, seen, { ...applyNack(message, nack, view.nowMs), result });
       }
-      return records.toWrites(view, seen, settleByOutcome(decided, at, message, view.nowMs));
+      const settled = settleByOutcome(decided, at, message, view.nowMs);
+      const decision = records.toWrites(view, seen, settled);
+      if (settled.kind !== "delete") return decision;
+      return also(decision, records.outcomes.finish(view, at, message, "done"));
     }
     if (staged.txnId !== decided.txnId) throw mismatch(at, "another transaction enqueued it");
     return decided.state === "commit"

@@ -41,7 +41,12 @@ export interface Payload {
 }
 
 /** The lease of the current delivery; it expires at the message's `notVisibleUntilMs`. */
-export type MessageLease = Omit<Lease, "acquiredAtMs" | keyof LeaseEnd>;
+export interface MessageLease extends Omit<Lease, "acquiredAtMs" | keyof LeaseEnd> {
+  /** What the delivery has replaced, for `undelivered`; absent if that was as enqueued. */
+  readonly before?: { readonly dueMs: number; readonly lastError: unknown };
+  /** The JSON text of the job's result, until the ack or the commit. */
+  readonly result?: string;
+}
 
 /**
  * Marks a message enqueued in an undecided transaction, which makes it invisible. Its delay, TTL
@@ -54,6 +59,17 @@ export interface StagedEnqueue {
   readonly ttlMs: number;
   /** 0 without a dedupe key. */
   readonly dedupeWindowMs: number;
+}
+
+/** See `unique-keys.ts`. */
+export interface UniqueKey {
+  readonly key: string;
+  /** What the producer asked for; only until the message enters its queue. */
+  readonly replace?: boolean | undefined;
+  /** From then on: the id of the first in a line of successors, which may be this message. */
+  readonly chain?: string | undefined;
+  /** Id of the message with this key that was running; this one waits until that one is gone. */
+  readonly follows?: string | undefined;
 }
 
 export interface Message {
@@ -72,8 +88,9 @@ export interface Message {
   /** The producer's dedupe key, and until when another message with it is a duplicate. */
   readonly dedupe: { readonly key: string; readonly untilMs: number } | undefined;
   readonly group: string | undefined;
-  /** Id of the previous message in the group; this one waits until that one is gone. */
+  /** Id of the previous message in the group, else `unique.follows`; see `predecessorsOf`. */
   readonly previous?: string | undefined;
+  readonly unique?: UniqueKey | undefined;
 
   readonly attempts: number;
   readonly failureAttempts: number;
@@ -126,6 +143,13 @@ export function isQueued(message: Message | undefined): message is Message {
   return message !== undefined && message.staged === undefined && !isCancelled(message);
 }
 
+/** The ids of the messages that must be gone before this one is delivered or removed. */
+export function predecessorsOf({ previous, unique }: Message): readonly string[] {
+  if (previous === undefined) return [];
+  const follows = unique?.follows ?? previous;
+  return follows === previous ? [previous] : [previous, follows];
+}
+
 /** True when it has a lease and that lease has expired. */
 export function isLeaseOver(message: Message, nowMs: number): boolean {
   return message.lease !== undefined && message.notVisibleUntilMs <= nowMs;
@@ -167,6 +191,13 @@ export function shiftMessageTimes(message: Message, shift: Shift): Message {
   return next;
 }
 
+/** What the ready set keeps of a delivery. */
+export interface DeliveryInfo {
+  readonly leaseId: string;
+  readonly owner: string;
+  readonly visibilityMs: number;
+}
+
 /** The fields that determine whether and when a message is delivered. */
 export interface ScheduleInfo {
   readonly dueMs: number;
@@ -174,22 +205,31 @@ export interface ScheduleInfo {
   readonly expiresMs: number;
   readonly priority: number;
   readonly leased: boolean;
+  readonly delivery?: DeliveryInfo | undefined;
   readonly exhausted: boolean;
   /** Enqueued in an undecided transaction, so not visible yet. */
   readonly staged: boolean;
+  /** Its group, else its `chainGroup`. */
   readonly group: string | undefined;
   readonly payloadBytes: number;
 }
 
+/** In the ready set, successors wait like a group. No real group's name begins with a space. */
+export function chainGroup(chain: string | undefined): string | undefined {
+  return chain === undefined ? undefined : ` ${chain}`;
+}
+
 export function scheduleOf(message: Message): ScheduleInfo {
+  const { lease, visibilityMs } = message;
   return {
     dueMs: message.notVisibleUntilMs,
     expiresMs: message.expiresAtMs ?? 0,
     priority: message.priority,
-    leased: message.lease !== undefined,
+    leased: lease !== undefined,
+    delivery: lease && { leaseId: lease.id, owner: lease.owner, visibilityMs },
     exhausted: isExhausted(message),
     staged: message.staged !== undefined,
-    group: message.group,
+    group: message.group ?? chainGroup(message.unique?.chain),
     payloadBytes: message.payload.size,
   };
 }

@@ -144,8 +144,12 @@ export class LiveConfig {
     return undefined;
   }
 
-  /** Changes what the request names. @throws invalid_queue_option, store errors */
-  async change(records: Pick<Records, "change">, request: api.ConfigureRequest) {
+  /** Changes what the request names, in one batch with `others`. @throws invalid_queue_option */
+  async change(
+    records: Pick<Records, "change">,
+    request: api.ConfigureRequest,
+    others: readonly Write[] = [],
+  ) {
     const { store, clock } = this.#ports;
     const newRate = request.rate === undefined ? undefined : parseRate(request.rate);
     const result = await records.change((view) => {
@@ -153,7 +157,7 @@ export class LiveConfig {
       const paused = (request.paused ?? old.paused) || undefined;
       const rate = request.rate === undefined ? old.rate : newRate;
       const write = this.#write({ paused, rate, lastMs: rate && old.lastMs });
-      return { kind: "write", writes: [write], result: { paused, rate: rate?.text } };
+      return { kind: "write", writes: [write, ...others], result: { paused, rate: rate?.text } };
     });
     const restricts = request.paused === true || newRate !== undefined;
     if (restricts && !store.capabilities.exclusive) await pause(clock, configMaxAgeMs);

@@ -4,6 +4,7 @@ import { Pool } from "../pool.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
 import { LiveQueue, type LiveQueuePorts } from "./live-queue.ts";
 import type { Message, MessageLocator, QueueId } from "./message.ts";
+import { workerAbsenceMsMax } from "./recent-workers.ts";
 
 /** With this many queues in memory, idle ones are evicted. The pools bound those in use. */
 const trackedQueuesMax = 10_000;
@@ -30,17 +31,24 @@ export class QueueDirectory {
   readonly waits: Pool;
   /** Subscriptions and watches. */
   readonly streams: Pool;
+  #observedSinceMs: number;
 
-  constructor(ports: LiveQueuePorts) {
+  constructor(ports: LiveQueuePorts & { readonly startedAt: number }) {
     const { consumersMax } = ports.settings;
     const streamsMax = Math.max(queueStreamsMax, consumersMax);
     this.#ports = ports;
+    this.#observedSinceMs = ports.startedAt;
     this.waits = new Pool({ ...busy, size: consumersMax, what: "waiting consumers" });
     this.streams = new Pool({ ...busy, size: streamsMax, what: "subscriptions and queue watches" });
   }
 
   get consumers(): number {
     return this.waits.used;
+  }
+
+  /** For how long every worker that has called this process is on record. */
+  get observedMs(): number {
+    return this.#ports.clock.monotonicMs() - this.#observedSinceMs;
   }
 
   /** The queues at which consumers wait right now, and how many. */
@@ -124,11 +132,17 @@ export class QueueDirectory {
     let checks = 0;
     for (const [key, queue] of this.#queues) {
       this.#queues.delete(key);
-      if (queue.isIdle) queue.close();
+      if (queue.isIdle) this.#evict(queue);
       else this.#queues.set(key, queue);
       checks += 1;
       if (checks === evictionChecksMax || this.#queues.size < trackedQueuesMax) return;
     }
+  }
+
+  #evict(queue: LiveQueue): void {
+    queue.close();
+    if (queue.workers.absentMs >= workerAbsenceMsMax) return;
+    this.#observedSinceMs = this.#ports.clock.monotonicMs();
   }
 }
 

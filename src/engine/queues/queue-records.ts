@@ -1,225 +1,46 @@
 /**
- * Reads and writes the records of queues. A message, its group's tail, its dedupe key and its state
- * change atomically, in one write batch.
+ * How a message enters its queue: in one write batch with its group's tail, its dedupe key and its
+ * unique key.
  */
 
-import { stateKeyOf } from "../../api/names.ts";
-import type { Delivery } from "../../api/queues.ts";
-import { recordName } from "../keys/key-record.ts";
-import type { KeyRepository } from "../keys/key-repository.ts";
-import { withdrawGrant } from "../keys/leases/grant.ts";
-import type { Transition } from "../keys/transition.ts";
-import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
-import {
-  also,
-  type Decision,
-  overwrite,
-  put,
-  type View,
-  type Write,
-  writesOf,
-} from "../records/decision.ts";
-import type { Discard } from "../records/garbage.ts";
+import { failure } from "../../api/errors.ts";
+import { also, type Decision, put, type View, type Write } from "../records/decision.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import {
   type DedupeRecord,
   dedupeCodec,
   dedupeName,
   dedupeRecordOf,
+  type GroupRecord,
   groupCodec,
   groupName,
   isTaken,
   keyVerdict,
 } from "./groups-and-dedupe.ts";
 import {
-  deadLetterPrefix,
-  isLeased,
   isStagedBy,
   type Message,
   type MessageLocator,
   makeVisible,
-  messagePrefix,
-  nameOf,
-  payloadObjects,
+  ownerOf,
   type QueueId,
-  type StoredMessage,
 } from "./message.ts";
-import { messageCodec } from "./message-codec.ts";
-import { messageChange } from "./message-events.ts";
-import type { QueueDirectory } from "./queue-directory.ts";
-import { giveBack, type MessageDecision, type NackEffect } from "./transitions.ts";
-
-export interface QueueRecordsDependencies extends Pick<EnginePorts, "clock"> {
-  readonly keys: KeyRepository;
-  readonly discard: Discard;
-  readonly publish: Publish;
-}
-
-/** Bytes of messages kept decoded in memory when this process is the only writer. */
-const cachedBytesMax = 16 * 1024 * 1024;
-
-export interface MessageRead {
-  readonly at: MessageLocator;
-  readonly ref: Ref<StoredMessage>;
-  readonly current: StoredMessage | undefined;
-}
+import { type MessageRead, MessageRecords } from "./message-records.ts";
+import { placeMessage } from "./unique-keys.ts";
 
 type EnqueueOutcome =
   | { readonly kind: "new"; readonly message: Message }
   | { readonly kind: "duplicate"; readonly of: DedupeRecord };
 
-/** The name of the record of a message's workflow state, which is an ordinary key. */
-export function stateName(at: MessageLocator): string {
-  return recordName(at.namespace, stateKeyOf(at));
-}
-
-export class QueueRecords {
-  /**
-   * The nacks whose transactions are being rolled back, by lease id. The rollback applies such a
-   * nack in its own write, or a waiting consumer would get the message without delay or count.
-   */
-  readonly nacksUnderWay = new Map<string, NackEffect>();
-  readonly #deps: QueueRecordsDependencies;
-  readonly #directory: QueueDirectory;
-  readonly #messages = new RecordKind(messageCodec, {
-    bytesMax: cachedBytesMax,
-    isPermanent: false,
-    keepsGuess: (stored) => stored?.message.lease !== undefined,
-  });
-  readonly #letters = new RecordKind(messageCodec, { bytesMax: 0, isPermanent: false });
+export class QueueRecords extends MessageRecords {
   readonly #groups = new RecordKind(groupCodec, { bytesMax: 0, isPermanent: true });
+  readonly #uniqueKeys = new RecordKind(groupCodec, { bytesMax: 0, isPermanent: true });
   readonly #dedupeKeys = new RecordKind(dedupeCodec, { bytesMax: 0, isPermanent: true });
 
-  constructor(deps: QueueRecordsDependencies, directory: QueueDirectory) {
-    this.#deps = deps;
-    this.#directory = directory;
-  }
-
-  letter(at: MessageLocator): Ref<StoredMessage> {
-    return { kind: this.#letters, name: nameOf(deadLetterPrefix, at, at.messageId) };
-  }
-
-  /** Reads the message from the store, bypassing caches. */
-  read(at: MessageLocator): Promise<StoredMessage | undefined> {
-    return this.#deps.keys.records.read(this.#message(at));
-  }
-
-  /** Whether a message has left the queue. That is permanent, because ids are never reused. */
-  async isGone(at: MessageLocator): Promise<boolean> {
-    return (await this.read(at)) === undefined;
-  }
-
-  readIn(view: View, at: MessageLocator): MessageRead {
-    const ref = this.#message(at);
-    return { at, ref, current: view.read(ref) };
-  }
-
-  /** As `readIn`, with one read of the store for all of them. */
-  readAllIn(view: View, messages: readonly MessageLocator[]): readonly MessageRead[] {
-    return this.readerOf(messages)(view);
-  }
-
   /**
-   * `readAllIn` for a change that runs several times: the names are built once. The first `acks`
-   * messages will only be deleted, so they may be guesses, whose payloads a program has had.
-   */
-  readerOf(messages: readonly MessageLocator[], acks = 0): (view: View) => readonly MessageRead[] {
-    const wanted = messages.map((at, index) => ({ at, ref: this.#message(at, index < acks) }));
-    const refs = wanted.map(({ ref }) => ref);
-    return (view) => {
-      const found = view.readAll(refs);
-      return wanted.map(({ at, ref }, index) => ({ at, ref, current: found[index] }));
-    };
-  }
-
-  /** @throws the error of a refusal, cas_mismatch, store errors */
-  change<Result>(decide: (view: View) => Decision<Result>): Promise<Result> {
-    return this.#deps.keys.records.change(decide);
-  }
-
-  /**
-   * Applies a transition to one message. If it writes, the writes of `others` join the same batch.
-   * @throws as change
-   */
-  transact<Result>(
-    at: MessageLocator,
-    step: (current: StoredMessage | undefined, view: View) => MessageDecision<Result>,
-    others?: (view: View, result: Result) => readonly Write[],
-  ): Promise<Result> {
-    return this.change((view) => {
-      const seen = this.readIn(view, at);
-      const decision = this.toWrites(view, seen, step(seen.current, view));
-      if (others === undefined || decision.kind !== "write") return decision;
-      return also(decision, others(view, decision.result));
-    });
-  }
-
-  /** Requeues a delivery that never reached its consumer. */
-  async giveBack(
-    { payload, leaseId, state, ...delivery }: Delivery,
-    step = giveBack,
-  ): Promise<void> {
-    if (!(payload instanceof Uint8Array)) await payload.close();
-    const { namespace, queue, messageId } = delivery;
-    const at = { namespace, queue, messageId } as MessageLocator;
-    await this.transact(
-      at,
-      (current, { nowMs }) => step(current, leaseId, nowMs),
-      (view) =>
-        state === undefined
-          ? []
-          : this.stateChange(view, at, (record, nowMs) =>
-              withdrawGrant(record, state.leaseId, nowMs),
-            ),
-    );
-  }
-
-  /** Turns the effect of a message's transition into writes. */
-  toWrites<Result>(
-    view: View,
-    { at, ref, current }: MessageRead,
-    decision: MessageDecision<Result>,
-  ): Decision<Result> {
-    if (decision.kind === "keep") return decision;
-    const { result } = decision;
-    const before = current?.message;
-    const etag = view.writeId;
-    const done = (): void => this.#written(at, before, decision);
-    if (decision.kind === "put") {
-      const write = put(ref, { message: decision.next, etag }, done);
-      const isNew = before === undefined || before.staged !== undefined;
-      return { kind: "write", writes: [isNew ? this.#reloadIfUnknown(at, write) : write], result };
-    }
-    // While the lease runs, only its holder or a cancel can have deleted the message, and to the
-    // holder these are the same. A delete without a lease is cleanup, and it does not matter who
-    // did it. A cancel, however, must not report a message as its own that a consumer has finished.
-    const isHeld = before !== undefined && isLeased(before, view.nowMs);
-    const untilMs = isHeld ? before.notVisibleUntilMs : Number.POSITIVE_INFINITY;
-    const oursUntilMs = "isCancel" in decision ? 0 : untilMs;
-    // The holder may also have sent a nack to another process, which made a dead letter.
-    const movedTo = isHeld ? () => this.letter(at) : undefined;
-    const writes: Write[] = [{ ref, next: undefined, oursUntilMs, movedTo, done }];
-    if (decision.kind === "dead letter") {
-      writes.unshift(overwrite(this.letter(at), { message: decision.letter, etag }));
-    } else if (before?.stateEtag !== undefined) {
-      for (const write of this.stateErasure(view, at)) writes.push({ ...write, oursUntilMs });
-    }
-    return { kind: "write", writes, result };
-  }
-
-  /** The writes that delete a message's state and everything it refers to. */
-  stateErasure(view: View, at: MessageLocator): readonly Write[] {
-    return this.#deps.keys.erased(view, stateName(at));
-  }
-
-  /** The writes that apply `step` to a message's state. @throws the error `step` refuses with */
-  stateChange(view: View, at: MessageLocator, step: Transition<unknown>): readonly Write[] {
-    return writesOf(this.#deps.keys.decide(view, stateName(at), step));
-  }
-
-  /**
-   * Creates a message, appends it to its group and takes its dedupe key, if it has them.
+   * Creates a message, appends it to its group and takes its keys, if it has them.
    * @param leased is stored in its place, for a direct delivery
+   * @throws PayloadMisnamed
    */
   enqueue(
     view: View,
@@ -230,21 +51,53 @@ export class QueueRecords {
     const ref = message.dedupe && this.#key(at, message.dedupe.key);
     const key = ref && view.read(ref);
     if (isTaken(key, view.nowMs)) return { kind: "keep", result: { kind: "duplicate", of: key } };
-    const next = this.#linkToTail(view, at, message);
-    const writes = [this.created(view, at, leased ?? next)];
-    if (ref !== undefined) writes.push(put(ref, dedupeRecordOf(at, next, view.nowMs)));
+    if (message.unique?.replace && view.isOvertaken) {
+      // An earlier attempt may have been applied. Another would undo the replace that followed it.
+      throw failure("cas_mismatch", "the message of the unique key has changed");
+    }
+    const { writes, result } = this.#enter(view, at, message, ref);
+    if (result.kind === "new") writes.unshift(this.created(view, at, leased ?? result.message));
+    return { kind: "write", writes, result };
+  }
+
+  /** The writes that let a message enter its queue, except that of its own record. */
+  #enter(view: View, at: MessageLocator, message: Message, key: Ref<DedupeRecord> | undefined) {
+    const placed = placeMessage(this, view, at, message);
+    const { replaced } = placed;
+    const writes = [...placed.writes];
+    const entered = { ...placed.message, dedupe: message.dedupe };
+    const of = { ...dedupeRecordOf(placed.at, entered, view.nowMs), replaced };
+    if (key !== undefined) writes.push(put(key, of));
+    if (replaced !== undefined) return { writes, result: { kind: "duplicate", of } as const };
+    const next = this.#linkToTail(view, at, entered);
     if (next.group !== undefined) writes.push(this.#tailWrite(at, next.group));
-    return { kind: "write", writes, result: { kind: "new", message: next } };
+    return { writes, result: { kind: "new", message: next } as const };
   }
 
   /** The records that `enqueue` reads for these messages, so that they can be fetched together. */
   readByEnqueue(at: QueueId, messages: readonly Message[]): Ref<unknown>[] {
     const refs: Ref<unknown>[] = [];
-    for (const { dedupe, group } of messages) {
+    for (const { dedupe, group, unique } of messages) {
+      if (unique !== undefined) refs.push(this.uniqueKey(at, unique.key));
       if (dedupe !== undefined) refs.push(this.#key(at, dedupe.key));
       if (group !== undefined) refs.push(this.#group(at, group));
     }
     return refs;
+  }
+
+  /** Reads the records of `readByEnqueue`, and then the messages that their unique keys name. */
+  readAhead(view: View, refs: readonly Ref<unknown>[]): void {
+    const found = view.readAll(refs);
+    const newest = refs.flatMap(({ kind, name }, index) => {
+      const record = kind === this.#uniqueKeys ? (found[index] as GroupRecord) : undefined;
+      return record === undefined ? [] : { ...ownerOf(name), messageId: record.tail };
+    });
+    if (newest.length > 0) this.readAllIn(view, newest);
+  }
+
+  /** A unique key is stored as a group. No other one begins with a space. */
+  uniqueKey(at: QueueId, key: string): Ref<GroupRecord> {
+    return { kind: this.#uniqueKeys, name: groupName(at, ` ${key}`) };
   }
 
   /** The idempotency key of a batch is stored as a dedupe key. No other one begins with a space. */
@@ -257,21 +110,9 @@ export class QueueRecords {
     return this.#key(at, `  ${sourceId}`);
   }
 
-  /** The write that creates a message, without group or dedupe records. */
-  created(view: View, at: MessageLocator, message: Message, isUncached = false): Write {
-    return {
-      ref: this.#message(at),
-      next: { message, etag: view.writeId },
-      unseen: "new",
-      isUncached,
-      done: () => this.#directory.changed(at, message),
-      unsure: () => this.#directory.peek(at)?.markIncomplete(),
-    };
-  }
-
   /**
    * Makes a staged message visible at commit, or deletes it if it is a duplicate. It joins its
-   * group only now, so that an open transaction does not block the group.
+   * group and takes its keys only now, so that an open transaction blocks nothing.
    */
   makeVisible(
     view: View,
@@ -283,18 +124,29 @@ export class QueueRecords {
     const staged = seen.current?.message;
     if (!isStagedBy(staged, txnId)) return { kind: "keep", result };
     const message = makeVisible(staged, decidedAtMs);
-    const { dedupe, group } = message;
-    const otherWrites: Write[] = [];
+    const { dedupe } = message;
+    let key: Ref<DedupeRecord> | undefined;
     if (dedupe !== undefined) {
       const times = { decidedAtMs, windowEndMs: dedupe.untilMs };
       const ref = this.#key(at, dedupe.key);
       const verdict = keyVerdict(view.read(ref), times);
       if (verdict === "second") return this.toWrites(view, seen, { kind: "delete", result });
-      if (verdict === "enter") otherWrites.push(put(ref, dedupeRecordOf(at, message, view.nowMs)));
+      if (verdict === "enter") key = ref;
     }
-    const next = this.#linkToTail(view, at, message);
-    if (group !== undefined) otherWrites.push(this.#tailWrite(at, group));
-    return also(this.toWrites(view, seen, { kind: "put", next, result }), otherWrites);
+    return this.enterStored(view, seen, message, key);
+  }
+
+  /** As `enqueue`, for a message that is stored already: a staged one, or a next occurrence. */
+  enterStored(
+    view: View,
+    seen: MessageRead,
+    message: Message,
+    key?: Ref<DedupeRecord>,
+  ): Decision<undefined> {
+    const entered = this.#enter(view, seen.at, message, key);
+    const next = entered.result.message;
+    const own = next ? ({ kind: "put", next } as const) : ({ kind: "delete" } as const);
+    return also(this.toWrites(view, seen, { ...own, result: undefined }), entered.writes);
   }
 
   /** By dedupe key, the messages that currently hold one of `keys`. */
@@ -308,37 +160,14 @@ export class QueueRecords {
     return holders;
   }
 
-  /** After a durable write: updates memory, publishes the event, discards a deleted payload. */
-  #written(
-    at: MessageLocator,
-    before: Message | undefined,
-    decision: Exclude<MessageDecision<unknown>, { kind: "keep" }>,
-  ): void {
-    const { publish, discard, clock } = this.#deps;
-    const after = decision.kind === "put" ? decision.next : undefined;
-    this.#directory.changed(at, after);
-    if (before === undefined) return;
-    const step = { kind: decision.kind, before, after, isCancel: "isCancel" in decision };
-    publish(() => messageChange(at, step, clock.wallMs()));
-    if (decision.kind === "delete") discard(payloadObjects(before));
-  }
-
-  /** If the write's outcome is unknown, the queue may have a message that memory lacks. */
-  #reloadIfUnknown(at: QueueId, write: Write): Write {
-    return { ...write, unsure: () => this.#directory.peek(at)?.markIncomplete() };
-  }
-
   #linkToTail(view: View, at: QueueId, message: Message): Message {
     if (message.group === undefined) return message;
-    return { ...message, previous: view.read(this.#group(at, message.group))?.tail };
+    const tail = view.read(this.#group(at, message.group))?.tail;
+    return { ...message, previous: tail ?? message.previous };
   }
 
   #tailWrite(at: MessageLocator, group: string): Write {
     return put(this.#group(at, group), { writeId: "", tail: at.messageId });
-  }
-
-  #message(at: MessageLocator, acceptsGuess = false): Ref<StoredMessage> {
-    return { kind: this.#messages, name: nameOf(messagePrefix, at, at.messageId), acceptsGuess };
   }
 
   #group(at: QueueId, group: string) {

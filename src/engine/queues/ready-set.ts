@@ -10,7 +10,13 @@
  * is the oldest, unless a younger one is in flight.
  */
 import type { QueueSummary } from "../../api/queues.ts";
-import { cancelledExpiryMs, type ScheduleInfo } from "./message.ts";
+import { BusyMap } from "../../platform/bytes/busy-map.ts";
+import {
+  cancelledExpiryMs,
+  type DeliveryInfo,
+  instantMsMax,
+  type ScheduleInfo,
+} from "./message.ts";
 import { MessageTable, RowHeap, rowState } from "./message-table.ts";
 
 interface Group {
@@ -24,6 +30,10 @@ interface Group {
 /** `delayed`: not due yet, or behind another message of their group. */
 export type ReadyCounts = Pick<QueueSummary, "ready" | "delayed" | "inFlight">;
 
+export interface RunningJob extends DeliveryInfo {
+  readonly messageId: string;
+}
+
 /** Rows that `forgetUnseen` searches on average after a scan that stopped before the end. */
 const rowsForEachScan = 50_000;
 
@@ -36,6 +46,8 @@ export class ReadySet {
   readonly #groupOf = new Map<number, Group>();
   /** Rows of cancelled messages that keep their place in a group; they are not counted. */
   readonly #cancelled = new Set<number>();
+  /** By row; only rows with a lease, which may have expired. */
+  readonly #deliveries = new BusyMap<number, DeliveryInfo>();
   #nowMs = 0;
   #leasedTimed = 0;
   #taken = 0;
@@ -79,6 +91,25 @@ export class ReadySet {
     return this.#rows.payloadBytes[this.#rows.find(id)] ?? 0;
   }
 
+  /** The owner that works on the message. */
+  holderOf(id: string): string | undefined {
+    return this.#deliveries.size === 0 ? undefined : this.#runningAt(this.#rows.find(id))?.owner;
+  }
+
+  /** Takes time only for the messages that have a lease. */
+  running(): readonly RunningJob[] {
+    return [...this.#deliveries.keys()].flatMap((row) => {
+      const delivery = this.#runningAt(row);
+      return delivery ? { ...delivery, messageId: this.#rows.idOf(row) } : [];
+    });
+  }
+
+  /** Nobody works on a message that only waits for its prepared transaction. */
+  #runningAt(row: number): DeliveryInfo | undefined {
+    const endsMs = this.#rows.leased[row] === 1 ? (this.#rows.due[row] ?? 0) : 0;
+    return endsMs > this.#nowMs && endsMs < instantMsMax ? this.#deliveries.get(row) : undefined;
+  }
+
   /** Adds or updates a message; `seen` is the scan number for `forgetUnseen`. */
   set(id: string, schedule: ScheduleInfo, seen: number): void {
     const rows = this.#rows;
@@ -90,6 +121,8 @@ export class ReadySet {
     rows.priority[row] = schedule.priority;
     rows.payloadBytes[row] = schedule.payloadBytes;
     rows.leased[row] = schedule.leased ? 1 : 0;
+    if (schedule.delivery) this.#deliveries.set(row, schedule.delivery);
+    else if (known !== -1) this.#deliveries.delete(row);
     rows.held[row] = 0;
     rows.seen[row] = seen;
     if (schedule.expiresMs === cancelledExpiryMs) this.#cancelled.add(row);
@@ -148,6 +181,36 @@ export class ReadySet {
     this.#rows.at[row] = rowState.taken;
     this.#taken += 1;
     return this.#rows.idOf(row);
+  }
+
+  /**
+   * Runs `take` as if these messages in flight had left their groups, for a write that deletes
+   * them. The messages behind them that it does not take, or that are put back, wait again.
+   */
+  asIfGone<Result>(
+    messages: readonly { readonly messageId: string }[],
+    take: () => Result,
+  ): Result {
+    if (this.#groupOf.size === 0) return take();
+    const groups: Group[] = [];
+    for (const { messageId } of messages) {
+      const row = this.#rows.find(messageId);
+      const group = this.#groupOf.get(row);
+      if (group?.members.peek() !== row || this.#rows.at[row] !== rowState.timed) continue;
+      if (group.members.size === 1) continue;
+      group.members.remove(row);
+      group.active = group.members.peek();
+      group.members.push(row);
+      this.#unschedule(row);
+      this.#rows.at[row] = rowState.parked;
+      this.#push(group.active);
+      groups.push(group);
+    }
+    try {
+      return take();
+    } finally {
+      for (const group of groups) this.#regroup(group);
+    }
   }
 
   /** Takes the first ready message if it is expired or exhausted; the caller removes it. */
@@ -258,6 +321,7 @@ export class ReadySet {
       this.#regroup(group);
     }
     this.#cancelled.delete(row);
+    this.#deliveries.delete(row);
     this.#rows.remove(row);
   }
 

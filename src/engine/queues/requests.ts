@@ -47,7 +47,7 @@ const deliveryPageMax = 64;
 /** Priorities range from -priorityMax to priorityMax. */
 const priorityMax = 100;
 
-/** Bytes of the name of a message group, and of a dedupe key or source id. */
+/** Bytes of the name of a message group, and of a dedupe key, unique key or source id. */
 const groupBytesMax = 128;
 const dedupeKeyBytesMax = 256;
 
@@ -211,22 +211,26 @@ export function checkBatchAck({ namespace, queue }: QueueId, ack: BatchAck): Del
   return { namespace, queue, messageId, leaseId, fencingToken, txnId: undefined };
 }
 
+const nackIntents = ["failure", "defer", "permanent", "unseen"] as const;
+
 export type CheckedNack = ReturnType<typeof checkNack>;
 
 /** @throws as checkAck, invalid_nack_intent, invalid_nack_last_error */
 export function checkNack(request: api.NackRequest, defaultNamespace: string) {
   const settle = checkSettle(request, defaultNamespace, true);
-  const intent = present(request.intent).toLowerCase();
-  if (intent !== "" && intent !== "failure" && intent !== "defer") {
-    throw failure("invalid_nack_intent", `the intent "${intent.slice(0, 40)}" is unknown`);
+  const given = present(request.intent).toLowerCase() || "failure";
+  const intent = nackIntents.find((one) => one === given);
+  if (intent === undefined) {
+    throw failure("invalid_nack_intent", `the intent "${given.slice(0, 40)}" is unknown`);
   }
   const lastError = lastErrorOf(request.lastError);
-  if (intent === "defer" && lastError !== undefined) {
-    throw failure("invalid_nack_last_error", "a deferred message takes no last_error");
+  if ((intent === "defer" || intent === "unseen") && lastError !== undefined) {
+    const which = intent === "defer" ? "a deferred" : "an unseen";
+    throw failure("invalid_nack_last_error", `${which} message takes no last_error`);
   }
   const delayMs = durationMs(secondsOf(request, request.delaySeconds, "delay_seconds"));
   requireKnown(settle.claim);
-  return { ...settle, delayMs, isFailure: intent !== "defer", lastError };
+  return { ...settle, delayMs, intent, lastError };
 }
 
 export type CheckedExtend = ReturnType<typeof checkExtend>;
@@ -288,6 +292,7 @@ export function checkEnqueueOptions(target: QueueId, request: api.EnqueueRequest
     group: checkName(request.group, groupBytesMax, "group"),
     dedupe: checkDedupe(request),
     sourceId: checkSourceId(request),
+    unique: checkUnique(request),
   };
 }
 
@@ -346,6 +351,14 @@ function checkDedupe(request: api.EnqueueRequest) {
     throw option("dedupe_window_seconds", `at most ${dedupeWindowSecondsMax} (7 days)`);
   }
   return { key, windowMs: msOfSeconds(seconds <= 0 ? dedupeWindowSecondsDefault : seconds) };
+}
+
+function checkUnique({ unique, replace = false }: api.EnqueueRequest) {
+  const key = checkName(unique, dedupeKeyBytesMax, "unique");
+  if (key !== undefined) return { key, replace };
+  if (unique !== undefined) throw option("unique", "must not be empty");
+  if (replace) throw option("replace", "needs unique, the key of the message to replace");
+  return undefined;
 }
 
 function checkSourceId({ sourceId, txnId }: api.EnqueueRequest): string | undefined {

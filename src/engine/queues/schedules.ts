@@ -1,52 +1,48 @@
 /**
  * Repeating jobs (docs/decisions/0037-schedules.md). A schedule is a record, and one delayed
- * message for its next occurrence, marked `nextOf`. The batch that first delivers that message, or
- * cancels it, also creates its successor (`changeWithLookups`). So nothing that happens to the
+ * message for its next occurrence, marked `nextOf`. The batch that first delivers that message,
+ * skips it or cancels it, also creates its successor (`advance`). So nothing that happens to the
  * message can end the schedule, and of several processes that race only one creates the successor.
  */
 import { failure } from "../../api/errors.ts";
+import { plainJson, printJson } from "../../api/json-text.ts";
+import { repeatWindowMs } from "../../api/message-batch.ts";
 import { normalizeNamespace, normalizeQueue, shown } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type * as api from "../../api/schedules.ts";
 import { schedulePayloadBytesMax } from "../../api/schedules.ts";
 import { present } from "../keys/checked-requests.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
-import {
-  type Decision,
-  put,
-  remove,
-  type View,
-  type Write,
-  writesOf,
-} from "../records/decision.ts";
-import { jsonCodec } from "../records/envelope.ts";
-import { RecordKind } from "../records/record-kind.ts";
-import { callStore } from "../store-failure.ts";
+import { also, type Decision, put, remove, type View, writesOf } from "../records/decision.ts";
+import { callStore, unlessDamaged } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
-import { loadCron, type NextOccurrence } from "./cron.ts";
+import { loadCron, type NextOccurrence, withStepRanges } from "./cron.ts";
 import type { Message, MessageIds, MessageLocator } from "./message.ts";
+import type { MessageRead } from "./message-records.ts";
+import { stateOf } from "./peek.ts";
 import type { QueueRecords } from "./queue-records.ts";
 import { checkEnqueue } from "./requests.ts";
-
-export const schedulePrefix = "s/";
-
-/** Stored under `s/<namespace>/<name>`. */
-interface ScheduleRecord {
-  readonly definition: api.ScheduleDefinition;
-  /** The next occurrence, and its message. */
-  readonly dueMs: number;
-  readonly messageId: string;
-  /** The latest time that a writer has seen, so that a slower clock repeats no occurrence. */
-  readonly seenMs: number;
-}
-
-export const scheduleCodec = jsonCodec<ScheduleRecord>({ letter: "J", noun: "schedule" });
+import {
+  asJob,
+  attributesOf,
+  endMsOf,
+  messageOf,
+  type ScheduleRecord,
+  type StoredDefinition,
+  scheduleCodec,
+  schedulePrefix,
+  skippedUntilMs,
+} from "./schedule-record.ts";
+import type { Obstacle } from "./transitions.ts";
 
 /** Schedules in a page of a listing. */
 const pageSize = 100;
 
 /** Characters of a cron expression; enough to list every minute and hour. */
 const cronLengthMax = 512;
+
+/** Bytes of a schedule's own attributes as JSON, which leaves room for the two that lockd adds. */
+const scheduleAttributesBytesMax = 1_800;
 
 interface ScheduleDependencies extends Pick<EnginePorts, "store" | "clock" | "random"> {
   readonly defaultNamespace: string;
@@ -57,9 +53,11 @@ interface ScheduleDependencies extends Pick<EnginePorts, "store" | "clock" | "ra
 /** Both names are normalised. */
 type ScheduleId = Pick<api.Schedule, "namespace" | "name">;
 
+/** The record between two occurrences. */
+type Continuation = Omit<ScheduleRecord, "dueMs" | "messageId">;
+
 export class EngineSchedules implements api.Schedules {
   readonly #deps: ScheduleDependencies;
-  readonly #kind = new RecordKind(scheduleCodec, { bytesMax: 0, isPermanent: false });
 
   constructor(deps: ScheduleDependencies) {
     this.#deps = deps;
@@ -75,121 +73,210 @@ export class EngineSchedules implements api.Schedules {
     const definition = checkDefinition(request, defaultNamespace);
     const next = await this.cron();
     return await records.change((view): Decision<api.AddScheduleResult> => {
-      const current = view.read(this.#ref(id));
-      const waiting = current && this.#waiting(view, id, current);
+      const current = view.read(records.schedule(id));
       const isSame = JSON.stringify(current?.definition) === JSON.stringify(definition);
-      if (current !== undefined && waiting !== undefined && isSame) {
-        return { kind: "keep", result: { ...describe(id, current), outcome: "unchanged" } };
+      if (current !== undefined && isSame && this.#waiting(view, id, current) !== undefined) {
+        const result = { ...this.#describe(view, id, current), outcome: "unchanged" } as const;
+        return { kind: "keep", result };
       }
-      const ending = this.#end(view, id, current);
+      const ended = current && this.#end(view, id, current);
       const seenMs = Math.max(view.nowMs, current?.seenMs ?? 0);
-      const { record, writes } = this.#begin(view, id, { definition, seenMs }, next);
+      const { record, writes } = this.#begin(
+        view,
+        id,
+        { ...ended?.rest, definition, seenMs },
+        next,
+      );
       const outcome = current === undefined ? "created" : "replaced";
-      const result = { ...describe(id, record), outcome } as const;
-      return { kind: "write", writes: [...writes, ...ending], result };
+      const result = { ...this.#describe(view, id, record), outcome } as const;
+      return { kind: "write", writes: [...writes, ...(ended?.writes ?? [])], result };
     });
   }
 
   async list({ cursor, ...request }: api.ScheduleListRequest): Promise<api.ScheduleList> {
-    const { store, clock, defaultNamespace } = this.#deps;
+    const { store, records, defaultNamespace } = this.#deps;
     const namespace = normalizeNamespace(request.namespace, defaultNamespace);
     const prefix = `${schedulePrefix}${namespace}/`;
     const after = cursor ? prefix + checkName(cursor, "cursor") : undefined;
-    return await callStore(async () => {
+    const { found, more } = await callStore(async () => {
       const { objects, more } = await store.scan(prefix, { after, limit: pageSize });
-      const schedules = objects.map(({ name, bytes }) => {
-        const id = { namespace, name: name.slice(prefix.length) };
-        return describe(id, scheduleCodec.decode(name, bytes).value);
+      const found = objects.map(({ name, bytes }) => {
+        const record = scheduleCodec.decode(name, bytes).value;
+        return { id: { namespace, name: name.slice(prefix.length) }, record };
       });
+      return { found, more };
+    });
+    const jobs = found.flatMap(({ id, record: { last } }) => (last ? locatorOf(id, last) : []));
+    return await records.change((view) => {
+      // One read for the whole page.
+      unlessDamaged(() => records.readAllIn(view, jobs));
+      unlessDamaged(() => view.readAll(jobs.map((at) => records.letter(at))));
+      const schedules = found.map(({ id, record }) => this.#describe(view, id, record));
       const next = more ? schedules.at(-1)?.name : undefined;
-      return { schedules, cursor: next, nowUnixMs: clock.wallMs() };
+      return { kind: "keep", result: { schedules, cursor: next, nowUnixMs: view.nowMs } };
     });
   }
 
   async remove(request: api.ScheduleAddress): Promise<api.RemoveScheduleResult> {
-    const id = checkAddress(request, this.#deps.defaultNamespace);
-    return await this.#deps.records.change((view): Decision<api.RemoveScheduleResult> => {
-      const current = view.read(this.#ref(id));
+    const { records, defaultNamespace } = this.#deps;
+    const id = checkAddress(request, defaultNamespace);
+    return await records.change((view): Decision<api.RemoveScheduleResult> => {
+      const current = view.read(records.schedule(id));
       if (current === undefined) return { kind: "keep", result: { removed: view.isOvertaken } };
-      const writes = [remove(this.#ref(id)), ...this.#end(view, id, current)];
+      const writes = [remove(records.schedule(id)), ...this.#end(view, id, current).writes];
       return { kind: "write", writes, result: { removed: true } };
     });
   }
 
-  /** The writes for the batch that delivers or cancels `at`, the next occurrence of `name`. */
-  successor(view: View, at: MessageLocator, name: string, next: NextOccurrence): readonly Write[] {
-    const id = { namespace: at.namespace, name };
-    const current = view.read(this.#ref(id));
-    if (current?.messageId !== at.messageId) return [];
-    const seenMs = Math.max(view.nowMs, current.seenMs);
-    return this.#begin(view, id, { ...current, seenMs }, next).writes;
+  async run(request: api.RunScheduleRequest): Promise<api.RunScheduleResult> {
+    const { records, ids, random, defaultNamespace } = this.#deps;
+    const id = checkAddress(request, defaultNamespace);
+    // This dedupe key lets a repeated call find its message. Users' keys begin with no space.
+    const key = ` run ${id.name} ${present(request.idempotencyKey) || random.uuid()}`;
+    return await records.change((view): Decision<api.RunScheduleResult> => {
+      const record = view.read(records.schedule(id));
+      if (record === undefined) {
+        throw failure("schedule_not_found", `there is no schedule ${id.namespace}/${id.name}`);
+      }
+      const { definition } = record;
+      const { queue } = definition;
+      const at = locatorOf(id, { queue, messageId: ids.next() });
+      const earlier = records.keyHolders(view, at, [key]).get(key)?.messageId;
+      const result = { queue, messageId: earlier ?? at.messageId, outcome: "added" } as const;
+      if (earlier !== undefined) return { kind: "keep", result };
+      const busy = definition.noOverlap && this.#unfinished(view, id, record);
+      if (busy) return { kind: "keep", result: { ...busy, outcome: "skipped" } };
+      const atMs = view.nowMs;
+      const occurrence = messageOf(id.name, definition, { atMs, correlationId: random.uuid() });
+      const job = {
+        ...asJob(occurrence, definition),
+        dedupe: { key, untilMs: atMs + repeatWindowMs },
+      };
+      const last = { queue, messageId: at.messageId, atMs };
+      const noted = put(records.schedule(id), { ...record, last });
+      return {
+        kind: "write",
+        writes: [...writesOf(records.enqueue(view, at, job)), noted],
+        result,
+      };
+    });
   }
 
-  /** Writes the record and the message of the first occurrence after both `seenMs` and `dueMs`. */
-  #begin(
+  /**
+   * Completes a decision that delivers or cancels `seen`, a next occurrence, with its successor. An
+   * occurrence that is skipped, or first needs a group or a TTL, is not delivered by this write.
+   */
+  advance<Result extends { readonly kind: string }>(
     view: View,
-    id: ScheduleId,
-    from: Pick<ScheduleRecord, "definition" | "seenMs"> & { readonly dueMs?: number },
+    seen: MessageRead,
+    decision: Extract<Decision<Result>, { kind: "write" }>,
     next: NextOccurrence,
-  ) {
+  ): Decision<Result | Obstacle> {
+    const id = { namespace: seen.at.namespace, name: seen.current?.message.nextOf ?? "" };
+    const record = view.read(this.#deps.records.schedule(id));
+    if (record?.messageId !== seen.at.messageId) return decision;
+    const { dueMs, definition } = record;
+    const successor = (from: Continuation) => this.#begin(view, id, from, next).writes;
+    if (decision.result.kind !== "delivered") {
+      const seenMs = Math.max(view.nowMs, record.seenMs, dueMs);
+      return also(decision, successor({ ...record, seenMs, skippedMs: dueMs }));
+    }
+    const { isSent, rest, writes } = this.#occur(view, id, record, seen);
+    if (isSent && definition.group === undefined && definition.ttlMs === undefined) {
+      return also(decision, successor(rest));
+    }
+    const result = isSent ? ({ kind: "later", untilMs: 0 } as const) : ({ kind: "gone" } as const);
+    return { kind: "write", writes: [...writes, ...successor(rest)], result };
+  }
+
+  /** Makes the occurrence that is due an ordinary message, or skips it. */
+  #occur(view: View, id: ScheduleId, record: ScheduleRecord, seen: MessageRead) {
+    const { records } = this.#deps;
+    const { definition, dueMs, messageId } = record;
+    const job = definition.noOverlap ? this.#lastJob(view, id, record) : undefined;
+    const untilMs = skippedUntilMs(record, job, view.nowMs);
+    if (untilMs >= dueMs) {
+      // The successor may be due already: it is the first occurrence that is not skipped.
+      const rest = { ...record, seenMs: Math.max(record.seenMs, untilMs), skippedMs: dueMs };
+      const deleted = records.toWrites(view, seen, { kind: "delete", result: undefined });
+      return { isSent: false, rest, writes: writesOf(deleted) };
+    }
+    const seenMs = Math.max(view.nowMs, record.seenMs, dueMs);
+    const rest = { ...record, seenMs, last: { queue: definition.queue, messageId, atMs: dueMs } };
+    const next = asJob(seen.current?.message as Message, definition);
+    return { isSent: true, rest, writes: writesOf(records.enterStored(view, seen, next)) };
+  }
+
+  /** Writes the record and the message of the first occurrence after `seenMs`. */
+  #begin(view: View, id: ScheduleId, from: Continuation, next: NextOccurrence) {
     const { records, ids, random } = this.#deps;
     const { definition, seenMs } = from;
-    const dueMs = next(definition, Math.max(seenMs, from.dueMs ?? 0));
-    const record = { definition, dueMs, messageId: ids.next(), seenMs };
-    const message = messageOf(id, record, random.uuid());
-    const created = records.created(view, locatorOf(id, record), message);
-    return { record, writes: [put(this.#ref(id), record), created] };
+    const record = { ...from, dueMs: next(definition, seenMs), messageId: ids.next() };
+    const occurrence = { atMs: record.dueMs, correlationId: random.uuid() };
+    const message = messageOf(id.name, definition, occurrence);
+    const created = records.created(view, nextOf(id, record), message);
+    return { record, writes: [put(records.schedule(id), record), created] };
   }
 
-  /** Deletes the message of the next occurrence. One that is due stays, as an ordinary message. */
-  #end(view: View, id: ScheduleId, record: ScheduleRecord | undefined) {
-    const message = record && this.#waiting(view, id, record);
-    if (record === undefined || message === undefined) return [];
-    const { records } = this.#deps;
-    const seen = records.readIn(view, locatorOf(id, record));
-    const kind = record.dueMs <= view.nowMs ? "put" : "delete";
-    const next = { ...message, nextOf: undefined };
-    return writesOf(
-      records.toWrites(view, seen, { kind, next, isCancel: true, result: undefined }),
-    );
+  /** Deletes the message of the next occurrence. One that is due occurs. */
+  #end(view: View, id: ScheduleId, record: ScheduleRecord) {
+    const seen = this.#waiting(view, id, record);
+    if (seen === undefined) return { rest: record, writes: [] };
+    if (record.dueMs <= view.nowMs) return this.#occur(view, id, record, seen);
+    const deletion = { kind: "delete", isCancel: true, result: undefined } as const;
+    return { rest: record, writes: writesOf(this.#deps.records.toWrites(view, seen, deletion)) };
   }
 
   /** The message of the next occurrence. It is absent only if a damaged store has lost it. */
-  #waiting(view: View, id: ScheduleId, record: ScheduleRecord): Message | undefined {
-    const message = this.#deps.records.readIn(view, locatorOf(id, record)).current?.message;
-    return message?.nextOf === undefined ? undefined : message;
+  #waiting(view: View, id: ScheduleId, record: ScheduleRecord): MessageRead | undefined {
+    const seen = this.#deps.records.readIn(view, nextOf(id, record));
+    return seen.current?.message.nextOf === undefined ? undefined : seen;
   }
 
-  #ref({ namespace, name }: ScheduleId) {
-    return { kind: this.#kind, name: `${schedulePrefix}${namespace}/${name}` };
+  /** A damaged one is never delivered, so it must not hold up the schedule. */
+  #lastJob(view: View, id: ScheduleId, { last }: ScheduleRecord): Message | undefined {
+    const read = last && unlessDamaged(() => this.#deps.records.readIn(view, locatorOf(id, last)));
+    return read && "value" in read ? read.value.current?.message : undefined;
+  }
+
+  /** The job that waits or runs: the last one, or an occurrence that no consumer has taken yet. */
+  #unfinished(view: View, id: ScheduleId, record: ScheduleRecord) {
+    const { last, dueMs, definition } = record;
+    const job = this.#lastJob(view, id, record);
+    if (last && job && endMsOf(job, view.nowMs) > view.nowMs) {
+      return { queue: last.queue, messageId: last.messageId };
+    }
+    const isWaiting = dueMs <= view.nowMs && dueMs > skippedUntilMs(record, job, view.nowMs);
+    return isWaiting ? { queue: definition.queue, messageId: record.messageId } : undefined;
+  }
+
+  #describe(view: View, id: ScheduleId, record: ScheduleRecord): api.Schedule {
+    const { definition, dueMs, messageId, last, skippedMs } = record;
+    const job = this.#lastJob(view, id, record);
+    const letter = last && this.#deps.records.letter(locatorOf(id, last));
+    const read = letter && unlessDamaged(() => view.read(letter));
+    const isDead = read !== undefined && ("damage" in read || read.value !== undefined);
+    const isLive = job !== undefined && endMsOf(job, view.nowMs) > view.nowMs;
+    const ended = isDead ? "dead" : "finished";
+    return {
+      ...{ ...id, ...definition, attributes: attributesOf(definition) },
+      ...{ nextAtUnix: toSeconds(dueMs), nextMessageId: messageId },
+      ...{ lastAtUnix: last && toSeconds(last.atMs), lastMessageId: last?.messageId },
+      lastState: last && (isLive ? stateOf(job, view.nowMs) : ended),
+      lastSkippedAtUnix: skippedMs && toSeconds(skippedMs),
+    };
   }
 }
 
-function locatorOf({ namespace }: ScheduleId, { definition, messageId }: ScheduleRecord) {
-  return { namespace, queue: definition.queue, messageId } as MessageLocator;
+function locatorOf(
+  { namespace }: ScheduleId,
+  { queue, messageId }: { readonly queue: string; readonly messageId: string },
+): MessageLocator {
+  return { namespace, queue, messageId } as MessageLocator;
 }
 
-function describe(id: ScheduleId, { definition, dueMs, messageId }: ScheduleRecord): api.Schedule {
-  return { ...id, ...definition, nextAtUnix: toSeconds(dueMs), nextMessageId: messageId };
-}
-
-function messageOf({ name }: ScheduleId, record: ScheduleRecord, correlationId: string): Message {
-  const { payload, payloadContentType, maxAttempts, maxDeliveries, priority } = record.definition;
-  const bytes = new TextEncoder().encode(payload);
-  const location = { kind: "inline", bytes } as const;
-  const time = new Date(record.dueMs).toISOString().replace(".000Z", "Z");
-  return {
-    nextOf: name,
-    // The age of a queue's head then shows how late the job is.
-    enqueuedAtMs: record.dueMs,
-    notVisibleUntilMs: record.dueMs,
-    attributes: { lockd_schedule: name, lockd_scheduled_at: time },
-    payload: { size: bytes.length, contentType: payloadContentType, location },
-    ...{ correlationId, maxAttempts, maxDeliveries, priority },
-    ...{ attempts: 0, failureAttempts: 0, fencingToken: 0, visibilityMs: 0 },
-    ...{ defaultVisibilityMs: undefined, expiresAtMs: undefined },
-    ...{ dedupe: undefined, group: undefined },
-  };
+function nextOf(id: ScheduleId, { definition: { queue }, messageId }: ScheduleRecord) {
+  return locatorOf(id, { queue, messageId });
 }
 
 /** @throws invalid_namespace, invalid_schedule */
@@ -210,24 +297,55 @@ function checkName(raw: string, what: string): string {
 function checkDefinition(
   request: api.AddScheduleRequest,
   defaultNamespace: string,
-): api.ScheduleDefinition {
-  const options = checkEnqueue(request, defaultNamespace);
+): StoredDefinition {
+  const attributes = checkAttributes(request);
+  const visibilityTimeoutSeconds = secondsOf(request.visibilityMs, "visibility_ms");
+  const times = {
+    exact: true,
+    visibilityTimeoutSeconds,
+    ttlSeconds: secondsOf(request.ttlMs, "ttl_ms"),
+  };
+  const options = checkEnqueue({ ...request, ...times }, defaultNamespace);
   const { payload = "" } = request;
   if (Buffer.byteLength(payload) > schedulePayloadBytesMax) {
     throw failure("invalid_schedule", `the payload has more than ${schedulePayloadBytesMax} bytes`);
   }
-  const cron = present(request.cron).toLowerCase().replace(/\s+/g, " ");
+  const cron = withStepRanges(present(request.cron).toLowerCase().replace(/\s+/g, " "));
   if (cron.length > cronLengthMax) {
     throw failure("invalid_schedule", `the cron expression is longer than ${cronLengthMax} bytes`);
   }
   return {
     cron,
-    timeZone: present(request.timeZone) || "UTC",
+    // 0.3.0 could not read GMT from the store.
+    timeZone: present(request.timeZone).replace(/^(gmt)?$/i, "UTC"),
     queue: options.target.queue,
     payload,
     payloadContentType: options.contentType,
     maxAttempts: options.maxAttempts,
     maxDeliveries: options.maxDeliveries,
     priority: options.priority,
+    group: options.group,
+    attributes,
+    visibilityMs: options.defaultVisibilityMs,
+    ttlMs: options.ttlMs || undefined,
+    noOverlap: request.noOverlap === true || undefined,
   };
+}
+
+/** @throws invalid_schedule */
+function secondsOf(ms: number | undefined, what: string): number | undefined {
+  if (ms === undefined || (ms >= 0 && Number.isFinite(ms))) return ms && ms / 1_000;
+  throw failure("invalid_schedule", `${what} must be 0 or more milliseconds`);
+}
+
+/** Their JSON; undefined if there are none. @throws invalid_schedule */
+function checkAttributes({ attributes }: api.AddScheduleRequest): string | undefined {
+  const names = Object.keys(plainJson(attributes) ?? {});
+  if (names.length === 0) return undefined;
+  const reserved = names.find((name) => name === "lockd_schedule" || name === "lockd_scheduled_at");
+  if (reserved) throw failure("invalid_schedule", `attributes: lockd sets ${reserved} itself`);
+  const text = orUndefined(() => printJson(attributes)) ?? "";
+  if (text.startsWith("{") && Buffer.byteLength(text) <= scheduleAttributesBytesMax) return text;
+  const rule = `a JSON object of at most ${scheduleAttributesBytesMax} bytes`;
+  throw failure("invalid_schedule", `attributes must be ${rule}`);
 }

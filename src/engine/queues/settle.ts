@@ -1,6 +1,6 @@
 /**
- * Ack, nack and extend (`transitions.ts`), with their effects on the message's state and on the
- * transaction that the delivery belongs to.
+ * Ack, nack and extend (`transitions.ts`, `nack.ts`), with their effects on the message's state and
+ * on the transaction that the delivery belongs to.
  */
 
 import { failure } from "../../api/errors.ts";
@@ -14,6 +14,7 @@ import { keep, refuse, type Transition, write } from "../keys/transition.ts";
 import type { Write } from "../records/decision.ts";
 import { floorToSecond, toSeconds } from "../time/seconds.ts";
 import { type RemovalDependencies, remove } from "./deliver.ts";
+import { ackWithResult, withResult } from "./kept-outcomes.ts";
 import {
   describeMessage,
   isExhausted,
@@ -22,15 +23,9 @@ import {
   type MessageLocator,
   stateLeaseEnd,
 } from "./message.ts";
+import { nack, nackAfterRollback } from "./nack.ts";
 import { type CheckedSettle, checkAck, checkExtend, checkNack } from "./requests.ts";
-import {
-  ack,
-  extend,
-  type HeldMessage,
-  nack,
-  nackAfterRollback,
-  visibilityFields,
-} from "./transitions.ts";
+import { extend, type HeldMessage, visibilityFields } from "./transitions.ts";
 
 interface SettleDependencies extends RemovalDependencies {
   readonly defaultNamespace: string;
@@ -45,11 +40,18 @@ export async function ackMessage(
   { caller }: LockdCall,
 ): Promise<api.AckResult> {
   const checked = checkAck(request, deps.defaultNamespace);
-  const held = await deps.records.transact(checked.claim, (current, { nowMs }) =>
-    ack(current, checked, nowMs),
+  const { outcomes } = deps.records;
+  const result = outcomes.resultText(checked.claim, request.result);
+  const held = await deps.records.transact(
+    checked.claim,
+    (current, view) => ackWithResult(current, checked, result, view),
+    (view, { lease, message }) =>
+      lease.explicit ? nothing : outcomes.finish(view, checked.claim, message, "done"),
   );
   if (held.lease.explicit) await decideTransaction(deps, { ...checked, caller }, held, "commit");
-  return { acked: true, correlationId: held.message.correlationId };
+  const isDropped = request.result !== undefined && result === undefined;
+  const { correlationId } = held.message;
+  return { acked: true, correlationId, ...(isDropped && { resultDropped: true }) };
 }
 
 /** @throws as ackMessage */
@@ -81,7 +83,7 @@ export async function nackMessage(
     // If this fails, the message is removed when it reaches the head of the queue.
     await bestEffort(deps, remove(deps, claim));
   }
-  return { requeued: true, metaEtag: etag, correlationId: message?.correlationId ?? "" };
+  return { requeued: true, metaEtag: etag, correlationId: held.message.correlationId };
 }
 
 /** @throws as ackMessage, and the errors of the state's lease */
@@ -92,9 +94,10 @@ export async function extendDelivery(
   const { records, transactions } = deps;
   const checked = checkExtend(request, deps.defaultNamespace);
   const { claim, state } = checked;
+  const result = records.outcomes.resultText(claim, request.result);
   const { message, lease, etag } = await records.transact(
     claim,
-    (current, view) => extend(current, checked, view),
+    (current, view) => extend(withResult(current, result), checked, view),
     (view, extended) =>
       state === undefined
         ? nothing

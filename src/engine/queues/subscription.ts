@@ -25,7 +25,7 @@ export function subscribe(
     const leavePool = deps.directory.streams.take(call);
     try {
       const first = await takeFirst(consumer, call.waitSignal ?? call.signal);
-      return new Subscription(consumer, first, call.signal, leavePool);
+      return new Subscription(consumer, first, call, leavePool);
     } catch (error) {
       leavePool();
       throw error;
@@ -35,6 +35,7 @@ export function subscribe(
 
 class Subscription implements DeliveryStream {
   readonly #consumer: Consumer;
+  readonly #reader: LockdCall["reader"];
   readonly #signals: readonly AbortSignal[];
   readonly #stopped = new AbortController();
   readonly #window: DeliveryWindow;
@@ -53,11 +54,12 @@ class Subscription implements DeliveryStream {
   constructor(
     consumer: Consumer,
     first: Delivery,
-    signal: AbortSignal | undefined,
+    { signal, reader }: LockdCall,
     leavePool: () => void,
   ) {
     const { deps, queue } = consumer;
     this.#consumer = consumer;
+    this.#reader = reader;
     this.#ahead = [first];
     this.#leaveQueue = queue.watch();
     this.#leavePool = leavePool;
@@ -92,23 +94,35 @@ class Subscription implements DeliveryStream {
 
   /** The next delivery, or undefined at the end of the stream. */
   async #next(): Promise<Delivery | undefined> {
-    const { pageSize, waitMs } = this.#consumer.request;
+    const { waitMs } = this.#consumer.request;
     while (!this.#stopped.signal.aborted) {
       const next = this.#ahead.shift();
       if (next !== undefined) {
-        if (this.#isHeld(next)) return next;
-      } else if (this.#window.size < pageSize) {
+        if (endMsOf(next) > this.#nowMs()) return next;
+        await this.#giveBackExpired(next);
+      } else if (this.#hasRoom()) {
         if (!(await this.#take())) return undefined;
       } else {
         // A no-wait subscription waits for room only while another message is ready. Otherwise the
         // last delivery's lease would expire and the stream would deliver that message again.
         if (waitMs === 0 && !(await this.#hasMore())) return undefined;
         // Check again: the window may have opened, or the stream stopped, during the await.
-        const isFull = this.#window.size >= pageSize;
-        if (isFull && !this.#stopped.signal.aborted) await this.#roomInWindow();
+        if (!this.#hasRoom() && !this.#stopped.signal.aborted) await this.#roomInWindow();
       }
     }
     return undefined;
+  }
+
+  /**
+   * Under a rate nothing is sent ahead, because deliveries that wait at a busy client would start
+   * in a burst. Without a reader the consumer is in this process, and has just asked for a message.
+   */
+  #hasRoom(): boolean {
+    const { queue, request } = this.#consumer;
+    const { size } = this.#window;
+    if (size >= request.pageSize) return false;
+    if (size === 0 || !queue.config.hasRate || this.#reader === undefined) return true;
+    return this.#reader.isWaiting?.(() => this.#window.wake()) === true;
   }
 
   /** Leases the ready messages, or else the next to arrive. False when the stream should end. */
@@ -140,26 +154,22 @@ class Subscription implements DeliveryStream {
     return this.#consumer.queue.head() !== undefined;
   }
 
-  /** False if the delivery's lease expired while the consumer was busy with earlier ones. */
-  #isHeld(delivery: Delivery): boolean {
-    const { messageId, leaseId, payload } = delivery;
-    if (endMsOf(delivery) > this.#nowMs()) return true;
-    this.#window.remove(messageId, leaseId);
-    if (!(payload instanceof Uint8Array)) void payload.close().catch(() => undefined);
-    return false;
+  /** For a delivery whose lease expired while the consumer was busy with earlier ones. */
+  async #giveBackExpired(delivery: Delivery): Promise<void> {
+    this.#window.remove(delivery.messageId, delivery.leaseId);
+    await Promise.allSettled([this.#consumer.deps.records.giveBack(delivery)]);
   }
 
   /** Waits until a delivery is settled or expires, or until it is time to poll the store. */
   async #roomInWindow(): Promise<void> {
-    const { deps, request } = this.#consumer;
+    const { deps } = this.#consumer;
     const { exclusive } = deps.store.capabilities;
     const ends = this.#window.deliveries.map(({ endsAtMs }) => endsAtMs);
     // Other processes settle without notifying this one; a sole writer only waits for expiry.
     const waitMs =
       exclusive && ends.length > 0 ? Math.max(1, Math.min(...ends) - this.#nowMs()) : recheckMs;
     await this.#window.room(waitMs);
-    const isFull = this.#window.size >= request.pageSize;
-    if (isFull && !exclusive && !this.#stopped.signal.aborted) await this.#recheck();
+    if (!this.#hasRoom() && !exclusive && !this.#stopped.signal.aborted) await this.#recheck();
   }
 
   async #recheck(): Promise<void> {

@@ -1,17 +1,20 @@
 /**
  * The sweep of queues. Removes expired or exhausted messages that no consumer asks for,
- * expired dedupe keys, empty groups, and payloads and states whose message is gone.
+ * expired dedupe keys and outcomes, empty groups, and payloads and states whose message is gone.
  *
  * An enqueue writes its payload before its record, and the sweep must not delete it in between. So
  * an orphan is deleted only after it has been seen as one twice, a day apart.
  */
 import { messageKeyOf } from "../../api/names.ts";
 import type { NamedObject } from "../ports/store.ts";
+import { afterClockSteps } from "../records/record-kind.ts";
 import { callStore } from "../store-failure.ts";
 import { type Orphans, orphanDayMs } from "../sweep/orphans.ts";
 import type { SweepPhase, SweepRun } from "../sweep/sweeper.ts";
 import { type RemovalDependencies, remove } from "./deliver.ts";
+import { checkAbsent } from "./find-outcome.ts";
 import { dedupeCodec, groupCodec, isForgettable } from "./groups-and-dedupe.ts";
+import { outcomeCodec, outcomePrefix } from "./kept-outcomes.ts";
 import {
   deadLetterPrefix,
   dedupePrefix,
@@ -46,6 +49,7 @@ export class QueueSweeper {
       },
     },
     { prefix: groupPrefix, isExpired: (object) => this.#isFinished(object) },
+    { prefix: outcomePrefix, isExpired: (object) => this.#isOverdue(object) },
     { prefix: payloadPrefix, body: (name, run) => this.#payload(name, run) },
   ];
 
@@ -115,6 +119,12 @@ export class QueueSweeper {
     return await this.#deps.records.isGone({ ...ownerOf(name), messageId: tail });
   }
 
+  #isOverdue({ name, bytes }: NamedObject): boolean {
+    const { clock } = this.#deps;
+    const { kept } = afterClockSteps(outcomeCodec, outcomeCodec.decode(name, bytes).value, clock);
+    return kept.endsMs <= clock.wallMs();
+  }
+
   async #payload(name: string, run: SweepRun): Promise<void> {
     if (!(await this.#isOrphan(name, ownerOf(name)))) return;
     await callStore(() => this.#deps.store.deleteStream(name));
@@ -129,11 +139,8 @@ export class QueueSweeper {
     const found = await callStore(() => store.getMany(owners));
     if (found.every((owner) => owner === undefined)) {
       if (!this.#orphans.isOld(name, orphanDayMs)) return false;
-      // A redrive or a failure moves the record between the two names, so two reads can miss it.
-      // A batch that changes nothing checks both at the same instant.
-      const when = { kind: "absent" } as const;
-      const steps = owners.map((owner) => ({ kind: "delete", name: owner, when }) as const);
-      const { kind } = await callStore(() => store.apply(steps));
+      // A redrive or a failure moves the record between the two names.
+      const { kind } = await callStore(() => checkAbsent(store, owners));
       if (kind !== "conflict") return kind === "applied";
     }
     this.#orphans.forget(name);

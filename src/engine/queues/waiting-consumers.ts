@@ -50,6 +50,10 @@ export class WaitingConsumers {
     return this.#waiters.length;
   }
 
+  owners(): readonly string[] {
+    return this.#waiters.map(({ demand }) => demand.request.owner);
+  }
+
   ticket(): number {
     this.#tickets += 1;
     return this.#tickets;

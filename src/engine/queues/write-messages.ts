@@ -1,6 +1,6 @@
 /**
  * The write of every enqueue outside a transaction: one message or a batch, with their groups,
- * dedupe keys and source ids. One more record makes a whole batch repeatable.
+ * keys and source ids. One more record makes a whole batch repeatable.
  */
 
 import { failure } from "../../api/errors.ts";
@@ -42,7 +42,7 @@ export interface WriteOptions {
   /** One for each message. */
   readonly sourceIds: readonly (string | undefined)[];
   readonly batch?: BatchKey | undefined;
-  /** For messages without groups, dedupe keys and source ids: see `Write`. */
+  /** For messages without groups, keys and source ids: see `Write`. */
   readonly isUncached?: boolean;
   /** Runs before each attempt, and may throw. */
   readonly check?: () => void;
@@ -98,15 +98,19 @@ export function checkWriteTime(elapsedMs: number, limitMs: number): void {
   throw failure("store_unavailable", `the enqueue was not written within ${limitMs / 1_000} s`);
 }
 
-/** Stores what became of a batch's messages under its idempotency key, unless none is new. */
+/**
+ * Stores what became of a batch's messages under its idempotency key, unless the batch
+ * has changed nothing and met no unique key.
+ */
 export function batchKeyWrites(
   { nowMs }: View,
   ref: Ref<DedupeRecord>,
   { correlationId, digest }: BatchKey,
   { messages: [first], entries }: Written & { readonly messages: readonly Message[] },
 ): readonly Write[] {
-  const messageId = entries.find((entry) => typeof entry === "string");
-  if (first === undefined || messageId === undefined) return [];
+  const found = entries.find((entry) => typeof entry === "string" || entry.replaced !== undefined);
+  if (first === undefined || found === undefined) return [];
+  const messageId = typeof found === "string" ? found : found.messageId;
   const record = dedupeRecordOf({ messageId }, first, first.enqueuedAtMs);
   const untilMs = nowMs + repeatWindowMs;
   return [put(ref, { ...record, untilMs, correlationId, batch: entries, digest })];
@@ -160,7 +164,7 @@ function storing(
   return (view) => {
     check?.();
     checkWriteTime(clock.monotonicMs() - startedMs, limitMs);
-    view.readAll(needed);
+    records.readAhead(view, needed);
     const earlier = keyRef && view.read(keyRef);
     if (isTaken(earlier, view.nowMs)) {
       return { kind: "keep", result: { entries: earlier.batch ?? [], earlier } };
@@ -178,10 +182,10 @@ function storing(
         writes.push(records.created(view, at, lease?.message ?? message, isUncached && !lease));
       } else {
         const decision = records.enqueue(builder, at, message, lease?.message);
-        if (decision.kind === "keep" && decision.result.kind === "duplicate") {
+        builder.add(writesOf(decision));
+        if (decision.kind !== "refuse" && decision.result.kind === "duplicate") {
           return decision.result.of;
         }
-        builder.add(writesOf(decision));
       }
       if (lease !== undefined) leased[index] = lease;
       return at.messageId;

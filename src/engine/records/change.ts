@@ -19,10 +19,7 @@ import type { EnginePorts } from "../ports/engine-ports.ts";
 import {
   type ApplyResult,
   type BatchStep,
-  batchBytesMax,
-  batchStepsMax,
-  type Precondition,
-  recordBytesMax,
+  type NamedPrecondition,
   type StoreCapabilities,
   StoreFailure,
   unknownOutcomeText,
@@ -39,6 +36,7 @@ import {
   readRecords,
   type StoredRecord,
 } from "./record-kind.ts";
+import { isExempt, isUntouched, isWithinBounds, stepOf, unchangedSince } from "./write-step.ts";
 
 export type RecordPorts = Pick<EnginePorts, "store" | "clock" | "random">;
 
@@ -77,6 +75,9 @@ export class Change<Result> implements View {
   #unknownCause: unknown;
   /** The attempts of unknown outcome that may still be applied. */
   #pending: readonly Attempt<Result>[] = [];
+  /** What the current run of the change function has assumed. */
+  #dependsOn: NamedPrecondition | undefined;
+  #hasConflicted = false;
 
   constructor(ports: RecordPorts) {
     this.#ports = ports;
@@ -97,6 +98,18 @@ export class Change<Result> implements View {
   readAll<T>(refs: readonly Ref<T>[]): readonly (T | undefined)[] {
     for (const ref of refs) this.#lock(ref);
     return refs.map((ref) => this.read(ref));
+  }
+
+  assume<T>({ kind, name }: Ref<T>): T | undefined {
+    if (this.#hasConflicted) {
+      const ref = { kind, name, isUnlocked: true };
+      const value = this.read(ref);
+      if (value === undefined) kind.assumed.delete(name);
+      else kind.assumed.set(name, { value, tag: this.#lock(ref).tag });
+    }
+    const seen = kind.assumed.get(name);
+    this.#dependsOn = { name, when: unchangedSince(seen?.tag) };
+    return seen?.value;
   }
 
   async run(decide: Decide<Result>): Promise<Result> {
@@ -125,7 +138,7 @@ export class Change<Result> implements View {
   /** The batch to write, or the result; undefined if a record must be locked or loaded first. */
   #prepare(decide: Decide<Result>): Attempt<Result> | Completion<Result> | undefined {
     this.nowMs = this.#ports.clock.wallMs();
-    this.#writeId = undefined;
+    this.#writeId = this.#dependsOn = undefined;
     const entries: CacheEntry<unknown>[] = [];
     try {
       const decision = decide(this);
@@ -134,13 +147,18 @@ export class Change<Result> implements View {
       const { writes } = decision;
       if (writes === undefined || writes.length === 0) return complete(decision);
       const steps: BatchStep[] = [];
+      const batch = {
+        writeId: this.writeId,
+        mayAdd: !isExempt(writes),
+        dependsOn: this.#dependsOn,
+      };
       for (const write of writes) {
         const { ref, unseen } = write;
         // A new record is not locked: others may find it before this write is acknowledged.
         const entry = unseen === "new" || unseen === "absent" ? newEntry(write) : this.#lock(ref);
         if (unseen === undefined && !entry.loaded && !entry.isGuess) throw notYet;
         entries.push(entry);
-        steps.push(this.#step(write, entry));
+        steps.push(stepOf(write, entry, batch));
       }
       if (!isWithinBounds(steps)) throw new BatchTooLarge(this.#names());
       return { writeId: this.writeId, decision, steps, entries };
@@ -182,6 +200,7 @@ export class Change<Result> implements View {
       return this.#finish(attempt);
     }
     this.#invalidateLocked();
+    this.#hasConflicted = true;
     if (result.kind === "conflict") attempt.decision.writes?.[result.step]?.conflicted?.();
     else {
       this.#unknown = [...(this.#unknown ?? []), attempt];
@@ -245,8 +264,8 @@ export class Change<Result> implements View {
   }
 
   /** Locks the record for this change. @throws notYet if another change has locked it */
-  #lock<T>({ kind, name, acceptsGuess }: Ref<T>): CacheEntry<T> {
-    const entry = kind.entry(name);
+  #lock<T>({ kind, name, acceptsGuess, isUnlocked }: Ref<T>): CacheEntry<T> {
+    const entry = isUnlocked === true ? this.#ownEntry(kind, name) : kind.entry(name);
     if (entry.isLocked && entry.holder !== this) {
       this.#blockedOn = entry;
       throw notYet;
@@ -257,6 +276,12 @@ export class Change<Result> implements View {
     entry.holder = this;
     this.#locked.push(entry);
     return entry;
+  }
+
+  /** An entry outside the cache, which no other change can have locked. */
+  #ownEntry<T>(kind: Ref<T>["kind"], name: string): CacheEntry<T> {
+    const known = this.#locked.find((entry) => entry.name === name) as CacheEntry<T> | undefined;
+    return known ?? new CacheEntry(kind, name);
   }
 
   /** Releases all locks and retakes them in name order, so that two changes cannot deadlock. */
@@ -297,13 +322,6 @@ export class Change<Result> implements View {
     for (const entry of this.#locked) entry.loaded = entry.isGuess = false;
   }
 
-  #step({ next, unseen }: Write, entry: CacheEntry<unknown>): BatchStep {
-    const { kind, name } = entry;
-    const when = unseen === undefined ? unchangedSinceRead(entry) : unseen === "any" ? any : absent;
-    if (next === undefined) return { kind: "delete", name, when };
-    return { kind: "put", name, bytes: kind.codec.encode(next, this.writeId), when };
-  }
-
   #names(): string {
     return this.#locked.map(({ name }) => name).join(", ");
   }
@@ -318,18 +336,6 @@ export class Change<Result> implements View {
   }
 }
 
-/** True if the record still has the version that the step was based on. */
-function isUntouched(
-  { kind }: Ref<unknown>,
-  { tag }: StoredRecord<unknown>,
-  step?: BatchStep,
-): boolean {
-  if (step?.when.kind === "tag") return step.when.tag === tag;
-  return (
-    step?.kind === "put" && step.when.kind === "absent" && tag === undefined && kind.isPermanent
-  );
-}
-
 /** True if at most one of the batches can be applied: both require the same version of a record. */
 function excludes(one: Attempt<unknown>, other: Attempt<unknown>): boolean {
   return other.steps.some(({ name, when, kind }, at) => {
@@ -338,14 +344,6 @@ function excludes(one: Attempt<unknown>, other: Attempt<unknown>): boolean {
     const creates = kind === "put" && when.kind === "absent";
     return creates && same === when && other.entries[at]?.kind.isPermanent === true;
   });
-}
-
-function isWithinBounds(steps: readonly BatchStep[]): boolean {
-  let bytes = 0;
-  for (const step of steps) if (step.kind === "put") bytes += step.bytes.length;
-  return (
-    steps.length <= batchStepsMax && bytes <= (steps.length > 1 ? batchBytesMax : recordBytesMax)
-  );
 }
 
 function newEntry({ ref: { kind, name }, isUncached }: Write): CacheEntry<unknown> {
@@ -384,11 +382,4 @@ function cacheWrites(
  */
 function forgetNew(entries: readonly CacheEntry<unknown>[]): void {
   for (const entry of entries) if (!entry.isLocked) entry.kind.release(entry, false);
-}
-
-const absent: Precondition = { kind: "absent" };
-const any: Precondition = { kind: "any" };
-
-function unchangedSinceRead({ tag }: CacheEntry<unknown>): Precondition {
-  return tag === undefined ? absent : { kind: "tag", tag };
 }

@@ -60,11 +60,11 @@ export function checkEnvelope(name: string, envelope: Envelope, stored: Uint8Arr
   return bytes;
 }
 
-export function encodeJsonRecord(envelope: Envelope, fields: unknown): Uint8Array {
+export function encodeJsonRecord(envelope: Envelope, fields: unknown, format = 1): Uint8Array {
   const text = JSON.stringify(fields);
   const bytes = newRecord(bodyAt + Buffer.byteLength(text));
   bytes.write(text, bodyAt, "utf8");
-  return writeEnvelope(envelope, bytes);
+  return writeEnvelope(envelope, bytes, format);
 }
 
 /** @throws StoreFailure "corrupt" */
@@ -73,9 +73,9 @@ export function decodeJsonRecord(name: string, envelope: Envelope, stored: Uint8
 }
 
 /** Stores a value as its JSON, so the names of its fields are part of the format. */
-export function jsonCodec<T>(envelope: Envelope): Codec<T> {
+export function jsonCodec<T>(envelope: Envelope, formatOf?: (value: T) => number): Codec<T> {
   return {
-    encode: (v, w) => encodeJsonRecord(envelope, { w, v }),
+    encode: (v, w) => encodeJsonRecord(envelope, { w, v }, formatOf?.(v)),
     decode(name, stored) {
       const { w, v } = decodeJsonRecord(name, envelope, stored) as { w: string; v: T };
       return { value: v, writeId: w };

@@ -2,14 +2,21 @@
  * The revoked serials of a store: one record, which only grows. It is under `.lockd/`, where
  * releases that do not know it never look, and a store that has nothing else counts as empty.
  */
+
+import { digestOf, withRenewals } from "../../api/client-serials.ts";
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
 import {
+  type EnrolledClient,
+  type EnrolledClients,
+  type Exchanged,
+  type ExchangeRequest,
   isSerial,
   type Revocations,
   type RevokedSerials,
   type RevokeRequest,
   repairCommand,
+  type Unconfirmed,
 } from "../../api/revocations.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { put } from "../records/decision.ts";
@@ -17,6 +24,7 @@ import { jsonCodec } from "../records/envelope.ts";
 import { RecordKind } from "../records/record-kind.ts";
 import type { Records } from "../records/records.ts";
 import { isDamage, unlessDamaged } from "../store-failure.ts";
+import { ClientList } from "./client-list.ts";
 
 export const revokedName = ".lockd/revoked";
 
@@ -37,6 +45,17 @@ export interface RevokingServer {
   /** Called with the whole list after each successful `add`. */
   onIntact(serials: readonly string[]): void;
   onDamage(text: string): void;
+  readonly cluster?: RevokingCluster | undefined;
+}
+
+/** How a server shares its store's lists with other servers. No method rejects. */
+export interface RevokingCluster {
+  /** Sends them to all. Returns those that have not confirmed; undefined if this is no island. */
+  spread(): Promise<readonly Unconfirmed[] | undefined>;
+  /** Gets those of the others, as far as they respond soon. */
+  catchUp(): Promise<void>;
+  /** Saves the serials apart from the store. */
+  keep(serials: readonly string[]): Promise<void>;
 }
 
 export function damageText(reason: string): string {
@@ -51,6 +70,7 @@ export function serialsIn(bytes: Uint8Array | undefined): readonly string[] {
 
 export class StoredRevocations implements Revocations {
   readonly #records: Records;
+  readonly #clients: ClientList;
   readonly #server: RevokingServer | undefined;
   readonly #ref = {
     kind: new RecordKind(codec, { bytesMax: 0, isPermanent: true }),
@@ -59,10 +79,39 @@ export class StoredRevocations implements Revocations {
 
   constructor(records: Records, server?: RevokingServer) {
     this.#records = records;
+    this.#clients = new ClientList(records);
     this.#server = server;
   }
 
-  async add({ serials: added = [], repair }: RevokeRequest): Promise<RevokedSerials> {
+  async add(request: RevokeRequest): Promise<RevokedSerials> {
+    const stored = await this.#store(request);
+    const unconfirmed = await this.#server?.cluster?.spread();
+    return { ...stored, ...(unconfirmed && { unconfirmed }) };
+  }
+
+  async clients(): Promise<EnrolledClients> {
+    await this.#server?.cluster?.catchUp();
+    // A name must be found also for a repair.
+    const stored = await this.#records.read(this.#ref).catch((error: unknown) => {
+      if (!isDamage(error)) throw error;
+    });
+    return { clients: await this.#clients.add([]), serials: stored?.serials ?? [] };
+  }
+
+  async exchange(request: ExchangeRequest): Promise<Exchanged> {
+    const clients = await this.#clients.add(request.clients ?? []);
+    const { serials } = await this.#store({ serials: request.serials }, clients);
+    await this.#server?.cluster?.keep(serials);
+    const digest = digestOf(serials, clients);
+    return digest === request.digest
+      ? { digest, serials: [], clients: [] }
+      : { digest, serials, clients };
+  }
+
+  async #store(
+    { serials: added = [], repair }: RevokeRequest,
+    listed?: readonly EnrolledClient[],
+  ): Promise<RevokedSerials> {
     const wrong = added.find((serial) => !isSerial(serial));
     if (wrong !== undefined) {
       const form = "lower-case hex without leading zeros";
@@ -71,12 +120,13 @@ export class StoredRevocations implements Revocations {
     const ref = this.#ref;
     // Even if the write's outcome stays unknown, the record may hold them.
     this.#server?.refuse(added);
+    const clients = listed ?? (await this.#clients.add([]));
     const result = await this.#records.change<Omit<RevokedSerials, "server">>((view) => {
       const read = unlessDamaged(() => view.read(ref)?.serials ?? []);
       if ("damage" in read && !repair) throw this.#damaged(read.damage);
       const known = "damage" in read ? this.#server?.known() : undefined;
       const before = "value" in read ? read.value : (known?.serials ?? []);
-      const serials = [...new Set([...before, ...added])].sort();
+      const serials = withRenewals([...before, ...added], clients);
       if ("value" in read && serials.length === before.length) {
         return { kind: "keep", result: { serials } };
       }

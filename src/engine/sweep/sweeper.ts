@@ -67,6 +67,8 @@ interface BodyPhase {
 interface RecordPhase {
   readonly prefix: string;
   record(object: NamedObject, run: SweepRun, mode: RunMode): Promise<void>;
+  /** Writes together what the records of a page have left to do. */
+  endPage?(run: SweepRun): Promise<void>;
 }
 
 /** Sweeps the records, or the bodies, under one name prefix. */
@@ -231,6 +233,7 @@ export class Sweeper {
       if (isDeleted) run.orphansDeleted += expired.length;
       phase.onBatch?.(expired.length, isDeleted, mode);
     }
+    if ("record" in phase) await phase.endPage?.(run);
     if (isLast) this.#cursor = undefined;
     return isLast;
   }

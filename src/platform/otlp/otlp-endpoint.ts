@@ -1,5 +1,6 @@
 export interface OtlpEndpoint {
-  readonly protocol: "grpc" | "http";
+  /** `http` sends JSON. */
+  readonly protocol: "grpc" | "http" | "http/protobuf";
   readonly url: string;
 }
 

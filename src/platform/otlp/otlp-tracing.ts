@@ -19,7 +19,8 @@ import {
   W3CBaggagePropagator,
   W3CTraceContextPropagator,
 } from "@opentelemetry/core";
-import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http";
+import { OTLPTraceExporter as JsonExporter } from "@opentelemetry/exporter-trace-otlp-http";
+import { OTLPTraceExporter as ProtobufExporter } from "@opentelemetry/exporter-trace-otlp-proto";
 import {
   detectResources,
   resourceAttributesEnvDetector,
@@ -38,11 +39,8 @@ import {
 } from "@opentelemetry/sdk-trace";
 import { type Telemetry, telemetryOf } from "../../engine/ports/telemetry.ts";
 import type { RunningSpan, SpanStart, Tracing } from "../../engine/ports/tracing.ts";
-import { GrpcSpanExporter } from "./grpc-exporter.ts";
 import type { OtlpEndpoint } from "./otlp-endpoint.ts";
 import type { Sampling } from "./tracing-settings.ts";
-
-const exportTimeoutMs = 10_000;
 
 /** Time for flushing spans at shutdown; a dead collector must not delay it further. */
 const stopMsMax = 5_000;
@@ -71,6 +69,7 @@ const fromHeaders: TextMapGetter<Headers> = {
 interface TracingOptions {
   readonly endpoint: OtlpEndpoint;
   readonly sampling: Sampling;
+  readonly timeoutMs: number;
   readonly version: string;
   readonly telemetry: Telemetry;
 }
@@ -78,26 +77,32 @@ interface TracingOptions {
 const sys = "observability.telemetry.exporter";
 
 /** Undefined, after a warning, if the headers in the environment would make every export fail. */
-export function openTracing(options: TracingOptions): OtlpTracing | undefined {
+export async function openTracing(options: TracingOptions): Promise<OtlpTracing | undefined> {
   const { endpoint, telemetry } = options;
   const { protocol, url } = endpoint;
-  const headers: Record<string, string> = {};
+  const ignore = (variable: string, reason: string): undefined =>
+    void telemetry.warn(sys, "telemetry.variable.ignored", { variable, reason });
+  const [form, off] = ["it must be name=value,name=value", ", so tracing is off"];
+  const headerValues: string[] = [];
   for (const variable of ["OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"]) {
     const text = process.env[variable]?.trim() ?? "";
     const pairs = Object.entries(parseKeyPairsIntoRecord(text));
-    const valid = pairs.filter(isHeader);
-    // The SDK's exporter for HTTP would send the invalid ones too.
-    const isFatal = valid.length < pairs.length && protocol === "http";
-    if (text !== "" && valid.length < Math.max(1, pairs.length)) {
-      const reason = `it must be name=value,name=value${isFatal ? ", so tracing is off" : ""}`;
-      telemetry.warn(sys, "telemetry.variable.ignored", { variable, reason });
-    }
-    if (isFatal) return undefined;
-    for (const [name, value] of valid) headers[name.toLowerCase()] = value;
+    // The SDK reads the variables itself, and cannot be told to leave a header out.
+    if (!pairs.every(isHeader)) return ignore(variable, form + off);
+    if (text !== "" && pairs.length === 0) ignore(variable, form);
+    if (protocol === "grpc" && !pairs.every(isMetadata)) return ignore(variable, notForGrpc + off);
+    headerValues.push(...pairs.map(([, value]) => value));
   }
+  const stopping = new AbortController();
+  const exporter = await exporterOf(options, stopping.signal);
   telemetry.info(sys, "telemetry.tracing.enabled", { protocol, collector: URL.parse(url)?.origin });
-  const exporter = exporterOf(endpoint, headers);
-  return new OtlpTracing(options, loggingExporter(exporter, telemetry, Object.values(headers)));
+  return new OtlpTracing(options, loggingExporter(exporter, telemetry, headerValues), stopping);
+}
+
+const notForGrpc = "gRPC takes only ASCII values, and names of [a-z0-9_.-] that do not end in -bin";
+
+function isMetadata([name, value]: readonly [string, string]): boolean {
+  return /^[\w.-]+(?<!-bin)$/i.test(name) && /^[ -~]*$/.test(value);
 }
 
 function isHeader([name, value]: readonly [string, string]): boolean {
@@ -124,13 +129,16 @@ const detectors = [
 
 class OtlpTracing implements Tracing {
   readonly #provider: TracerProvider;
+  readonly #stopping: AbortController;
   readonly #tracer: ReturnType<TracerProvider["getTracer"]>;
   readonly #contexts = new AsyncLocalStorageContextManager().enable();
   readonly #propagator = new CompositePropagator({
     propagators: [new W3CTraceContextPropagator(), new W3CBaggagePropagator()],
   });
 
-  constructor({ sampling, version }: TracingOptions, exporter: SpanExporter) {
+  constructor(options: TracingOptions, exporter: SpanExporter, stopping: AbortController) {
+    const { sampling, version, timeoutMs } = options;
+    this.#stopping = stopping;
     const own = resourceFromAttributes({ "service.name": "lockd", "service.version": version });
     this.#provider = new TracerProvider({
       resource: own.merge(detectResources({ detectors })),
@@ -138,7 +146,7 @@ class OtlpTracing implements Tracing {
       spanProcessors: [
         new BatchSpanProcessor({
           exporter,
-          exportTimeoutMillis: exportTimeoutMs,
+          exportTimeoutMillis: timeoutMs,
           scheduledDelayMillis: batchMs,
         }),
       ],
@@ -181,6 +189,7 @@ class OtlpTracing implements Tracing {
   }
 
   async stop(): Promise<void> {
+    this.#stopping.abort();
     const enough = Promise.withResolvers<void>();
     const timer = setTimeout(enough.resolve, stopMsMax);
     const sent = this.#provider.shutdown().catch(() => {});
@@ -204,14 +213,17 @@ function runningSpan(span: Span): RunningSpan {
   };
 }
 
-/** The SDK's exporter reads the headers from the environment itself. */
-function exporterOf(
-  { protocol, url }: OtlpEndpoint,
-  headers: Record<string, string>,
-): SpanExporter {
-  if (protocol === "grpc")
-    return new GrpcSpanExporter({ url, headers, timeoutMs: exportTimeoutMs });
-  return new OTLPTraceExporter({ url, timeoutMillis: exportTimeoutMs });
+/** The SDK's exporters read headers, certificates and compression from the environment. */
+async function exporterOf(
+  { endpoint: { protocol, url }, timeoutMs }: TracingOptions,
+  stopping: AbortSignal,
+): Promise<SpanExporter> {
+  if (protocol === "grpc") {
+    const { grpcExporter } = await import("./otlp-grpc.ts");
+    return grpcExporter(new URL(url), timeoutMs, stopping);
+  }
+  const Exporter = protocol === "http" ? JsonExporter : ProtobufExporter;
+  return new Exporter({ url, timeoutMillis: timeoutMs });
 }
 
 /** Export failures are only logged; an unreachable collector just at debug level. */
@@ -225,7 +237,7 @@ function loggingExporter(
   const log = (error: Error | undefined, spans: number): void => {
     const message = String(error?.message ?? "no reason given");
     const text = secrets.reduce((masked, secret) => masked.replaceAll(secret, "***"), message);
-    if (/ECONNREFUSED|ENOTFOUND|EAI_AGAIN/.test(text)) {
+    if (/ECONNREFUSED|ENOTFOUND|EAI_AGAIN|Name resolution failed/.test(text)) {
       telemetry.debug(sys, "waiting for connection", { error: text, spans });
     } else telemetry.warn(sys, "telemetry.exporter.error", { error: text, spans });
   };

@@ -3,6 +3,8 @@
  * variables. Those may be set for another program, so a bad value gets a warning and never stops
  * the server. No warning quotes a value, which may hold a secret.
  */
+import { readFileSync } from "node:fs";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { type OtlpEndpoint, parseOtlpEndpoint } from "./otlp-endpoint.ts";
 
 export interface Sampling {
@@ -16,9 +18,13 @@ export interface TracingSettings {
   /** Undefined: tracing is off. */
   readonly endpoint: OtlpEndpoint | undefined;
   readonly sampling: Sampling;
+  /** The time for sending one batch, with its retries. */
+  readonly timeoutMs: number;
   /** The variables that are ignored, and why. */
   readonly ignored: readonly { readonly variable: string; readonly reason: string }[];
 }
+
+const timeoutMsDefault = 10_000;
 
 type Ignore = (variable: string, reason: string) => undefined;
 
@@ -29,10 +35,16 @@ export function tracingSettingsOf(
 ): TracingSettings {
   const ignored: { variable: string; reason: string }[] = [];
   const ignore: Ignore = (variable, reason) => void ignored.push({ variable, reason });
-  const endpoint = own === "off" ? undefined : (own ?? endpointOf(env, ignore));
+  const target = own === "off" ? undefined : (own ?? endpointOf(env, ignore));
+  const isProtobuf = wordOf(exporterOption(env, "PROTOCOL").text) === "http/protobuf";
+  const endpoint: OtlpEndpoint | undefined =
+    isProtobuf && target?.protocol === "http" ? { ...target, protocol: "http/protobuf" } : target;
   const off = endpoint && switchedOffBy(env);
   if (off !== undefined) ignore(off, "otlp-endpoint is set, so tracing stays on");
-  return { endpoint, sampling: samplingOf(endpoint === undefined ? {} : env, ignore), ignored };
+  const used = endpoint === undefined ? {} : env;
+  checkSdkOptions(used, ignore);
+  const timeoutMs = timeoutOf(used, ignore);
+  return { endpoint, sampling: samplingOf(used, ignore), timeoutMs, ignored };
 }
 
 function wordOf(text: string | undefined): string {
@@ -70,11 +82,28 @@ function endpointOf(env: NodeJS.ProcessEnv, ignore: Ignore): OtlpEndpoint | unde
     return ignore(variable, "it is not a URL such as http://collector:4318, so tracing is off");
   }
   if (isGrpc) return { protocol: "grpc", url: url.origin };
-  if (!["", "http/json"].includes(wordOf(protocol.text))) {
-    ignore(protocol.variable, "only grpc and http/json are supported; spans are sent as http/json");
+  if (!["", "http/json", "http/protobuf"].includes(wordOf(protocol.text))) {
+    ignore(protocol.variable, "it is not grpc, http/protobuf or http/json; using http/json");
   }
   if (!isForTraces) url.pathname = url.pathname.replace(/\/?$/, "/v1/traces");
   return { protocol: "http", url: url.href };
+}
+
+/** The SDK reads these itself, and is silent about those that it cannot use. */
+function checkSdkOptions(env: NodeJS.ProcessEnv, ignore: Ignore): void {
+  for (const name of ["CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"]) {
+    const { variable, text } = exporterOption(env, name);
+    if (text && !orUndefined(() => readFileSync(text))) ignore(variable, "its file cannot be read");
+  }
+  const { variable, text } = exporterOption(env, "COMPRESSION");
+  if (!["", "none", "gzip"].includes(text)) ignore(variable, "it is not gzip or none");
+}
+
+function timeoutOf(env: NodeJS.ProcessEnv, ignore: Ignore): number {
+  const { variable, text } = exporterOption(env, "TIMEOUT");
+  if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
+  if (text) ignore(variable, `it is not a number of milliseconds; using ${timeoutMsDefault}`);
+  return timeoutMsDefault;
 }
 
 function samplingOf(env: NodeJS.ProcessEnv, ignore: Ignore): Sampling {

@@ -57,13 +57,16 @@ class OrphanKeeper {
   #start(command: readonly string[], renewals: OrphanRenewals): void {
     if (this.#isOver) return;
     const [file = "", ...args] = command;
+    const startedMs = clock.nowMs();
     const child = spawn(file, args, { env: renewals.env, stdio: "ignore" });
     this.#children.add(child);
     child.on("error", () => {});
     child.on("close", (code) => {
       this.#children.delete(child);
       if (this.#isOver || code === exitCodes.leaseLost) return;
-      setTimeout(() => this.#start(command, renewals), code === 0 ? renewals.everyMs : retryMs);
+      // On a busy machine, starting a process may take most of the interval.
+      const pauseMs = code === 0 ? startedMs + renewals.everyMs - clock.nowMs() : retryMs;
+      setTimeout(() => this.#start(command, renewals), Math.max(0, pauseMs));
     });
   }
 }

@@ -4,6 +4,7 @@ import { callOptions } from "../../client/call-options.ts";
 import type { Hold } from "../../client/lease-keeper.ts";
 import { Message } from "../../client/queue/message.ts";
 import { extendMsMax, meansMessageLost } from "../../client/queue/message-fields.ts";
+import type { ClientLogger } from "../../client/types.ts";
 import { systemClientRandom } from "../../platform/client-ports.ts";
 import {
   type FencedLease,
@@ -27,6 +28,7 @@ export interface MessageDependencies {
   readonly queues: Pick<Queues, "ack" | "nack" | "extend">;
   readonly clock: RunClock;
   readonly termGraceMs: number | undefined;
+  readonly warn?: (text: string) => void;
 }
 
 export class FencedMessage implements FencedLease {
@@ -52,9 +54,11 @@ export class FencedMessage implements FencedLease {
   ): Promise<FencedMessage> {
     const seconds = Math.max(delivery.visibilityTimeoutSeconds, runTtlSecondsMin);
     const { queues, clock } = deps;
+    const warn: ClientLogger["warn"] = (_event, fields) => deps.warn?.(String(fields?.message));
+    const logger = { debug() {}, warn };
     const host = {
       lockd: { queues },
-      options: { clock, random: systemClientRandom, closeTimeoutMs: settleMsMax },
+      options: { clock, random: systemClientRandom, closeTimeoutMs: settleMsMax, logger },
       // Without a timeout, a call to a hung server or disk would never end.
       carrierCall: (options: Parameters<typeof callOptions>[0]) => ({
         timeoutMs: settleMsMax,

@@ -1,5 +1,5 @@
 /** The command of one message. The payload is saved to a file, which becomes its standard input. */
-import { open, rm } from "node:fs/promises";
+import { open, rm, writeFile } from "node:fs/promises";
 import path from "node:path";
 import type { Delivery } from "../../api/queues.ts";
 import { closePayload, savePayload } from "../../client/queue/deliveries.ts";
@@ -16,6 +16,7 @@ import {
   workerTxnVariable,
 } from "../txn/nested-commands.ts";
 import type { FencedMessage } from "./fenced-message.ts";
+import { readResultFile, resultFileVariable, type WrittenResult } from "./result-file.ts";
 
 export interface MessageCommandDependencies {
   readonly command: readonly string[];
@@ -39,8 +40,11 @@ const notStarted = -1;
  */
 export class MessageCommand implements SupervisedChild {
   readonly ended: Promise<number>;
+  /** Known after `cleanUp`, if the queue keeps outcomes. */
+  result: WrittenResult | undefined;
   readonly #held: FencedMessage;
   readonly #file: string;
+  readonly #resultFile: string;
   #child: RunningChild | undefined;
   #isCancelled = false;
   #failure: { readonly error: unknown } | undefined;
@@ -48,6 +52,7 @@ export class MessageCommand implements SupervisedChild {
   constructor(deps: MessageCommandDependencies, held: FencedMessage, onPid: (pid: number) => void) {
     this.#held = held;
     this.#file = path.join(deps.directory, `${held.delivery.leaseId}.bin`);
+    this.#resultFile = path.join(deps.directory, `${held.delivery.leaseId}.result`);
     this.ended = this.#run(deps, onPid);
   }
 
@@ -83,7 +88,9 @@ export class MessageCommand implements SupervisedChild {
   /** After a cancelled command, its daemons are killed too. */
   async cleanUp(cleanup: CleanupOptions): Promise<void> {
     await this.#child?.cleanUp({ ...cleanup, all: () => this.#isCancelled || cleanup.all() });
-    await rm(this.#file, { force: true });
+    if (this.#held.delivery.keepsResult) this.result = await readResultFile(this.#resultFile);
+    const files = [this.#file, this.#resultFile];
+    await Promise.all(files.map((file) => rm(file, { force: true, recursive: true })));
   }
 
   #cancel(): void {
@@ -97,6 +104,7 @@ export class MessageCommand implements SupervisedChild {
     const { delivery, transaction } = this.#held;
     const base = commandEnvironment(delivery, this.#file, transaction);
     const env = markedEnvironment(base, [delivery.leaseId]);
+    env[resultFileVariable] = this.#resultFile;
     // An enclosing transaction must not leak into this message's command.
     for (const name of [
       workerTxnVariable,
@@ -119,6 +127,7 @@ export class MessageCommand implements SupervisedChild {
     const { delivery } = held;
     try {
       await savePayload(delivery.payload, this.#file);
+      if (delivery.keepsResult) await writeFile(this.#resultFile, "", { mode: 0o600 });
       const input = await open(this.#file, "r");
       try {
         // This process may have been paused since the message arrived.

@@ -5,6 +5,7 @@ import { reasonOf } from "../../api/usage-error.ts";
 import { isOutcomeUnknown } from "../../client/held-lease.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { isRefusal } from "../../client/queue/reconnect.ts";
+import { isServerTooOld } from "../../client/transports/http/old-servers.ts";
 import { rolledBackBy } from "../../client/txn/delegated-transaction.ts";
 import { sqlState } from "../../platform/postgres/failures.ts";
 import { describeFailure } from "../../platform/text.ts";
@@ -32,6 +33,8 @@ export interface MessageWorkDependencies extends MessageCommandDependencies {
   readonly nackDelayMs: number | undefined;
   /** Deliveries after which the command is not tried any more. */
   readonly maxDeliveries: number;
+  /** The exit code that makes a dead letter at once. */
+  readonly permanentExit?: number | undefined;
   readonly limit?: TimeLimit | undefined;
   readonly say: (text: string) => void;
 }
@@ -101,7 +104,7 @@ export class MessageWork {
     const held = this.#held;
     const { transaction, timing } = held;
     const { leaseId } = held.delivery;
-    const { clock, watchdog, limit } = this.#deps;
+    const { clock, watchdog, limit, permanentExit } = this.#deps;
     const halt = new AbortController();
     const say = (text: string): void => this.#say(text);
     const guard = watchdog.guard(
@@ -110,6 +113,7 @@ export class MessageWork {
     );
     const command = new MessageCommand(this.#deps, held, (pid) => guard.update({ pid }));
     this.#command = command;
+    held.message.isSeen = true;
     // A stop that comes after the command has ended does not change its result.
     const cancelled = command.ended.then(() => this.#isCancelled);
     transaction?.nested.start(({ message }) => {
@@ -124,9 +128,11 @@ export class MessageWork {
       await transaction?.nested.stop();
     });
     const exitCode = await command.exitCode;
+    held.message.isSeen = exitCode !== undefined;
     const overLimit = limited?.isOver ? limit?.text : undefined;
-    const asked = settlementOf({ exitCode, stopped, cancelled: await cancelled, overLimit });
-    const end = await this.#afterSql(asked);
+    const ended = { exitCode, stopped, cancelled: await cancelled, overLimit };
+    const asked = settlementOf(ended, permanentExit);
+    const end = await this.#afterSql(await this.#withResult(asked, command));
     if (command.failure === undefined) {
       await this.#settle(end);
       return undefined;
@@ -139,6 +145,23 @@ export class MessageWork {
     return isFatal ? error : undefined;
   }
 
+  /** Hands the command's result to the ack, or stores it for the commit. */
+  async #withResult(end: Settlement, { result }: MessageCommand): Promise<Settlement> {
+    const { message, transaction } = this.#held;
+    if (end.kind !== "ack" || result === undefined) return end;
+    if ("problem" in result) message.result?.drop(result.problem);
+    else message.result?.set(result.json);
+    try {
+      if (transaction !== undefined) await message.stageResult();
+    } catch (error) {
+      // The commit finds out what has become of a lost message.
+      if (meansMessageLost(error)) return end;
+      this.#say(`${uncommittedText}: ${reasonOf(error)}`);
+      return { kind: "give_back", delayMs: transientDelayMs };
+    }
+    return end;
+  }
+
   /** Ends the command's SQL. If that has failed, the exit code does not say whose fault it was. */
   async #afterSql(end: Settlement): Promise<Settlement> {
     const { message, transaction } = this.#held;
@@ -148,7 +171,8 @@ export class MessageWork {
     const reason = reasonOf(failed);
     const { isTransient = false } = (await this.#deps.database?.reportFailure(failed)) ?? {};
     if (!isTransient) {
-      return { kind: "fail", reason: end.kind === "fail" ? `${end.reason}; ${reason}` : reason };
+      if (end.kind === "fail") return { ...end, reason: `${end.reason}; ${reason}` };
+      return { kind: "fail", reason };
     }
     this.#say(`it comes again, and no failure is counted: ${reason}`);
     return { kind: "give_back", delayMs: transientDelayMs };
@@ -201,13 +225,24 @@ export class MessageWork {
     const { message } = this.#held;
     const { nackDelayMs: delayMs } = this.#deps;
     if (end.kind === "ack") await message.ackSurely();
-    if (end.kind === "give_back") await message.defer({ delayMs: end.delayMs });
-    if (end.kind === "defer") await message.defer({ delayMs: delayMs ?? redeliveryDelayMs });
-    if (end.kind === "fail") {
-      this.#say(`${end.reason} (attempt ${message.attempts})`);
-      await message.nack({ delayMs, error: { detail: end.reason } });
-      this.#isRedeliveredLater = delayMs !== 0 && message.failureAttempts + 1 < message.maxAttempts;
+    if (end.kind === "give_back") {
+      await (end.delayMs === undefined
+        ? message.putBack()
+        : message.defer({ delayMs: end.delayMs }));
     }
+    if (end.kind === "defer") await message.defer({ delayMs: delayMs ?? redeliveryDelayMs });
+    if (end.kind !== "fail") return;
+    const isPermanent = end.isPermanent === true;
+    this.#say(`${end.reason} (attempt ${message.attempts}${isPermanent ? ", permanent" : ""})`);
+    try {
+      await message.fail({ delayMs, error: { detail: end.reason }, isPermanent });
+    } catch (error) {
+      if (!isServerTooOld(error)) throw error;
+      // An older server has taken over since the start, and has counted an ordinary failure.
+      this.#refusal = error;
+    }
+    const isLast = isPermanent || message.failureAttempts + 1 >= message.maxAttempts;
+    this.#isRedeliveredLater = delayMs !== 0 && !isLast;
   }
 
   #say(text: string): void {
@@ -262,13 +297,16 @@ type Settlement =
   | { readonly kind: "defer" }
   /** Requeue it without counting a failure; with a delay where it would otherwise loop. */
   | { readonly kind: "give_back"; readonly delayMs?: number }
-  /** Back into the queue; counts against its attempts. */
-  | { readonly kind: "fail"; readonly reason: string }
+  /** Back into the queue; counts against its attempts. A permanent one makes a dead letter. */
+  | { readonly kind: "fail"; readonly reason: string; readonly isPermanent?: true }
   /** The lease is lost, and another consumer may have the message. */
   | { readonly kind: "leave" };
 
 /** Exit code 0 acks, 75 defers, and any other is a failure. */
-export function settlementOf({ exitCode, stopped, cancelled, overLimit }: CommandEnd): Settlement {
+export function settlementOf(
+  { exitCode, stopped, cancelled, overLimit }: CommandEnd,
+  permanentExit?: number,
+): Settlement {
   if (stopped === "lease_lost") return { kind: "leave" };
   if (overLimit !== undefined && !cancelled) {
     return { kind: "fail", reason: `it took longer than its limit of ${overLimit}` };
@@ -278,5 +316,6 @@ export function settlementOf({ exitCode, stopped, cancelled, overLimit }: Comman
   if (stopped !== undefined || cancelled || exitCode === undefined) return { kind: "give_back" };
   if (exitCode === 0) return { kind: "ack" };
   if (exitCode === deferCode) return { kind: "defer" };
-  return { kind: "fail", reason: `exit status ${exitCode}` };
+  const failed = { kind: "fail", reason: `exit status ${exitCode}` } as const;
+  return exitCode === permanentExit ? { ...failed, isPermanent: true } : failed;
 }

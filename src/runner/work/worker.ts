@@ -11,7 +11,8 @@ import { checkedQueues } from "../../client/queue/bulk-calls.ts";
 import { Consumer } from "../../client/queue/consumer.ts";
 import { giveBack } from "../../client/queue/deliveries.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
-import { isEmptyQueue, mayRetry, reconnectPauseMs } from "../../client/queue/reconnect.ts";
+import { assertPermanentFailures } from "../../client/queue/permanent-error.ts";
+import { isEmptyQueue, Outages } from "../../client/queue/reconnect.ts";
 import { abortLater, pause, untilAborted } from "../../platform/pause.ts";
 import { writableTmpdir, writing } from "../../platform/replace-file.ts";
 import { plural } from "../../platform/text.ts";
@@ -74,6 +75,7 @@ export class Worker {
   readonly #active = new Set<MessageWork>();
   /** Ids of failed messages that will be redelivered after a delay. */
   readonly #delayed = new Set<string>();
+  readonly #outages: Outages;
   #takenCount = 0;
   #idleSince: number;
   #pausedUntil = Number.NEGATIVE_INFINITY;
@@ -83,11 +85,16 @@ export class Worker {
   /** True once the user has asked to stop, as opposed to an error ending the worker. */
   #wasAskedToStop = false;
   #isForced = false;
+  #isServerChecked = false;
   #failure: { readonly error: unknown } | undefined;
 
   constructor(deps: WorkerDependencies) {
     this.#deps = deps;
     this.#idleSince = deps.clock.nowMs();
+    this.#outages = new Outages({
+      clock: deps.clock,
+      onOutage: (error) => deps.say(`no messages can be taken: ${reasonOf(error)}; trying again`),
+    });
   }
 
   /** @returns whether commands had to be stopped @throws errors that would hit every message */
@@ -152,8 +159,13 @@ export class Worker {
       if (pauseMs > 0) await pause(clock, pauseMs, waiting);
       await islands?.admit([], { signal: waiting });
       if (database !== undefined) await untilAborted(database.assertUsable(), waiting);
+      if (this.#deps.permanentExit !== undefined && !this.#isServerChecked) {
+        await assertPermanentFailures(this.#deps.queues, this.#deps.take, { signal: waiting });
+        this.#isServerChecked = true;
+      }
       const sentAt = clock.nowMs();
       const held = await this.#dequeue(waiting);
+      this.#outages.responded();
       if (held !== undefined) {
         this.#takenCount += 1;
         yield held;
@@ -231,14 +243,11 @@ export class Worker {
 
   /** @returns the pause before the next request for a message */
   async #recover(error: unknown, failures: number): Promise<number> {
-    if (!mayRetry(error)) {
-      this.#fail(error);
-      return 0;
-    }
-    // Consecutive failures are reported once.
-    if (failures === 1)
-      this.#deps.say(`no messages can be taken: ${reasonOf(error)}; trying again`);
-    return reconnectPauseMs(failures - 1, error);
+    // Giving up would stop the commands that are still running.
+    const waitMs = this.#active.size > 0 ? Infinity : this.#deps.limits.idleExitMs;
+    const pauseMs = this.#outages.failed(error, failures, waitMs);
+    if (pauseMs === undefined) this.#fail(error);
+    return pauseMs ?? 0;
   }
 
   /** Warns a user of --idle-exit that the queue is not really empty. */

@@ -82,6 +82,7 @@ export function sendResult<Result>(
   { response, noNewline }: Pick<Operation<never, Result>, "response" | "noNewline">,
   result: Result,
 ): void {
+  exchange.result = result;
   const json = writeFields(response, result);
   if (typeof json.correlation_id === "string") exchange.responseCorrelationId = json.correlation_id;
   exchange.json(200, printJson(json) + (noNewline ? "" : "\n"), headersOf(response, result));

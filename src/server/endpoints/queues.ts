@@ -4,7 +4,7 @@ import { failure } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { BodyIn } from "../../api/lockd.ts";
 import { writeFields } from "../../api/operations/fields.ts";
-import { queueCalls } from "../../api/operations/queues.ts";
+import { queueCalls, uniqueFormType } from "../../api/operations/queues.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 import { MultipartDecoder, MultipartReader } from "../../platform/multipart/multipart-decoder.ts";
 import { MalformedMultipart, parseHeaderValue } from "../../platform/multipart/part-headers.ts";
@@ -49,7 +49,9 @@ async function enqueueMessage(exchange: Exchange, request: EnqueueRequest, paylo
   const result = await queues.enqueue(request, payload, exchange);
   const json = writeFields(queueCalls.enqueue.response, result);
   // `duplicate` is sent only to clients that gave a key for it; Go clients do not know it.
-  if ((request.dedupeKey ?? request.sourceId) === undefined) json.duplicate = undefined;
+  if ((request.dedupeKey ?? request.sourceId ?? request.unique) === undefined) {
+    json.duplicate = undefined;
+  }
   exchange.responseCorrelationId = result.correlationId;
   exchange.json(200, `${JSON.stringify(json)}\n`, []);
 }
@@ -112,13 +114,15 @@ interface EnqueueForm {
   readonly payload: BodyIn;
 }
 
+const multipartType = /^multipart\/[^\s/]+$/;
+
 /**
  * The boundary of a `multipart/*` content type.
  * @throws invalid_content_type, multipart_error
  */
 function boundaryOf(contentType: string | undefined): string {
   const type = parseHeaderValue(contentType ?? "");
-  if (type === undefined || !/^multipart\/[^\s/]+$/.test(type.main)) {
+  if (type === undefined || !(type.main === uniqueFormType || multipartType.test(type.main))) {
     const shown = JSON.stringify((contentType ?? "").slice(0, 100));
     const detail = `content type ${shown} is neither application/json nor multipart/related`;
     throw failure("invalid_content_type", detail);

@@ -25,13 +25,16 @@ export function endpointsOf(routes: readonly Route[]): ReadonlyMap<string, Endpo
 }
 
 function endpointOf(routes: readonly Route[]): Endpoint {
-  const [{ operation, run } = noRoute()] = routes;
+  const [first = noRoute()] = routes;
+  const { operation } = first;
   const { name, standby, routine = false } = operation;
   const info = { name, routine, ...(standby && { standby }) };
   if (routes.some((route) => route.operation.access === undefined)) {
     throw new RangeError(`${operation.path} has no access rule`);
   }
-  if (operation.methods === undefined) return { ...info, run, changes: () => operation.changes };
+  if (operation.methods === undefined) {
+    return { ...info, run: (one) => runRoute(first, one), changes: () => operation.changes };
+  }
   const byMethod = new Map(
     routes.flatMap((route) => (route.operation.methods ?? []).map((method) => [method, route])),
   );
@@ -42,9 +45,14 @@ function endpointOf(routes: readonly Route[]): Endpoint {
     run: async (exchange) => {
       const route = byMethod.get(exchange.request.method ?? "");
       if (route === undefined) methodNotAllowed(exchange, allow);
-      else await route.run(exchange);
+      else await runRoute(route, exchange);
     },
   };
+}
+
+function runRoute({ operation, run }: Route, exchange: Exchange): Promise<void> {
+  exchange.begin(operation);
+  return run(exchange);
 }
 
 function noRoute(): never {

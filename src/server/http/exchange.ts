@@ -6,6 +6,7 @@ import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { AnswerReader, LockdCall, ServedLockd } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
+import type { AnyOperation } from "../../api/operations/operation.ts";
 import { webSocketHeader, webSocketProtocol } from "../../api/websocket/protocol.ts";
 import type { OwnershipGate } from "../gate.ts";
 import { type HttpRequest, type HttpResponse, isHttp2 } from "./messages.ts";
@@ -65,11 +66,16 @@ export class Exchange implements LockdCall, AnswerReader {
   readonly caller: Caller | undefined;
   /** The correlation id of the response: the request's, or that of the message concerned. */
   responseCorrelationId: string;
+  /** For the log: the call that this server runs, its request once that is read, and its result. */
+  operation: AnyOperation | undefined;
+  parsedRequest: unknown;
+  result: unknown;
   readonly #server: ExchangeServer;
   /** True once the call's access rule has been checked, whatever the result. */
   #isAccessChecked = false;
   /** Only clients that ask get the header that announces the WebSocket protocol. */
   readonly #announcesWebSocket: boolean;
+  #remoteAddress: string | undefined;
   #abort: AbortController | undefined;
   #waitAbort: AbortController | undefined;
   /** When the pending write began; undefined if the client has read everything. */
@@ -96,6 +102,16 @@ export class Exchange implements LockdCall, AnswerReader {
   /** True if the client has left. Node also destroys a request that was merely read to its end. */
   get isAbandoned(): boolean {
     return this.response.destroyed || (this.request.destroyed && !this.request.complete);
+  }
+
+  get remoteAddress(): string | undefined {
+    return this.#remoteAddress ?? this.request.socket.remoteAddress;
+  }
+
+  begin(operation: AnyOperation): void {
+    this.operation = operation;
+    // A closed connection no longer has an address.
+    if (operation.administrative === true) this.#remoteAddress = this.remoteAddress;
   }
 
   get title(): string {
@@ -165,6 +181,7 @@ export class Exchange implements LockdCall, AnswerReader {
 
   /** The only way to the engine; throws if the caller may not make this request. */
   lockdFor<Request>(operation: AccessRule<Request>, request: Request): ServedLockd {
+    this.parsedRequest = request;
     this.#isAccessChecked = true;
     this.caller?.require(permissionsFor(operation, request));
     return this.#server.lockd;
@@ -172,6 +189,7 @@ export class Exchange implements LockdCall, AnswerReader {
 
   /** Like `lockdFor`, for the calls that a standby serves too. */
   clusterFor<Request>(operation: AccessRule<Request>, request: Request): Cluster {
+    this.parsedRequest = request;
     this.permit(permissionsFor(operation, request));
     return this.#server.cluster;
   }
@@ -184,6 +202,7 @@ export class Exchange implements LockdCall, AnswerReader {
 
   /** The only call that an invited caller passes. */
   enrol(body: EnrolRequest): Promise<Enrolment> {
+    this.parsedRequest = body;
     if (this.caller?.isInvited) this.#isAccessChecked = true;
     else this.permit([]);
     const refusal = () => failure("enrolment_refused", "enrolment needs a direct TLS connection");

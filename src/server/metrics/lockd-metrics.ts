@@ -167,9 +167,17 @@ function engineMeterIn(registry: Registry): Meter {
 /** Maximum number of values of one label; a client that invents names must not fill the memory. */
 const valuesMax = 1_000;
 
+/**
+ * As many again are kept for namespaces with fewer queues than this, so that one namespace cannot
+ * use up the labels of the others.
+ */
+const reservedValuesMax = 100;
+
 /** Bounds the cardinality of a label: values beyond the limit are reported as `_other`. */
 export class LabelValues {
   readonly #known = new Set<string>();
+  /** How many values are known for each value of the second label. */
+  readonly #counts = new Map<string, number>();
   readonly #onNew: ((value: string, otherLabel: string) => void) | undefined;
 
   /** `onNew` is called when `of` admits a value for the first time. */
@@ -184,13 +192,17 @@ export class LabelValues {
   of(raw: string | undefined, fallback: string, otherLabel = ""): string {
     const value = raw?.trim().toLowerCase() || fallback;
     const { size } = this.#known;
-    if (!this.admits(`${otherLabel}/${value}`)) return "_other";
-    if (this.#known.size > size) this.#onNew?.(value, otherLabel);
+    const count = this.#counts.get(otherLabel) ?? 0;
+    const limit = count < reservedValuesMax ? 2 * valuesMax : valuesMax;
+    if (!this.admits(`${otherLabel}/${value}`, limit)) return "_other";
+    if (this.#known.size === size) return value;
+    this.#counts.set(otherLabel, count + 1);
+    this.#onNew?.(value, otherLabel);
     return value;
   }
 
-  admits(value: string): boolean {
-    if (this.#known.size < valuesMax) this.#known.add(value);
+  admits(value: string, limit = valuesMax): boolean {
+    if (this.#known.size < limit) this.#known.add(value);
     return this.#known.has(value);
   }
 }

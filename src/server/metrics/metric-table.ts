@@ -156,6 +156,8 @@ export const metricTable = {
   "lockd.tc.mark.overdue_seconds": gauge([], "by how much that mark is behind the retention"),
   "lockd.storage.failed": gauge([], "1 if the store has failed, and the server needs a restart"),
   "lockd.storage.fault": gauge(["lockd_error_code"], "1 while the store cannot be used, by cause"),
+  "lockd.storage.space.left.bytes": gauge([], "disk space left for new data, above the reserve"),
+  "lockd.storage.space.warning.bytes": gauge([], "with less space left, a warning is due"),
   "lockd.storage.retries": counter(["lockd_storage_operation"], "retried store calls"),
 
   // Certificates and keys.
@@ -167,6 +169,7 @@ export const metricTable = {
     ["lockd_certificate_kind"],
     "when to warn of that: 30 days before, or in the last quarter of a short life",
   ),
+  "lockd.client.certificates.expiring": gauge([], "client certificates that expire soon"),
   "lockd.denylist.serials": gauge([], "revoked certificates that this server knows"),
   "lockd.storage.encrypted": gauge([], "1 if the store is encrypted"),
   "lockd.storage.retired_keys": gauge([], "retired keys that the store still depends on"),

@@ -1,7 +1,6 @@
 /** Gauges of current state, sampled at each scrape. */
 
 import { setImmediate } from "node:timers/promises";
-import { pagesOf } from "../../api/call.ts";
 import { awaitedDecider } from "../../api/deciders.ts";
 import { LockdError } from "../../api/errors.ts";
 import { quorumOf } from "../../api/island-health.ts";
@@ -10,7 +9,8 @@ import type { HaStatus, Overview, OverviewTrouble } from "../../api/observation.
 import type { QueueSummary, ServedQueues } from "../../api/queues.ts";
 import { healthOf } from "../../api/server-health.ts";
 import type { MachineSample, QueueConsumers } from "../../engine/ports/metrics.ts";
-import type { StoreEncryption } from "../../engine/ports/store.ts";
+import type { StoreEncryption } from "../../engine/ports/store-encryption.ts";
+import type { StoreSpace } from "../../engine/ports/store-space.ts";
 import type { CallsInFlight } from "../protection/calls-in-flight.ts";
 import type { LoadShedder } from "../protection/load-shedder.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
@@ -23,7 +23,10 @@ export interface IndexBacklog {
 }
 
 export interface MeteredEngine extends ServedLockd {
-  readonly queues: ServedQueues & { consumers(): QueueConsumers };
+  readonly queues: ServedQueues & {
+    consumers(): QueueConsumers;
+    inTurn(): AsyncIterable<QueueSummary>;
+  };
 }
 
 export interface GaugeSources {
@@ -37,6 +40,8 @@ export interface GaugeSources {
   readonly sampleMachine: () => MachineSample;
   /** Absent without mutual TLS. */
   readonly certificates?: (() => CertificateInfo) | undefined;
+  /** Returns undefined unless this server owns a disk store. */
+  readonly space?: (() => StoreSpace | undefined) | undefined;
   /** Returns undefined for a plaintext store. */
   readonly encryption?: () => Pick<StoreEncryption, "retiredKeysInUse"> | undefined;
 }
@@ -48,12 +53,15 @@ interface CertificateInfo {
   readonly serverEndsAtMs: number;
   readonly caEndsAtMs: number;
   readonly deniedSerials: number;
+  readonly expiringClients?: number;
 }
 
 const qrfStateNumbers = { disengaged: 0, soft_arm: 1, engaged: 2, recovery: 3 } as const;
 
-/** At most 1,000 queues have gauges, so that the series and the time of a scrape are bounded. */
-const queuePage = { size: 50, countMax: 20 };
+/** Bounds the series and the time of a scrape. The namespaces share this number evenly. */
+const gaugedQueuesMax = 1_000;
+
+const queuesBetweenPauses = 50;
 
 const queueGauges = [
   ["lockd.queue.pending", "ready"],
@@ -83,6 +91,7 @@ export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources)
   setIndexGauges(metrics, sources.indexBacklog());
   setLoadGauges(metrics, sources);
   setSecurityGauges(metrics, sources);
+  setSpaceGauges(metrics, sources.space?.());
   metrics.gauge("lockd.storage.failed").set(healthOf({ ha }).isAlive ? 0 : 1);
   const fault = metrics.gauge("lockd.storage.fault");
   fault.reset();
@@ -98,20 +107,34 @@ export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources)
   }
 }
 
-/** An overview with more queues than a dashboard gets. */
-async function overviewOf({ observation, queues }: MeteredEngine): Promise<Overview> {
-  const overview = await observation.overview({ limit: 0 });
+/** An overview with more queues than a dashboard gets, and with the transactions in doubt. */
+async function overviewOf({ observation, queues, transactions }: MeteredEngine): Promise<Overview> {
+  let overview = await observation.overview({ limit: 0 });
+  if (overview.moreTransactions) {
+    // The alerts on these must not be hidden by somebody's many ordinary transactions.
+    const page = await transactions.list({ inDoubt: true, limit: 1_000 });
+    const all = new Map(
+      [...overview.transactions, ...page.transactions].map((one) => [one.txnId, one]),
+    );
+    overview = { ...overview, transactions: [...all.values()] };
+  }
   if (!overview.moreQueues) return overview;
   const all: QueueSummary[] = [];
-  let moreQueues = true;
-  const read = (cursor: string | undefined) => queues.list({ cursor, limit: queuePage.size });
-  for await (const page of pagesOf(read, queuePage.countMax)) {
-    all.push(...page.queues);
-    moreQueues = page.cursor !== undefined;
+  for await (const one of queues.inTurn()) {
+    if (all.length === gaugedQueuesMax) return { ...overview, queues: all };
     // A local store is read without I/O, so calls would wait for the whole listing.
-    await setImmediate();
+    if (all.push(one) % queuesBetweenPauses === 0) await setImmediate();
   }
-  return { ...overview, queues: all, moreQueues };
+  return { ...overview, queues: all, moreQueues: false };
+}
+
+/** Absent where the space is not known: a zero would raise alerts. */
+function setSpaceGauges(metrics: LockdMetrics, space: StoreSpace | undefined): void {
+  for (const name of ["left", "warning"] as const) {
+    const gauge = metrics.gauge(`lockd.storage.space.${name}.bytes`);
+    if (space === undefined || !Number.isFinite(space.leftBytes)) gauge.remove();
+    else gauge.set(Math.max(0, space[`${name}Bytes`]));
+  }
 }
 
 function setSecurityGauges(metrics: LockdMetrics, sources: GaugeSources): void {
@@ -131,6 +154,7 @@ function setSecurityGauges(metrics: LockdMetrics, sources: GaugeSources): void {
     warning.set(labels, Math.floor((endsAtMs - certificates[`${kind}WarningMs`]) / 1000));
   }
   metrics.gauge("lockd.denylist.serials").set(certificates.deniedSerials);
+  metrics.gauge("lockd.client.certificates.expiring").set(certificates.expiringClients ?? 0);
 }
 
 /** A gauge whose source could not be read keeps its last value: unknown is not zero. */

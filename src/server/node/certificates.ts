@@ -20,6 +20,7 @@ import {
   type RightsTable,
   readRightsFile,
   reloadedRights,
+  rightsWarnings,
 } from "../../security/rights-file.ts";
 import { isSeparate } from "../../security/separate-files.ts";
 import {
@@ -30,6 +31,7 @@ import {
 import type { RunningServer } from "../server.ts";
 import type { TlsMaterial } from "../tls/client-trust.ts";
 import type { TlsOptions } from "../tls/tls-connections.ts";
+import { ExpiringClients } from "./expiring-clients.ts";
 import type { CertificateOptions } from "./options.ts";
 
 const dayMs = 24 * 3_600_000;
@@ -47,6 +49,7 @@ interface ExtraBundle {
 }
 
 export class ServerCertificates {
+  readonly expiring: ExpiringClients;
   readonly #options: CertificateOptions;
   readonly #telemetry: Telemetry;
   #bundle: ServerBundle;
@@ -68,19 +71,26 @@ export class ServerCertificates {
   constructor(options: CertificateOptions, telemetry: Telemetry) {
     this.#options = options;
     this.#telemetry = telemetry;
+    this.expiring = new ExpiringClients(telemetry);
     this.#stamp = this.#stampNow();
     this.#bundle = this.#readBundle();
     this.#deniedSerials = this.#readDenylist(undefined);
     this.#trustFiles = this.#readTrust();
     const path = options.rightsPath;
-    this.#rights = path === undefined ? undefined : readRightsFile(path);
+    this.#rights = path === undefined ? undefined : this.#warnOf(readRightsFile(path));
     const risk = foreignCaRisk(this.#bundle.leaf, this.#rights);
     if (risk !== undefined) telemetry.warn(sys, "rights.file_missing", risk);
   }
 
   tlsOptions(defaultNamespace: string): TlsOptions {
     const { streamsMax, rules } = this.#options;
-    return { material: this.material, streamsMax, rules: { ...rules, defaultNamespace } };
+    const onAccepted = this.expiring.onConnection.bind(this.expiring);
+    return {
+      material: this.material,
+      streamsMax,
+      rules: { ...rules, defaultNamespace },
+      onAccepted,
+    };
   }
 
   /** From now on, reloads reach this server and expiring certificates are logged. */
@@ -110,7 +120,7 @@ export class ServerCertificates {
     return this.#options.rules;
   }
 
-  /** Refuses the certificates of the islands that have left the cluster. */
+  /** Refuses the certificates in `islands.json`, such as those of islands that have left. */
   refuseDeparted(serials: readonly string[]): void {
     if (serials.join() === this.#departedSerials.join()) return;
     this.#departedSerials = serials;
@@ -157,6 +167,7 @@ export class ServerCertificates {
       serverWarningMs: expiryWarningMs(leaf),
       caWarningMs: expiryWarningMs(ca),
       deniedSerials: this.material.denied.size,
+      expiringClients: this.expiring.count,
     };
   }
 
@@ -279,6 +290,13 @@ export class ServerCertificates {
     const effect = "they have no rights, not even those in their certificates, until SIGHUP";
     const fields = { path: table.file, identities: removed.join(", "), effect };
     if (removed.length > 0) this.#telemetry.warn(sys, "rights.removed", fields);
+    return table.text === this.#rights.text ? table : this.#warnOf(table);
+  }
+
+  #warnOf(table: RightsTable): RightsTable {
+    for (const detail of rightsWarnings(table)) {
+      this.#telemetry.warn(sys, "rights.namespace_all", { path: table.file, detail });
+    }
     return table;
   }
 

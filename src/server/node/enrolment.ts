@@ -7,7 +7,7 @@ import { pause } from "../../engine/ports/clock.ts";
 import type { IslandListStore } from "../../engine/ports/island-list.ts";
 import type { ClientBundle } from "../../security/bundle.ts";
 import { readServer } from "../../security/bundle-file.ts";
-import { identityOf, isEnrolled } from "../../security/certificate.ts";
+import { identityOf, isEnrolled, renewalDueMs } from "../../security/certificate.ts";
 import { deleteExpiredInvitations, hasInvitations } from "../../security/invitations.ts";
 import type { ServerCertificates } from "./certificates.ts";
 import type { IssuerDependencies } from "./issuer.ts";
@@ -22,13 +22,15 @@ const sys = "server.enrolment";
 export function servedEnrolment(
   context: NodeContext & { readonly certificates?: ServerCertificates | undefined },
   list: IslandListStore | undefined,
+  shared: IssuerDependencies["shared"] | undefined,
 ) {
   const { options, certificates, clock, observers } = context;
-  if (certificates === undefined || options.tls === undefined) return undefined;
+  if (certificates === undefined || shared === undefined || options.tls === undefined)
+    return undefined;
   const { islandName: name, self = "" } = options.island ?? {};
   const island = list && name !== undefined ? { name, self, list } : undefined;
   const directory = path.dirname(options.tls.bundlePath);
-  const deps = { directory, certificates, island, clock, telemetry: observers.telemetry };
+  const deps = { directory, certificates, island, shared, clock, telemetry: observers.telemetry };
   return {
     enrol: async (request: EnrolRequest, leaf: X509Certificate) =>
       (await import("./issuer.ts")).issueFor(request, leaf, deps),
@@ -39,7 +41,8 @@ export function servedEnrolment(
 /** Deletes expired invitations and renews the server's certificates, until `ended`. */
 async function maintain(deps: IssuerDependencies, ended: AbortSignal) {
   const { directory, certificates, clock, telemetry } = deps;
-  const isDue = ({ leaf }: ClientBundle) => isRenewalDue(leaf, clock.wallMs());
+  const isDue = ({ leaf }: ClientBundle) =>
+    isEnrolled(leaf) && clock.wallMs() >= renewalDueMs(leaf);
   let save: (() => Promise<void>) | undefined;
   const renew = async (): Promise<void> => {
     const { bundle } = certificates.material;
@@ -66,10 +69,4 @@ async function maintain(deps: IssuerDependencies, ended: AbortSignal) {
     await deleteExpired().catch(warn("invitations.cleanup.failed"));
     await renew().catch(warn("certificate.renewal.failed"));
   }
-}
-
-/** True after two thirds of the life of a certificate from `tc init` or `tc join`. */
-function isRenewalDue(leaf: X509Certificate, nowMs: number): boolean {
-  const [fromMs, toMs] = [leaf.validFromDate.getTime(), leaf.validToDate.getTime()];
-  return isEnrolled(leaf) && nowMs - fromMs >= ((toMs - fromMs) * 2) / 3;
 }

@@ -48,7 +48,7 @@ export class HttpPeers implements Peers {
   ): Promise<Result> {
     if (this.#isClosed) throw new LockdTransportError("transport", "this server has stopped");
     const needed = permissionsFor(operation, request);
-    const needsServerRole = needed.some((one) => "role" in one && one.role === "server");
+    const needsServerRole = needed.some((one) => "role" in one && one.role !== "coordinator");
     return await this.#linkTo(endpoint).call(
       needsServerRole ? "server" : "coordinator",
       call,

@@ -23,11 +23,12 @@ import {
   altNamesOf,
   commonNameOf,
   isEnrolled,
+  kindOf,
   nodeIdIn,
   serialOf,
 } from "../../security/certificate.ts";
 import { claimsText, readClaims } from "../../security/claims.ts";
-import { recordEnrolled } from "../../security/enrolled-clients.ts";
+import { readEnrolled, recordEnrolled } from "../../security/enrolled-clients.ts";
 import {
   type Binding,
   type Invitation,
@@ -41,7 +42,10 @@ import {
   serialsOfIssued,
   serverAddressOf,
 } from "../../security/issue-enrolled.ts";
+import { isRevoked } from "../../security/revoked-certificates.ts";
 import type { ServerCertificates } from "./certificates.ts";
+import { newEnrolment, nextRenewal } from "./client-enrolments.ts";
+import type { SharedRevocations } from "./shared-revocations.ts";
 
 const sys = "server.enrolment";
 
@@ -53,6 +57,7 @@ export interface IssuerDependencies {
   readonly island:
     | { readonly name: string; readonly self: string; readonly list: IslandListStore }
     | undefined;
+  readonly shared: SharedRevocations;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
 }
@@ -80,15 +85,15 @@ export async function issueFor(
 }
 
 async function redeem(request: EnrolRequest, key: string, deps: IssuerDependencies) {
-  const { directory, clock, telemetry } = deps;
+  const { directory, shared, clock, telemetry } = deps;
   const current = (keys?: readonly string[]): Invitation => {
     const found = readInvitation(directory, key, clock.wallMs());
     if (!found) throw failure("invitation_invalid", "the invitation has expired, or was withdrawn");
     const { binding, name } = found;
     if (keys === undefined || binding === undefined) return found;
     const { denied } = deps.certificates.material;
-    const isRevoked = binding.serials.some((serial) => denied.has(serial));
-    if (!isRevoked && String(binding.keys) === String(keys)) return found;
+    const isDenied = binding.serials.some((serial) => denied.has(serial));
+    if (!isDenied && String(binding.keys) === String(keys)) return found;
     throw used(name);
   };
   const { kind, name, claims, isCoordinator, endpoint, witness } = current();
@@ -116,11 +121,16 @@ async function redeem(request: EnrolRequest, key: string, deps: IssuerDependenci
     const issued = await issueEnrolled(ca, holder, keys, clock.wallMs());
     const serials = [...(before?.serials ?? []), ...serialsOfIssued(issued)];
     const after = { ...issued, keys, self, serials };
-    if (kind === "client") await recordEnrolled(directory, name, serials.at(-1) ?? "");
+    if (kind === "client") {
+      const known = [...shared.clients, ...readEnrolled(directory)];
+      await recordEnrolled(directory, newEnrolment(issued.certificate, known, clock.wallMs()));
+    }
     await saveInvitation(directory, key, { ...invitation, binding: after });
     return after;
   });
   if (self !== undefined) await islandOf(deps).list.change(listing(binding.serials));
+  // The other islands must know the name, in case this one is down when it is revoked.
+  else await shared.catchUp();
   const serials = serialsOfIssued(binding).join(",");
   telemetry.info(sys, "enrolment.issued", { kind, name, endpoint: self, serials });
   const inviterEndpoint = deps.island?.self ?? endpoint;
@@ -161,7 +171,7 @@ function withNewcomer(
 async function renew(request: EnrolRequest, leaf: X509Certificate, deps: IssuerDependencies) {
   const { dns, ips, uris } = altNamesOf(leaf);
   const [name, serial, nodeId] = [commonNameOf(leaf), serialOf(leaf), nodeIdIn(uris)];
-  if (nodeId === undefined) throw refused("a client renews with a new token and 'lockd connect'");
+  if (nodeId === undefined) return await renewClient(request, leaf, deps);
   const [keys, { endpoint }] = [keysIn(request, true), addressIn(request)];
   const [ca, island, nowMs] = [caOf(deps), islandOf(deps), deps.clock.wallMs()];
   // TLS admits no expired certificate. The server with the CA may renew its own even then.
@@ -184,6 +194,35 @@ async function renew(request: EnrolRequest, leaf: X509Certificate, deps: IssuerD
   });
   deps.telemetry.info(sys, "enrolment.renewed", { name, endpoint, serials: serials.join(",") });
   return { ...response(ca, holder, issued, deps), inviterEndpoint: island.self };
+}
+
+/** A revocation that arrives meanwhile covers the new certificate too; see `client-serials.ts`. */
+async function renewClient(request: EnrolRequest, leaf: X509Certificate, deps: IssuerDependencies) {
+  const { directory, certificates, shared, island, clock, telemetry } = deps;
+  const ca = caOf(deps);
+  if (!leaf.verify(ca.certificate.publicKey)) throw refused("the certificate is from another CA");
+  await shared.withOwnStore();
+  const [{ denied, suspension }, nowMs] = [certificates.material, clock.wallMs()];
+  if (suspension !== undefined) throw refused(suspension);
+  if (isRevoked(leaf, denied)) throw refused("the certificate is revoked");
+  if (nowMs >= leaf.validToDate.getTime()) throw refused("the certificate has expired");
+  const { serial, entryOf } = nextRenewal(leaf, shared.clients, readEnrolled(directory));
+  const [name, claims] = [commonNameOf(leaf), readClaims(altNamesOf(leaf).uris)];
+  const holder: Holder = {
+    role: kindOf(leaf) === "tc-client" ? "tc" : "sdk",
+    name,
+    claims,
+    serial,
+  };
+  const issued = await issueEnrolled(ca, holder, keysIn(request, false), nowMs);
+  const entry = entryOf(issued.certificate);
+  if (entry !== undefined) {
+    await recordEnrolled(directory, entry);
+    await shared.withOwnStore();
+    void shared.catchUp();
+  }
+  telemetry.info(sys, "enrolment.renewed", { name, serials: serial });
+  return { ...response(ca, holder, issued, deps), inviterEndpoint: island?.self ?? "" };
 }
 
 function response(ca: CaBundle, to: Holder, issued: IssuedCertificates, deps: IssuerDependencies) {

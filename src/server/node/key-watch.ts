@@ -3,7 +3,7 @@
  * compares the two, to warn of a store that would not open after a restart.
  */
 import { reasonOf } from "../../api/usage-error.ts";
-import type { StoreEncryption } from "../../engine/ports/store.ts";
+import type { StoreEncryption } from "../../engine/ports/store-encryption.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 

@@ -1,6 +1,8 @@
 /** Runs a node as the main job of its process: start, serve until it is stopped, drain, close. */
 import { AssertionError } from "node:assert";
 import { once } from "node:events";
+import { failure } from "../../api/errors.ts";
+import type { StoreFault } from "../../api/observation.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { isOpenToOthers } from "../../security/key-file-mode.ts";
@@ -16,11 +18,16 @@ export interface ProcessControl {
   readonly signal: AbortSignal;
   /** Registers the function that reads the certificate files again. */
   readonly onReload?: ((reload: () => void) => void) | undefined;
+  /** Stops with `store_failed` when only a restart helps, so that a supervisor restarts it. */
+  readonly stopsOnFailure?: boolean | undefined;
   /** Started once the node listens. When it resolves, the node stops with that exit code. */
   readonly task?: ((node: ServingNode) => Promise<number>) | undefined;
 }
 
-/** Resolves with the exit code once the node has stopped. @throws what `startNode` throws */
+/**
+ * Resolves with the exit code once the node has stopped.
+ * @throws store_failed, what `startNode` throws
+ */
 export async function runNode(options: NodeOptions, control: ProcessControl): Promise<number> {
   const { version, telemetry, signal } = control;
   warnOfReadableBundles(options, telemetry);
@@ -40,15 +47,23 @@ export async function runNode(options: NodeOptions, control: ProcessControl): Pr
   if (node === undefined) return 0;
   const ended = new AbortController();
   void certificates?.watch(checkKeys, clock, ended.signal);
+  let fault: StoreFault | undefined;
+  const failed = async (serving: ServingNode): Promise<number> => {
+    fault = await serving.failure(ended.signal);
+    if (fault === undefined) return 0;
+    throw failure("store_failed", `the server has stopped, to be restarted: ${fault.detail}`);
+  };
   try {
     logUnhandledRejections(node.server, telemetry, onBug);
     void notifySystemd({ env: process.env, telemetry });
     const task = control.task?.(node);
     const stopped = signal.aborted ? 0 : once(signal, "abort").then(() => 0);
-    return await Promise.race([stopped, bug.promise, ...(task === undefined ? [] : [task])]);
+    const ends = [stopped, bug.promise, task, control.stopsOnFailure ? failed(node) : undefined];
+    return await Promise.race(ends.filter((end) => end !== undefined));
   } finally {
     ended.abort();
-    await node.stop();
+    // A store that has failed may also fail to close, which must not hide the first cause.
+    await (fault === undefined ? node.stop() : node.stop().catch(() => {}));
   }
 }
 

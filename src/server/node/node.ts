@@ -7,14 +7,16 @@ import { rmSync } from "node:fs";
 import { hostname } from "node:os";
 import type { Lockd } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
+import type { StoreFault } from "../../api/observation.ts";
 import { type Health, healthOf } from "../../api/server-health.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
-import { type MachineClock, within } from "../../engine/ports/clock.ts";
+import { type MachineClock, pause, within } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { systemRandom } from "../../platform/random.ts";
 import { usableSocketPath } from "../../platform/socket-path.ts";
 import type { Standby } from "../../storage/standby.ts";
+import type { StoreFaults } from "../../storage/store-faults.ts";
 import type { StoreLocation } from "../../storage/store-location.ts";
 import type { ListenerAddress } from "../listener.ts";
 import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
@@ -33,10 +35,13 @@ import {
   openServedStandby,
 } from "./served-engine.ts";
 import type { ServedIsland } from "./served-island.ts";
+import type { SharedRevocations } from "./shared-revocations.ts";
 import { sweepLoop } from "./sweep-loop.ts";
 
 /** How long a handover waits while the other islands are notified that this server leaves. */
 const leaveBeforeHandOverMs = 250;
+
+const failurePollMs = 1_000;
 
 export interface NodeDependencies extends Pick<NodeContext, "version" | "blobs"> {
   /** Required if the options have `tls`. */
@@ -55,6 +60,8 @@ export interface ServingNode {
   readonly lockd: Lockd;
   keys(): KeyWatch | undefined;
   health(): Health;
+  /** Resolves with a fault of the store that only a restart ends, or without one at `ended`. */
+  failure(ended: AbortSignal): Promise<StoreFault | undefined>;
   stop(): Promise<void>;
 }
 
@@ -102,6 +109,7 @@ class Node {
       options.island &&
       (await (await import("./served-island.ts")).openIsland(deps, options.island));
     this.#island = servedIsland;
+    const sharedRevocations = await this.#shareRevocations();
     const standby = await openServedStandby(deps);
     const location = standby.place;
     const island = servedIsland && {
@@ -111,17 +119,18 @@ class Node {
     // Leases survive in a shared log, so a drain would only keep a standby waiting.
     this.#drains = location.kind !== "log" || options.ha.mode === "single";
     const { StoreFaults } = await import("../../storage/store-faults.ts");
+    const faults = new StoreFaults({ standby, clock, telemetry });
     const ownership = new Ownership({
       ...deps,
       standby,
-      faults: new StoreFaults({ standby, clock, telemetry }),
+      faults,
       telemetry,
       ha: effectiveHaOptions(location, options, telemetry),
       // A server may take the store at once from an owner with its own name. Process ids repeat in
       // containers, so the default name has a random part; only `--self` gives a stable one.
       node: options.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
       cas: () => certificates?.caFingerprints() ?? [],
-      openEngine: (store) => openServedEngine({ ...deps, island }, store),
+      openEngine: (store) => openServedEngine({ ...deps, island, sharedRevocations }, store),
       onChange: (isActive) => {
         measures?.count("lockd.ha.changes", 1, { lockd_ha_state: isActive ? "active" : "passive" });
         if (isActive) void this.#listenOnOwnerSocket(location);
@@ -131,7 +140,7 @@ class Node {
     signal?.addEventListener("abort", standby.interrupt);
     await ownership.prepare();
     signal?.removeEventListener("abort", standby.interrupt);
-    const enrolment = servedEnrolment(deps, servedIsland?.file);
+    const enrolment = servedEnrolment(deps, servedIsland?.file, sharedRevocations);
     const server = await this.#listen(ownership, standby, enrolment?.enrol);
     this.#server = server;
     const { signal: ended } = this.#stopping;
@@ -140,6 +149,7 @@ class Node {
     await servedIsland?.start();
     await ownership.start([options.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
     void enrolment?.maintain(ended);
+    void sharedRevocations?.run();
     void sweepLoop(
       { sweep: options.sweep, clock, telemetry, ownership, idleMs: server.idleMs },
       ended,
@@ -149,8 +159,21 @@ class Node {
       lockd: forwarding(() => ownership.owned().engine),
       keys: () => ownership.served?.keys,
       health: () => healthOf({ ha: ownership.status(), draining: ended.aborted }),
+      failure: (over) => this.#awaitFailure(faults, over),
       stop: () => this.stop(),
     };
+  }
+
+  /** It polls, because the journal's thread can fail while no call is running. */
+  async #awaitFailure(faults: StoreFaults, ended: AbortSignal): Promise<StoreFault | undefined> {
+    while (!ended.aborted) {
+      const fault = faults.incurable();
+      // No holder can release its lease any more, so a drain would only prolong the outage.
+      this.#drains &&= fault === undefined;
+      if (fault !== undefined) return fault;
+      await pause(this.#deps.clock, failurePollMs, ended);
+    }
+    return undefined;
   }
 
   async stop(): Promise<void> {
@@ -169,6 +192,18 @@ class Node {
       await ownership?.stop().finally(() => this.#island?.close());
       await observers.stop();
     }
+  }
+
+  /** Learns, before this server listens, what was revoked while it was down. */
+  async #shareRevocations(): Promise<SharedRevocations | undefined> {
+    const { certificates, clock, observers } = this.#deps;
+    if (certificates === undefined) return undefined;
+    const shared = new (await import("./shared-revocations.ts")).SharedRevocations({
+      ...{ certificates, clock, observers, island: this.#island, ended: this.#stopping.signal },
+      ownership: () => this.#ownership,
+    });
+    await shared.catchUp();
+    return shared;
   }
 
   /** Leaves the cluster under a time limit: that needs the store, which a successor waits for. */
@@ -192,6 +227,7 @@ class Node {
       ready: () => this.#server !== undefined && !this.#stopping.signal.aborted,
       certificates: certificates && (() => certificates.summary()),
       encryption: () => ownership.served?.keys,
+      space: () => ownership.space(),
     });
     const ownerSockets =
       ownership.served === undefined ? [] : await ownerSocket(location, telemetry);
@@ -209,6 +245,7 @@ class Node {
       forwards: ownership.status().mode === "concurrent",
       ...(writer && { writer }),
       tls: certificates?.tlsOptions(defaultNamespace),
+      defaultNamespace,
       enrol,
       guard: await openGuard(options, { clock, telemetry, measures }),
       observer: observers.requests,

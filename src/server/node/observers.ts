@@ -23,7 +23,7 @@ export interface ObserversInput {
 
 type Scraped = Pick<
   MetricsOptions,
-  "lockd" | "ha" | "indexBacklog" | "ready" | "certificates" | "encryption"
+  "lockd" | "ha" | "indexBacklog" | "ready" | "certificates" | "encryption" | "space"
 >;
 
 export type Observers = Awaited<ReturnType<typeof openObservers>>;
@@ -111,7 +111,7 @@ async function openMetrics({ options, ...settings }: ObserversInput) {
 }
 
 async function openTraces({ options, ...settings }: ObserversInput) {
-  const { endpoint, sampling, ignored } = options.tracing;
+  const { endpoint, ignored, ...exporting } = options.tracing;
   for (const fields of ignored) {
     settings.telemetry.warn(
       "observability.telemetry.exporter",
@@ -121,5 +121,5 @@ async function openTraces({ options, ...settings }: ObserversInput) {
   }
   if (endpoint === undefined) return undefined;
   const { openTracing } = await import("../../platform/otlp/otlp-tracing.ts");
-  return openTracing({ ...settings, endpoint, sampling });
+  return openTracing({ ...settings, ...exporting, endpoint });
 }

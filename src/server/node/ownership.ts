@@ -147,6 +147,10 @@ export class Ownership implements OwnershipGate {
     return isClosed && !error.outcomeUnknown && this.#served === undefined;
   }
 
+  space(): ReturnType<StoreFaults["space"]> {
+    return this.#faults.space();
+  }
+
   status(): HaStatus {
     const { standby, ha, node } = this.#deps;
     const log = standby.status();

@@ -12,6 +12,7 @@ import type { IslandOptions } from "../../engine/ports/peers.ts";
 import type { Random } from "../../engine/ports/random.ts";
 import type { Store } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { RevokingCluster } from "../../engine/revocations/revoked-serials.ts";
 import { isPostgresUrl } from "../../platform/postgres/url.ts";
 import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -32,6 +33,8 @@ export interface NodeContext {
   readonly random: Random;
   /** Undefined without TLS. */
   readonly certificates?: ServerCertificates | undefined;
+  /** Undefined without TLS. */
+  readonly sharedRevocations?: RevokingCluster | undefined;
   /** Replaces the bucket that the store's URL names. */
   readonly blobs?: Blobs | undefined;
   /** Present if the store is an island of a cluster. */
@@ -66,8 +69,11 @@ export async function openServedStandby(context: NodeContext) {
   return revocationsOf(context)?.following(standby) ?? standby;
 }
 
-function revocationsOf({ options, certificates, observers }: NodeContext) {
-  return certificates && new ServerRevocations(options.ha.self, certificates, observers.telemetry);
+function revocationsOf({ options, certificates, observers, sharedRevocations }: NodeContext) {
+  return (
+    certificates &&
+    new ServerRevocations(options.ha.self, certificates, observers.telemetry, sharedRevocations)
+  );
 }
 
 /** Instruments the store, and opens its clock. */

@@ -92,7 +92,7 @@ export class ServedIsland {
       file.onChange = ({ revoked }) => certificates?.refuseDeparted(revoked);
       file.onChange(file.current);
     }
-    const ports = { clock, random, telemetry, peers: this.#peers };
+    const ports = { clock, random, telemetry, peers: this.peers };
     this.node = makeNode({
       ...settings,
       ...ports,
@@ -120,7 +120,7 @@ export class ServedIsland {
     const witnesses = { settings: blobs, onNotice: noticesTo(observers.telemetry) };
     return {
       node: this.node,
-      peers: this.#peers,
+      peers: this.peers,
       openWitness: async (url) =>
         (await import("../../storage/open-witness.ts")).openWitness(url, witnesses),
       place: await voterLocation(location, options.blobs),
@@ -151,7 +151,7 @@ export class ServedIsland {
   }
 
   /** Logs failures of trust between servers; the engine's loops only see that a call failed. */
-  readonly #peers: Peers = {
+  readonly peers: Peers = {
     call: async (endpoint, operation, request, call) => {
       try {
         const response = await this.#http.call(endpoint, operation, request, call);

@@ -2,17 +2,24 @@
 import { hostname } from "node:os";
 import { reasonOf } from "../../api/usage-error.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
-import type { RevokingServer } from "../../engine/revocations/revoked-serials.ts";
+import type { RevokingCluster, RevokingServer } from "../../engine/revocations/revoked-serials.ts";
 import type { Standby } from "../../storage/standby.ts";
 import type { ServerCertificates } from "./certificates.ts";
 
 export class ServerRevocations implements RevokingServer {
   readonly name: string;
+  readonly cluster: RevokingCluster | undefined;
   readonly #certificates: ServerCertificates;
   readonly #telemetry: Telemetry;
   #lastDamage: string | undefined;
 
-  constructor(self: string | undefined, certificates: ServerCertificates, telemetry: Telemetry) {
+  constructor(
+    self: string | undefined,
+    certificates: ServerCertificates,
+    telemetry: Telemetry,
+    cluster?: RevokingCluster,
+  ) {
+    this.cluster = cluster;
     this.name = self ?? hostname();
     this.#certificates = certificates;
     this.#telemetry = telemetry;

@@ -7,8 +7,14 @@ import { dirname } from "node:path";
 import { createSecureContext } from "node:tls";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { ClientBundle } from "../../security/bundle.ts";
-import { extensionIds, extensionsOf, mayBeUsedFor, serialOf } from "../../security/certificate.ts";
+import {
+  extensionIds,
+  extensionsOf,
+  identityOf,
+  mayBeUsedFor,
+} from "../../security/certificate.ts";
 import { invitationKeyOf, readInvitation } from "../../security/invitations.ts";
+import { isRevoked, revokedCas } from "../../security/revoked-certificates.ts";
 import type { RightsTable } from "../../security/rights-file.ts";
 import type { Trust } from "../access.ts";
 
@@ -73,11 +79,14 @@ export function verifyPeer(peer: Peer, material: TlsMaterial, nowMs: number): Ve
   if (chainError !== undefined && !isListed && !isWrongIssuer) {
     return refused(chainRefusal(chainError));
   }
-  if (material.denied.has(serialOf(leaf))) return { kind: "revoked" };
+  if (isRevoked(leaf, material.denied)) return { kind: "revoked" };
   if (!mayBeUsedFor(leaf, "clientAuth")) return refused(notForClients);
   if (nowMs < leaf.validFromDate.getTime()) return refused(notYetValid);
   const direct = isWrongIssuer ? [leaf] : [];
   const path = chainError === undefined ? pathOf(peer) : direct;
+  const cas = [...path.slice(1), ...material.bundle.cas, ...material.trusted];
+  const revokedCa = revokedCas(cas, material).find((ca) => path.some((one) => hasSigned(ca, one)));
+  if (revokedCa !== undefined) return refused(`its CA ${identityOf(revokedCa)} is revoked`);
   const ownUntilMs = trustedUntilMs(path, material.bundle.cas);
   const tcUntilMs = isListed ? endOf(leaf) : trustedUntilMs(path, material.trusted);
   const running = [ownUntilMs, tcUntilMs].filter((untilMs) => untilMs > nowMs);

@@ -33,6 +33,8 @@ export interface TlsOptions {
   readonly rules: AccessRules;
   /** Requests at once on one HTTP/2 connection; 0 for no limit. */
   readonly streamsMax: number;
+  /** Called for each connection whose certificate is accepted. */
+  readonly onAccepted?: (leaf: X509Certificate, socket: Socket, nowMs: number) => void;
 }
 
 type TlsDependencies = Omit<HandshakeDependencies, "admit"> &
@@ -52,6 +54,7 @@ interface Admission extends VerifiedCaller {
 export class TlsConnections implements Connections {
   readonly #deps: TlsDependencies;
   readonly #rules: AccessRules;
+  readonly #onAccepted: TlsOptions["onAccepted"];
   readonly #handshakes: Handshakes;
   readonly #http2: Connections;
   readonly #open = new Set<Socket>();
@@ -65,9 +68,10 @@ export class TlsConnections implements Connections {
   #expiryCheck: { readonly call: ScheduledCall; readonly atMs: number } | undefined;
   #isClosing = false;
 
-  constructor({ material, rules, streamsMax }: TlsOptions, deps: TlsDependencies) {
+  constructor({ material, rules, streamsMax, onAccepted }: TlsOptions, deps: TlsDependencies) {
     this.#deps = deps;
     this.#rules = rules;
+    this.#onAccepted = onAccepted;
     this.#material = material;
     this.#http2 = http2Server({ ...deps, streamsMax });
     const admit = (socket: TLSSocket, peer: Peer): boolean => this.#admit(socket, peer);
@@ -178,7 +182,7 @@ export class TlsConnections implements Connections {
     if (verdict.kind === "invited") {
       const limit = this.#deps.clock.schedule(invitedMsMax, () => socket.destroy());
       socket.once("close", () => limit.cancel());
-    }
+    } else this.#onAccepted?.(peer.leaf, socket, this.#deps.clock.wallMs());
     this.#open.add(socket);
     socket.once("close", () => this.#open.delete(socket));
     (socket.alpnProtocol === "h2" ? this.#http2 : this.#deps.http1).accept(socket);

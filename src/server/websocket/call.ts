@@ -9,6 +9,7 @@ import type { AnswerReader } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type AnyFields, type Json, writeFields } from "../../api/operations/fields.ts";
 import { keepsCaseHeader } from "../../api/operations/keys.ts";
+import type { AnyOperation } from "../../api/operations/operation.ts";
 import {
   type MessageContext,
   packetBodyBytesMax,
@@ -45,15 +46,22 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
   readonly id: number;
   readonly correlationId: string;
   readonly caller: Caller | undefined;
+  readonly remoteAddress: string | undefined;
   readonly timeoutMs = undefined;
   readonly payloadBytesMax = packetBodyBytesMax;
+  /** For the log, as in `Exchange`. */
+  operation: AnyOperation | undefined;
+  parsedRequest: unknown;
+  result: unknown;
   readonly #deps: CallDependencies;
   #name = "";
   #abort: AbortController | undefined;
   #isCancelled = false;
   /** Items of a stream that the client still has room for. */
   #window: number;
+  readonly #wholeWindow: number;
   #wake: (() => void) | undefined;
+  #onCredit: (() => void) | undefined;
   /** Since when the stream has waited for room. */
   #stalledSince: number | undefined;
   #isEvicted = false;
@@ -67,7 +75,9 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
     this.correlationId = router.correlationIdFor(context.correlation_id);
     // Read for each call: a connection's rights change when certificates are reloaded.
     this.caller = router.callerOf(request);
+    this.remoteAddress = request.socket.remoteAddress;
     this.#window = Number.isSafeInteger(context.window) ? Number(context.window) : windowDefault;
+    this.#wholeWindow = this.#window;
   }
 
   get keepsCase(): boolean {
@@ -101,6 +111,12 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
   addWindow(count: number): void {
     this.#window += count;
     this.#wake?.();
+    this.#onCredit?.();
+  }
+
+  isWaiting(wake: () => void): boolean {
+    this.#onCredit = wake;
+    return this.#window >= this.#wholeWindow;
   }
 
   get reader(): AnswerReader {
@@ -148,7 +164,7 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
       router.log.recordSuccess(operation, this, this.#status, startedAt);
     } catch (error) {
       this.fail(error);
-      router.log.recordFailure(operation, this, this.#isCancelled ? new ClientGone() : error);
+      router.log.recordFailure(operation, this, error, this.#isCancelled);
     } finally {
       router.leave(slot);
     }
@@ -156,10 +172,13 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
 
   async #execute({ form, run }: WebSocketRoute, args: unknown): Promise<void> {
     const { router, session, context } = this.#deps;
+    this.operation = form.operation;
     const whole = requestOfPacket(form, args);
     const request = joinExact(form.request, whole, context.exact_seconds) as never;
+    this.parsedRequest = request;
     this.caller?.require(permissionsFor(form.operation, request));
     const result = await run(router.lockd, request, this);
+    this.result = result;
     if (form.streams) await this.#relay(form.response, result as AsyncIterable<Json>);
     const last = form.streams ? "" : `,${printJson(writeFields(form.response, result as Json))}`;
     session.end(this.id, `[${this.id}${last}]`);

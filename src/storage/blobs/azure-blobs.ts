@@ -22,8 +22,10 @@ import {
 } from "./blobs.ts";
 import { BucketAgents, proxyFor } from "./bucket-agents.ts";
 import {
+  BodyError,
   NoResponseError,
   noResponseErrorOf,
+  notSent,
   pieceBytes,
   type RequestProgress,
   stallMsDefault,
@@ -69,6 +71,8 @@ class AzureBlobs implements Blobs {
   readonly #hostname: string;
   readonly #prefix: string;
   readonly #credentials: Credentials;
+  /** The signals of the requests that may have left this process. */
+  readonly #sent = new WeakSet<object>();
   #hasResponded = false;
   #hasSeenContainer = false;
 
@@ -91,7 +95,17 @@ class AzureBlobs implements Blobs {
       { retryOptions: { maxTries: 1 }, proxyOptions: { host: "http://localhost", port: 0 } },
     );
     pipeline.factories.push({
-      create: (next) => ({ sendRequest: (request) => next.sendRequest(this.#prepared(request)) }),
+      create: (next) => ({
+        sendRequest: (request) => {
+          const { abortSignal = request } = request;
+          this.#sent.add(abortSignal);
+          return next.sendRequest(this.#prepared(request)).catch((error: unknown) => {
+            // The SDK reports every failure of the network as a RestError.
+            if (error instanceof TypeError) this.#sent.delete(abortSignal);
+            throw error;
+          });
+        },
+      }),
     });
     try {
       this.#container = new sdk.ContainerClient(`${endpoint}/${url.container}`, pipeline);
@@ -111,7 +125,7 @@ class AzureBlobs implements Blobs {
       });
     } catch (error) {
       if (signal?.aborted) return { made: false, why: "the request was given up" };
-      if (error instanceof StoreFailure) throw error;
+      if (error instanceof StoreFailure || error instanceof BodyError) throw error;
       const isTaken = takenCodes.includes(errorResponseOf(error)?.code ?? "");
       const failed = azureFailure(error, "write", this.#credentials);
       if (!isTaken && failed.kind !== "unavailable") throw failed;
@@ -193,15 +207,20 @@ class AzureBlobs implements Blobs {
     stallMs = stallMsDefault,
   ): Promise<Result> {
     await this.#credentials.secret.refresh?.(signal);
+    const attempt = (progress: RequestProgress): Promise<Result> =>
+      request(progress).catch((error: unknown) => {
+        throw this.#sent.has(progress.signal) ? error : notSent(this.label, error);
+      });
     try {
-      const result = await withTimeouts({ stallMs, signal }, request);
+      const result = await withTimeouts({ stallMs, signal }, attempt);
       this.#hasResponded = true;
       return result;
     } catch (error) {
       signal?.throwIfAborted();
       const { response, code, message } = error as NodeJS.ErrnoException & { response?: unknown };
       this.#hasResponded ||= response !== undefined;
-      if (response !== undefined) throw error;
+      const isLocal = error instanceof StoreFailure || error instanceof BodyError;
+      if (response !== undefined || isLocal) throw error;
       this.#agents.closeIdle();
       const noResponse = noResponseErrorOf(
         { code, message },
@@ -259,6 +278,7 @@ class AzureBlobs implements Blobs {
       return result;
     } catch (error) {
       signal?.throwIfAborted();
+      if (error instanceof StoreFailure) throw error;
       const { code, at = Number.NaN } = errorResponseOf(error) ?? {};
       if (code === "BlobNotFound") this.#hasSeenContainer = true;
       const isAbsent = code === "BlobNotFound" || (code === "ContainerNotFound" && mayBeMissing);

@@ -100,7 +100,10 @@ export function azureFailure(
     (isDenied ? denial(response, access, secret) : "check the endpoint, account and container");
   const changes = verb === "write" || verb === "delete";
   const text = [what, fix, isDenied && secret.problem].filter(Boolean).join("; ");
-  return new StoreFailure(isDenied && changes ? "read_only" : "failed", text);
+  // A secret in a file is read again, and a missing right can be granted while the server runs.
+  const refusesCredentials = response.code === "AuthenticationFailed" && access.file === undefined;
+  const kind = isDenied && changes ? "read_only" : "failed";
+  return new StoreFailure(kind, text, { refusesCredentials });
 }
 
 function isTransient({ status, code }: AzureErrorResponse): boolean {

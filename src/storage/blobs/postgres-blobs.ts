@@ -55,6 +55,7 @@ const connectMsMax = 60_000;
 
 /** SQLSTATEs. */
 const [noTable, noSchema, noKey, denied] = ["42P01", "3F000", "42P10", "42501"];
+const wrongPassword = "28P01";
 /** too_many_connections and cannot_connect_now. */
 const busy = /^(53300|57P03)$/;
 const failureOfState: Readonly<Record<string, readonly [StoreFailureKind, fix: string]>> = {
@@ -325,7 +326,8 @@ export class PostgresBlobs implements Blobs {
       const { kind, message } = failureOf(error);
       const retryAfterMs = busy.test(sqlState(error) ?? "") ? 0 : undefined;
       const text = `cannot ${verb} ${this.label}: ${message}`;
-      throw new StoreFailure(mayHaveWritten ? "unavailable" : kind, text, { retryAfterMs });
+      const options = { retryAfterMs, refusesCredentials: sqlState(error) === wrongPassword };
+      throw new StoreFailure(mayHaveWritten ? "unavailable" : kind, text, options);
     } finally {
       connecting.then((client) => client.release(!isReusable)).catch(() => {});
     }

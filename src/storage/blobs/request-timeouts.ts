@@ -3,6 +3,7 @@
  * SDKs cannot detect.
  */
 import { addAbortSignal, Readable } from "node:stream";
+import { StoreFailure } from "../../engine/ports/store.ts";
 import { type BlobBody, sizeOfBody } from "./blobs.ts";
 
 /** Shorter than the lease time of a log, so that an owner can try twice. */
@@ -25,6 +26,15 @@ export class NoResponseError extends Error {
   override readonly name = "NoAnswer";
   /** The address or its certificate is wrong, unless the host has responded before. */
   isMisaddressed = false;
+}
+
+/** The body of an upload cannot be read, or has another size. Nothing lands. */
+export class BodyError extends Error {}
+
+/** For an error of this process before anything was sent, which a retry would only repeat. */
+export function notSent(label: string, error: unknown): StoreFailure {
+  const [why] = String((error as Error).message).split("\n");
+  return new StoreFailure("failed", `${label}: the request could not be made: ${why}`);
 }
 
 /** Explains an error of the connection. `caVariable` names a file with further CAs. */
@@ -103,20 +113,28 @@ export function withTimeouts<T>(
   });
 }
 
+async function* chunksOf(body: BlobBody): AsyncGenerator<Uint8Array> {
+  try {
+    yield* body instanceof Uint8Array ? [body] : body.open();
+  } catch (cause) {
+    throw new BodyError((cause as Error).message, { cause });
+  }
+}
+
 /** Holds the last piece back until the length has proved right. A source may reuse its buffer. */
 async function* piecesOf(body: BlobBody, onProgress: () => void): AsyncGenerator<Buffer> {
   const size = sizeOfBody(body);
   let count = 0;
   let last: Buffer | undefined;
-  for await (const chunk of body instanceof Uint8Array ? [body] : body.open()) {
+  for await (const chunk of chunksOf(body)) {
     for (let at = 0; at < chunk.length; at += pieceBytes) {
       last = Buffer.from(chunk.subarray(at, at + pieceBytes));
       count += last.length;
-      if (count > size) throw new Error(`a body of ${size} bytes has more`);
+      if (count > size) throw new BodyError(`a body of ${size} bytes has more`);
       if (count < size) yield last;
       onProgress();
     }
   }
-  if (count < size) throw new Error(`a body of ${size} bytes ended after ${count}`);
+  if (count < size) throw new BodyError(`a body of ${size} bytes ended after ${count}`);
   if (last !== undefined) yield last;
 }

@@ -21,6 +21,7 @@ import {
 } from "./blobs.ts";
 import {
   NoResponseError,
+  notSent,
   pieceBytes,
   type RequestProgress,
   uploadStallMs,
@@ -274,7 +275,8 @@ export class S3Blobs implements Blobs {
       }
       if (response.output !== undefined || request.expected?.(response)) return response;
       const { kind, why, retryAfterMs } = explainError(response, request.verb, this);
-      throw new StoreFailure(kind, `${this.label}: ${why}`, { retryAfterMs });
+      const refusesCredentials = rejectsKey(response.error?.Code);
+      throw new StoreFailure(kind, `${this.label}: ${why}`, { retryAfterMs, refusesCredentials });
     } catch (error) {
       if (!(error instanceof NoResponseError)) throw error;
       this.#s3.handler.closeIdle();
@@ -294,9 +296,11 @@ export class S3Blobs implements Blobs {
   ): Promise<ParsedResponse<Output>> {
     const sent = request.command(progress);
     let response: S3Response | undefined;
+    let isAnswered = false;
     sent.middlewareStack.add(
       (next) => async (args) => {
         const result = await next(args);
+        isAnswered = true;
         const raw = result.response as HttpResponse;
         const { statusCode: status, headers, body: stream } = raw;
         const { socket } = stream;
@@ -318,6 +322,8 @@ export class S3Blobs implements Blobs {
     } catch (error) {
       if (response !== undefined) return { ...response, error: error as Error };
       if (error instanceof NoResponseError) throw error;
+      // The handler reports every failure of the network as a NoResponseError.
+      if (!isAnswered) throw notSent(this.label, error);
       throw new NoResponseError(`no whole answer (${(error as Error).message})`);
     }
   }

@@ -139,7 +139,15 @@ function credentialsOf({ kind, env, files, refuse }: S3Location, requestHandler:
   }
   const none = { source: "anonymous", credentials: { accessKeyId: "", secretAccessKey: "" } };
   if (kind === "s3") return none;
-  const credentials = sdk.defaultProvider({ ...files, logger, clientConfig: { requestHandler } });
+  const chain = sdk.defaultProvider({ ...files, logger, clientConfig: { requestHandler } });
+  // The SDK may also renew them as it signs a request. A failure to do so can pass.
+  // A Proxy keeps the properties by which the SDK refreshes the chain.
+  const credentials = new Proxy(chain, {
+    apply: (_chain, _this, [options]) =>
+      chain(options).catch((error: unknown) => {
+        throw new NoResponseError(firstLine(error));
+      }),
+  });
   return { source: chainSource, credentials };
 }
 
@@ -166,6 +174,8 @@ function handlerOf(location: S3Location) {
         handlers.get(agent) ?? new NodeHttpHandler({ httpAgent: agent, httpsAgent: agent });
       handlers.set(agent, handler);
       const result = await handler.handle(request, { abortSignal }).catch((error: unknown) => {
+        // Node.js has refused to make the request, for example for one of its headers.
+        if (error instanceof TypeError) throw error;
         const failed = abortSignal.aborted
           ? new NoResponseError(`${request.hostname} did not answer`)
           : noResponseErrorOf(error, proxy?.hostname ?? request.hostname, "AWS_CA_BUNDLE");
@@ -177,7 +187,7 @@ function handlerOf(location: S3Location) {
       });
       const { statusCode, body } = result.response;
       // The agent passes on a proxy's refusal of the tunnel as if it were the host's response.
-      if (request.protocol !== "https:" || body.socket.encrypted) return result;
+      if (request.protocol !== "https:" || body.socket?.encrypted) return result;
       const refused = new NoResponseError(
         `the proxy ${proxy?.host} refuses the tunnel (${statusCode})`,
       );

@@ -24,6 +24,7 @@ import { refuseGaps } from "../disk/journal/recovery.ts";
 import { segmentsIn } from "../disk/journal/segment-format.ts";
 import { holderText, lockHolderOf } from "../disk/lock-holder.ts";
 import { OwnerLock } from "../disk/ownership.ts";
+import { diskSpaceOf, heldBytesMin, sizeOrZero } from "../disk/reserve.ts";
 import { checkVersion } from "../disk/rows-schema.ts";
 import { codeOf, retryWhileBusy, storeFailureOf, unless } from "../disk/sqlite-failure.ts";
 import { SqliteRows } from "../disk/sqlite-rows.ts";
@@ -177,7 +178,9 @@ export function checkStoredData(directory: string): string | undefined {
 function checkDatabase(file: string): number {
   let db: Database.Database | undefined;
   try {
-    const isFull = !hasFreeSpace(file, freeBytesMin);
+    const lacksSharedMemory =
+      sizeOrZero(`${file}-shm`) === 0 && diskSpaceOf(path.dirname(file)).freeBytes < heldBytesMin;
+    const isFull = lacksSharedMemory || !hasFreeSpace(file, freeBytesMin);
     db = new Database(file, { readonly: !isFull, timeout: busyMs });
     // Exclusive locking needs no shared memory, for which a full disk may have no space.
     if (isFull) db.pragma("locking_mode = EXCLUSIVE");

@@ -2,11 +2,11 @@
 import {
   type ChangePage,
   type NamedObject,
+  type NamedPrecondition,
   type NamePage,
   type ObjectPage,
   type ObjectStream,
   type PageOptions,
-  type Precondition,
   type Store,
   type StoredObject,
   StoreFailure,
@@ -130,17 +130,22 @@ export function firstFailingStep(
   stored: (name: string) => VersionTag | undefined,
 ): number {
   const only = batch.length === 1 ? batch[0] : undefined;
-  if (only !== undefined) return holds(only.when, () => stored(only.name)) ? -1 : 0;
+  if (only !== undefined) return holds(only, stored) && holds(only.dependsOn, stored) ? -1 : 0;
   const changed = new Map<string, VersionTag | undefined>();
-  return batch.findIndex(({ name, when, kind }) => {
-    const held = holds(when, () => (changed.has(name) ? changed.get(name) : stored(name)));
-    changed.set(name, kind === "put" ? pendingTag : undefined);
+  const tagNow = (name: string) => (changed.has(name) ? changed.get(name) : stored(name));
+  return batch.findIndex((step) => {
+    const held = holds(step, tagNow) && holds(step.dependsOn, stored);
+    changed.set(step.name, step.kind === "put" ? pendingTag : undefined);
     return !held;
   });
 }
 
 /** Gets the tag only when it matters, since that may take a database read. */
-function holds(when: Precondition, tagNow: () => VersionTag | undefined): boolean {
-  if (when.kind === "any") return true;
-  return tagNow() === (when.kind === "absent" ? undefined : when.tag);
+function holds(
+  condition: NamedPrecondition | undefined,
+  tagOf: (name: string) => VersionTag | undefined,
+): boolean {
+  if (condition === undefined || condition.when.kind === "any") return true;
+  const { name, when } = condition;
+  return tagOf(name) === (when.kind === "absent" ? undefined : when.tag);
 }

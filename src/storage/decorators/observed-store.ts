@@ -23,7 +23,7 @@ export type AroundStoreCall = <T>(call: StoreCall, run: () => Promise<T>) => Pro
 
 /** Passes the store's calls through `around`, for metrics and traces. */
 export function observedStore(inner: Store, around: AroundStoreCall): Store {
-  const { changesSince } = inner;
+  const { changesSince, writtenSince } = inner;
   return storeWith(inner, {
     get: (name, ...more) => around({ verb: "get", name }, () => inner.get(name, ...more)),
     getMany: (names, ...more) =>
@@ -42,6 +42,10 @@ export function observedStore(inner: Store, around: AroundStoreCall): Store {
     ...(changesSince && {
       changesSince: (...args) =>
         around({ verb: "changes", name: "" }, () => changesSince.apply(inner, args)),
+    }),
+    ...(writtenSince && {
+      writtenSince: (name, cursor) =>
+        around({ verb: "changes", name }, () => writtenSince.call(inner, name, cursor)),
     }),
   });
 }

@@ -19,8 +19,10 @@ export function storeWith(inner: Store, overrides: Partial<Store>): Store {
     snapshot: () => inner.snapshot(),
     close: () => inner.close(),
     ...(inner.changesSince && { changesSince: inner.changesSince.bind(inner) }),
+    ...(inner.writtenSince && { writtenSince: inner.writtenSince.bind(inner) }),
     ...(inner.watch && { watch: inner.watch.bind(inner) }),
     ...(inner.fatalFailure && { fatalFailure: inner.fatalFailure.bind(inner) }),
+    ...(inner.space && { space: inner.space.bind(inner) }),
     ...overrides,
   };
 }

@@ -1,7 +1,8 @@
 /**
  * Tells a process in shared mode that the database has changed. The file system reports a write to
  * SQLite's WAL, but the commit becomes visible only after its sync, and nothing reports that. So an
- * event of the file system only makes the checks of the database's version frequent.
+ * event of the file system only makes the checks of the database's version frequent. While they
+ * are, events are not asked for: on a busy store each would wake every process.
  */
 import { type FSWatcher, watch } from "node:fs";
 import path from "node:path";
@@ -16,7 +17,8 @@ const pauseMsMax = 1_000;
 export class CommitWatcher {
   readonly #readVersion: () => number | undefined;
   readonly #changed: () => void;
-  readonly #files: FSWatcher | undefined;
+  readonly #file: string;
+  #files: FSWatcher | undefined;
   #version: number | undefined;
   #hasEvent = false;
   #timer: NodeJS.Timeout;
@@ -27,14 +29,8 @@ export class CommitWatcher {
     this.#changed = changed;
     this.#version = this.#readVersion();
     this.#timer = this.#schedule(pauseMsMax);
-    const wal = `${path.basename(file)}-wal`;
-    // Without events, as when the user's inotify limit is reached, the checks alone find a commit.
-    this.#files = orUndefined(() =>
-      watch(path.dirname(file), { persistent: false }, (_event, name) => {
-        if (name === wal) this.#onEvent();
-      }),
-    );
-    this.#files?.on("error", () => this.#files?.close());
+    this.#file = file;
+    this.#watchFiles();
   }
 
   close(): void {
@@ -42,9 +38,22 @@ export class CommitWatcher {
     this.#files?.close();
   }
 
+  #watchFiles(): void {
+    const wal = `${path.basename(this.#file)}-wal`;
+    // Without events, as when the user's inotify limit is reached, the checks alone find a commit.
+    const files = orUndefined(() =>
+      watch(path.dirname(this.#file), { persistent: false }, (_event, name) => {
+        if (name === wal) this.#onEvent();
+      }),
+    );
+    this.#files = files?.on("error", () => files.close());
+  }
+
   #onEvent(): void {
     if (this.#hasEvent) return;
     this.#hasEvent = true;
+    this.#files?.close();
+    this.#files = undefined;
     clearTimeout(this.#timer);
     this.#timer = this.#schedule(pauseMsMin);
   }
@@ -58,7 +67,9 @@ export class CommitWatcher {
     const hasChanged = version === undefined ? this.#hasEvent : version !== this.#version;
     this.#version = version;
     this.#hasEvent = false;
-    this.#timer = this.#schedule(Math.min(2 * pausedMs, pauseMsMax));
+    const isBusy = hasChanged && version !== undefined && this.#files === undefined;
+    this.#timer = this.#schedule(isBusy ? pauseMsMin : Math.min(2 * pausedMs, pauseMsMax));
+    if (!isBusy && this.#files === undefined) this.#watchFiles();
     if (hasChanged) this.#changed();
   }
 }

@@ -84,13 +84,14 @@ export class ContentFiles {
 
   /**
    * Lists the names with a prefix shard by shard, reading only the directories that the page needs.
-   * The cursor is `<shard>/<last name>`. The first page also removes abandoned uploads, which have
-   * no name under which a sweep could delete them.
+   * The cursor is `<shard>/<last name>`. The first page also removes abandoned uploads and what
+   * killed backups have retained, which have no name under which a sweep could delete them.
    */
   async list(prefix: string, { after, limit }: PageOptions): Promise<StreamPage> {
     if (after === undefined) {
       // The listing must work on a read-only copy too.
       await removeAbandoned(this.#temporary, Date.now(), stalledUploadMs).catch(() => {});
+      await openSnapshotsIn(this.#retained).catch(() => {});
     }
     const cut = after?.indexOf("/") ?? -1;
     const afterShard = after?.slice(0, cut);
@@ -178,17 +179,23 @@ interface RetainedBodies {
   close(): Promise<void>;
 }
 
-/**
- * Links a body into the directory of each open snapshot. To be called before its file is deleted.
- */
-async function retainForSnapshots(root: string, name: string, file: string): Promise<void> {
+/** The directories of the open snapshots. Removes those of processes that have died. */
+async function openSnapshotsIn(root: string): Promise<string[]> {
+  const open: string[] = [];
   for (const snapshot of await entriesOf(root)) {
     const directory = path.join(root, snapshot);
     if (!isAlive(Number(snapshot.split("-")[0]))) {
       await rm(directory, { recursive: true, force: true });
-      continue;
-    }
-    if (snapshot.endsWith(closedSuffix)) continue;
+    } else if (!snapshot.endsWith(closedSuffix)) open.push(directory);
+  }
+  return open;
+}
+
+/**
+ * Links a body into the directory of each open snapshot. To be called before its file is deleted.
+ */
+async function retainForSnapshots(root: string, name: string, file: string): Promise<void> {
+  for (const directory of await openSnapshotsIn(root)) {
     const retained = path.join(directory, hash("sha256", name));
     const linked = link(file, retained).catch(() => copyFile(file, retained));
     // The body may be deleted already, or the snapshot closed.

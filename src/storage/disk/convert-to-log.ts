@@ -25,12 +25,21 @@ import type { PersistentStoreOptions } from "../persistent-store.ts";
 import { ContentFiles } from "./content-files.ts";
 import { convertingDirectoryOf, logDirectoryOf } from "./directory-layout.ts";
 import { withOwnership } from "./open-disk-store.ts";
+import { reserveFileName } from "./reserve.ts";
 import { retiredDatabase, successorIn, successorKey } from "./rows-schema.ts";
 import { codeOf, retryWhileBusy, storeFailureOf } from "./sqlite-failure.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
 
 /** The files that only the SQLite store used. */
-const leftovers = ["lockd.db-wal", "lockd.db-shm", "lockd.sock", "journal", "content", "index"];
+const leftovers = [
+  "lockd.db-wal",
+  "lockd.db-shm",
+  "lockd.sock",
+  "journal",
+  "content",
+  "index",
+  reserveFileName,
+];
 
 type ConvertOptions = Pick<PersistentStoreOptions, "log" | "onNotice">;
 

@@ -7,9 +7,11 @@ import type {
   WriteBatch,
 } from "../../engine/ports/store.ts";
 import { type Snapshot, StoreFailure } from "../../engine/ports/store.ts";
+import type { StoreSpace } from "../../engine/ports/store-space.ts";
 import { RecordStore } from "../common/record-store.ts";
 import type { PersistentStore } from "../persistent-store.ts";
 import type { ContentFiles } from "./content-files.ts";
+import type { SpaceKeeper } from "./space-keeper.ts";
 import { retryWhileBusy } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 
@@ -19,6 +21,7 @@ type ReplaceableRows = { refuseIfReplaced(): void };
 export abstract class DiskStore extends RecordStore implements PersistentStore {
   abstract readonly capabilities: StoreCapabilities;
   protected readonly content: ContentFiles;
+  protected abstract readonly keeper: SpaceKeeper;
   readonly #rows: ReplaceableRows;
 
   constructor(dependencies: {
@@ -47,7 +50,11 @@ export abstract class DiskStore extends RecordStore implements PersistentStore {
     signal?: AbortSignal,
   ): Promise<{ readonly size: number }> {
     this.refuseWhenClosed();
-    return this.content.write(name, source, signal);
+    return this.content.write(name, this.keeper.admitting(source), signal);
+  }
+
+  space(): StoreSpace {
+    return this.keeper.measure();
   }
 
   async deleteStream(name: string): Promise<void> {
@@ -69,12 +76,13 @@ export abstract class DiskStore extends RecordStore implements PersistentStore {
 export async function takeSnapshot(options: {
   readonly file: string;
   readonly content: ContentFiles;
+  readonly keeper: SpaceKeeper;
   /** Resolves when the database contains every acknowledged write. */
   readonly drain: () => Promise<void>;
   /** Checks the database as the snapshot sees it; throws to refuse. */
   readonly check?: (rows: SqliteRows) => void;
 }): Promise<Snapshot> {
-  const { file, content, drain, check } = options;
+  const { file, content, keeper, drain, check } = options;
   // Must come first: a body deleted from now on may still be referenced by the snapshot.
   const retained = await content.retainDeleted();
   let rows: SqliteRows;
@@ -87,6 +95,7 @@ export async function takeSnapshot(options: {
   }
   const close = async (): Promise<void> => {
     rows.close();
+    keeper.shrinkSoon();
     await retained.close();
   };
   let closed: Promise<void> | undefined;

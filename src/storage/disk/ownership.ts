@@ -12,6 +12,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { checkOf, databaseLock, type LockCheck } from "./own-locks.ts";
 import { openPrivateLock } from "./private-database.ts";
+import { withReserve } from "./reserve.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
 
@@ -41,8 +42,9 @@ export class OwnerLock {
     const file = path.join(directory, name);
     let db: Database.Database | undefined;
     try {
-      db = openPrivateLock(file, { timeout: 0 });
-      db.exec("BEGIN EXCLUSIVE");
+      const opened = openPrivateLock(file, { timeout: 0 });
+      db = opened;
+      withReserve(directory, () => opened.exec("BEGIN EXCLUSIVE"));
       return new OwnerLock(db);
     } catch (error) {
       db?.close();

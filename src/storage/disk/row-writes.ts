@@ -1,7 +1,13 @@
 /** Writes many rows with few statements, inside the caller's transaction. */
-import type { ApplyResult, VersionTag, WriteBatch } from "../../engine/ports/store.ts";
+import {
+  type ApplyResult,
+  lockOutName,
+  type VersionTag,
+  type WriteBatch,
+} from "../../engine/ports/store.ts";
 import { type JournalEntry, tagAfter, tagOf } from "../common/entry-frame.ts";
 import { firstFailingStep } from "../common/record-store.ts";
+import { noteWrites } from "./recent-rows.ts";
 import type { Statements } from "./rows-schema.ts";
 
 /** Rows that one statement reads or writes. Starting a statement costs as much as a small row. */
@@ -28,7 +34,9 @@ export function writeBatches(
     });
     return { kind: "applied", tags: newTags };
   });
-  if (entries.length > 0) writeRows(statements, entries, lastSeq + entries.length);
+  if (entries.length === 0) return results;
+  writeRows(statements, entries, lastSeq + entries.length);
+  noteWrites(statements, entries, lastSeq);
   return results;
 }
 
@@ -37,8 +45,10 @@ function storedTags(statements: Statements, batches: readonly WriteBatch[]) {
   const names: string[] = [];
   for (const batch of batches) {
     const isAbsent = knownAbsent(statements, batch);
-    for (const { name, when } of batch)
+    for (const { name, when, dependsOn } of batch) {
       if (when.kind !== "any" && !isAbsent(name)) names.push(name);
+      if (dependsOn !== undefined && !names.includes(dependsOn.name)) names.push(dependsOn.name);
+    }
   }
   const tags = new Map<string, VersionTag | undefined>();
   for (let from = 0; from < names.length; from += statementRowsMax) {
@@ -91,5 +101,6 @@ export function writeRows(
   }
   if (deleted.length > 0) remove();
   if (values.length > 0) put();
+  if (last.has(lockOutName)) statements.lockOut.run();
   statements.setMeta.run("seq", lastSeq);
 }

@@ -5,10 +5,12 @@
  */
 import { dirname } from "node:path";
 import Database from "better-sqlite3";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { DirectoryMutex } from "./directory-mutex.ts";
 import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "./file-systems.ts";
 import { openPrivate, refuseReadOnly, sameFileCheck } from "./private-database.ts";
+import { releaseReserveAfter, withReserve } from "./reserve.ts";
 import {
   checkVersion,
   type Format,
@@ -16,6 +18,7 @@ import {
   prepareStatements,
   type Statements,
 } from "./rows-schema.ts";
+import { emptyWal, type ShrinkLimits, type ShrinkProgress, shrinkDatabase } from "./shrink.ts";
 import { codeOf, onFile, storeFailureOf } from "./sqlite-failure.ts";
 import {
   closeDatabase,
@@ -65,7 +68,7 @@ export class RowsConnection {
     const { path, isShared } = options;
     this.#options = options;
     if (isShared === true) this.#mutex = onFile(path, () => new DirectoryMutex(dirname(path)));
-    this.#connected = this.#inMutex("open", () => this.#connect());
+    this.#connected = this.#open();
     this.refuseIfReplaced = sameFileCheck(path);
   }
 
@@ -102,16 +105,12 @@ export class RowsConnection {
   }
 
   /**
-   * One durable transaction; what `run` throws undoes it.
+   * One durable transaction; what `run` throws undoes it. On a full disk `run` is repeated.
    * @throws StoreFailure when nothing is durable, CommitOutcomeUnknown when that is not known
    */
   write<T>(run: () => T, freeBytes: number): T {
-    return this.#inMutex("write", () => {
-      this.#requireLocks();
-      this.#call(() => {
-        requireFreeSpace(this.#options.path, freeBytes);
-        this.#connected.statements.begin.run();
-      });
+    return this.#changeFiles(freeBytes, () => {
+      this.#call(() => this.#connected.statements.begin.run());
       let result: T;
       try {
         result = run();
@@ -125,6 +124,13 @@ export class RowsConnection {
       this.#commit();
       return result;
     });
+  }
+
+  /** See {@link shrinkDatabase}. @throws StoreFailure */
+  shrink(limits: ShrinkLimits): ShrinkProgress {
+    this.refuseIfReplaced();
+    const shrink = () => this.#call(() => shrinkDatabase(this.#connected.db, limits));
+    return this.#changeFiles(freeBytesMin, shrink);
   }
 
   /**
@@ -163,6 +169,31 @@ export class RowsConnection {
     }
   }
 
+  /** On a full disk, repeats `change` with an empty WAL, and then with parts of the reserve. */
+  #changeFiles<T>(freeBytes: number, change: () => T): T {
+    const { path } = this.#options;
+    return this.#inMutex("write", () => {
+      for (let attempt = 1; ; attempt += 1) {
+        this.#requireLocks();
+        try {
+          requireFreeSpace(path, freeBytes);
+          return change();
+        } catch (error) {
+          if (!(error instanceof StoreFailure) || error.kind !== "full") throw error;
+          const repeats = attempt === 1 || releaseReserveAfter(error, dirname(path));
+          if (hasFreeSpace(path, freeBytesMin)) orUndefined(() => emptyWal(this.#connected.db));
+          if (!repeats) throw error;
+        }
+      }
+    });
+  }
+
+  /** Even a reader needs space, for SQLite's side files. */
+  #open(): Connected {
+    const connect = (): Connected => this.#inMutex("open", () => this.#connect());
+    return withReserve(dirname(this.#options.path), connect);
+  }
+
   #connect(): Connected {
     const { path, readonly, locksExclusively, isShared, encryptionMetadata } = this.#options;
     let db: Database.Database | undefined;
@@ -193,7 +224,7 @@ export class RowsConnection {
 
   #reconnect(): void {
     this.refuseIfReplaced();
-    this.#connected = this.#inMutex("open", () => this.#connect());
+    this.#connected = this.#open();
     this.reconnects += 1;
   }
 
@@ -217,10 +248,13 @@ export class RowsConnection {
     try {
       statements.commit.run();
     } catch (error) {
-      // A full disk or a busy file fails before anything is durable; a failed sync may not.
+      // A full disk or a busy file fails before anything is durable. A failed sync may not, and
+      // the shared memory grows after the sync.
       this.#rollBack();
       const translated = storeFailureOf(error, this.#options.path);
-      if (translated.kind !== "failed") throw translated;
+      const isCertain = translated.kind !== "failed" && !codeOf(error).startsWith("SQLITE_IOERR");
+      if (isCertain) throw translated;
+      releaseReserveAfter(translated, dirname(this.#options.path));
       throw new CommitOutcomeUnknown(translated.message, { cause: translated });
     }
     try {

@@ -6,7 +6,7 @@
 import assert from "node:assert";
 import Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
-import { changesPrefix } from "../../engine/ports/store.ts";
+import { changesPrefix, lockOutName } from "../../engine/ports/store.ts";
 import { byBytes } from "../../platform/bytes/buffers.ts";
 
 /**
@@ -17,6 +17,13 @@ import { byBytes } from "../../platform/bytes/buffers.ts";
 const tables = { 1: "objects", 2: "encrypted_objects" } as const;
 
 export type Format = keyof typeof tables;
+
+/** Format 1 under a number that releases up to 0.3.0 refuse; see {@link lockOutName}. */
+const lockedOutFormat = 4;
+
+const lockOut = (objects: string): string => `UPDATE meta SET value = ${lockedOutFormat}
+  WHERE key = 'format' AND value = 1
+  AND EXISTS (SELECT 1 FROM ${objects} WHERE name = '${lockOutName}')`;
 
 /** The row of `meta` that holds the encryption metadata. */
 export const encryptionMetaKey = "encryption";
@@ -66,6 +73,8 @@ export function prepareForWriting(
   if (isNew) db.prepare(setMeta).run("format", format);
   if (isNew && encryptionMetadata !== undefined)
     db.prepare(setMeta).run(encryptionMetaKey, encryptionMetadata);
+  // A restore may have filled the database.
+  db.exec(lockOut(tables[format]));
   db.exec("COMMIT");
 }
 
@@ -98,9 +107,10 @@ export function checkVersion(db: Database.Database, path: string): Format {
   const row = db.prepare("SELECT value FROM meta WHERE key = 'format'").get();
   const found = Number((row as { value?: unknown } | undefined)?.value);
   if (found === 1 || found === 2) return found;
+  if (found === lockedOutFormat) return 1;
   throw failure(
     "store_version_unknown",
-    `${path} has format ${found}; this lockd knows formats 1 and 2`,
+    `${path} has format ${found}; this lockd knows formats 1, 2 and ${lockedOutFormat}`,
   );
 }
 
@@ -176,6 +186,9 @@ const statementTexts = (objects: string) => ({
   trackedAt: `SELECT 1 FROM ${objects} WHERE seq > 0 AND ${isTracked} LIMIT 1 OFFSET ?`,
   meta: "SELECT value FROM meta WHERE key = ?",
   setMeta,
+  lockOut: lockOut(objects),
+  metaBetween: "SELECT key, value FROM meta WHERE key >= ? AND key < ? ORDER BY key",
+  deleteMetaBetween: "DELETE FROM meta WHERE key >= ? AND key < ?",
   deleteMeta: "DELETE FROM meta WHERE key = ?",
 });
 
@@ -201,7 +214,7 @@ export function prepareStatements(db: Database.Database, format: Format): Statem
   const prepared = all.map(([name, text]) => [name, db.prepare(text)]);
   const statements = Object.fromEntries(prepared) as Statements;
   // Rows as arrays cost less than objects.
-  for (const name of ["getMany", "scan", "changes"] as const) statements[name].raw();
+  for (const name of ["getMany", "scan", "changes", "metaBetween"] as const) statements[name].raw();
   statements.seq.pluck();
   statements.dataVersion.pluck();
   const puts: Database.Statement[] = [];

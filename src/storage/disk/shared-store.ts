@@ -7,6 +7,7 @@
 
 // Not the global one: programs replace that in their tests.
 import { setImmediate } from "node:timers";
+import type { WrittenNames } from "../../engine/ports/recent-writes.ts";
 import {
   type ApplyResult,
   type Snapshot,
@@ -14,7 +15,7 @@ import {
   StoreFailure,
   type WriteBatch,
 } from "../../engine/ports/store.ts";
-import type { JournalEntry } from "../common/entry-frame.ts";
+import { bytesOfBatch, type JournalEntry } from "../common/entry-frame.ts";
 import { CachedRows } from "./cached-rows.ts";
 import { CommitWatcher } from "./commit-watcher.ts";
 import type { ContentFiles } from "./content-files.ts";
@@ -23,6 +24,8 @@ import { JournalReader, overlayAfter } from "./journal/journal-reader.ts";
 import { OverlaidRows } from "./journal/overlay.ts";
 import { readClaim, refuseWhenOwned } from "./ownership.ts";
 import { CommitOutcomeUnknown } from "./rows-connection.ts";
+import { blockingLimits, type ShrinkProgress } from "./shrink.ts";
+import { SpaceKeeper } from "./space-keeper.ts";
 import { busyMsMax, retryWhileBusy } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 
@@ -35,7 +38,8 @@ interface Queued<Request, Result> {
   reject(error: unknown): void;
 }
 
-type Read = (records: OverlaidRows) => unknown;
+/** `lastSeq` counts the entries of an owner's journal too. */
+type Read = (records: OverlaidRows, rows: SqliteRows, lastSeq: number) => unknown;
 
 /** Collects requests for an iteration of the event loop, and serves one group at a time. */
 class Groups<Request, Result> {
@@ -87,6 +91,7 @@ export class SharedStore extends DiskStore {
     watch: true,
     cheapConflicts: true,
   };
+  protected readonly keeper: SpaceKeeper;
   readonly #dependencies: SharedStoreDependencies;
   readonly #journal: JournalReader;
   #encryptionMetadata: string | undefined;
@@ -94,6 +99,7 @@ export class SharedStore extends DiskStore {
     this.#retrying(() => this.#readGroup(group)),
   );
   readonly #writes = new Groups<WriteBatch, ApplyResult>((group) => this.#commitGroup(group));
+  #pendingBytes = 0;
   #cache: CachedRows | undefined;
   #failed: StoreFailure | undefined;
 
@@ -102,12 +108,55 @@ export class SharedStore extends DiskStore {
     this.#dependencies = dependencies;
     this.#encryptionMetadata = dependencies.encryptionMetadata;
     this.#journal = new JournalReader(dependencies.directory);
+    this.keeper = new SpaceKeeper({
+      directory: dependencies.directory,
+      pendingBytes: () => this.#pendingBytes,
+      pages: () => dependencies.rows.read((rows) => rows.pages()),
+      shrink: () => this.#shrink(),
+    });
   }
 
   async apply(batch: WriteBatch): Promise<ApplyResult> {
     this.refuseWhenClosed();
     if (this.#failed !== undefined) throw this.#failed;
-    return await this.#writes.add(batch);
+    this.keeper.admit(batch);
+    const bytes = bytesOfBatch(batch);
+    this.#pendingBytes += bytes;
+    try {
+      return await this.#writes.add(batch);
+    } finally {
+      this.#pendingBytes -= bytes;
+    }
+  }
+
+  /** An owner shrinks its files itself. */
+  #shrink(): ShrinkProgress {
+    const { rows } = this.#dependencies;
+    if (this.#failed !== undefined || rows.read(readClaim) !== undefined) return "done";
+    return rows.open().shrink(blockingLimits);
+  }
+
+  async writtenSince(prefix: string, cursor: number | undefined): Promise<WrittenNames> {
+    this.refuseWhenClosed();
+    if (cursor === undefined) this.#requestNotes();
+    const read: Read = (_records, rows, lastSeq): WrittenNames => ({
+      names: cursor === undefined ? undefined : rows.notedWrites(prefix, cursor, lastSeq),
+      cursor: lastSeq,
+    });
+    return (await this.#reads.add(read)) as WrittenNames;
+  }
+
+  /** One attempt: a reader must not wait for writers, and without notes it only scans again. */
+  #requestNotes(): void {
+    if (this.#failed !== undefined) return;
+    try {
+      this.#dependencies.rows.refuseIfReplaced();
+      const rows = this.#dependencies.rows.open();
+      rows.requestNotes(() => this.#refuseRekeyedOrOwned(rows));
+    } catch (error) {
+      if (!(error instanceof StoreFailure || error instanceof CommitOutcomeUnknown)) throw error;
+      if (error instanceof CommitOutcomeUnknown) this.#failed = error.cause;
+    }
   }
 
   /** @throws StoreFailure "owned": only the owner knows what its journal holds */
@@ -117,6 +166,7 @@ export class SharedStore extends DiskStore {
     return takeSnapshot({
       file: rows.path,
       content,
+      keeper: this.keeper,
       drain: () => this.#retrying(() => rows.read(refuseWhenOwned)),
       check: (view) => this.#refuseRekeyedOrOwned(view),
     });
@@ -166,8 +216,11 @@ export class SharedStore extends DiskStore {
   }
 
   protected async finish(): Promise<void> {
-    await Promise.all([this.#reads.serving, this.#writes.serving]);
-    this.#dependencies.rows.close();
+    await Promise.all([this.#reads.serving, this.#writes.serving, this.keeper.stop()]);
+    await this.keeper.finish(
+      () => this.#shrink(),
+      () => this.#dependencies.rows.close(),
+    );
   }
 
   protected read<T>(use: (records: OverlaidRows) => T): Promise<T> {
@@ -196,10 +249,11 @@ export class SharedStore extends DiskStore {
     const cached = this.#cacheOf(view);
     cached.validate();
     view.refuseRekeyed(this.#encryptionMetadata);
-    const records = new OverlaidRows(cached, overlayAfter(view.lastSeq(), journal), this.label);
+    const overlay = overlayAfter(view.lastSeq(), journal);
+    const records = new OverlaidRows(cached, overlay, this.label);
     return group.map(({ request, resolve, reject }) => {
       try {
-        const result = request(records);
+        const result = request(records, view, overlay.lastSeq);
         return () => resolve(result);
       } catch (error) {
         return () => reject(error);

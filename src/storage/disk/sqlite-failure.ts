@@ -8,6 +8,8 @@ import { heldByText } from "./lock-holder.ts";
 /** How SQLite's result codes and Node's errno codes begin, by kind. All others are "failed". */
 const kinds: readonly (readonly [RegExp, StoreFailureKind])[] = [
   [/^SQLITE_(BUSY|LOCKED)/, "unavailable"],
+  // SQLite reports a shared memory file that cannot grow as an I/O error.
+  [/^SQLITE_IOERR_SHM(OPEN|SIZE)/, "full"],
   [/^(SQLITE_FULL|ENOSPC|EDQUOT|EMFILE|ENFILE)/, "full"],
   [/^(SQLITE_(READONLY|PERM|CANTOPEN)|EROFS|EACCES|EPERM)/, "read_only"],
   [/^SQLITE_(CORRUPT|NOTADB)/, "corrupt"],

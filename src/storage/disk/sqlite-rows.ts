@@ -18,6 +18,7 @@ import {
 import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
 import { scanPage } from "../common/record-store.ts";
 import { freeBytesMin } from "./file-systems.ts";
+import { notedUntil, notedUntilKey, notedWrites, notedWritesMax } from "./recent-rows.ts";
 import { knownAbsent, writeBatches, writeRows } from "./row-writes.ts";
 import { CommitOutcomeUnknown, type ConnectionOptions, RowsConnection } from "./rows-connection.ts";
 import {
@@ -30,6 +31,7 @@ import {
   type Statements,
   successorKey,
 } from "./rows-schema.ts";
+import { type Pages, pagesOf, type ShrinkLimits, type ShrinkProgress } from "./shrink.ts";
 import { onFile } from "./sqlite-failure.ts";
 
 /**
@@ -90,6 +92,15 @@ export class SqliteRows {
   /** See {@link RowsConnection.checkpointWal}. */
   checkpointWal(): void {
     this.#connection.checkpointWal();
+  }
+
+  /** See {@link RowsConnection.shrink}. @throws StoreFailure */
+  shrink(limits: ShrinkLimits): ShrinkProgress {
+    return this.#connection.shrink(limits);
+  }
+
+  pages(): Pages {
+    return this.#call(() => pagesOf(this.#db));
   }
 
   /** See {@link RowsConnection.read}. */
@@ -180,6 +191,26 @@ export class SqliteRows {
     return this.#call(() =>
       scanPage(objectsOf(this.#statements.changes.iterate(after, limit + 1)), limit),
     );
+  }
+
+  /**
+   * Asks all processes to note their commits, unless they will do so for long anyway.
+   * @param guard throws to refuse, inside the transaction
+   */
+  requestNotes(guard: () => void): void {
+    const left = this.inReadTransaction(
+      () => this.#call(() => notedUntil(this.#statements)) - this.lastSeq(),
+    );
+    if (left > notedWritesMax / 2) return;
+    this.#write(() => {
+      guard();
+      this.#statements.setMeta.run(notedUntilKey, this.lastSeq() + notedWritesMax);
+    });
+  }
+
+  /** See {@link notedWrites}. */
+  notedWrites(prefix: string, from: number, to: number): string[] | undefined {
+    return this.#call(() => notedWrites(this.#statements, prefix, { from, to }));
   }
 
   /** True if more than `count` objects are under `changesPrefix`. Visits at most that many. */
@@ -291,12 +322,12 @@ export class SqliteRows {
     this.#statements.setMeta.run(key, to);
   }
 
-  /** For a write that may be repeated, as callers do when only the file locks were lost. */
+  /** For a write that may be repeated, as callers do unless the device has failed. */
   #write(run: () => void, freeBytes = freeBytesMin): void {
     try {
       this.#connection.write(run, freeBytes);
     } catch (error) {
-      throw error instanceof CommitOutcomeUnknown && error.cause.kind === "unavailable"
+      throw error instanceof CommitOutcomeUnknown && error.cause.kind !== "failed"
         ? error.cause
         : error;
     }

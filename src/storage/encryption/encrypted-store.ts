@@ -5,10 +5,10 @@ import {
   type ObjectStream,
   type Store,
   type StoredObject,
-  type StoreEncryption,
   StoreFailure,
   unreadable,
 } from "../../engine/ports/store.ts";
+import type { StoreEncryption } from "../../engine/ports/store-encryption.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { scanPage } from "../common/record-store.ts";
 import { storeWith } from "../decorators/store-with.ts";

@@ -5,8 +5,8 @@ import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { expandPath, readBundleFile, readPemFile } from "../../security/bundle-file.ts";
-import { usages } from "../../security/certificate.ts";
+import { expandPath, readBundleFile, readPemFile, readServer } from "../../security/bundle-file.ts";
+import { isEnrolled, usages } from "../../security/certificate.ts";
 import { invalidBundle, parsePem } from "../../security/pem.ts";
 import { isSeparate } from "../../security/separate-files.ts";
 import { type RootKey, type StorageKeys, storageKeysIn } from "../../security/storage-keys.ts";
@@ -140,6 +140,10 @@ function adviceOnMissingKeys(
     return keys !== undefined && missing.every((id) => keyById(keys, id) !== undefined);
   });
   if (ca === undefined) return "";
+  // An enrolled bundle takes no key from its CA.
+  if (orUndefined(() => isEnrolled(readServer(bundle).leaf))) {
+    return `; ${ca} has it: pass it as --storage-key-file`;
+  }
   const flags = bundle === defaultBundle ? "" : ` --ca-in ${ca} --out ${bundle}`;
   const force = existsSync(bundle) ? " --force" : "";
   return `; ${ca} has it: run 'lockd auth new server${flags}${force}'`;

@@ -9,11 +9,11 @@ import {
   batchStepsMax,
   type NamedObject,
   type ObjectStream,
-  type ReencryptedPage,
   type Store,
   StoreFailure,
   unknownOutcomeText,
 } from "../../engine/ports/store.ts";
+import type { ReencryptedPage } from "../../engine/ports/store-encryption.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { scanPage } from "../common/record-store.ts";
 import { isCorrupt, keyIdIn } from "./data-keys.ts";

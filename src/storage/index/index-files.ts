@@ -5,7 +5,7 @@
  * An encrypted store has snapshots there instead (`index-snapshots.ts`).
  */
 
-import { existsSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import path from "node:path";
 import { codeOf } from "../disk/sqlite-failure.ts";
 import { makeStorePart } from "../make-directory.ts";
@@ -65,6 +65,8 @@ function namesIn(directory: string): string[] {
 }
 
 export function makeIndexDirectory(directory: string): void {
+  // Throws if the store was moved away, whose place must stay free for its return.
+  statSync(directory);
   makeStorePart(indexDirectory(directory));
   deleteFormerFormat(directory);
 }

@@ -15,6 +15,7 @@ import { ExactReads } from "../../platform/bytes/exact-reads.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { openBody } from "../disk/content-files.ts";
 import { fileSystemOf } from "../disk/file-systems.ts";
+import { diskSpaceOf, requireRoom } from "../disk/reserve.ts";
 import { onFile } from "../disk/sqlite-failure.ts";
 import { BodyCipher } from "../encryption/body-cipher.ts";
 import { removeAbandoned, writeAtomically } from "../files/atomic-file.ts";
@@ -137,6 +138,8 @@ export class IndexSnapshots {
     if ((await fileSystemOf(directory)).freeBytes < needed) {
       throw new StoreFailure("full", `${this.file(number)} needs ${needed} free bytes`);
     }
+    const space = diskSpaceOf(directory);
+    requireRoom(directory, space, index.bytes, space.reserveBytes / 2);
     const { summary, images } = index.serialize();
     const place = storeFileIdentity(directory);
     const header: SnapshotHeader = { ...summary, format, place, keyId: keys.active.id, bytesMax };

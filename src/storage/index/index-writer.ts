@@ -4,11 +4,14 @@ import { existsSync } from "node:fs";
 import path from "node:path";
 import type { MessagePort } from "node:worker_threads";
 import type Database from "better-sqlite3";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { streamOf } from "../common/record-store.ts";
 import { serveRequests, WorkerClient } from "../common/worker-thread.ts";
 import { ContentFiles } from "../disk/content-files.ts";
 import { requireFreeSpace } from "../disk/file-systems.ts";
+import { diskSpaceOf, requireRoom } from "../disk/reserve.ts";
+import { blockingLimits, shrinkDatabase } from "../disk/shrink.ts";
 import { retryWhileBusy, storeFailureOf } from "../disk/sqlite-failure.ts";
 import { closeDatabase, hasLocks, locksLost } from "../disk/watched-database.ts";
 import type { OpenState } from "./document-terms.ts";
@@ -30,6 +33,9 @@ import { freeBatch, type IndexWorkerData, type RequestTo } from "./index-message
 import { type IndexTables, inTransaction, isBloated, writeRecords } from "./index-tables.ts";
 import { StoredPaths } from "./stored-paths.ts";
 import type { BatchOutcome, RecordBatch } from "./term-store.ts";
+
+/** Above the length at which the index checkpoints its WAL anyway. */
+const walBytesMax = 96 * 1024 * 1024;
 
 interface OpenIndex extends IndexTables {
   readonly number: number;
@@ -56,11 +62,16 @@ export class IndexWriter {
   /** See `TermStore.apply`. A damaged file is replaced, and the caller starts over. */
   async apply(batch: RecordBatch): Promise<BatchOutcome> {
     try {
+      // Removals must reach the index too, so it may use half of the reserve.
+      const space = diskSpaceOf(this.#directory);
+      if (batch.cursor !== batch.since || batch.force)
+        requireRoom(this.#directory, space, 0, space.reserveBytes / 2);
       const index = this.#use();
       const outcome = await this.#applyTo(index, batch).finally(() => this.#requireLocks(index));
       if (outcome === "overtaken") return outcome;
       if (batch.complete) deleteOlder(this.#directory, index.number);
       if (isBloated([index.db])) this.renew();
+      else if (batch.complete) this.#shrink(index);
       return outcome;
     } catch (error) {
       if (!isCorruption(error)) throw error;
@@ -93,6 +104,13 @@ export class IndexWriter {
     const db = this.#open?.db;
     if (db !== undefined && hasLocks(db) && metaOf(db, "dirty") === 1) setMeta(db, "dirty", 0);
     this.#close();
+  }
+
+  /** A failure costs only space, and the next batch tries again. */
+  #shrink(index: OpenIndex): void {
+    const limits = { ...blockingLimits, walBytesMax };
+    while (orUndefined(() => shrinkDatabase(index.db, limits)) === "more");
+    this.#requireLocks(index);
   }
 
   #write<T>(run: (db: Database.Database) => T): T {

@@ -15,6 +15,7 @@
 import type { LogStatus } from "../../engine/ports/shared-log.ts";
 import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
 import type { Blob, Got } from "../blobs/blobs.ts";
+import { RecentNames } from "../common/recent-names.ts";
 import { FailoverGuard, stillHas } from "./failover-guard.ts";
 import {
   continues,
@@ -85,6 +86,8 @@ export class LogHandle {
   readonly node: LogNode;
   readonly initialListing: InitialListing;
   readonly guard: FailoverGuard;
+  /** Of the frames that this handle has applied. No other one changes the replica meanwhile. */
+  readonly recent = new RecentNames();
   /** The newest checkpoint that this node knows of. */
   checkpoint: InitialListing["checkpoint"];
   /** Called with each frame that this handle did not write, before it is applied to the replica. */
@@ -361,6 +364,7 @@ export class LogHandle {
 
   #apply(frame: LogFrame, size: number, written: number): void {
     this.node.replica.applyFrame(frame.entries, positionAfter(this.position, frame, size));
+    for (const { name } of frame.entries) this.recent.add(name);
     this.#lastFrameWrittenAt = written;
     this.node.requests.clock.advancePast(frame.time, 0);
   }

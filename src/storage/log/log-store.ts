@@ -1,5 +1,6 @@
 /** The store port over a shared log, for its owner or for a command. */
 import { within } from "../../engine/ports/clock.ts";
+import type { WrittenNames } from "../../engine/ports/recent-writes.ts";
 import type { SharedLog } from "../../engine/ports/shared-log.ts";
 import {
   type ApplyResult,
@@ -87,6 +88,10 @@ export class LogStore extends RecordStore implements PersistentStore {
   async apply(batch: WriteBatch): Promise<ApplyResult> {
     this.refuseWhenClosed();
     return this.#writer.apply(batch);
+  }
+
+  writtenSince(prefix: string, cursor: number | undefined): Promise<WrittenNames> {
+    return this.readIfOpen(() => this.#writer.handle.recent.since(prefix, cursor));
   }
 
   /** Internal records say where bodies are, so each use of a body is also a read of the log. */

@@ -33,6 +33,7 @@ export class MemoryRecords implements Records {
     this.sequence = seq;
     if (bytes === undefined) {
       if (this.objects.delete(name)) this.names.delete(name);
+      this.changes.delete(name);
       return;
     }
     if (!this.objects.has(name)) this.names.add(name);

@@ -1,3 +1,4 @@
+import type { WrittenNames } from "../../engine/ports/recent-writes.ts";
 import type {
   ApplyResult,
   BatchStep,
@@ -11,12 +12,14 @@ import type {
   WriteBatch,
 } from "../../engine/ports/store.ts";
 import { tagAfter } from "../common/entry-frame.ts";
+import { RecentNames } from "../common/recent-names.ts";
 import { firstFailingStep, RecordStore, type Records, streamOf } from "../common/record-store.ts";
 import { MemoryRecords } from "./memory-records.ts";
 
 /** The data of a memory store. Several stores can share it, like servers on one remote store. */
 export class MemoryBackend extends MemoryRecords {
   readonly streams: Map<string, readonly Uint8Array[]>;
+  readonly recent = new RecentNames();
 
   constructor(other?: MemoryBackend) {
     super("mem://", other);
@@ -58,7 +61,12 @@ export class MemoryStore extends RecordStore implements Store {
     const bytes = step.kind === "put" ? Uint8Array.prototype.slice.call(step.bytes) : undefined;
     const entry = { name: step.name, bytes, seq: this.#backend.sequence + (bytes ? 1 : 0) };
     this.#backend.write(entry);
+    this.#backend.recent.add(step.name);
     return tagAfter(entry);
+  }
+
+  writtenSince(prefix: string, cursor: number | undefined): Promise<WrittenNames> {
+    return this.readIfOpen(() => this.#backend.recent.since(prefix, cursor));
   }
 
   async putStream(

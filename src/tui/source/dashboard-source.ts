@@ -13,6 +13,7 @@ import type {
 } from "../../api/observation.ts";
 import type { QueryKeys } from "../../api/queries.ts";
 import type { DeadLetter, DeadLetterList, QueueStats, QueueSummary } from "../../api/queues.ts";
+import type { Schedule } from "../../api/schedules.ts";
 import type { TxnExplanation } from "../../api/transactions.ts";
 import type { ShownLease } from "../../cli/lease/forcible-lease.ts";
 import type { StoreServer } from "../../client/admin/owner-probes.ts";
@@ -42,6 +43,10 @@ export type Snapshot = Omit<Overview, "uptimeMs" | "counts"> & {
   readonly counts: OverviewCounts | undefined;
   /** The oldest few dead letters of the queues that have some. */
   readonly letters?: readonly (DeadLetter & QueueName)[] | undefined;
+  /** The schedules of the queues. */
+  readonly schedules?: readonly Schedule[] | undefined;
+  /** True if some schedules were not read. */
+  readonly moreSchedules?: boolean | undefined;
 };
 
 export interface QueueName {

@@ -85,9 +85,9 @@ async function queueDetail(lockd: Lockd, name: QueueName, call: LockdCall): Prom
   const page = { namespace, queue, limit: messagesMax };
   const [summary, stats, dead, live] = await Promise.all([
     summaryOf(lockd, name, call),
-    lockd.queues.stats({ namespace, queue }, call),
+    lockd.queues.stats({ namespace, queue, withWorkers: true }, call),
     lockd.queues.deadLetters(page, call),
-    lockd.observation.messages(page, call).catch((error: unknown) => {
+    lockd.observation.messages({ ...page, payloadStarts: true }, call).catch((error: unknown) => {
       if (isUnknownRoute(error)) return undefined;
       throw error;
     }),

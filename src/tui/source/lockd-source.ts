@@ -3,9 +3,11 @@ import { pagesOf } from "../../api/call.ts";
 import { ForbiddenError, failure } from "../../api/errors.ts";
 import type { DescribeResult, Lockd } from "../../api/lockd.ts";
 import type { OverviewLease, OverviewOrder, OverviewTrouble } from "../../api/observation.ts";
-import type { DamagedLetter, DeadLetterSelection } from "../../api/queues.ts";
+import type { DamagedLetter, DeadLetterSelection, SkippedLetter } from "../../api/queues.ts";
+import { needsSecondLook, schedulesOf } from "../../cli/queue/queue-problems.ts";
 import type { OwnerProbes } from "../../client/admin/owner-probes.ts";
 import { damagedLetters } from "../../client/queue/message-fields.ts";
+import { withSkippedLetters } from "../../client/queue/skipped-letters.ts";
 import { describeFailure, plural } from "../../platform/text.ts";
 import { leasesPerPoll } from "../limits.ts";
 import type {
@@ -43,9 +45,16 @@ export function lockdSource(
   info: SourceInfo,
   now: () => number = Date.now,
 ): DashboardSource {
+  let hasLooked = false;
+  const overview = async (request: PollRequest, signal: AbortSignal) => {
+    const found = await lockd.observation.overview(request, { signal });
+    const isUnsure = !hasLooked && (await needsSecondLook(found.queues, { signal }));
+    hasLooked = true;
+    return isUnsure ? await lockd.observation.overview(request, { signal }) : found;
+  };
   return {
     async poll(request, signal) {
-      const snapshot = await lockd.observation.overview(request, { signal }).then(
+      const snapshot = await overview(request, signal).then(
         // The engine does not know whether it runs behind a server.
         (found): Snapshot => ({
           ...found,
@@ -63,11 +72,18 @@ export function lockdSource(
           };
         },
       );
-      const [letters, transactions] = await Promise.all([
+      const [letters, transactions, { schedules, moreSchedules }] = await Promise.all([
         oldestLetters(lockd, snapshot, request, signal),
         withInDoubt(lockd, snapshot, signal),
+        schedulesOf(lockd, snapshot.queues, { signal }),
       ]);
-      return { ...snapshot, transactions, ...(letters.length > 0 && { letters }) };
+      return {
+        ...snapshot,
+        transactions,
+        schedules,
+        moreSchedules,
+        ...(letters.length > 0 && { letters }),
+      };
     },
     async owners(isLive, signal) {
       const { probes } = info;
@@ -135,7 +151,7 @@ async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: Abor
     const detail = `nothing was changed: its transaction has ${participants} keys or messages`;
     throw failure("txn_conflict", `${detail}; lockd txn rollback ${txnId} ends them all`);
   }
-  const address = { namespace, key, leaseId, txnId, fencingToken };
+  const address = { namespace, key, leaseId, txnId, fencingToken, forced: "1" };
   const { released } = await lockd.release({ ...address, rollback: true }, { signal });
   const name = `${namespace}/${key}`;
   if (!released) return `nothing was changed: that lease of ${name} had ended`;
@@ -145,9 +161,18 @@ async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: Abor
 /** Redrives or purges, page by page, the dead letters that the user confirmed. */
 async function changeLetters(lockd: Lockd, action: LetterChange, signal: AbortSignal) {
   const { namespace, queue, kind, messageId, count, isAtLeast, diedByUnix = Infinity } = action;
-  const change = async (which: DeadLetterSelection): Promise<number> =>
-    (await lockd.queues[kind]({ namespace, queue, ...which }, { signal })).changed;
-  if (messageId !== undefined) return await change({ messageId });
+  const skipped: SkippedLetter[] = [];
+  const change = async (which: DeadLetterSelection): Promise<number> => {
+    const step = await lockd.queues[kind]({ namespace, queue, ...which }, { signal });
+    skipped.push(...(step.skipped ?? []));
+    return step.changed;
+  };
+  const unlessSkipped = (changed: number): number => {
+    const error = withSkippedLetters(undefined, queue, skipped);
+    if (error !== undefined) throw error;
+    return changed;
+  };
+  if (messageId !== undefined) return unlessSkipped(await change({ messageId }));
   let changed = 0;
   let left = isAtLeast ? Infinity : count;
   let cursor: string | undefined;
@@ -163,7 +188,7 @@ async function changeLetters(lockd: Lockd, action: LetterChange, signal: AbortSi
     left -= counted.length;
     cursor = page.cursor;
   } while (cursor !== undefined && left > 0);
-  return changed;
+  return unlessSkipped(changed);
 }
 
 function unlessGone(error: unknown): number {

@@ -195,7 +195,13 @@ export function focusServer(state: DashboardState, index: number): DashboardStat
   if (index === state.focus) return state;
   const pointed = { selectedId: String(index), index, top: 0 };
   const lists = { keys: firstSelection, queues: firstSelection, transactions: firstSelection };
-  const selections = { ...lists, events: firstSelection, overview: pointed, cluster: pointed };
+  const selections = {
+    ...lists,
+    events: firstSelection,
+    schedules: firstSelection,
+    overview: pointed,
+    cluster: pointed,
+  };
   return { ...state, focus: index, selections, overlay: undefined };
 }
 

@@ -53,7 +53,8 @@ function filterSnapshot(state: DashboardState, snapshot: Snapshot): Snapshot {
     ({ participants }) =>
       participants.length === 0 || participants.some((one) => isWanted(state, one)),
   );
-  return { ...snapshot, queues, transactions };
+  const schedules = snapshot.schedules?.filter((schedule) => isWanted(state, schedule));
+  return { ...snapshot, queues, transactions, schedules };
 }
 
 /** Restricts the dashboard, including events already received, to these namespaces (empty: all). */

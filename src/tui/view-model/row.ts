@@ -3,7 +3,9 @@ import { causeText } from "../../api/last-error.ts";
 import type { StatusResult } from "../../api/lockd.ts";
 import type { OverviewLease } from "../../api/observation.ts";
 import type { DeadLetter, QueueSummary } from "../../api/queues.ts";
+import type { Schedule } from "../../api/schedules.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
+import type { QueueProblem } from "../../cli/queue/queue-problems.ts";
 import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { queueId } from "./polls.ts";
 import type { ServerState } from "./state.ts";
@@ -23,6 +25,8 @@ export type SubjectRow =
   | { readonly kind: "lease"; readonly item: OverviewLease }
   | { readonly kind: "contended"; readonly item: ContendedKey }
   | { readonly kind: "queue"; readonly item: QueueSummary }
+  | { readonly kind: "problem"; readonly item: QueueProblem }
+  | { readonly kind: "schedule"; readonly item: Schedule }
   | { readonly kind: "letter"; readonly item: DeadLetter; readonly of: QueueSummary }
   /** Stands for the dead letters of a queue beyond those that are `shown`. */
   | { readonly kind: "letters"; readonly item: QueueSummary; readonly shown: number }
@@ -38,6 +42,10 @@ export function keyId(of: { readonly namespace: string; readonly key: string }):
   return `${of.namespace}/${of.key}`;
 }
 
+export function scheduleId({ namespace, name }: Schedule): string {
+  return `${namespace}/${name}`;
+}
+
 /** Unique on its screen. */
 export function rowId(row: Row): string {
   switch (row.kind) {
@@ -50,6 +58,10 @@ export function rowId(row: Row): string {
     case "queue":
     case "letters":
       return `${row.kind} ${queueId(row.item)}`;
+    case "problem":
+      return `${row.item.kind} ${queueId(row.item)} ${row.item.messageId}`;
+    case "schedule":
+      return scheduleId(row.item);
     case "letter":
       return row.item.messageId;
     case "transaction":
@@ -68,7 +80,13 @@ export function subjectOf(row: SubjectRow): Subject {
       return { kind: "key", namespace: row.item.namespace, key: row.item.key };
     case "queue":
     case "letters":
+    case "schedule":
       return { kind: "queue", namespace: row.item.namespace, queue: row.item.queue };
+    case "problem": {
+      const { namespace, queue, messageId } = row.item;
+      if (messageId === undefined) return { kind: "queue", namespace, queue };
+      return { kind: "message", namespace, queue, messageId };
+    }
     case "letter": {
       const { namespace, queue } = row.of;
       return { kind: "message", namespace, queue, messageId: row.item.messageId };
@@ -113,6 +131,10 @@ export function textsOfRow(row: Row): ClipboardTexts {
       return [row.item.key, row.item.leaseId];
     case "letter":
       return [row.item.messageId, causeText(row.item.lastError)];
+    case "problem":
+      return [nameOf(subjectOf(row)), row.item.next.slice(row.item.next.indexOf("lockd "))];
+    case "schedule":
+      return [row.item.name, row.item.payload];
     default:
       return [nameOf(subjectOf(row))];
   }
@@ -140,6 +162,10 @@ function searchableTexts(row: Row): readonly string[] | undefined {
     case "queue":
     case "letters":
       return [queueId(row.item)];
+    case "problem":
+      return [queueId(row.item), row.item.text];
+    case "schedule":
+      return [scheduleId(row.item), queueId(row.item)];
     case "letter":
       return [queueId(row.of), row.item.messageId, causeText(row.item.lastError)];
     case "transaction":

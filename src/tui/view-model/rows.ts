@@ -1,8 +1,10 @@
 /** The rows of each screen, and the selection within them. */
 
 import { islandProblems } from "../../api/island-health.ts";
+import { workerAbsenceSecondsMax } from "../../api/queue-workers.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { healthOf } from "../../api/server-health.ts";
+import { type QueueProblem, queueProblems } from "../../cli/queue/queue-problems.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
 import { clusterReporter } from "./islands.ts";
 import { queueId } from "./polls.ts";
@@ -43,6 +45,8 @@ function everyRow(state: DashboardState, screen: Exclude<ScreenName, "overview">
       return (snapshot?.queues ?? []).map((item) => ({ kind: "queue", item }));
     case "transactions":
       return (snapshot?.transactions ?? []).map((item) => ({ kind: "transaction", item }));
+    case "schedules":
+      return (snapshot?.schedules ?? []).map((item) => ({ kind: "schedule", item }));
     case "events":
       return events.map((item) => ({ kind: "event", item }) as const).reverse();
   }
@@ -125,6 +129,7 @@ export interface Section {
     | "servers"
     | "notes"
     | "contended"
+    | "problems"
     | "dead"
     | "doubt"
     | "tips"
@@ -138,6 +143,9 @@ const fixedLines = 4;
 const sectionLines = 2;
 const listLines = 3;
 
+/** Further lines of a queue's problem, for its next step. */
+const problemLines = 1;
+
 /** What is stuck, then as much of the ordinary work as fits. Only sections with rows. */
 export function firstScreen(state: DashboardState): readonly Section[] {
   const { snapshot } = focused(state);
@@ -146,7 +154,7 @@ export function firstScreen(state: DashboardState): readonly Section[] {
     [{ name, rows: rows.filter(fits) }].filter((one) => one.rows.length > 0);
   const note = (item: Note): Row => ({ kind: "note", item });
   const servers = state.servers.map((item, index): Row => ({ kind: "server", index, item }));
-  const { awaited, inDoubtTxns } = stuckItemsOf(snapshot);
+  const { awaited, problems, inDoubtTxns } = stuckItemsOf(snapshot);
   const tips = state.tips.map((text) => note({ text, tone: "plain" }));
   const first = [
     ...section("servers", servers.length > 1 ? servers : []),
@@ -154,6 +162,10 @@ export function firstScreen(state: DashboardState): readonly Section[] {
     ...section(
       "contended",
       awaited.map((item) => ({ kind: "contended", item })),
+    ),
+    ...section(
+      "problems",
+      problems.map((item) => ({ kind: "problem", item })),
     ),
     ...section("dead", deadRows(snapshot)),
     ...section(
@@ -169,7 +181,10 @@ export function firstScreen(state: DashboardState): readonly Section[] {
     .toSorted((a, b) => weight(b) - weight(a) || (queueId(a) < queueId(b) ? -1 : 1))
     .map((item): Row => ({ kind: "queue", item }))
     .filter(fits);
-  const used = first.reduce((sum, { rows }) => sum + rows.length + sectionLines, fixedLines);
+  const used = first.reduce(
+    (sum, { rows }) => sum + rows.length + sectionLines,
+    fixedLines + problems.length * problemLines,
+  );
   const room = bodyRows(state) - used - listLines;
   // With little room, one list is more useful than two tiny ones.
   const forBoth = leases.length > 0 && queues.length > 0 ? room - listLines : room;
@@ -197,6 +212,7 @@ export function stuckItemsOf(snapshot: Snapshot | undefined) {
     snapshot?.awaited ?? leases.filter(({ waiters }) => waiters);
   return {
     awaited,
+    problems: snapshot === undefined ? [] : problemsOf(snapshot),
     storeProblem: healthOf(snapshot ?? {}).problems.find(({ kind }) => kind === "store"),
     dead: queues.reduce((sum, { dead }) => sum + dead, 0),
     inDoubtTxns: transactions.filter(
@@ -207,6 +223,20 @@ export function stuckItemsOf(snapshot: Snapshot | undefined) {
       ? islandProblems(snapshot.islands).filter(({ blocks }) => blocks)
       : [],
   };
+}
+
+/** A screen asks several times for each frame. */
+const knownProblems = new WeakMap<Snapshot, readonly QueueProblem[]>();
+
+function problemsOf(snapshot: Snapshot): readonly QueueProblem[] {
+  const { queues, schedules = [], nowUnixMs, mode, uptimeMs = Infinity } = snapshot;
+  // The workers of a server that has just started may still be on their way back.
+  const isNew = mode === "server" && uptimeMs < workerAbsenceSecondsMax * 1000;
+  const problems =
+    knownProblems.get(snapshot) ??
+    queueProblems(queues, schedules, nowUnixMs).filter(({ kind }) => !isNew || kind === "long_job");
+  knownProblems.set(snapshot, problems);
+  return problems;
 }
 
 function notesOf(state: DashboardState): readonly Note[] {

@@ -24,6 +24,7 @@ export const screenNames = [
   "transactions",
   "cluster",
   "events",
+  "schedules",
 ] as const;
 
 export type ScreenName = (typeof screenNames)[number];

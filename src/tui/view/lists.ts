@@ -5,7 +5,7 @@ import type { OverviewLease, QrfState } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { appliedText, type TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, fitText, wrapText } from "../../cli/output/cells.ts";
-import { deliveryText } from "../../cli/queue/queue-output.ts";
+import { deliveryText, runningText, workersText } from "../../cli/queue/queue-output.ts";
 import type { StoreEvent } from "../source/dashboard-source.ts";
 import { serverNoun } from "../view-model/islands.ts";
 import { queueId } from "../view-model/polls.ts";
@@ -42,6 +42,7 @@ import {
   momentText,
   rateText,
 } from "./numbers.ts";
+import { scheduleTable } from "./schedules.ts";
 import { type Column, column, countCell, right, type Table, table } from "./table.ts";
 
 export type ListScreen = Exclude<ScreenName, "overview" | "cluster">;
@@ -58,6 +59,7 @@ const lists: Readonly<Record<ListScreen, List>> = {
   queues: { table: queueTable, emptyText: "no queue has messages" },
   transactions: { table: transactionTable, emptyText: "no transaction is recorded" },
   events: { table: eventTable, emptyText: "nothing has happened yet" },
+  schedules: { table: scheduleTable, emptyText: "no schedule is known" },
 };
 
 export function listBody(context: RenderContext, screen: ListScreen): readonly Line[] {
@@ -142,13 +144,13 @@ export function leaseTable(
   const columns: readonly Column<OverviewLease>[] = [
     column("KEY", 12, (lease) => name(keyId(lease)), { grow: 3, cut: "middle" }),
     column("HOLDER", 8, ({ owner }) => ownerCell(owner), { grow: 2, widthMax: 28, cut: "middle" }),
-    right("TOKEN", 6, tokenOf, { minWindowWidth: 54 }),
+    right("TOKEN", 6, tokenOf, { minWindowWidth: 70 }),
     column(barWidth === 0 ? " LEFT" : "TIME LEFT", barWidth + 1 + timeWidth, (lease) =>
       timeLeft(context, lease, barWidth),
     ),
     right("WAIT", 4, ({ waiters }) => countCell(waiters, "caution")),
-    right("VER", 6, versionOf, { minWindowWidth: 70 }),
-    right("HELD", 7, heldFor, { minWindowWidth: 100 }),
+    right("VER", 6, versionOf, { minWindowWidth: 90 }),
+    right("HELD", 7, heldFor, { minWindowWidth: 54 }),
     column("LEASE", 20, ({ leaseId }) => span(leaseId, "faint"), { minWindowWidth: 124 }),
     column("TRANSACTION", 20, ({ txnId }) => span(txnId, "faint"), { minWindowWidth: 146 }),
   ];
@@ -202,6 +204,8 @@ export function queueTable(
   );
   const named = (queue: QueueSummary) =>
     name(`${queueId(queue)} ${hasColumn ? "" : deliveryText(queue)}`.trim());
+  const running = (queue: QueueSummary): Span =>
+    span(runningText(queue, ageText), queue.longJobs ? "bad" : queue.inFlight ? "plain" : "faint");
   const columns: readonly Column<QueueSummary>[] = [
     column("QUEUE", 14, named, { grow: 1, widthMax: 64, cut: "middle" }),
     ...(hasColumn ? [delivery] : []),
@@ -215,9 +219,11 @@ export function queueTable(
       ({ oldestAgeSeconds: age }) => (age === undefined ? unknown : ageText(age * 1000)),
       { minWindowWidth: 50 },
     ),
-    right("IN/S", 5, (queue) => rateText(rateOf(queue)?.inRate), { minWindowWidth: 76 }),
-    right("OUT/S", 5, (queue) => rateText(rateOf(queue)?.outRate), { minWindowWidth: 76 }),
-    column("RATE", 8, history, { grow: 1, widthMax: 32, minWindowWidth: 90 }),
+    right("IN/S", 5, (queue) => rateText(rateOf(queue)?.inRate), { minWindowWidth: 94 }),
+    right("OUT/S", 5, (queue) => rateText(rateOf(queue)?.outRate), { minWindowWidth: 94 }),
+    right("WORKERS", 7, workersText, { minWindowWidth: 66 }),
+    right("RUNNING", 7, running, { minWindowWidth: 75 }),
+    column("RATE", 8, history, { grow: 1, widthMax: 32, minWindowWidth: 108 }),
   ];
   const room = state.size.columns - (hasColumn ? deliveryWidth + 2 : 0);
   const fitting = columns.filter(({ minWindowWidth = 0 }) => room >= minWindowWidth);

@@ -2,6 +2,7 @@
 import { islandsSummary } from "../../api/island-health.ts";
 import type { QueueCounted } from "../../api/queues.ts";
 import { cellWidth, cut, wrapText } from "../../cli/output/cells.ts";
+import { isFromOldServer } from "../../cli/queue/queue-output.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
 import { clusterReporter, serverNoun } from "../view-model/islands.ts";
 import type { Note, Row } from "../view-model/row.ts";
@@ -21,7 +22,14 @@ import {
 } from "./line.ts";
 import { leaseTable, phaseColumn, queueTable, statusSymbolOf } from "./lists.ts";
 import { compact, counted, grouped, isAtLeast } from "./numbers.ts";
-import { type Block, contendedBlock, deadBlock, doubtBlock, healthSummaryOf } from "./stuck.ts";
+import {
+  type Block,
+  contendedBlock,
+  deadBlock,
+  doubtBlock,
+  healthSummaryOf,
+  problemBlock,
+} from "./stuck.ts";
 import { type Column, column, countCell, right, type Table, table } from "./table.ts";
 
 export function overviewBody(context: RenderContext): readonly Line[] {
@@ -44,7 +52,7 @@ function layoutScrolled(context: RenderContext) {
   const groups = [
     ...named("servers"),
     summaryLines(context),
-    ...named("notes", "contended", "dead", "doubt", "tips"),
+    ...named("notes", "contended", "problems", "dead", "doubt", "tips"),
     totalLines(state),
     ...named("leases", "queues"),
   ];
@@ -63,7 +71,8 @@ function layoutScrolled(context: RenderContext) {
 
 /** For `--once`: the health summary and its tables, at their full length. */
 export function stuckLines(context: RenderContext): readonly Line[] {
-  const isStuck = ({ name }: Section): boolean => ["contended", "dead", "doubt"].includes(name);
+  const isStuck = ({ name }: Section): boolean =>
+    ["contended", "problems", "dead", "doubt"].includes(name);
   const sections = firstScreen(context.state).filter(isStuck);
   return layoutGroups(context, [summaryLines(context), ...sections], -1);
 }
@@ -112,6 +121,8 @@ function blockOf(context: RenderContext, { name, rows }: Section): Block {
       return { head: [], lines: notes("") };
     case "contended":
       return contendedBlock(state, rows);
+    case "problems":
+      return problemBlock(state, rows);
     case "dead":
       return deadBlock(state, rows);
     case "doubt":
@@ -213,6 +224,8 @@ function serversTable(context: RenderContext): Table<ServerState> {
     });
   const name = (one: ServerState) => span(one.label, one === servers[focus] ? "accent" : "strong");
   const widthMax = Math.max(6, ...servers.map(({ label }) => cellWidth(label)));
+  const problems = (snapshot: Snapshot): number | undefined =>
+    snapshot.queues.some(isFromOldServer) ? undefined : stuckItemsOf(snapshot).problems.length;
   const columns: readonly Column<ServerState>[] = [
     column("", 1, (server) => statusSymbolOf(context, server)),
     column(serverNoun(context.state).toUpperCase(), 6, name, { grow: 3, widthMax, cut: "middle" }),
@@ -221,6 +234,7 @@ function serversTable(context: RenderContext): Table<ServerState> {
     count("WAIT", (snapshot) => snapshot.counts?.waiters, "caution"),
     count("DEAD", (snapshot) => stuckItemsOf(snapshot).dead, "bad"),
     count("DOUBT", (snapshot) => stuckItemsOf(snapshot).inDoubtTxns.length, "bad"),
+    count("STUCK", problems, "bad", 78),
   ];
   return table(columns, size.columns, servers);
 }

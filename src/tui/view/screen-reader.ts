@@ -4,12 +4,14 @@
  */
 
 import { islandName, islandProblems, islandsSummary } from "../../api/island-health.ts";
-import { clean } from "../../cli/output/cells.ts";
-import { deliveryText } from "../../cli/queue/queue-output.ts";
+import type { Schedule } from "../../api/schedules.ts";
+import { clean, cut } from "../../cli/output/cells.ts";
+import { oneLine } from "../../cli/queue/payload-start.ts";
+import { deliveryText, workersPhrase } from "../../cli/queue/queue-output.ts";
 import { confirmation, confirmationText } from "../view-model/actions.ts";
 import { clusterReporter } from "../view-model/islands.ts";
 import { queueId } from "../view-model/polls.ts";
-import { keyId, type Row } from "../view-model/row.ts";
+import { keyId, type Row, scheduleId } from "../view-model/row.ts";
 import { rowsOf } from "../view-model/rows.ts";
 import {
   type DashboardState,
@@ -20,7 +22,8 @@ import {
 } from "../view-model/state.ts";
 import { ownerText } from "./cluster.ts";
 import { lineText } from "./line.ts";
-import { grouped, momentText } from "./numbers.ts";
+import { counted, grouped, momentText } from "./numbers.ts";
+import { lateness } from "./schedules.ts";
 import { linksOf, sheetOf } from "./sheets.ts";
 import { deadText, doubtText, healthSummaryOf } from "./stuck.ts";
 
@@ -89,7 +92,7 @@ function rowSentences(state: DashboardState): readonly string[] {
     return [...(owner ? [`Store: ${owner}.`] : []), ...islandSentences(state)].map(clean);
   }
   const rows = rowsOf(state);
-  const sentence = (row: Row): string => rowSentence(row, state.nowMs);
+  const sentence = (row: Row): string => rowSentence(state, row);
   const { index, top } = state.selections[state.screen];
   if (rows.length === 0) return state.screen === "overview" ? [] : ["The list is empty."];
   if (state.screen === "overview") {
@@ -119,13 +122,15 @@ function islandSentences(state: DashboardState): readonly string[] {
   ];
 }
 
-function rowSentence(row: Row, nowMs: number): string {
+function rowSentence(state: DashboardState, row: Row): string {
+  const { nowMs } = state;
   switch (row.kind) {
     case "server":
       return clean(row.item.label);
     case "lease": {
-      const { namespace, key, owner, fencingToken, waiters = 0 } = row.item;
-      const held = `held by ${owner}, token ${fencingToken}`;
+      const { namespace, key, owner, fencingToken, acquiredAtUnix, waiters = 0 } = row.item;
+      const since = acquiredAtUnix ? ` since ${momentText(acquiredAtUnix * 1000, nowMs)}` : "";
+      const held = `held by ${owner}${since}, token ${fencingToken}`;
       return clean(`Key ${namespace}/${key}, ${held}, ${waiters} waiting.`);
     }
     case "contended": {
@@ -145,8 +150,16 @@ function rowSentence(row: Row, nowMs: number): string {
       const { namespace, queue, ready, delayed, inFlight, dead } = row.item;
       const counts = `${ready} ready, ${delayed} delayed, ${inFlight} in flight, ${dead} dead`;
       const delivery = deliveryText(row.item);
-      return clean(`Queue ${namespace}/${queue}: ${delivery && `${delivery}, `}${counts}.`);
+      const workers = workersPhrase(row.item) + runningPhrase(row.item.runningSeconds);
+      return `Queue ${namespace}/${queue}: ${delivery && `${delivery}, `}${counts}, ${workers}.`;
     }
+    case "problem": {
+      const { text, sinceSeconds, next } = row.item;
+      const since = minutesText(sinceSeconds);
+      return `Queue ${queueId(row.item)}: ${text}, for ${since}. Next: ${next}.`;
+    }
+    case "schedule":
+      return scheduleSentence(state, row.item);
     case "transaction": {
       const { txnId, state, participants, inDoubt } = row.item;
       const count = `${participants.length} participants`;
@@ -159,6 +172,28 @@ function rowSentence(row: Row, nowMs: number): string {
       return clean(`${momentText(atUnixMs, nowMs)} ${kind.replaceAll("_", " ")} ${where}.`);
     }
   }
+}
+
+/** Seconds would be read out again at every poll. */
+function minutesText(seconds: number): string {
+  return seconds < 60 ? "under a minute" : counted(Math.floor(seconds / 60), "minute");
+}
+
+function runningPhrase(seconds: number | undefined): string {
+  return seconds === undefined ? "" : `, a job has run for ${minutesText(seconds)}`;
+}
+
+function scheduleSentence(state: DashboardState, schedule: Schedule): string {
+  const { cron, timeZone, queue, nextAtUnix, lastState, payload } = schedule;
+  const late = lateness(state, schedule);
+  return `Schedule ${scheduleId(schedule)}: ${[
+    `${cron} ${timeZone}, queue ${queue}`,
+    `${late ? `${late} since` : "next at"} ${momentText(nextAtUnix * 1000, state.nowMs)}`,
+    lastState && `last job ${lastState.replace("_", " ")}`,
+    payload && `payload ${cut(oneLine(payload), 60)}`,
+  ]
+    .filter(Boolean)
+    .join(", ")}.`;
 }
 
 function overlaySentences(state: DashboardState, overlay: Overlay): readonly string[] {

@@ -151,7 +151,7 @@ function tabs({ state }: RenderContext): Line {
     const isShown = name === state.screen;
     const short = name === "transactions" && columns < 100 ? "txns" : name;
     // A narrow window has room for the numbers only, and the name of the screen that is shown.
-    const label = columns >= 78 || isShown ? `${at + 1} ${short}` : String(at + 1);
+    const label = columns >= 80 || isShown ? `${at + 1} ${short}` : String(at + 1);
     spans.push(span(isShown ? `[${label}]` : ` ${label} `, isShown ? "accent" : "plain"));
   });
   const used = spans.reduce((sum, { text }) => sum + cellWidth(text), 0);
@@ -356,6 +356,8 @@ function positionText(state: DashboardState): string {
   if (count === 0) return "";
   const position = Math.min(state.selections[screen].index, count - 1) + 1;
   const { snapshot, leasePages } = focused(state);
+  if (screen === "schedules")
+    return placeText(position, count, snapshot?.moreSchedules || snapshot?.moreQueues);
   const isCut =
     screen === "queues" ? snapshot?.moreQueues : screen !== "events" && snapshot?.moreTransactions;
   if (screen !== "keys") return placeText(position, count, isCut);

@@ -8,7 +8,9 @@ import type { StatusResult } from "../../api/lockd.ts";
 import type { QueuedMessage } from "../../api/observation.ts";
 import { isHeldUntilDecided } from "../../api/observation.ts";
 import type { DeadLetter } from "../../api/queues.ts";
-import { deliveryText } from "../../cli/queue/queue-output.ts";
+import { cellWidth } from "../../cli/output/cells.ts";
+import { payloadStartText } from "../../cli/queue/payload-start.ts";
+import { deliveryText, workersPhrase } from "../../cli/queue/queue-output.ts";
 import { storedKeysPerPage } from "../limits.ts";
 import type { Detail, StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { type BrowsingPage, isBrowsing, searchText } from "../view-model/browsing.ts";
@@ -34,6 +36,8 @@ export interface Sheet {
 
 /** Events on a page; the state or the payload below them should stay in view. */
 const shownEventsMax = 5;
+
+const payloadWidthMin = 30;
 
 export function sheetOf(
   state: DashboardState,
@@ -201,6 +205,7 @@ function queuePage(out: SheetWriter, detail: DetailOf<"queue">, state: Dashboard
     ["messages", `${more}${counts}, ${grouped(inFlight)} in flight`],
     deliveryText(summary) !== "" && ["delivery", deliveryText(summary), "caution"],
     age !== undefined && !out.isScreenReader && ["oldest", `ready for ${ageText(age * 1000)}`],
+    ["served by", workersPhrase(stats)],
     focused(state).snapshot?.mode === "server" && [
       "consumers",
       `${grouped(stats.waitingConsumers)} waiting`,
@@ -227,8 +232,16 @@ function queuePage(out: SheetWriter, detail: DetailOf<"queue">, state: Dashboard
     out.heading(`messages${live.more ? `: the oldest ${live.messages.length}` : ""}`);
   }
   for (const message of live?.messages ?? []) {
-    const how = `${stateText(message)}, ${counted(message.payloadBytes, "byte")}`;
-    out.link(link(message), [id(message.messageId), out.ago(message.enqueuedAtUnix), how]);
+    const { messageId, enqueuedAtUnix, startedAtUnix, payloadBytes, payloadStartBase64 } = message;
+    const since = startedAtUnix === undefined ? "" : ` since ${out.time(startedAtUnix)}`;
+    const cells = [id(messageId), out.ago(enqueuedAtUnix)];
+    const how = `${stateText(message)}${since}, ${counted(payloadBytes, "byte")}`;
+    // The payload fills the line, or else takes one more.
+    const room = state.size.columns - 6 - cellWidth([...cells, how].join("  "));
+    const start = payloadStartBase64
+      ? `: ${payloadStartText(message, Math.max(room, payloadWidthMin))}`
+      : "";
+    out.link(link(message), [...cells, how + start]);
   }
 }
 
@@ -250,6 +263,7 @@ function messagePage(out: SheetWriter, { message, payload }: DetailOf<"message">
   out.fields([
     lastError !== undefined && [isDead ? "cause" : "last error", causeText(lastError), "bad"],
     isDead ? ["died", out.time(message.diedAtUnix)] : ["state", stateText(message), "strong"],
+    !isDead && message.startedAtUnix !== undefined && ["since", out.time(message.startedAtUnix)],
     until !== undefined && ["until", isPrepared ? "its transaction is decided" : out.time(until)],
     ["enqueued", out.time(message.enqueuedAtUnix)],
     ["tried", `${counted(attempts, "delivery", "deliveries")}, ${failures}`],
@@ -312,11 +326,11 @@ function transactionPage(
 type Rows = readonly (readonly [keys: string, meaning: string])[];
 
 const always: Rows = [
-  ["1 - 6, left, right", "overview, keys, queues, transactions, cluster, events"],
+  ["1 - 7, left, right", "overview, keys, queues, txns, cluster, events, schedules"],
   ["up, down, k, j", "move; page up and down, home and end, g and G too"],
   ["Enter, Esc", "open the row's live page; go back"],
   ["y", "copy the name of the key, queue, message or transaction"],
-  ["Y", "copy the lease id, cause, state or payload"],
+  ["Y", "copy the lease id, cause, next step, state or payload"],
   ["/", "filter the list while typing; Enter keeps, Esc clears"],
   ["s", "browse the stored keys, held or not; / narrows them"],
   ["o", "order keys by the end of their lease, or by name"],

@@ -3,6 +3,9 @@ import { islandProblems } from "../../api/island-health.ts";
 import { beginningOf, causeText } from "../../api/last-error.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, cut, wrapText } from "../../cli/output/cells.ts";
+import { isFromOldServer } from "../../cli/queue/queue-output.ts";
+import type { QueueProblem } from "../../cli/queue/queue-problems.ts";
+import type { Snapshot } from "../source/dashboard-source.ts";
 import { queueId } from "../view-model/polls.ts";
 import { type ContendedKey, keyId, type Row } from "../view-model/row.ts";
 import { stuckItemsOf } from "../view-model/rows.ts";
@@ -47,7 +50,7 @@ export function healthSummaryOf(state: DashboardState): HealthSummary | undefine
 function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
   const { snapshot, phase, label } = focused(state);
   if (snapshot === undefined) return undefined;
-  const { awaited, dead, inDoubtTxns, blocks, storeProblem } = stuckItemsOf(snapshot);
+  const { awaited, problems, dead, inDoubtTxns, blocks, storeProblem } = stuckItemsOf(snapshot);
   const named = awaited.reduce((sum, { waiters = 0 }) => sum + waiters, 0);
   const waiters = snapshot.counts?.waiters ?? named;
   const orMore = (isOpen: boolean): string => (isOpen ? "at least " : "");
@@ -55,9 +58,10 @@ function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
     snapshot.moreQueues || snapshot.queues.some((queue) => isAtLeast(queue, "dead"));
   const keys = `${orMore(named < waiters)}${counted(awaited.length, "key")}`;
   const found = [
-    storeProblem !== undefined && "the store cannot be used",
+    storeProblem?.summary ?? false,
     ...blocks.map(({ kind }) => kind),
     waiters > 0 && `${grouped(waiters)} waiting${awaited.length > 0 ? ` for ${keys}` : ""}`,
+    ...problemCounts(snapshot, problems),
     dead > 0 && `${orMore(isDeadOpen)}${counted(dead, "dead letter")}`,
     inDoubtTxns.length > 0 && `${counted(inDoubtTxns.length, "transaction")} in doubt`,
   ].filter((text) => text !== false);
@@ -66,9 +70,14 @@ function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
     const lead = `${phase === "live" ? "Stuck" : "Stuck when last seen"}${where}:`;
     return { isHealthy: false, lead, text: found.join(", ") };
   }
+  const unserved = snapshot.queues.filter((one) => one.unservedSeconds !== undefined).length;
+  const isOld = snapshot.queues.some((one) => isFromOldServer(one) && one.ready + one.inFlight > 0);
   const unseen = [
     snapshot.counts?.waiters === undefined && "who waits is not known here",
     snapshot.moreQueues && `only ${counted(snapshot.queues.length, "queue")} were looked at`,
+    snapshot.moreSchedules === true && "not every schedule was looked at",
+    unserved > 0 && `no worker seen yet for ${counted(unserved, "queue")}`,
+    isOld && "this server does not report workers or running times",
     snapshot.trouble.length > 0 && "not everything could be read",
   ].filter((text) => text !== false);
   if (phase !== "live") {
@@ -84,6 +93,21 @@ function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
   }
   const text = "nobody waits, no dead letters, nothing in doubt";
   return { isHealthy: true, lead: `Nothing is stuck${where}:`, text };
+}
+
+function problemCounts({ queues }: Snapshot, problems: readonly QueueProblem[]) {
+  const idsOf = (kind: QueueProblem["kind"]) =>
+    problems.filter((one) => one.kind === kind).map(queueId);
+  const unserved = queues.filter((one) => idsOf("no_worker").includes(queueId(one)));
+  const ready = unserved.reduce((sum, one) => sum + one.ready, 0);
+  const orMore = unserved.some((one) => isAtLeast(one, "messages")) ? "at least " : "";
+  const overdue = idsOf("overdue").length;
+  const long = queues.reduce((sum, { longJobs }) => sum + (longJobs?.count ?? 0), 0);
+  return [
+    ready > 0 && `${orMore}${counted(ready, "job")} without a worker`,
+    overdue > 0 && counted(overdue, "overdue schedule"),
+    long > 0 && `${counted(long, "job")} that may hang`,
+  ];
 }
 
 /** A name's column grows no further than its longest name. */
@@ -206,6 +230,28 @@ function withReason(row: Line, { text, tone }: Span, columns: number, beside?: n
   const below = pieces.map((piece) => line(" ", " ".repeat(indent - 1), span(piece, tone)));
   if (beside === undefined) return [row, ...below];
   return [line(...row.spans, "  ", span(pieces[0] ?? "", tone)), ...below.slice(1)];
+}
+
+export function problemBlock(state: DashboardState, rows: readonly Row[]): Block {
+  const { columns } = state.size;
+  const problems = rows.map(({ item }) => item as QueueProblem);
+  const first = nameColumn("STUCK QUEUES", problems, queueId);
+  const isBeside = columns >= causeBesideFrom;
+  const width = Math.min(first.widthMax ?? 0, isBeside ? Math.floor(columns / 3) : columns - 11);
+  const since = right("FOR", 7, (one: QueueProblem) => ageText(one.sinceSeconds * 1000));
+  const { head, row } = table([{ ...first, width }, since], 0);
+  const lines = ({ item }: Row): readonly Line[] => {
+    const problem = item as QueueProblem;
+    const next = wrapText(`next: ${problem.next}`, columns - 4);
+    return [
+      ...withReason(row(problem), span(problem.text), columns, isBeside ? width + 12 : undefined),
+      ...next.map((piece) => line(" ", "  ", span(piece, "faint"))),
+    ];
+  };
+  return {
+    head: titled(line(...head.spans, span(isBeside ? "  WHY" : "", "faint")), "bad"),
+    lines,
+  };
 }
 
 export function deadText(row: Row): Span {

@@ -1,7 +1,9 @@
 /** `auth new` on the bundle of an island, whose storage key is its own. */
+import { writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { readServer } from "../../../src/security/bundle-file.ts";
-import { at, issue, run, textAt, useAuthPlace } from "./auth-sandbox.ts";
+import { familyOf, readServer } from "../../../src/security/bundle-file.ts";
+import { bundleProblems } from "../../../src/security/inspect-bundle.ts";
+import { at, inspect, issue, run, textAt, useAuthPlace } from "./auth-sandbox.ts";
 
 useAuthPlace();
 
@@ -27,7 +29,38 @@ test("a server with the storage key of its CA does not change it alone", async (
   expect(await rotate("server")).toMatchObject(refusal("lockd auth new ca --rotate-storage-key"));
 });
 
-test("replacing an island's bundle says that its renewal ends", async () => {
+test("in each change of the CA an island keeps its keys to itself, and its enrolment", async () => {
   await init();
-  expect((await run("auth:new:server", "--force")).stderr).toContain("no longer renews");
+  const [before, { storageKeys }] = [await inspect("server.pem"), readServer(at("server.pem"))];
+  for (const name of ["second", "third"]) {
+    await issue("ca", "--cn", name, "--force");
+    const ca = textAt("ca.pem");
+    const { subject, dns, uris, cas } = await issue("server", "--force");
+    expect(before).toMatchObject({ subject, dns, uris });
+    expect(cas).toMatchObject([{ subject: `CN=${name}` }]);
+    expect([readServer(at("server.pem")).storageKeys, textAt("ca.pem")]).toEqual([storageKeys, ca]);
+  }
+  const other = await issue("server", "--out", at("other.pem"));
+  expect([other.storage_key, ...(other.retired_storage_keys ?? [])]).not.toContain(
+    before.storage_key,
+  );
+  expect((await rotate("ca")).stderr).toContain("keeps its own key");
+});
+
+test("a CA without a storage key does not get the island's", async () => {
+  await init();
+  const ca = textAt("ca.pem");
+  expect(await issue("server", "--force", "--hosts", "eu.example")).toMatchObject({
+    dns: ["eu.example"],
+  });
+  expect(textAt("ca.pem")).toBe(ca);
+});
+
+test("a client.pem with only a CA's certificate is not taken for a lost CA", async () => {
+  await init();
+  const file = at("client.pem");
+  writeFileSync(file, (await run("tc:ca-export")).stdout);
+  expect(bundleProblems(file, familyOf(file), { nowMs: Date.now() })).toMatchObject([
+    { level: "fail", fix: expect.stringContaining("delete it") },
+  ]);
 });

@@ -72,6 +72,14 @@ test("bad serials, a client bundle and an existing --out change nothing", async 
   expect(textAt("server.pem")).toBe(before);
 });
 
+test("the server's own CA cannot be revoked", async () => {
+  const { code, stderr } = await run(
+    "auth:revoke",
+    readServer(at("server.pem")).cas[0].serialNumber,
+  );
+  expect([code, stderr, lists()]).toEqual([2, expect.stringContaining("own CA"), [[], []]]);
+});
+
 test("the CA's key leaves an older bundle, unless that holds its only copy", async () => {
   const caKey = blocksOf("ca.pem").slice(1, 2);
   const hasKeyAfterRevoking = async () => {
@@ -108,8 +116,9 @@ test("the beginning of a serial is noted, with the whole one; a pasted owner wor
 test("a name stands for its bundles and for the clients enrolled under it", async () => {
   const { serial } = await issue("client", "--cn", "web-2");
   await issue("client", "--cn", "web-20");
-  await recordEnrolled(at(""), "web-2", "f".repeat(16));
-  await recordEnrolled(at(""), "web-20", "e".repeat(16));
+  const first = { sequence: 1, renewals: 0 };
+  await recordEnrolled(at(""), { ...first, name: "web-2", serial: "f".repeat(16) });
+  await recordEnrolled(at(""), { ...first, name: "web-20", serial: "e".repeat(16) });
   expect((await run("auth:revoke", "web-2")).stdout).toContain(`web-2 has the serial ${serial}\n`);
   expect(lists()[0]).toEqual([serial, "f".repeat(16)]);
 });

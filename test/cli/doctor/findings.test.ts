@@ -21,8 +21,6 @@ import {
 import { sampleFindings } from "../../../src/cli/doctor/server-findings.ts";
 import {
   fileSystemFinding,
-  freeBytesFail,
-  freeBytesWarn,
   spaceFinding,
   speedFinding,
   storeFindings,
@@ -95,13 +93,11 @@ describe("the store directory", () => {
   });
 
   test("low free space or few free inodes warn or fail", () => {
-    const level = (freeBytes: number, freeFiles?: number) =>
-      spaceFinding("/d", { ...system, freeBytes, freeFiles }).level;
-    expect([level(freeBytesFail - 1), level(freeBytesWarn - 1), level(freeBytesWarn)]).toEqual([
-      "fail",
-      "warn",
-      "ok",
-    ]);
+    const level = (leftBytes: number, freeFiles?: number) => {
+      const space = { leftBytes, warningBytes: 1_000 };
+      return spaceFinding("/d", { ...system, freeBytes: leftBytes, freeFiles }, space).level;
+    };
+    expect([level(0), level(999), level(1_000)]).toEqual(["fail", "warn", "ok"]);
     expect([level(1e12, 0), level(1e12, 5), level(1e12, 1e6)]).toEqual(["fail", "warn", "ok"]);
   });
 

@@ -5,7 +5,7 @@ import { reasonText } from "../../../src/api/last-error.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
 import { columns } from "../../../src/cli/output/plain-text.ts";
 import { deliveryJson, deliveryLines, settledLines } from "../../../src/cli/queue/queue-output.ts";
-import { mayRetry, reconnectPauseMs } from "../../../src/client/queue/reconnect.ts";
+import { mayRetry } from "../../../src/client/queue/reconnect.ts";
 
 const delivery: Delivery = {
   ...{ namespace: "shop", queue: "jobs", messageId: "m", correlationId: "c" },
@@ -87,12 +87,5 @@ describe("retrying after a failure", () => {
       expect(mayRetry(failure(code, ""))).toBe(false);
     }
     expect(mayRetry(new Error("a bug"))).toBe(false);
-  });
-
-  test("pauses double up to 30 s, and are as long as the server asks", () => {
-    expect([0, 1, 2, 30].map((failures) => reconnectPauseMs(failures))).toEqual([
-      ...[250, 500, 1_000, 30_000],
-    ]);
-    expect(reconnectPauseMs(0, failure("queue_busy", "", { retryAfterMs: 5_000 }))).toBe(5_000);
   });
 });

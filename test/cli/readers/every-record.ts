@@ -1,6 +1,7 @@
 /** Fills a store with every kind of record in every state. A new kind or state belongs here. */
 import type { Lockd } from "../../../src/api/lockd.ts";
 import type { Delivery, DequeueRequest, EnqueueRequest } from "../../../src/api/queues.ts";
+import type { Engine } from "../../../src/engine/engine.ts";
 import { awkwardNames as namesByKind } from "../../support/awkward-names.ts";
 
 const parts = Object.values(namesByKind).map((name) => name("default", 8));
@@ -27,15 +28,26 @@ export interface Records {
   readonly queues: string[];
   readonly messages: { queue: string; messageId: string }[];
   readonly letters: { queue: string; messageId: string }[];
+  /** Jobs with an outcome. */
+  readonly finished: { queue: string; messageId: string }[];
   readonly transactions: string[];
 }
 
-export async function fillWithEveryRecord(lockd: Lockd): Promise<Records> {
+/** `pass` moves the engine's clock on by so many seconds. */
+export async function fillWithEveryRecord(
+  lockd: Engine,
+  pass: (seconds: number) => void,
+): Promise<Records> {
   const records: Records = {
-    namespaces: ["default", "exact"],
+    namespaces: ["default", "exact", "retained"],
     ...{ keys: [], attachments: [], queues: [], messages: [], letters: [], transactions: [] },
+    finished: [],
   };
   const filler = new Filler(lockd, records);
+  await filler.deletedKeys(async () => {
+    pass(short);
+    await lockd.sweep({ opsMax: 100, signal: undefined });
+  });
   await filler.keys();
   await filler.messages();
   await filler.deadLetters();
@@ -51,6 +63,20 @@ class Filler {
   constructor(lockd: Lockd, records: Records) {
     this.#lockd = lockd;
     this.#records = records;
+  }
+
+  /** Leaves a namespace's floors, and keys that have started above them. */
+  async deletedKeys(sweepLater: () => Promise<void>): Promise<void> {
+    const lockd = this.#lockd;
+    const namespace = "retained";
+    await lockd.queries.setNamespaceConfig({ namespace, retentionSeconds: short / 2 });
+    const deleted = await this.#saved("deleted", { namespace });
+    await lockd.remove(deleted);
+    await lockd.release(deleted);
+    await sweepLater();
+    this.#records.keys.pop();
+    await lockd.release(await this.#saved("above-floors", { namespace }));
+    await this.#saved("staged-above-floors", { namespace });
   }
 
   async keys(): Promise<void> {
@@ -101,6 +127,7 @@ class Filler {
     await this.#put("mixed", { attributes: { [awkwardNames.join()]: [null] } }, Buffer.of(0, 255));
     await this.#put("mixed", {}, Buffer.alloc(300_000, "x"));
     await queues.enqueue({ queue: "mixed", ttlSeconds: short }, Buffer.of());
+    await this.#put("mixed", { delaySeconds: long, unique: awkwardNames[1] });
     await this.#put("endless", { delaySeconds: forever });
 
     for (const group of awkwardNames) await this.#put("grouped", { group });
@@ -108,7 +135,13 @@ class Filler {
     const { messageId } = await queues.enqueue({ queue: "grouped", group }, Buffer.of());
     await this.#put("grouped", { group });
     await this.#take("grouped");
+    await queues.configure({ queue: "grouped", keepSeconds: 365 * 86_400 });
     await queues.cancel({ queue: "grouped", messageId });
+    await queues.configure({ queue: "kept", keepSeconds: 365 * 86_400 });
+    await queues.enqueue({ queue: "kept" }, Buffer.of());
+    const done = await this.#take("kept");
+    await queues.ack({ ...done, result: awkwardNames });
+    this.#records.finished.push({ queue: "grouped", messageId }, done);
 
     const messages = [{ payload: Buffer.from("x") }];
     await queues.enqueueMany({ queue: "limited", messages, idempotencyKey: "key" });

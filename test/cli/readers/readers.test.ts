@@ -35,13 +35,16 @@ let records: Records;
 async function serveEveryRecord(directory: string, { stops = false } = {}): Promise<void> {
   const clock = new SystemClock();
   const past = vi.spyOn(clock, "wallMs");
-  past.mockImplementation(() => (Date.now() - (short + 10) * 1_000) as Instant);
+  let secondsAgo = 2 * short + 10;
+  past.mockImplementation(() => (Date.now() - secondsAgo * 1_000) as Instant);
   const around = (opened: Store): Store => {
     store = opened;
     return opened;
   };
   server = await startRealServer({ directory, around, clock });
-  records = await fillWithEveryRecord(server.lockd);
+  records = await fillWithEveryRecord(server.lockd, (seconds) => {
+    secondsAgo -= seconds;
+  });
   if (stops) await server.stop();
   past.mockRestore();
 }

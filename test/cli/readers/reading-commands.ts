@@ -57,6 +57,12 @@ export const readers: Readonly<Record<string, Reader>> = {
   "txn:rollback": { ...eachTransaction("--dry-run"), codes: [conflict] },
   "queue:peek": eachQueue(),
   "queue:show": eachMessage("messages"),
+  "queue:wait": {
+    runs: ({ finished, letters }) =>
+      [...finished, ...letters].map(({ queue, messageId }) => [queue, messageId]),
+    // Dead, and cancelled.
+    codes: [1, conflict],
+  },
   "queue:ls": { runs: () => [[], ["-n", "default"]] },
   "queue:purge": eachQueue("--dry-run"),
   "queue:dlq:ls": eachQueue(),
@@ -103,12 +109,13 @@ export const readers: Readonly<Record<string, Reader>> = {
 const changing = `
   ack acquire attachments:delete attachments:delete-all attachments:put bench dequeue encrypt
   enqueue extend index:flush index:rebuild keepalive mutate nack namespace:set:keys
-  namespace:set:query queue:cancel queue:pause queue:resume queue:set remove restore run
-  schedule:add schedule:rm serve set subscribe tc:announce tc:init tc:invite tc:join tc:leave
+  namespace:set:query namespace:set:retention queue:cancel queue:pause queue:resume queue:set
+  remove restore run schedule:add schedule:rm schedule:run
+  serve set subscribe tc:announce tc:init tc:invite tc:join tc:leave
   tc:recover tc:remove tc:vote txn:begin txn:prepare txn:replay txn:resolve txn:settle update work`;
 
 const withoutStore = `
-  auth:export-storage-key auth:inspect auth:new:ca auth:new:client auth:new:server
+  auth:clients auth:export-storage-key auth:inspect auth:new:ca auth:new:client auth:new:server
   auth:new:storage-key auth:new:tcclient auth:revoke auth:verify completion config:gen config:show
   connect context:add context:list context:remove context:set context:show context:use dev edit
   fence:check sql tc:ca-export tc:trust:add tc:trust:list tc:trust:remove version`;

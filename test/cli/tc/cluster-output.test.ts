@@ -1,9 +1,9 @@
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { islandsSummary } from "../../../src/api/island-health.ts";
 import type { IslandSighting, IslandsStatus } from "../../../src/api/islands.ts";
 import { IslandNames } from "../../../src/cli/connection/island-names.ts";
 import type { NamedIsland } from "../../../src/cli/connection/named-islands.ts";
-import { adviceOf, clusterText } from "../../../src/cli/tc/cluster-output.ts";
+import { adviceOf, clusterText, warnOfOneVoter } from "../../../src/cli/tc/cluster-output.ts";
 
 const [eu, us] = ["ab12cd".padEnd(64, "0"), "ab12ef".padEnd(64, "1")];
 const urls = { [eu]: "https://eu:9341", [us]: "https://us:9341" };
@@ -39,6 +39,19 @@ const names = new IslandNames(
 
 const usAway = [island(eu), island(us, { reachable: false })];
 
+const usExpired = [island(eu), island(us, { reachable: false, expired: true, name: "us" })];
+
+it("a change that leaves one voter for two islands gives a warning", () => {
+  const written = vi.spyOn(process.stderr, "write").mockReturnValue(true);
+  onTestFinished(() => written.mockRestore());
+  for (const left of [voters, voters.slice(0, 1)]) {
+    warnOfOneVoter({ output: "text" }, { ...config, voters: left }, { status: healthy, names });
+  }
+  expect(written.mock.calls.map(([text]) => text)).toEqual([
+    expect.stringMatching(/^warning: two islands and no witness.*lockd tc vote eu us /),
+  ]);
+});
+
 describe("the advice of tc list", () => {
   it("is silent while all is well", () => {
     expect(adviceOf(healthy, names)).toBeUndefined();
@@ -47,6 +60,8 @@ describe("the advice of tc list", () => {
   it.each<[string, Partial<IslandsStatus>]>([
     ["runs without --self", { selfEndpoint: undefined, config: undefined }],
     ["has left", { members: [] }],
+    ["has expired; lockd tc invite us --standby", { islands: usExpired }],
+    ["has expired; lockd tc invite us --standby", { islands: usExpired, witnesses: [] }],
     ["founding waits for us;", { config: undefined, awaited: ["https://us:9341"] }],
     ["is a standby", { selfEndpoint: "", config: undefined, islands: [] }],
     [

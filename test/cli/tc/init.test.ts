@@ -114,3 +114,24 @@ test("export-storage-key writes only the storage key, and never over a bundle", 
   expect((await exported("eu.key")).code).toBe(4);
   expect(await exported("server.pem", "--force")).toMatchObject(refusal("is a bundle"));
 });
+
+test("the password of a collector is not saved", async () => {
+  const { stderr } = await init("eu", "--otlp-endpoint", "http://ann:hush@127.0.0.1:4318");
+  expect(stderr).toContain("otlp-endpoint is not saved");
+  expect(JSON.stringify(files()) + stderr).not.toContain("hush");
+});
+
+test.each([
+  ["server", "eu.pem"],
+  ["tcclient", "tc-client.pem"],
+])("a %s bundle from a cluster by hand keeps init from making a second", async (kind, name) => {
+  await issue("ca");
+  await issue(kind, "--out", at(name));
+  const before = files();
+  expect(await run("tc:invite", "ap")).toMatchObject(refusal("write `island-name: NAME`"));
+  expect(await init("eu")).toMatchObject(refusal(`${name} belongs to a server that was set up`));
+  expect(files()).toEqual(before);
+  await issue("server");
+  expect((await init("eu")).stderr).toContain("is a new store; if this server has data");
+  expect(textAt(name)).toBe(before[name]);
+});

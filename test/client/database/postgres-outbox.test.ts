@@ -126,6 +126,21 @@ test("a row that is forwarded twice adds one message, beside the user's key", as
   expect((await lockd.enqueue("mails", "x", { dedupeKey: "brief" })).duplicate).toBe(false);
 });
 
+test("a row that is forwarded twice does not undo a later replace", async (context) => {
+  const database = await freshDatabase(context);
+  const { lockd, shop, inTransaction } = await program(context, database);
+  const options = { unique: "ada", replace: true };
+  await inTransaction(async (t) => {
+    for (const text of ["a", "b"]) await shop.enqueue(t, "mails", text, options);
+    await t.query("CREATE TABLE kept AS TABLE lockd.outbox");
+  });
+  await shop.settle();
+  expect(await lockd.enqueue("mails", "latest", options)).toMatchObject({ replaced: true });
+  await database.query("INSERT INTO lockd.outbox OVERRIDING SYSTEM VALUE TABLE kept");
+  await shop.settle();
+  expect(await drain(lockd, "mails")).toEqual(["latest"]);
+});
+
 test("the time in the outbox counts towards the delay and the TTL", async (context) => {
   const database = await freshDatabase(context);
   const { lockd, shop, inTransaction } = await program(context, database);

@@ -328,18 +328,17 @@ describe("configuration", () => {
       immediateRetries: 3,
       baseMs: 250,
       multiplier: 2,
-      maxMs: 300_000,
-      jitterMs: 0,
+      maxMs: 30_000,
       maxFailures: 0,
     });
     const random = { fraction: () => 0 };
     const steady = restartPolicy({ baseMs: 500, maxMs: 100, multiplier: 1, immediateRetries: 0 });
-    expect(restartPauseMs(steady, random, { failures: 9, error: broken })).toBe(100);
+    expect(restartPauseMs(steady, random, { failures: 9, error: broken })).toBe(80);
     const policy = restartPolicy({ jitterMs: 1_000, immediateRetries: 0 });
     expect(restartPauseMs(policy, random, { failures: 1, error: broken })).toBe(0);
     const busy = failure("queue_busy", "busy", { retryAfterMs: 7_000 });
     expect(restartPauseMs(policy, random, { failures: 1, error: busy })).toBe(7_000);
     const late = { failures: 60, error: broken };
-    expect(restartPauseMs(policy, { fraction: () => 0.5 }, late)).toBe(300_000);
+    expect(restartPauseMs(policy, { fraction: () => 0.5 }, late)).toBe(30_000);
   });
 });

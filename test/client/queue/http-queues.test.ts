@@ -135,6 +135,24 @@ describe("enqueue", () => {
     expect(error).toBeInstanceOf(LockdProtocolError);
   });
 
+  test("a unique key goes out in a form that an old server refuses", async () => {
+    const one = await serve([failed(400, "invalid_content_type")]);
+    const sent = httpLockdAt(one.url).queues.enqueue({ queue: "q", unique: "k" }, Buffer.from("x"));
+    expect(await failureOf(sent)).toMatchObject({ code: "server_too_old" });
+    expect(one.requests[0]?.headers["content-type"]).not.toMatch(/^multipart/);
+  });
+
+  test.each([undefined, false, true])(
+    "under the client's own dedupe key, only a unique key makes a duplicate: replaced %s",
+    async (replaced) => {
+      const one = await serve([ok({ ...response, duplicate: true, replaced })]);
+      const call = { repeatKey: "own", correlationId: "c" };
+      const { queues } = httpLockdAt(one.url);
+      const result = await queues.enqueue({ queue: "q", unique: "k" }, Buffer.from("x"), call);
+      expect([result.duplicate, result.replaced]).toEqual([replaced !== undefined, replaced]);
+    },
+  );
+
   test("a lost response is not repeated without a key", async () => {
     const one = await serve([cut]);
     const error = await failureOf(
@@ -345,8 +363,8 @@ describe("subscribe", () => {
       break;
     }
     expect(deferred).toEqual([
-      { messageId: "b", intent: "defer", fencingToken: 1 },
-      { messageId: "c", intent: "defer", fencingToken: 1 },
+      { messageId: "b", intent: "unseen", fencingToken: 1 },
+      { messageId: "c", intent: "unseen", fencingToken: 1 },
     ]);
   });
 

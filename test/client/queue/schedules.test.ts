@@ -14,7 +14,19 @@ test("a program adds, lists and removes a schedule; an object is sent as JSON", 
   expect([await schedules.remove("n"), await schedules.remove("n")]).toEqual([true, false]);
 });
 
+test("a program runs a schedule now, and sees that job as its last", async () => {
+  const { schedules } = queueFixture().client;
+  const options = { group: "g", attributes: { a: 1 }, ttlMs: 1_500, noOverlap: true };
+  expect(await schedules.add("n", { ...nightly, ...options })).toMatchObject(options);
+  const { messageId } = await schedules.run("n");
+  expect(await Array.fromAsync(schedules.list())).toMatchObject([
+    { lastAt: expect.any(Date), lastMessageId: messageId, lastState: "ready" },
+  ]);
+});
+
 test.each([
+  [{ ttlMs: -1 }, "ttlMs"],
+  [{ attributes: [1] as never }, "attributes must be a JSON object"],
   [{ payload: Buffer.from("x") }, "payload must be a string"],
   [{ payload: { id: 1n } }, "has no JSON form"],
   [{ timezone: "Europe/Berlin" }, "did you mean timeZone"],

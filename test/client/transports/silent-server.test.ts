@@ -31,7 +31,7 @@ import { type Reply, ScriptedNetwork } from "../retry/scripted-network.ts";
 const unlimited = ["queues.purge", "queues.purgeMessages", "queues.redrive"];
 
 /** They go on for as long as the server responds. */
-const waiting = ["acquire", "queues.dequeue", "queues.subscribe"];
+const waiting = ["acquire", "awaitSlot", "queues.dequeue", "queues.subscribe"];
 waiting.push("queues.dequeueWithState", "queues.subscribeWithState");
 
 const tables = {
@@ -56,7 +56,7 @@ const operations = Object.entries(tables).flatMap(([part, table]) =>
       const run = (lockd: Lockd, call: LockdCall): Promise<unknown> => {
         const methods: Record<string, Method> = part === "" ? lockd : Reflect.get(lockd, part);
         const withState = name.endsWith("WithState");
-        const request = { key: "k", queue: "q", mutations: ["/n=1"], withState };
+        const request = { key: "k", slots: 2, queue: "q", mutations: ["/n=1"], withState };
         const method = methods[name.replace("WithState", "")];
         if (method === undefined) return (methods.apply as Method)(name, request, call);
         const hasBody = ["update", "enqueue", "attach", "restore"].includes(name);

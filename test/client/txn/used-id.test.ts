@@ -25,6 +25,6 @@ test("a message that arrives after the rollback is given back, not extended", as
   await client.enqueue("in", "x");
   await advancing(clock, Promise.resolve(late));
   const again = await client.dequeue("in", { owner: "w", waitMs: "none" });
-  expect(again).toMatchObject({ attempts: 2, failureAttempts: 0 });
+  expect(again).toMatchObject({ attempts: 1, failureAttempts: 0 });
   expect(await late).toMatchObject({ code: "session_closed" });
 });

@@ -66,10 +66,10 @@ describe("keys", () => {
     const first = await restored(await backupOf(engine));
     const known = await first.engine.acquire({ key: "k", owner });
     expect(known.fencingToken).toBe(1_000_002);
-    expect((await first.engine.acquire({ key: "new", owner })).fencingToken).toBe(1_000_001);
+    expect((await first.engine.acquire({ key: "new", owner })).fencingToken).toBe(1_000_002);
     const second = await restored(await backupOf(first.engine));
     expect((await second.engine.acquire({ key: "k", owner })).fencingToken).toBe(2_000_003);
-    expect((await second.engine.acquire({ key: "other", owner })).fencingToken).toBe(2_000_001);
+    expect((await second.engine.acquire({ key: "other", owner })).fencingToken).toBe(2_000_003);
   });
 
   test("the older the backup, the more tokens may have been handed out since", async () => {

@@ -4,6 +4,7 @@ import type { ChangeEvent } from "../../../src/api/observation.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 import { until } from "../../support/until.ts";
+import { removeState, save, sweepAfterRetention } from "../keys/retention-steps.ts";
 
 const taking = { key: "k", owner: "w", ttlSeconds: 600 };
 
@@ -56,4 +57,18 @@ test("leases before the stream began do not show, and one that was seen ends onc
   expect(await eventsUpTo("y")).toMatchObject([{ kind: "lease_granted" }]);
   await engine.release(lease);
   expect(await eventsUpTo("z")).toMatchObject([{ kind: "lease_released", owner: "w" }]);
+});
+
+test("a key that is deleted and taken again between two polls shows no version 0", async () => {
+  const { engine, clock, eventsUpTo } = await watched(async (first) => {
+    await first.queries.setNamespaceConfig({ retentionSeconds: 1 });
+    await save(first, "k");
+    await removeState(first, "k");
+  });
+  await sweepAfterRetention({ engine, clock });
+  const lease = await engine.acquire(taking);
+  expect(await eventsUpTo("x")).toMatchObject([{ kind: "lease_granted", fencingToken: 3 }]);
+  await engine.update(lease, Buffer.from("1"));
+  await engine.release(lease);
+  expect((await eventsUpTo("y"))[0]).toMatchObject({ kind: "state_committed", version: 3 });
 });

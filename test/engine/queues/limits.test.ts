@@ -236,7 +236,7 @@ describe("damage", () => {
     expect(stats.available).toBe(false);
   });
 
-  test("store errors make a dequeue answer `waiting`, and lose no message", async () => {
+  test("a dequeue reports store errors, which lose no message", async () => {
     const world = testEngine();
     const { messageId } = await put(world);
     const failure = new StoreFailure("unavailable", "not now");
@@ -244,7 +244,7 @@ describe("damage", () => {
     const refused = world.engine.queues.dequeue({ ...nowhere, waitSeconds: 3 });
     const outcome = refused.catch((error: unknown) => error);
     await world.clock.advance(5_000);
-    expect(await outcome).toMatchObject({ code: "waiting" });
+    expect(await outcome).toMatchObject({ code: "store_unavailable" });
     world.store.scripts.length = 0;
     expect(await take(world)).toMatchObject({ messageId, attempts: 1 });
   });

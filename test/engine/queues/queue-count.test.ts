@@ -33,9 +33,10 @@ test("all messages are counted, not only those that a scan has loaded", async ()
   await given.queues.nack({ ...identityOf(first), delaySeconds: 30 });
   // A staged message is not counted.
   await given.put({ txnId: "0000000000000000000g" });
-  expect(await summary(given)).toEqual({
+  expect(await summary(given)).toMatchObject({
     ...{ namespace: "default", queue, ready: 299, delayed: 7, inFlight: 1, dead: 0 },
     oldestAgeSeconds: 0,
+    workers: 1,
   });
   expect(await given.queues.stats({ queue })).toMatchObject({ pendingCandidates: 299 });
 });

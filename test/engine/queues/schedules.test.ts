@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { parsePassThrough, printJson } from "../../../src/api/json-text.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
@@ -153,4 +154,121 @@ test("a long list comes in pages", async () => {
   expect(schedules).toHaveLength(100);
   const rest = await engine.schedules.list({ cursor });
   expect(rest).toMatchObject({ schedules: [{ name: "tick" }], cursor: undefined });
+});
+
+test("an occurrence has the schedule's attributes and visibility timeout", async () => {
+  const attributes = parsePassThrough('{"id":12345678901234567890}');
+  const { engine, until } = await scheduled({ attributes, visibilityMs: 90_000 });
+  await until(1);
+  const [delivery] = (await take(engine)) as [Delivery];
+  expect(printJson(delivery.attributes)).toMatch(/^{"id":12345678901234567890,"lockd_schedule":/);
+  expect(delivery.visibilityTimeoutSeconds).toBe(90);
+});
+
+test("an occurrence joins its group when it is due, and blocks nothing before", async () => {
+  const { engine, until, drain } = await scheduled({ group: "g" });
+  await engine.queues.enqueue({ queue, group: "g" }, Buffer.from("other"));
+  await until(0.9);
+  const [other] = (await take(engine, { visibilityTimeoutSeconds: 1_000 })) as [Delivery];
+  await until(1.1);
+  expect(await drain()).toEqual([]);
+  await engine.queues.ack(identityOf(other));
+  const [first] = (await take(engine)) as [Delivery];
+  await engine.queues.nack({ ...identityOf(first), delaySeconds: 3_600 });
+  await until(2);
+  expect(await drain()).toEqual([]);
+  await until(2.2);
+  expect([await drain(), await drain(), await drain()]).toEqual([[1], [2], []]);
+});
+
+test("a TTL counts from the occurrence, and the first one that has not expired runs", async () => {
+  const { engine, until, drain, added } = await scheduled({ ttlMs: hourMs / 4 });
+  await until(1.25);
+  expect(await drain()).toEqual([]);
+  const [skipped] = (await engine.schedules.list({})).schedules;
+  expect(skipped).toMatchObject({ lastSkippedAtUnix: added.nextAtUnix, lastAtUnix: undefined });
+  await until(5.2);
+  expect([await drain(), await drain()]).toEqual([[5], []]);
+  await until(6.2);
+  const [failed] = (await take(engine)) as [Delivery];
+  await engine.queues.nack({ ...identityOf(failed), delaySeconds: 300 });
+  await until(6.9);
+  expect(await drain()).toEqual([]);
+  await until(7);
+  expect(await drain()).toEqual([7]);
+});
+
+test.each([
+  ["another consumer comes meanwhile", true],
+  ["its consumer is the only one", false],
+])("no occurrence runs that fell due during the last job, if %s", async (_, isPolled) => {
+  const { engine, until, drain } = await scheduled({ noOverlap: true });
+  await until(1);
+  const [failed] = (await take(engine)) as [Delivery];
+  await engine.queues.nack({ ...identityOf(failed), delaySeconds: 1.9 * 3_600 });
+  await until(2.5);
+  if (isPolled) expect(await drain()).toEqual([]);
+  await until(2.9);
+  const [retried] = (await take(engine, { visibilityTimeoutSeconds: 1_000 })) as [Delivery];
+  expect(retried.messageId).toBe(failed.messageId);
+  await until(3.1);
+  await engine.queues.ack(identityOf(retried));
+  expect(await drain()).toEqual([]);
+  await until(4);
+  expect(await drain()).toEqual([4]);
+});
+
+test("after a long job and then downtime, the first occurrence after that job runs", async () => {
+  const { engine, until, drain } = await scheduled({ noOverlap: true, maxAttempts: 1 });
+  await until(1.9);
+  const [job] = (await take(engine, { visibilityTimeoutSeconds: 1_000 })) as [Delivery];
+  await until(2.1);
+  await engine.queues.nack(identityOf(job));
+  expect((await engine.schedules.list({})).schedules).toMatchObject([{ lastState: "dead" }]);
+  await until(7.5);
+  expect([await drain(), await drain()]).toEqual([[3], []]);
+});
+
+test("a job that has expired unseen holds up no later occurrence", async () => {
+  const { engine, until, drain } = await scheduled({ noOverlap: true, ttlMs: hourMs / 2 });
+  await until(0.1);
+  await engine.schedules.run(hourly);
+  await until(1.1);
+  expect(await drain()).toEqual([1]);
+});
+
+test("run adds a message now, once for a key, and under the rule against overlap", async () => {
+  const { engine, until, drain, added } = await scheduled({ noOverlap: true });
+  const run = (idempotencyKey?: string) => engine.schedules.run({ name: "tick", idempotencyKey });
+  const state = async () => (await engine.schedules.list({})).schedules[0]?.lastState;
+  await until(0.5);
+  const first = await run("k");
+  expect([first.outcome, await state(), await run("k")]).toEqual(["added", "ready", first]);
+  expect(await run()).toEqual({ ...first, outcome: "skipped" });
+  // A replaced schedule remembers its last job.
+  await engine.schedules.add({ ...hourly, noOverlap: true, payload: "new" });
+  await until(1.5);
+  expect([await drain(), await state()]).toEqual([[0.5], "finished"]);
+  await until(2.5);
+  const [waiting] = (await engine.schedules.list({})).schedules;
+  expect(waiting?.lastSkippedAtUnix).toBe(added.nextAtUnix);
+  expect(await run()).toMatchObject({ outcome: "skipped", messageId: waiting?.nextMessageId });
+  expect(await drain()).toEqual([2]);
+});
+
+test("removing a schedule applies its rules to the occurrence that is due", async () => {
+  const { engine, until, drain } = await scheduled({ ttlMs: hourMs / 2 });
+  await until(1.25);
+  await engine.schedules.remove(hourly);
+  expect((await engine.queues.list({})).queues).toMatchObject([{ ready: 1 }]);
+  await until(1.5);
+  expect(await drain()).toEqual([]);
+});
+
+test("only a schedule with options that 0.3.0 lacks has the format that it refuses", async () => {
+  const { engine, store } = await scheduled({ attributes: {}, ttlMs: 0, noOverlap: false });
+  await engine.schedules.run(hourly);
+  await engine.schedules.add({ ...hourly, name: "with-group", group: "g" });
+  const { objects } = await store.scan("s/", { limit: 9 });
+  expect(objects.map(({ bytes }) => bytes[2])).toEqual([1, 2]);
 });

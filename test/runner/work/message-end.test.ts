@@ -95,4 +95,12 @@ describe("the flags of work", () => {
     expect(() => workOptionsOf({ max: "0" })).toThrow(/--max/);
     expect(() => workOptionsOf({ "idle-exit": "soon" })).toThrow(/--idle-exit "soon"/);
   });
+
+  test.for(["0", "75", "126", "137", "256", "-1", "6.5", "64,65", ""])(
+    "--permanent-exit %j is refused",
+    (code) => {
+      const flags = { "permanent-exit": code };
+      expect(() => workOptionsOf(flags, ["true"])).toThrow(/--permanent-exit must be/);
+    },
+  );
 });

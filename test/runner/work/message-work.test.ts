@@ -155,7 +155,7 @@ describe("a command that is never started", () => {
   test("a missing command gives the message back at once and fails the worker", async () => {
     const work = await workOn({ command: ["no-such-command-anywhere"] });
     expect(await work.done).toMatchObject({ code: "command_not_started" });
-    expect(calls).toMatchObject([["nack", { intent: "defer", delaySeconds: undefined }]]);
+    expect(calls).toMatchObject([["nack", { intent: "unseen", delaySeconds: undefined }]]);
   });
 
   test("a payload that cannot be fetched is not tried again without a pause", async () => {

@@ -84,6 +84,27 @@ test("drains the queue without waiting for more", async () => {
   expect(requests.every(({ waitSeconds }) => waitSeconds === -1)).toBe(true);
 });
 
+test.for([{}, { inTransaction: true }, { take: { queue: "in", owner: "w", withState: true } }])(
+  "only the permanent exit code makes a dead letter at once: %j",
+  async (more) => {
+    for (const code of ["65", "1"]) await engine.queues.enqueue({ queue: "in" }, Buffer.from(code));
+    await worker(["sh", "-c", "exit $(cat)"], {}, { permanentExit: 65, ...more }).run();
+    expect(await left()).toMatchObject([{ dead: 1, delayed: 1 }]);
+    const lastError = { reason: "permanent_failure", previous: { detail: "exit status 65" } };
+    expect((await engine.queues.deadLetters({ queue: "in" })).letters).toMatchObject([
+      { lastError },
+    ]);
+  },
+);
+
+test("with a permanent exit code, a server that is too old is asked for no message", async () => {
+  await put(1);
+  vi.spyOn(engine.queues, "nack").mockRejectedValue(failure("server_too_old", "upgrade it"));
+  const running = worker(["true"], {}, { permanentExit: 65 }).run();
+  await expect(running).rejects.toMatchObject({ code: "server_too_old" });
+  expect(requests).toEqual([]);
+});
+
 test("pauses after a commit with SQL has failed, which returns the message at once", async () => {
   await put(1);
   const ownClock = new RunClock();
@@ -128,6 +149,15 @@ describe("requests that fail", () => {
     await worker(["true"]).run();
     expect(output).toEqual(["no messages can be taken: no route; trying again"]);
     expect(await left()).toEqual([]);
+  });
+
+  test("a worker that does not wait ends with the error of an outage that lasts", async () => {
+    const away = failure("store_unavailable", "access denied");
+    refusals = [away, away, away];
+    const ownClock = new RunClock();
+    vi.spyOn(ownClock, "monotonicMs").mockImplementation(() => (requests.length * 10_000) as never);
+    await expect(worker(["true"], {}, { clock: ownClock }).run()).rejects.toBe(away);
+    expect(requests).toHaveLength(2);
   });
 
   test("a permanent error ends the worker", async () => {

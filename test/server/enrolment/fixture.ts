@@ -24,7 +24,7 @@ export const dayMs = 24 * 3_600_000;
 export const enrolPath = "/v1/tc/enroll";
 
 /** Lets a test start the server's next periodic check of invitations and certificates. */
-class CheckClock extends SkippingClock {
+export class CheckClock extends SkippingClock {
   #check: (() => void) | undefined;
   #idle = Promise.withResolvers<void>();
 

@@ -71,9 +71,8 @@ test("only a listed server renews, for itself, and not once it is revoked", asyn
     const request = { ...serverRequest("https://other:1"), expected_name: "eu" };
     return (await eu.http2(us.presenting(file)).ask(enrolPath, request, headers)).json;
   };
-  for (const file of ["client.pem", "tc-client.pem"]) {
-    expect((await renew(file)).detail).toContain("lockd connect");
-  }
+  expect((await renew("client.pem")).detail).toContain("send only public_key");
+  expect((await renew("tc-client.pem")).detail).toContain("not in the list of enrolled clients");
   const asEu = { [callerHeader]: leavesOn(eu)[0]?.raw.toString("base64") };
   expect((await renew("server.pem", asEu)).error).toBe("enrolment_refused");
   expect(await renew("server.pem")).toMatchObject({ name: "us" });

@@ -20,8 +20,9 @@ export async function startHttp2Bridge(lockd: ServedLockd) {
   const onBug = (error: Error): never => {
     throw error;
   };
-  const router = new Router({ lockd, random: systemRandom(), telemetry: silentTelemetry, onBug });
-  const parts = { router, clock: new SystemClock(), streamsMax: 1024 };
+  const [clock, random] = [new SystemClock(), systemRandom()];
+  const router = new Router({ lockd, clock, random, telemetry: silentTelemetry, onBug });
+  const parts = { router, clock, streamsMax: 1024 };
   const back = new Listener(http2Server({ ...parts, handle: router.handle.bind(router) }));
   const session = connect(await listen(back.server, loopback), { maxSessionMemory: 1_000 });
   const front = relayTo(session);

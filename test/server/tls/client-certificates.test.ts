@@ -154,6 +154,19 @@ describe("the trust directory", () => {
     expect(await fixture.visit(as(await leafOf(root), middle))).toBe("");
   });
 
+  test("a revoked intermediate CA is refused, but not the server's own CA", async () => {
+    const root = await authority("root");
+    const middle = await authority("middle", root);
+    const low = await authority("low", middle);
+    const denied = [middle, ca.issued].map(({ certificate }) => serialOf(certificate));
+    const fixture = await tlsFixture({ trusted: [root.certificate], denied });
+    expect(await fixture.visit(as(await leafOf(low), low, middle))).toBe("");
+    expect(await fixture.visit(as(await leafOf(root)))).toBe("served");
+    expect(await fixture.visit(as(await ca.client()))).toBe("served");
+    fixture.reload({ trusted: [middle.certificate], denied });
+    expect(await fixture.visit(as(await leafOf(middle)))).toBe("");
+  });
+
   test("Node is kept from taking a chain apart, which leaks it", async () => {
     const root = await authority("root");
     const middle = await authority("middle", root);

@@ -11,7 +11,7 @@ export const databaseSources: Sources = {
   roots: ["engine/engine", "client/database/database", "client/queue/consumer-group"],
   isCopied: (file) =>
     /^(engine\/(engine$|transactions\/)|client\/(database\/|txn\/running-))/.test(file) ||
-    /^client\/queue\/(consumer-group|subscription)$/.test(file),
+    /^client\/queue\/(consumer-group|consumer-worker|subscription)$/.test(file),
 };
 
 export interface DatabaseMutant {

@@ -44,7 +44,7 @@ export function transportTo(stage: Stage, store: StoreName, caller: Caller): Loc
     return Object.fromEntries(entries);
   };
   return {
-    ...methodsOf(undefined, ["acquire", "keepAlive", "release", "get", "update"]),
+    ...methodsOf(undefined, ["acquire", "abandon", "keepAlive", "release", "get", "update"]),
     queues: methodsOf("queues", ["enqueue", "dequeue", "extend", "ack", "nack"]),
     transactions: methodsOf("transactions", ["decide", "list", "replay"]),
     close: async () => {},
@@ -67,10 +67,7 @@ async function send(provided: Sending): Promise<unknown> {
   const { scheduler, rng, faults, troubles, links } = stage;
   if (!caller.isAlive) return await new Promise(() => {});
   call.signal?.throwIfAborted();
-  const key = name === "acquire" && {
-    idempotencyKey: `${caller.name}-${rng.next()}`.padEnd(16, "-"),
-  };
-  const sending = { ...provided, request: { ...provided.request, ...key } };
+  const sending = { ...provided, request: withSeededKey(provided) };
   const node = rng.pick(stage.stores[store].nodes);
   let first: Promise<Reply> | undefined;
   const execute = (gone: AbortSignal) => {
@@ -94,6 +91,18 @@ async function send(provided: Sending): Promise<unknown> {
   stage.note(`${caller.name} gets no response to ${step} from ${store}`);
   const details = { operation: name, outcomeUnknown: name !== "get" && name !== "list" };
   throw new LockdTransportError("transport", `no response to ${name}`, details);
+}
+
+/** By stage, the seeded stand-ins for the library's random idempotency keys. */
+const seededKeys = new WeakMap<Stage, Map<unknown, string>>();
+
+function withSeededKey({ stage, caller, name, request }: Sending): Request {
+  if (name !== "acquire" && name !== "abandon") return request;
+  const keys = seededKeys.get(stage) ?? new Map<unknown, string>();
+  const idempotencyKey =
+    keys.get(request.idempotencyKey) ?? `${caller.name}-${stage.rng.next()}`.padEnd(16, "-");
+  seededKeys.set(stage, keys.set(request.idempotencyKey, idempotencyKey));
+  return { ...request, idempotencyKey };
 }
 
 function timeoutMsOf({ request, call }: Sending): number {

@@ -94,9 +94,12 @@ export class EngineLife {
       return async (...args: unknown[]) => {
         const { engine, store } = await callStore(() => this.#caughtUp());
         const result = await (partOf(engine) as Methods)[name]?.(...args);
+        if (name !== "sweep") return result;
+        // A long pause closes the engine, and only the shared sweep remembers orphans beyond that.
+        if (this.#dependencies.cluster.isAtRest) await engine.sweepShared();
         // What a sweep has deleted is deferred to the next frame, and the checks do not wait for
         // one.
-        if (name === "sweep") await store.listStreams("", { limit: 1 });
+        await store.listStreams("", { limit: 1 });
         return result;
       };
     };

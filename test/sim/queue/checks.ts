@@ -2,8 +2,10 @@
  * What must be true of every run, checked on what the nodes executed and what
  * the store holds in the end. Each rule is independent of clocks unless it says otherwise.
  */
+
 import { epochMs } from "../sim-clock.ts";
 import type { Violation } from "../violation.ts";
+import { dedupeWindowMs } from "./clients.ts";
 import { checkControls } from "./controller.ts";
 import { checkDeliveries } from "./delivery-checks.ts";
 import { checkDepartures, isAcked } from "./departures.ts";
@@ -193,6 +195,8 @@ export class QueueChecks {
       keys.set(textOf(operation, "payload") ?? "", `${textOf(operation, "queue")}/${key}`);
     }
     const handed = new Map<string, string>();
+    const arrivalMs = (id: string): number =>
+      this.#evidence.ledger.arrivals.find(({ messageId }) => messageId === id)?.atMs ?? Number.NaN;
     for (const [messageId, [delivery]] of this.#history.handed) {
       const key = keys.get(delivery?.payload ?? "");
       if (key === undefined || delivery === undefined) continue;
@@ -200,6 +204,8 @@ export class QueueChecks {
       if (known === undefined) handed.set(key, messageId);
       // A redrive under a new id is checked in `departures.ts`.
       else if (this.#maybeRedriven(known, delivery)) continue;
+      // A prepared transaction may commit only after the month that the end of a run lets pass.
+      else if (Math.abs(arrivalMs(messageId) - arrivalMs(known)) >= dedupeWindowMs) continue;
       else this.#report("P09 dedupe", key, `delivered as ${known} and as ${messageId}`);
     }
   }

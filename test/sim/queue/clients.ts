@@ -9,6 +9,9 @@ import { type ClientDependencies, callTimeoutMs, Worker } from "./worker.ts";
 /** Ids that differ only in case, or begin with one another. */
 const groupNames = ["Ann+1@x: é", "ann+1@x: é", "ann+1@x: é/請"];
 
+/** The longest that lockd allows. */
+export const dedupeWindowMs = 7 * 86_400_000;
+
 /** Draws the options that a message can have however it is sent. */
 export function messageOptions({ scenario, rng }: ClientDependencies, payload: string) {
   const { groups, dedupeShare, extras } = scenario;
@@ -16,7 +19,7 @@ export function messageOptions({ scenario, rng }: ClientDependencies, payload: s
   return {
     group: groups > 0 && rng.chance(0.6) ? groupNames[rng.below(groups)] : undefined,
     dedupeKey: rng.chance(dedupeShare) ? dedupeKey : undefined,
-    dedupeWindowSeconds: 7 * 24 * 3600,
+    dedupeWindowSeconds: dedupeWindowMs / 1000,
     delaySeconds: rng.chance(extras.delayShare) ? rng.pick([1, 3]) : 0,
     maxAttempts: rng.pick([1, 3, 5, 5]),
     priority: rng.chance(extras.priorityShare) ? rng.pick([-1, 5]) : 0,

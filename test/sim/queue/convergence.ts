@@ -2,8 +2,10 @@
  * Checks after the faults have stopped: consumers at every node get all remaining messages, every
  * dead letter is redriven and delivered once more, and nothing is left over.
  */
+
 import type { DeadLetterChange } from "../../../src/api/queues.ts";
 import { recordPrefix } from "../../../src/engine/keys/key-record.ts";
+import type { NamedObject } from "../../../src/engine/ports/store.ts";
 import {
   deadLetterPrefix,
   messagePrefix,
@@ -24,6 +26,8 @@ import type { QueueCall } from "./queue-network.ts";
 const drainMsMax = 10 * 60_000;
 /** Milliseconds within which a waiting consumer gets a message enqueued at the same server. */
 const servedMsMax = 500;
+/** On a shared log, each call first lists the frames, which alone can take that long. */
+const servedOnLogMsMax = 3_000;
 /** Two such pauses exceed the age at which orphaned payloads and states are deleted. */
 const sweepPauseMs = 13 * 3_600_000;
 
@@ -65,7 +69,7 @@ export class Convergence {
       });
       await cluster.pass(100);
       void this.#put(node, `for ${node.name}`);
-      await cluster.pass(servedMsMax);
+      await cluster.pass(cluster.isOnLog ? servedOnLogMsMax : servedMsMax);
       if (!isServed) cluster.violate("P11 progress", `nobody wakes who waits at ${node.name}`);
       await cluster.settled(this.#ack(node, await cluster.settled(waiting)));
     }
@@ -113,7 +117,7 @@ export class Convergence {
       isServed = true;
       return delivery;
     });
-    await cluster.pass(servedMsMax);
+    await cluster.pass(cluster.isOnLog ? servedOnLogMsMax : servedMsMax);
     if (!isServed) cluster.violate("P08 given back", "a closed stream keeps what it leased ahead");
     for (const delivery of delivered) await cluster.settled(this.#ack(node, delivery));
     await cluster.settled(this.#ack(node, await cluster.settled(waiting)));
@@ -156,18 +160,26 @@ export class Convergence {
     // How often each payload is still to be delivered.
     const expected = new Map<string, number>();
     for (const { name } of truth.objects(deadLetterPrefix)) {
-      const payload = ledger.payloadOf(ownerOf(name).messageId) ?? name;
+      const { messageId } = ownerOf(name);
+      // A replace may have changed the payload since the message was first stored.
+      const death = ledger.deaths.findLast((one) => one.messageId === messageId);
+      const payload = death?.payload ?? ledger.payloadOf(messageId) ?? name;
       expected.set(payload, (expected.get(payload) ?? 0) + 1);
     }
     if (expected.size === 0) return;
     const from = network.operations.length;
     const [node] = this.#cluster.nodes;
     this.#cluster.provoke("store-conflict-retry");
-    await this.#cluster.runAll(
-      this.#queues.map((queue) => ({ run: () => this.#redriveQueue(node, queue) })),
-      drainMsMax,
-    );
-    await this.drain();
+    // Of several letters with one unique key, a redrive takes one and skips the others.
+    const letters = () => truth.objects(deadLetterPrefix);
+    const hasKey = ({ name, bytes }: NamedObject) => decodeMessage(name, bytes).message.unique;
+    for (let rounds = Math.max(1, letters().filter(hasKey).length); rounds > 0; rounds -= 1) {
+      await this.#cluster.runAll(
+        this.#queues.map((queue) => ({ run: () => this.#redriveQueue(node, queue) })),
+        drainMsMax,
+      );
+      await this.drain();
+    }
     for (const { verb, outcome } of network.operations.slice(from)) {
       if (verb !== "dequeue" || outcome?.kind !== "ok") continue;
       for (const { payload } of outcome.response as readonly SeenDelivery[]) {

@@ -38,7 +38,11 @@ export type QueueVerb =
   | "cancel"
   | "purgeMessages"
   | "schedule"
+  /** An enqueue with a unique key, which the general checks of enqueues do not fit. */
+  | "unique"
   | "key"
+  | "modify"
+  | "retention"
   | "joint";
 
 export interface QueueCall {

@@ -4,7 +4,8 @@
  */
 import type { ServedLockd } from "../../../src/api/lockd.ts";
 import { loadCron } from "../../../src/engine/queues/cron.ts";
-import { EngineSchedules, schedulePrefix } from "../../../src/engine/queues/schedules.ts";
+import { scheduleCodec, schedulePrefix } from "../../../src/engine/queues/schedule-record.ts";
+import { EngineSchedules } from "../../../src/engine/queues/schedules.ts";
 import { Cluster } from "../cluster.ts";
 import { Faults } from "../faults.ts";
 import type { OnLog } from "../log/log-cluster.ts";
@@ -15,7 +16,7 @@ import { Scheduler } from "../scheduler.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
 import { withApply } from "../with-apply.ts";
-import { Occurrences } from "./occurrences.ts";
+import { Occurrences, withoutOverlap } from "./occurrences.ts";
 import type { QueueScenario } from "./scenario.ts";
 import { callTimeoutMs } from "./worker.ts";
 
@@ -29,6 +30,8 @@ const roundsEach = 12;
 
 /** `kept` is replaced but never removed, so none of its occurrences may repeat. */
 const kept = { name: "kept", cron: "* * * * *", queue, maxAttempts: 1 };
+
+const alone = { ...kept, name: withoutOverlap, noOverlap: true, maxAttempts: 3 };
 
 interface ScheduleOptions {
   readonly mutant?: Mutant;
@@ -76,12 +79,16 @@ class ScheduleRun {
 
   async #client(rng: Rng): Promise<void> {
     for (let round = 0; round < roundsEach; round += 1) {
-      const what = round === 0 ? "add" : rng.weighted({ take: 8, add: 3, other: 2, drop: 3 });
+      const weights = { take: 8, add: 3, other: 2, drop: 3, run: 3 };
+      const what = round === 0 ? "add" : rng.weighted(weights);
+      const options = rng.pick([{}, { group: "g" }, { ttlMs: 20_000 }, { noOverlap: true }]);
       const [isFirst, payload] = [rng.chance(0.5), rng.pick(["a", "b"])];
       await this.#call(rng, async ({ schedules, queues }) => {
-        if (what === "add") return schedules.add({ ...kept, payload });
+        if (what === "add") return schedules.add({ ...kept, ...options, payload });
+        if (what === "run")
+          return schedules.add({ ...alone, payload }).then(() => schedules.run(alone));
         if (what === "other") {
-          const other = { ...kept, name: "other", payload };
+          const other = { ...kept, ...options, name: "other", payload };
           return isFirst ? schedules.add(other) : schedules.remove(other);
         }
         if (what === "take") {
@@ -153,7 +160,18 @@ export const scheduleMutants: readonly Mutant[] = [
   {
     name: "no successor",
     bug: "a delivery or a cancel does not create the next occurrence",
-    install: () => replaced(EngineSchedules.prototype, "successor", () => () => []),
+    install: () =>
+      replaced(EngineSchedules.prototype, "advance", () => (_view, _seen, taken) => taken),
+  },
+  {
+    name: "last job forgotten",
+    bug: "a schedule's record is stored without its last job, so the next one overlaps it",
+    install: () =>
+      replaced(
+        scheduleCodec,
+        "encode",
+        (encode) => (record, writeId) => encode({ ...record, last: undefined }, writeId),
+      ),
   },
   {
     name: "schedule without a condition",

@@ -87,7 +87,7 @@ export class QueueWorld {
     const { exclusive, clockFaults, nodes, isEncrypted, sweeps } = scenario;
     const cluster = new Cluster({
       ...{ rng, scheduler, faults, trace, exclusive, clockFaults, nodes, isEncrypted, sweeps },
-      ...{ mutant: options.mutant, log: options.log },
+      ...{ mutant: options.mutant, log: options.log, queuePageSize: scenario.queuePageSize },
       ...(clockFaults ? {} : { retentionSeconds }),
     });
     this.#cluster = cluster;

@@ -1,5 +1,6 @@
 /** The features of which each seed switches on a subset. A new feature needs only an entry here. */
-import type { PurgeResult } from "../../../src/api/queues.ts";
+import type { ReplaceResult } from "../../../src/api/keys.ts";
+import type { EnqueueResult, OutcomeResult, PurgeResult } from "../../../src/api/queues.ts";
 import type { SweepSummary } from "../../../src/engine/sweep/sweeper.ts";
 import type { SeenState } from "../queue/calls.ts";
 import type { Evidence } from "../queue/checks.ts";
@@ -10,11 +11,19 @@ import type { QueueOperation, QueueVerb } from "../queue/queue-network.ts";
 import type { QueueExtras, QueueScenario } from "../queue/scenario.ts";
 import type { MakeActor } from "../queue/world.ts";
 import type { Rng } from "../rng.ts";
+import { backlogUser } from "./backlog-user.ts";
+import { Debouncer } from "./debouncer.ts";
+import { DiskFiller } from "./disk-filler.ts";
 import { Forwarder } from "./forwarder.ts";
+import { Modifiers } from "./modifiers.ts";
+import { Nacker } from "./nacker.ts";
+import { OutcomeUser } from "./outcome-user.ts";
 import { Restorer } from "./restorer.ts";
+import { RetentionUser } from "./retention-user.ts";
 import { firstOccurrenceMs, ScheduleUser } from "./schedule-user.ts";
 import { sweepUser } from "./sweep-user.ts";
 import { Transactor } from "./transactor.ts";
+import { type CountedWorkers, workerCounter } from "./worker-counter.ts";
 
 export interface Feature {
   /** What it changes in the cluster, or for the clients of the queue world. */
@@ -77,6 +86,14 @@ export const features = {
   "batched acks": {
     extras: { batchConsumers: 1 },
     isExercised: succeeded("ack", (_, { acks }) => acks !== undefined),
+  },
+  "unseen deliveries": {
+    actors: [(deps) => new Nacker(deps, "unseen")],
+    isExercised: succeeded("nack", (_, { intent }) => intent === "unseen"),
+  },
+  "permanent failures": {
+    actors: [(deps) => new Nacker(deps, "permanent")],
+    isExercised: succeeded("nack", (_, { intent }) => intent === "permanent"),
   },
   redrive: {
     extras: { operators: 1 },
@@ -159,6 +176,41 @@ export const features = {
       ledger.leases.some(({ payload }) =>
         history.enqueueCalls.get(payload)?.some(({ about }) => about.batch && about.txnId),
       ),
+  },
+  "unique keys": {
+    actors: [(deps) => new Debouncer(deps)],
+    isExercised: succeeded<EnqueueResult>("unique", ({ replaced }) => replaced === true),
+  },
+  outcomes: {
+    actors: [(deps) => new OutcomeUser(deps)],
+    isExercised: succeeded<OutcomeResult>("read", ({ finished }) => finished?.state === "done"),
+  },
+  "long queues": {
+    scenario: (rng) => ({ queuePageSize: rng.pick([1, 2]) }),
+    actors: [backlogUser],
+    isExercised: succeeded("read", (_, { what }) => what === "backlog"),
+  },
+  modify: {
+    actors: [(deps) => new Modifiers(deps)],
+    isExercised: succeeded<ReplaceResult>("modify", ({ outcome }) => outcome === "replaced"),
+  },
+  "worker counts": {
+    actors: [workerCounter],
+    isExercised: succeeded<CountedWorkers>(
+      "read",
+      (found, { what }) => what === "workers" && found.holders > 0,
+    ),
+  },
+  reserve: {
+    actors: [(deps) => new DiskFiller(deps)],
+    isExercised: ({ history }) =>
+      history.operations.some(
+        ({ outcome }) => outcome?.kind === "failed" && outcome.code === "store_full",
+      ),
+  },
+  retention: {
+    actors: [(deps) => new RetentionUser(deps)],
+    isExercised: succeeded("retention", (isAboveFloor) => isAboveFloor === true),
   },
 } as const satisfies Readonly<Record<string, Feature>>;
 

@@ -1,11 +1,21 @@
 /** Seeded bugs that show only where two features meet. */
 import { kindOf } from "../../../src/engine/backup/stored-kinds.ts";
+import type { KeyRecord } from "../../../src/engine/keys/key-record.ts";
+import { KeyRepository } from "../../../src/engine/keys/key-repository.ts";
+import { StateReplacer } from "../../../src/engine/keys/state/replace-state.ts";
 import { configPrefix } from "../../../src/engine/query/config-codec.ts";
 import { EngineQueues } from "../../../src/engine/queues/engine-queues.ts";
-import { dedupePrefix, type StoredMessage } from "../../../src/engine/queues/message.ts";
+import { KeptOutcomes, outcomePrefix } from "../../../src/engine/queues/kept-outcomes.ts";
+import {
+  dedupePrefix,
+  groupPrefix,
+  type StoredMessage,
+} from "../../../src/engine/queues/message.ts";
 import { queueConfigPrefix } from "../../../src/engine/queues/queue-config.ts";
 import { QueueRecords } from "../../../src/engine/queues/queue-records.ts";
+import { ReadySet } from "../../../src/engine/queues/ready-set.ts";
 import { Joining } from "../../../src/engine/transactions/joining.ts";
+import { txnPrefix } from "../../../src/engine/transactions/txn-record.ts";
 import { EncryptedBodies } from "../../../src/storage/encryption/encrypted-bodies.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
@@ -15,6 +25,22 @@ import type { FeatureName } from "./features.ts";
 export interface SwarmMutant extends Mutant {
   readonly needs: readonly [FeatureName, FeatureName];
 }
+
+/** Unlike those below, this one needs a fault instead of a second feature. */
+export const repeatUnrecognised: Mutant = {
+  name: "repeat of a modify not recognised",
+  bug: "a repeated replace gets a new id, so that its function is applied again",
+  install: () =>
+    replaced(
+      StateReplacer.prototype,
+      "replace",
+      (original) =>
+        function (this: StateReplacer, request) {
+          const id = request.repeat && !request.leaseId ? `${request.id}-again` : request.id;
+          return original.call(this, { ...request, id });
+        },
+    ),
+};
 
 /** A restore drops the records under `prefix`. */
 function restoreWithout(prefix: string): () => () => void {
@@ -44,7 +70,54 @@ function committedWithoutPredecessor(): () => void {
   );
 }
 
+/** The nack of a delivery with state gets the intent `instead`. */
+function intentWithState(intent: string, instead: string): () => () => void {
+  return () =>
+    replaced(
+      EngineQueues.prototype,
+      "nack",
+      (original) =>
+        function (this: EngineQueues, request, call) {
+          const isHit = request.intent === intent && request.stateLeaseId !== undefined;
+          return original.call(this, isHit ? { ...request, intent: instead } : request, call);
+        },
+    );
+}
+
 export const swarmMutants: readonly SwarmMutant[] = [
+  {
+    name: "workers of other processes not counted",
+    bug: "a node counts only the workers that have called it, and not those that hold messages",
+    needs: ["worker counts", "several writers"],
+    install: () => replaced(ReadySet.prototype, "running", () => () => []),
+  },
+  {
+    name: "unseen with state, and counted",
+    bug: "an unseen delivery with state is only deferred",
+    needs: ["unseen deliveries", "message states"],
+    install: intentWithState("unseen", "defer"),
+  },
+  {
+    name: "permanent with state, and retried",
+    bug: "a permanent failure of a delivery with state counts as an ordinary one",
+    needs: ["permanent failures", "message states"],
+    install: intentWithState("permanent", "failure"),
+  },
+  {
+    name: "gap taken for no writes",
+    bug: "a store that cannot tell which messages were written reports none",
+    needs: ["long queues", "several writers"],
+    install: () =>
+      replaced(
+        SimStore.prototype,
+        "writtenSince",
+        (original) =>
+          async function (this: SimStore, ...given) {
+            const { names = [], cursor } = await original.apply(this, given);
+            return { names, cursor };
+          },
+      ),
+  },
   {
     name: "resumed by a restore",
     bug: "a restore leaves out the pause and rate of queues",
@@ -121,6 +194,12 @@ export const swarmMutants: readonly SwarmMutant[] = [
     install: restoreWithout(dedupePrefix),
   },
   {
+    name: "unique keys freed by a restore",
+    bug: "a restore leaves out the records of unique keys",
+    needs: ["unique keys", "restore"],
+    install: restoreWithout(groupPrefix),
+  },
+  {
     name: "staged batch without its delays",
     bug: "the messages of a batch in a transaction are due at its commit",
     needs: ["delay", "staged batches"],
@@ -153,6 +232,56 @@ export const swarmMutants: readonly SwarmMutant[] = [
                 message: { ...current.message, nextOf: undefined },
               },
             }));
+          },
+      ),
+  },
+  {
+    name: "outcomes lost by a restore",
+    bug: "a restore leaves out the outcomes of jobs",
+    needs: ["outcomes", "restore"],
+    install: restoreWithout(outcomePrefix),
+  },
+  {
+    name: "transaction as new data",
+    bug: "the record of a transaction is refused when only the reserve is left",
+    needs: ["reserve", "local transactions"],
+    install: () =>
+      replaced(
+        SimStore.prototype,
+        "apply",
+        (original) =>
+          function (this: SimStore, batch) {
+            const marked = batch.map((step) =>
+              step.name.startsWith(txnPrefix) ? { ...step, adds: "data" as const } : step,
+            );
+            return original.call(this, marked);
+          },
+      ),
+  },
+  {
+    name: "keep time of another process",
+    bug: "a process does not notice that another one has made a queue keep outcomes",
+    needs: ["outcomes", "several writers"],
+    install: () => replaced(KeptOutcomes.prototype, "preconditions", () => () => []),
+  },
+  {
+    name: "modify over another process's commit",
+    bug: "after a conflict at the store, the condition is checked against the old state",
+    needs: ["modify", "several writers"],
+    install: () =>
+      replaced(
+        KeyRepository.prototype,
+        "transact",
+        (original) =>
+          function (this: KeyRepository, name, decide, extras) {
+            let first: KeyRecord | undefined;
+            const onFirst: typeof decide = (record, nowMs, view) => {
+              first ??= record;
+              const isModified = name.endsWith("/modified") && record.lease === undefined;
+              const { version, state } = isModified ? first : record;
+              return decide({ ...record, version, state }, nowMs, view);
+            };
+            return original.call(this, name, onFirst, extras) as never;
           },
       ),
   },

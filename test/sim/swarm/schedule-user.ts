@@ -1,12 +1,14 @@
 /** Adds and replaces a schedule whose messages go to a queue of the other clients. */
 import type { Schedules } from "../../../src/api/schedules.ts";
-import { Occurrences } from "../queue/occurrences.ts";
+import { Occurrences, withoutOverlap } from "../queue/occurrences.ts";
 import type { QueueCall, QueueOutcome } from "../queue/queue-network.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
 import type { Actor, ActorDependencies } from "../queue/world.ts";
 import { epochMs } from "../sim-clock.ts";
 
 const schedule = { name: "minutely", cron: "* * * * *", queue: "q0", maxAttempts: 2 };
+
+const alone = { ...schedule, name: withoutOverlap, noOverlap: true, payload: "tick" };
 
 /** In virtual time. A run with schedules begins just before it, so that all clients meet it. */
 export const firstOccurrenceMs = 60_000 - (epochMs % 60_000);
@@ -27,6 +29,7 @@ export class ScheduleUser implements Actor {
       // An add would repair a schedule that has lost its message.
       this.#occurrences.checkStore();
       await this.#call((schedules) => schedules.add({ ...schedule, payload }));
+      await this.#call((schedules) => schedules.add(alone).then(() => schedules.run(alone)));
       await scheduler.sleep(rng.between(0, 4_000));
     }
   }
@@ -35,6 +38,7 @@ export class ScheduleUser implements Actor {
   async finish(): Promise<void> {
     this.#occurrences.checkStore();
     await this.#call((schedules) => schedules.remove(schedule));
+    await this.#call((schedules) => schedules.remove(alone));
     this.#occurrences.checkStore();
   }
 

@@ -4,7 +4,8 @@ import { seedsFrom } from "../campaign.ts";
 import { expectSameTraces } from "../same-traces.ts";
 import { Coverage } from "./coverage.ts";
 import { featureNames } from "./features.ts";
-import { swarmMutants } from "./mutants.ts";
+import { repeatUnrecognised, swarmMutants } from "./mutants.ts";
+import { retentionMutants } from "./retention-mutants.ts";
 import { runSwarmSeed, type SwarmOptions } from "./world.ts";
 
 const first = 40_000;
@@ -23,6 +24,28 @@ test("the seeds exercise every feature, and every pair of features", async () =>
     if (coverage.missing().length === 0) break;
   }
   expect(coverage.missing()).toEqual([]);
+});
+
+test("under faults, a modify that takes its own commit for another's is found", async () => {
+  let seed = first;
+  const violations = async (options: SwarmOptions) =>
+    (await runSwarmSeed(seed, { ...options, on: ["modify"] })).violations;
+  while ((await violations({ mutant: repeatUnrecognised })).length === 0) {
+    seed += 1;
+    expect(seed, "the end of the search").toBeLessThan(first + 200);
+  }
+  expect(await violations({})).toEqual([]);
+});
+
+test.each(retentionMutants)("a bug of the retention is found: $name", async (mutant) => {
+  let seed = first;
+  const violated = async (options: SwarmOptions) =>
+    (await runSwarmSeed(seed, { ...options, on: mutant.on })).violations.map((one) => one.property);
+  while (!(await violated({ mutant })).includes(mutant.shows)) {
+    seed += 1;
+    expect(seed, "the end of the search").toBeLessThan(first + 200);
+  }
+  expect(await violated({})).toEqual([]);
 });
 
 test.each(swarmMutants)("only two features together show the bug: $name", async (mutant) => {

@@ -205,12 +205,14 @@ describe("permanent failures name their fix", () => {
     const s3 = await ownS3(context);
     const blobs = await blobsAt(s3.url().replace("bucket", "other"), { env: s3.env });
     await expect(blobs.get("log/1")).rejects.toMatchObject(failure("failed", "no bucket other"));
+    await expect(blobs.get("log/1")).rejects.toMatchObject({ refusesCredentials: false });
   });
 
   it("a wrong secret, or none", async (context) => {
     const env = { LOCKD_S3_ROOT_USER: "root", LOCKD_S3_ROOT_PASSWORD: "wrong" };
     const { s3, blobs } = await bucket(context, { env });
     await expect(blobs.list("log/")).rejects.toThrow("is wrong; it comes from LOCKD_S3_ROOT_USER");
+    await expect(blobs.get("log/1")).rejects.toMatchObject({ refusesCredentials: true });
     const anonymous = await blobsAt(s3.url(), { env: {} });
     await expect(anonymous.list("log/")).rejects.toThrow("set LOCKD_S3_ACCESS_KEY_ID and");
   });

@@ -62,3 +62,11 @@ test("a store reports its own commits and those of others", async () => {
     await until(() => changed.mock.calls.length > 0);
   }
 });
+
+test("events are followed again after one has been reported", async () => {
+  const { changed, writeWal } = watching(newDirectory(), () => undefined);
+  for (const count of [1, 2]) {
+    writeWal();
+    await until(() => changed.mock.calls.length >= count);
+  }
+});

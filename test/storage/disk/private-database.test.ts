@@ -69,6 +69,7 @@ test("whatever the umask, others can neither read nor lock nor change what is st
       "lockd.db-shm": "600",
       "lockd.db-wal": "600",
       "lockd.made": "600",
+      "lockd.reserve": "600",
       "owner.db": "600",
       "owner.db-journal": "600",
     });

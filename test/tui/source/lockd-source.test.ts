@@ -172,6 +172,7 @@ function observed(overview: () => Promise<Snapshot>) {
     describe: (request: KeyAddress) => engine.describe(request),
     queries: engine.queries,
     queues: engine.queues,
+    schedules: engine.schedules,
     transactions: engine.transactions,
   } as unknown as Lockd;
   const about = { mode: "server", store: "", version: undefined } as const;
@@ -180,7 +181,9 @@ function observed(overview: () => Promise<Snapshot>) {
 
 test("an overview is shown as it is", async () => {
   const { source } = observed(async () => sampleSnapshot({ mode: "inline" }));
-  expect(await source.poll(everything, signal)).toEqual(sampleSnapshot({ mode: "server" }));
+  expect(await source.poll(everything, signal)).toEqual(
+    sampleSnapshot({ mode: "server", schedules: [], moreSchedules: false }),
+  );
 });
 
 test("without an overview, the snapshot is built from queries and descriptions", async () => {

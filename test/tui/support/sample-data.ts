@@ -41,7 +41,17 @@ export function sampleLease(at: number, more: Partial<OverviewLease> = {}): Over
 
 function sampleQueue(queue: string, counts: readonly number[], oldest?: number): QueueSummary {
   const [ready = 0, delayed = 0, inFlight = 0, dead = 0] = counts;
-  return { namespace: "default", queue, ready, delayed, inFlight, dead, oldestAgeSeconds: oldest };
+  const work = { workers: Math.max(1, inFlight / 2), ...(inFlight > 0 && { runningSeconds: 12 }) };
+  return {
+    namespace: "default",
+    queue,
+    ready,
+    delayed,
+    inFlight,
+    dead,
+    oldestAgeSeconds: oldest,
+    ...work,
+  };
 }
 
 export const sampleQueues: readonly QueueSummary[] = [

@@ -11,8 +11,8 @@ describe("screens", () => {
       expect(driver.type(String(at + 1)).state.screen).toBe(name);
     });
     expect(driver.press("right").state.screen).toBe("overview");
-    expect(driver.press("left").state.screen).toBe("events");
-    expect(driver.type("7").state.screen).toBe("events");
+    expect(driver.press("left").state.screen).toBe("schedules");
+    expect(driver.type("8").state.screen).toBe("schedules");
   });
 
   test("q and Ctrl-C quit, Ctrl-C also from an input line and a prompt", () => {

@@ -345,10 +345,10 @@ describe("status texts", () => {
     const seen = (following: "yes" | "unavailable"): string => {
       const first: DashboardEvent = { kind: "following", server: 0, following };
       const all = [first, ...events];
-      return text(all.reduce((state, event) => reduce(state, event).state, made({ columns: 100 })));
+      return text(all.reduce((state, event) => reduce(state, event).state, made({ columns: 110 })));
     };
-    expect(seen("yes")).toMatch(/default\/emails .* 6\.0 +3\.0 +█/);
-    expect(seen("unavailable")).toMatch(/default\/emails .* - +-\n/);
+    expect(seen("yes")).toMatch(/default\/emails .* 6\.0 +3\.0 +4 +12s +█/);
+    expect(seen("unavailable")).toMatch(/default\/emails .* - +- +4 +12s\n/);
   });
 
   test("terminals without Unicode get ASCII only", () => {
@@ -362,7 +362,8 @@ describe("status texts", () => {
     const sentences = screenReaderLines(state);
     expect(sentences).toContain("Row 1 of 4.");
     expect(sentences).toContain(
-      "Selected: Queue default/emails: 1204 ready, 3 delayed, 8 in flight, 2 dead.",
+      "Selected: Queue default/emails: 1204 ready, 3 delayed, 8 in flight, 2 dead, " +
+        "4 workers, a job has run for under a minute.",
     );
     for (const screen of screenNames) {
       for (const overlay of overlays) {

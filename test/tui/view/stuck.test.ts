@@ -88,6 +88,15 @@ describe("the first screen", () => {
     expect(screen).toMatch(/store_failed: EIO;.*restart/s);
   });
 
+  test.for([
+    [0, "the disk is full"],
+    [2 ** 20, "the disk is nearly full"],
+  ] as const)("with %i bytes left, says that %s", ([spaceLeftBytes, text]) => {
+    const { screen } = new DashboardDriver().poll({ ...healthy, spaceLeftBytes });
+    expect(screen).toContain(`Stuck: ${text}`);
+    expect(screen).toMatch(/lockd\s+queue\s+purge/);
+  });
+
   test("keeps the selected row in view in the smallest window", () => {
     const driver = new DashboardDriver()
       .dispatch({ kind: "resized", columns: 40, rows: 9 })

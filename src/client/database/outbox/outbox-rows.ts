@@ -38,6 +38,7 @@ export function rowOf(
     contentType,
     namespace: undefined,
     dedupeKey: dedupe?.key,
+    replace: request.replace,
     correlationId: callerCorrelationId(options.correlationId),
   };
   const known = Object.entries(stored).filter(([option]) => option in outboxEnqueue);

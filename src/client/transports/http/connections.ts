@@ -2,6 +2,7 @@ import { setMaxListeners } from "node:events";
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { buildConnector, Pool } from "undici";
+import type { Credentials } from "../../../api/credentials.ts";
 import { ownerPath } from "../../../api/endpoints.ts";
 import { closedError } from "../../../api/transport-call.ts";
 import { webSocketPath } from "../../../api/websocket/protocol.ts";
@@ -54,6 +55,10 @@ export class Connections {
     this.#connectTimeoutMs = Math.min(options.httpTimeoutMs, connectTimeoutMsMax);
     this.#credentials = options.credentials && new RenewedCredentials(options.credentials, options);
     setMaxListeners(0, this.#destroyed.signal);
+  }
+
+  get credentials(): Credentials | undefined {
+    return this.#credentials?.current.credentials;
   }
 
   /**

@@ -50,6 +50,8 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly bundleAdvice?: string | undefined;
   /** Is told when changed certificate files cannot be used. */
   readonly logger?: { warn(event: string, fields: { error: string }): void } | undefined;
+  /** With it, the client renews an enrolled bundle, and reports a certificate that expires soon. */
+  readonly onExpiring?: ((message: string) => void) | undefined;
   /** The HTTP library; default `undici`. Both behave alike and differ only in cost. */
   readonly httpLibrary?: HttpLibrary | undefined;
   /** Pauses of a waiting acquire. */

@@ -5,10 +5,7 @@ import {
   LockdProtocolError,
   LockdTimeoutError,
 } from "../../../api/errors.ts";
-import { splitExact } from "../../../api/exact-seconds.ts";
-import { printJson } from "../../../api/json-text.ts";
 import type { BodyIn } from "../../../api/lockd.ts";
-import { writeFields } from "../../../api/operations/fields.ts";
 import { methodsOf } from "../../../api/operations/operation.ts";
 import { queueCalls } from "../../../api/operations/queues.ts";
 import type {
@@ -37,10 +34,12 @@ import {
   WebSocketDeliveries,
   withStateField,
 } from "../deliveries.ts";
-import { type BodyWrapper, OutgoingBody } from "../outgoing-body.ts";
+import { OutgoingBody } from "../outgoing-body.ts";
 import type { PacketStream } from "../websocket/packet-stream.ts";
 import type { CallScope } from "./endpoint-sender.ts";
+import { enqueueForm, usesUnique } from "./enqueue-form.ts";
 import { EventDecoder } from "./event-decoder.ts";
+import { nackOnAnyServer, rethrowForOldServer } from "./old-servers.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
 import { type Json, jsonObject, readFields, readResponse, smallBody } from "./read-response.ts";
 import type { SendOptions } from "./remote-call.ts";
@@ -71,7 +70,8 @@ export function httpQueues(caller: RemoteCaller): HttpQueues {
     held.extended(request.queue ?? "", result);
     return result;
   };
-  return Object.assign(new StreamedCalls(caller, plain, held), plain, { enqueueMany, extend });
+  const own = { enqueueMany, extend, nack: nackOnAnyServer(plain.nack) };
+  return Object.assign(new StreamedCalls(caller, own, held), plain, own);
 }
 
 /** The calls that send or receive payloads or events. */
@@ -88,8 +88,14 @@ class StreamedCalls {
     this.#held = held;
   }
 
+  /** @throws server_too_old */
+  enqueue(request: EnqueueRequest, payload: BodyIn, call?: TransportCall): Promise<EnqueueResult> {
+    const sent = this.#enqueue(request, payload, call);
+    return usesUnique(request) ? sent.catch(rethrowForOldServer) : sent;
+  }
+
   /** Retried after a lost response only with a dedupe key, and only if the server supports it. */
-  async enqueue(
+  async #enqueue(
     provided: EnqueueRequest,
     payload: BodyIn,
     call: TransportCall = {},
@@ -139,7 +145,7 @@ class StreamedCalls {
     // may have found that of another call.
     const isOwn = isKeyOurs && !request.sourceId;
     const forCaller = (result: EnqueueResult): EnqueueResult =>
-      result.duplicate && isOwn ? { ...result, duplicate: false } : result;
+      result.duplicate && isOwn ? { ...result, duplicate: result.replaced !== undefined } : result;
     return {
       wrapper: () => enqueueForm(request),
       read: (response: RawResponse): EnqueueResult => {
@@ -270,7 +276,7 @@ class StreamedCalls {
       const { state, correlationId } = delivery;
       const stateLease = { stateLeaseId: state?.leaseId, stateFencingToken: state?.fencingToken };
       await this.#plain.nack(
-        { ...delivery, ...stateLease, intent: "defer" },
+        { ...delivery, ...stateLease, intent: "unseen" },
         { timeoutMs: giveBackMsMax, correlationId: correlationId || undefined },
       );
     });
@@ -364,25 +370,4 @@ function requireStaged({ txnId }: EnqueueRequest, result: EnqueueResult): Enqueu
     "protocol",
     `this server cannot enqueue in a transaction: ${messageId} is already in ${namespace}/${queue}`,
   );
-}
-
-/** Enough random bytes that no payload contains the boundary by chance. */
-const boundaryRandomBytes = 20;
-
-/** The multipart form around the payload of an enqueue; the request is its first part. */
-function enqueueForm(request: EnqueueRequest): BodyWrapper {
-  const { randomBytes } = process.getBuiltinModule("node:crypto");
-  const boundary = randomBytes(boundaryRandomBytes).toString("hex");
-  const fields = queueCalls.enqueue.request;
-  const meta = printJson(writeFields(fields, splitExact(fields, request).whole));
-  // Informational only: the server uses the type in the meta part. It must not contain CR or LF.
-  const { payloadContentType: provided = "" } = request;
-  const partType = /^[\x20-\x7e]+$/.test(provided) ? provided : "application/octet-stream";
-  const head = Buffer.from(
-    `--${boundary}\r\nContent-Disposition: form-data; name="meta"\r\n` +
-      `Content-Type: application/json\r\n\r\n${meta}\r\n--${boundary}\r\n` +
-      `Content-Disposition: form-data; name="payload"\r\nContent-Type: ${partType}\r\n\r\n`,
-  );
-  const tail = Buffer.from(`\r\n--${boundary}--\r\n`, "latin1");
-  return { contentType: `multipart/related; boundary=${boundary}`, head, tail };
 }

@@ -126,6 +126,7 @@ const typeChecks: Readonly<
 function readField(json: Json, wire: string, field: Field<unknown>): unknown {
   const { kind, required, fallback, allowed, of } = field;
   const value = json[wire];
+  if (value === null && field.nullable) return null;
   const isAbsent = value === undefined || value === null || (value === "" && kind === "string");
   if (isAbsent && !required) {
     if (kind === "object" && !field.optional) return of === undefined ? {} : readFields(of, {});

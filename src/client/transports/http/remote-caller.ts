@@ -1,5 +1,6 @@
 import { LockdConfigError, LockdTransportError } from "../../../api/errors.ts";
 import { callerCorrelationId } from "../../../api/header-value.ts";
+import { islandCalls } from "../../../api/operations/islands.ts";
 import type {
   AnyOperation,
   Operation,
@@ -11,12 +12,14 @@ import { anySignal } from "../../call-options.ts";
 import { pollGapMsMin } from "../../retry/long-polls.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream } from "../../retry/retry.ts";
 import type { RetrySettings } from "../../retry/server-call.ts";
+import { CertificateWatch } from "./certificate-watch.ts";
 import { type CallScope, EndpointSender } from "./endpoint-sender.ts";
 import {
   type HttpLockdOptions,
   type ResolvedHttpOptions,
   resolveHttpOptions,
 } from "./http-options.ts";
+import { rethrowForOldServer } from "./old-servers.ts";
 import { OutgoingCall } from "./outgoing-call.ts";
 import { readResponse } from "./read-response.ts";
 import { RemoteCall, type RemoteCallDependencies, type SendOptions } from "./remote-call.ts";
@@ -32,6 +35,7 @@ export class RemoteCaller {
   readonly options: ResolvedHttpOptions;
   readonly #shared: RemoteCallDependencies;
   readonly #closing = new AbortController();
+  readonly #certificate: CertificateWatch | undefined;
   #closed: Promise<void> | undefined;
 
   /** Makes no request. @throws LockdConfigError */
@@ -42,6 +46,34 @@ export class RemoteCaller {
     const settings = retrySettingsOf(options);
     this.options = options;
     this.#shared = { options, settings, sender, closing, pollSecondsMax: Infinity };
+    this.#certificate = this.#watchCertificate(provided);
+  }
+
+  #watchCertificate(provided: HttpLockdOptions): CertificateWatch | undefined {
+    const { credentials: first, onExpiring: warn } = provided;
+    const { connections } = this.#shared.sender;
+    const endpoints = this.options.endpoints
+      .map(({ url }) => url)
+      .filter((url) => url.startsWith("https:"));
+    if (first === undefined || warn === undefined || endpoints.length === 0) return undefined;
+    const credentials = () => connections.credentials ?? first;
+    // A caller of its own, because this one may be closing by then.
+    const members = async (signal: AbortSignal): Promise<readonly string[]> => {
+      const own = {
+        httpLibrary: "node",
+        wire: "never",
+        failureRetries: 0,
+        closeTimeoutMs: 1,
+      } as const;
+      const caller = new RemoteCaller({ ...own, endpoints, credentials: credentials(), clock });
+      const asked = caller.call(islandCalls.status, {}, { signal });
+      const { members, islands } = await asked.finally(() => caller.close());
+      // An island that is cut off from this one is no member, but may respond to the client.
+      return [...new Set([...members, ...islands.flatMap((one) => one.endpoints ?? [])])];
+    };
+    const { clock } = this.options;
+    const reload = () => connections.renew(true);
+    return new CertificateWatch({ clock, endpoints, credentials, members, reload, warn });
   }
 
   /** Ends waiting calls, gives the others `closeTimeoutMs` to finish, then aborts them. */
@@ -54,11 +86,13 @@ export class RemoteCaller {
     const { clock, closeTimeoutMs } = this.options;
     const { connections } = this.#shared.sender;
     this.#closing.abort(closedError());
+    const renewed = this.#certificate?.close(closeTimeoutMs);
     const idle = new AbortController();
     const drained = connections.drain().then(() => idle.abort());
     await pause(clock, closeTimeoutMs, idle.signal).catch(() => {});
     await connections.destroy();
     await drained;
+    if (renewed !== undefined) await renewed;
   }
 
   /**
@@ -67,6 +101,7 @@ export class RemoteCaller {
    */
   begin(call: TransportCall = {}, waits = false): CallScope {
     if (this.#closed !== undefined) throw closedError();
+    this.#certificate?.check();
     const correlationId = callerCorrelationId(call.correlationId);
     const { signal, timeoutMs } = call;
     if (timeoutMs !== undefined && !(timeoutMs > 0)) {
@@ -91,11 +126,12 @@ export class RemoteCaller {
     call: TransportCall | undefined,
     options: Partial<SendOptions<Result>> = {},
   ): Promise<Result> {
-    return await this.send(operation, request, {
+    const sent = this.send(operation, request, {
       scope: this.begin(call),
       read: (response) => readResponse(operation.response, response, request) as unknown as Result,
       ...options,
     });
+    return await (operation.isNew?.(request) ? sent.catch(rethrowForOldServer) : sent);
   }
 
   send<Request, Result>(

@@ -8,10 +8,13 @@ export class TlsRefusal extends Error {
   override readonly name = "TlsRefusal";
   /** The side that does not trust the other, if that is the reason. */
   readonly by: "us" | "them" | undefined;
+  /** True if the server's certificate has expired. */
+  readonly isExpired: boolean;
 
   constructor(message: string, options: ErrorOptions & { by?: TlsRefusal["by"] } = {}) {
     super(message, options);
     this.by = options.by;
+    this.isExpired = (options.cause as NodeJS.ErrnoException)?.code === "CERT_HAS_EXPIRED";
   }
 }
 
@@ -114,7 +117,7 @@ export function namesakeAdvice(error: unknown): string {
 
 const logAdvice = "the server's log says why (mtls.refused)";
 
-function certificateText({ identity, source }: Credentials): string {
+export function certificateText({ identity, source }: Credentials): string {
   return `the certificate ${identity} in ${filesOfBundle(source)[0]}`;
 }
 
@@ -142,7 +145,7 @@ export function outOfDate(credentials: Credentials, nowMs: number): TlsRefusal |
   );
 }
 
-function renewalAdvice(credentials: Credentials): string {
+export function renewalAdvice(credentials: Credentials): string {
   if (isOfOwnCa(credentials)) return "have your CA renew it";
   const { uris, source } = credentials;
   const role = rolesOf(uris)[0]?.role ?? "sdk";

@@ -183,7 +183,7 @@ async function createEngine(
     defaultTtlSeconds: options.defaultTtlSeconds ?? limits.leaseTtlSecondsDefault,
     maxTtlSeconds: options.maxTtlSeconds ?? limits.leaseTtlSecondsMaxDefault,
     acquireBlockSeconds: limits.acquireBlockSecondsDefault,
-    waitBoard: boardOf(code.urls.parseStoreUrl(store), opened, clock),
+    waitBoard: await boardOf(code.urls.parseStoreUrl(store), { store: opened, clock, random }),
     async restore(source, call) {
       const { restoreInline } = await import("./restore-inline.ts");
       try {
@@ -205,13 +205,17 @@ async function createEngine(
 }
 
 /**
- * The wait board, which shows waiters to other processes. Only a directory has one: in a bucket
- * each post would cost a request.
+ * The wait board, by which processes take turns. Only a directory has one: in a bucket each post
+ * would cost a request.
  */
-function boardOf(url: StoreUrl, opened: Store, clock: Clock): EngineOptions["waitBoard"] {
+async function boardOf(
+  url: StoreUrl,
+  { store, clock, random }: Pick<EngineOptions, "store" | "clock" | "random">,
+): Promise<EngineOptions["waitBoard"]> {
   if (url.kind !== "disk") return undefined;
-  const options = { root: url.directory, clock, hidesOwners: opened.encryption !== undefined };
-  return async () => new (await import("./wait-files.ts")).WaitFiles(options);
+  const { WaitFiles } = await import("../../../storage/disk/wait-files.ts");
+  const hidesOwners = store.encryption !== undefined;
+  return (woken) => new WaitFiles({ root: url.directory, clock, random, hidesOwners, woken });
 }
 
 /**

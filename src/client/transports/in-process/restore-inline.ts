@@ -4,7 +4,8 @@ import type { RestoreResult } from "../../../api/backups.ts";
 import { failure } from "../../../api/errors.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
 import type { BackupHeader } from "../../../engine/backup/backup-format.ts";
-import type { Cipher, Store } from "../../../engine/ports/store.ts";
+import type { Store } from "../../../engine/ports/store.ts";
+import type { Cipher } from "../../../engine/ports/store-encryption.ts";
 import { SystemClock } from "../../../platform/clock.ts";
 import { systemRandom } from "../../../platform/random.ts";
 import type { EncryptionOptions } from "../../../storage/encryption/encryption-options.ts";
@@ -73,10 +74,10 @@ export async function restoreInline(
  * plaintext.
  */
 async function markUnfinished(store: Store, { createdAtMs }: BackupHeader): Promise<void> {
-  const { markStep } = await import("../../../engine/backup/restore-mark.ts");
+  const { markSteps } = await import("../../../engine/backup/restore-mark.ts");
   const mark = { isWhole: false, tokenFloor: 0, createdAtMs, restoredAtMs: Date.now() };
   // The missing key is the error to report.
-  await store.apply([markStep(mark)]).catch(() => {});
+  await store.apply(markSteps(mark)).catch(() => {});
 }
 
 /** @throws store_encrypted, also if encryption is turned off; invalid_bundle */

@@ -76,7 +76,9 @@ export class PacketStream implements AsyncIterable<Item> {
 
   #onItemRead(): void {
     this.#taken += 1;
-    if (this.#taken < this.#step || this.#end !== undefined) return;
+    // All of the credit tells the server that the reader waits, which a queue's rate requires.
+    const isDue = this.#taken >= this.#step || this.#items.length === 0;
+    if (!isDue || this.#end !== undefined) return;
     this.#control.grantCredit(this.#taken);
     this.#taken = 0;
   }

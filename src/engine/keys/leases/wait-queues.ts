@@ -1,20 +1,20 @@
 /**
- * The wait queues of held keys, first in first out. Only the head of a queue tries to take the key;
- * the other waiters cost only memory.
- *
- * Two races are handled:
- * 1. Lost wake-up: a queue that is woken during its head's attempt tries again.
- * 2. A head that gives up while its grant is being written withdraws the grant before the next
- *    waiter tries. So a caller that has gone never holds the key, unless it has an idempotency key
- *    with which it can come back for the lease.
+ * The wait queues of keys and semaphores, first in first out. Only the head of a queue tries; the
+ * other waiters cost only memory. A queue that is woken during its head's attempt tries again, so
+ * no wake-up is lost. On a store with a wait board, the head yields to the older waiters of other
+ * processes (decision 43).
  */
 import { failure, type LockdError } from "../../../api/errors.ts";
 import type { KeyWaiter } from "../../../api/lockd.ts";
+import { RecentMap } from "../../../platform/bytes/recent-map.ts";
 import { Pool } from "../../pool.ts";
 import type { ScheduledCall } from "../../ports/clock.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
-import { type PostedWaiter, repostMs, type WaitBoard } from "../../ports/wait-board.ts";
-import type { Grant, HeldByOther } from "./grant.ts";
+import type { OpenWaitBoard, PostedWaiter, WaitTarget } from "../../ports/wait-board.ts";
+import type { KeyRecord } from "../key-record.ts";
+import type { Freeing } from "../transition.ts";
+import type { HeldByOther } from "./grant.ts";
+import { OtherProcesses } from "./other-processes.ts";
 
 /** Callers waiting for one key; beyond it acquire answers `overloaded` instead of queueing. */
 const waitersPerKeyMax = 10_000;
@@ -36,14 +36,27 @@ const waitRetryMsMin = 2;
 /** A waiter checks the key at least this often, even if nothing wakes it. */
 const waitRecheckMs = 5_000;
 
-/** A shorter wait is not reported to other processes: that would only slow a busy key down. */
-const postAfterMs = 250;
+/** How often a head that yields tries again, and for how long it yields to the same waiter. */
+const yieldPollMs = 100;
+const yieldMsMax = 2_800;
 
 /**
  * A proxy's timeout can end a waiting request, which the client then repeats. The positions of so
  * many departed waiters are saved, for so long.
  */
 const savedPositions = { countMax: 10_000, msMax: 10_000 };
+
+/** Enough for the last 3,000. */
+const abandonedBytesMax = 1024 * 1024;
+
+/** The key or slot is free, but it is somebody else's turn. */
+export const yielded = { kind: "yielded" } as const;
+
+/** The result of an attempt after which the waiter goes on waiting. */
+export type Blocked = HeldByOther | typeof yielded;
+
+/** Counts the waiters of other processes that go first. Ask only if something is free. */
+export type Ahead = () => number;
 
 /** A waiter's position, set by `join`. A repeated request gets that of its earlier attempt. */
 interface Position {
@@ -54,38 +67,39 @@ interface Position {
   sinceUnixMs: number;
 }
 
-export interface Waiter extends Position {
+export interface Waiter extends Position, WaitTarget {
   readonly owner: string;
-  attempt(): Promise<Grant | HeldByOther>;
-  /** Ends a lease that was granted after the caller had gone. */
-  withdraw(granted: Grant): Promise<void>;
-  resolve(granted: Grant): void;
+  /** Undefined when the waiter is done: served or failed. Never rejects. */
+  attempt(ahead: Ahead): Promise<Blocked | undefined>;
+  /** The record of a key that is being freed, with a lease for this waiter if it can have one. */
+  handOver(freeing: Freeing, ahead: Ahead): KeyRecord | undefined;
   reject(error: unknown): void;
+  /** True once a write may have granted the key to this waiter, which then stays the head. */
+  isHanded: boolean;
   /** True once the caller has gone (aborted, timed out, refused); set before `leave`. */
   gone: boolean;
 }
 
-interface WaitQueue {
-  readonly name: string;
+interface WaitQueue extends WaitTarget {
   readonly waiters: Waiter[];
   trying: boolean;
   wokenAgain: boolean;
   timer: ScheduledCall | undefined;
   pollMs: number;
-  lastHeld: HeldByOther;
+  /** Undefined if the key was free at the last attempt, or there has been none. */
+  lastHeld: HeldByOther | undefined;
+  /** The oldest waiter elsewhere, and since when the key has been left free for it. */
+  yielding: { readonly to: number; readonly sinceMs: number } | undefined;
 }
 
 interface WaitDependencies extends Pick<EnginePorts, "clock" | "random" | "store"> {
-  /** Opens the board of a shared store; called once. */
-  readonly waitBoard?: (() => Promise<WaitBoard>) | undefined;
+  readonly waitBoard?: OpenWaitBoard | undefined;
 }
 
 /** The waiters by record name, each list with the longest wait first. */
 export type WaitersByKey = ReadonlyMap<string, readonly KeyWaiter[]>;
 
 export class WaitQueues {
-  /** Callers waiting for any key. */
-  total = 0;
   /** A caller holds a permit for as long as it waits. */
   readonly permits = new Pool({
     size: waitersMax,
@@ -93,39 +107,38 @@ export class WaitQueues {
     code: "overloaded",
     details: { retryAfterMs: 1000 },
   });
+  /** The `keyHash` of the latest abandoned requests, whose attempts may still be on their way. */
+  readonly abandoned = new RecentMap<true>(abandonedBytesMax);
   readonly #deps: WaitDependencies;
-  readonly #queues = new Map<string, WaitQueue>();
+  /** By record name and number of slots. Callers that name different numbers queue apart. */
+  readonly #queues = new Map<string, Map<WaitTarget["slots"], WaitQueue>>();
+  #total = 0;
   #tickets = 0;
   /** By record name and `keyHash`, oldest first. A position outlasts its queue. */
   readonly #saved = new Map<string, Position & { readonly untilMs: number }>();
-  /** Callers that wait for a slot on a change stream. They are reported, but are in no queue. */
+  /** Clients of 0.3.0 wait for a slot on a change stream. They are shown, but are in no queue. */
   readonly #watchers = new Set<PostedWaiter>();
-  #board: Promise<WaitBoard> | undefined;
-  #nextPost: ScheduledCall | undefined;
-  /** The last post; undefined while there has been none. */
-  #posted: Promise<void> | undefined;
+  readonly #others: OtherProcesses | undefined;
 
   constructor(deps: WaitDependencies) {
     this.#deps = deps;
+    const board = deps.waitBoard?.(() => this.wakeAll());
+    this.#others = board && new OtherProcesses(board, deps.clock, () => this.#ownWaiters());
   }
 
-  waiting(name: string): number {
-    return this.#queues.get(name)?.waiters.length ?? 0;
+  /** True if a caller waits for the key, here or in another process. */
+  isAwaited(name: string): boolean {
+    return this.#queueOf({ name }) !== undefined || !!this.#others?.waiters({ name }).length;
   }
 
   /** Who waits, here and in other processes, for one key or for any; undefined if unknown. */
-  async allWaiters(only?: string): Promise<WaitersByKey | undefined> {
+  allWaiters(only?: string): WaitersByKey | undefined {
     const { exclusive } = this.#deps.store.capabilities;
-    const others = exclusive ? [] : await (await this.#openBoard())?.others();
+    const others = exclusive ? [] : this.#others?.board.others()?.values();
     if (others === undefined) return undefined;
-    const all = new Map<string, KeyWaiter[]>();
-    const own = only === undefined ? this.#queues.values() : [this.#queues.get(only)];
-    for (const queue of own) if (queue !== undefined) all.set(queue.name, [...queue.waiters]);
-    for (const other of [...others, ...this.#watchers]) {
-      if (all.get(other.name)?.push(other) === undefined) all.set(other.name, [other]);
-    }
-    for (const queue of all.values()) queue.sort((a, b) => a.sinceUnixMs - b.sinceUnixMs);
-    return all;
+    const waiters = [...this.#ownWaiters(only), ...[...others].flat()];
+    waiters.sort((a, b) => a.sinceUnixMs - b.sinceUnixMs);
+    return Map.groupBy(waiters, ({ name }) => name);
   }
 
   /** Reports `owner` as waiting until the returned function is called. */
@@ -139,48 +152,52 @@ export class WaitQueues {
   }
 
   /** Removes this process's waiters from the board; call `failAll` first. */
-  async close(): Promise<void> {
-    this.#nextPost?.cancel();
-    if (this.#posted !== undefined) await this.#post(() => []);
+  close(): void {
+    this.#others?.close();
   }
 
-  /** Who held the key at the queue's last attempt; undefined if the key has no waiters. */
-  lastHeld(name: string): HeldByOther | undefined {
-    return this.#queues.get(name)?.lastHeld;
+  /** Who held the key at the queue's last attempt; undefined if nobody did, or nobody waits. */
+  lastHeld(target: WaitTarget): HeldByOther | undefined {
+    return this.#queueOf(target)?.lastHeld;
   }
 
   /**
-   * Adds a waiter to the queue of a key that was just found held.
+   * Adds a waiter to its queue. `seen` is the holder, if the caller knows one.
    * @throws overloaded if too many wait already
    */
-  join(name: string, waiter: Waiter, seen: HeldByOther): void {
-    const queue = this.#queues.get(name);
+  join(waiter: Waiter, seen: HeldByOther | undefined): void {
+    const { name, slots } = waiter;
+    const queue = this.#queueOf(waiter);
     if ((queue?.waiters.length ?? 0) >= waitersPerKeyMax) {
       throw failure("overloaded", `too many callers wait for ${name}`, { retryAfterMs: 1000 });
     }
     this.#count(1);
-    this.#assignPosition(name, waiter);
+    this.#assignPosition(waiter);
     if (queue !== undefined) {
       this.#insert(queue, waiter);
+      // The key may have been handed to the earlier attempt of this request.
+      if (queue.waiters[0] === waiter) this.#wakeQueue(queue);
       return;
     }
     const fresh: WaitQueue = {
       name,
+      slots,
       waiters: [waiter],
       trying: false,
       wokenAgain: false,
       timer: undefined,
       pollMs: waitPollMsMin,
       lastHeld: seen,
+      yielding: undefined,
     };
-    this.#queues.set(name, fresh);
+    this.#queues.set(name, (this.#queues.get(name) ?? new Map()).set(slots, fresh));
     // The key may have been freed since the caller saw it held.
     void this.#advance(fresh);
   }
 
   /** Removes a waiter after an abort or its deadline; idempotent. */
-  leave(name: string, waiter: Waiter): void {
-    const queue = this.#queues.get(name);
+  leave(waiter: Waiter): void {
+    const queue = this.#queueOf(waiter);
     const at = queue?.waiters.indexOf(waiter) ?? -1;
     if (queue === undefined || at === -1) return;
     // A head that is trying stays until its attempt is over; `gone` makes it withdraw a grant.
@@ -188,59 +205,69 @@ export class WaitQueues {
     this.#removeAt(queue, at);
   }
 
-  wake(name: string): void {
-    const queue = this.#queues.get(name);
-    if (queue !== undefined) this.#wakeQueue(queue);
+  /** The record that frees a key, with a lease for the key's first waiter if it can have one. */
+  handOver(name: string, freeing: Freeing): KeyRecord | undefined {
+    const queue = this.#queueOf({ name });
+    const head = queue?.waiters[0];
+    if (queue === undefined || head === undefined || head.gone) return undefined;
+    return head.handOver(freeing, () => this.#ahead(queue, head));
+  }
+
+  /** Called when a lease of the key has ended or was shortened. */
+  wake(name: string, isFree = false): void {
+    if (this.#queues.size === 0 && this.#others === undefined) return;
+    const firstSlot = `${name.slice(0, name.lastIndexOf("/"))}/1`;
+    const ofSlots = [...(this.#queues.get(firstSlot)?.values() ?? [])].filter(({ slots }) => slots);
+    for (const queue of [this.#queueOf({ name }), ...ofSlots]) if (queue) this.#wakeQueue(queue);
+    if (isFree) this.#others?.wakeFirst(name, firstSlot);
   }
 
   /** Wakes every queue: another process wrote, so any key may have changed. */
   wakeAll(): void {
-    for (const queue of [...this.#queues.values()]) this.#wakeQueue(queue);
+    for (const queue of this.#allQueues()) this.#wakeQueue(queue);
   }
 
-  failAll(error: () => LockdError): void {
-    for (const queue of [...this.#queues.values()]) {
-      for (const waiter of [...queue.waiters]) {
-        waiter.gone = true;
-        waiter.reject(error());
-        this.leave(queue.name, waiter);
-      }
+  /** Fails every waiter, or those of one request. */
+  failAll(error: () => LockdError, only?: Pick<Waiter, "name" | "keyHash">): void {
+    for (const waiter of this.#allQueues(only?.name).flatMap(({ waiters }) => waiters)) {
+      if (only !== undefined && waiter.keyHash !== only.keyHash) continue;
+      waiter.gone = true;
+      waiter.reject(error());
+      this.leave(waiter);
     }
   }
 
-  /** Counts a waiter in or out. The board lists this process for as long as it has waiters. */
+  #queueOf({ name, slots }: WaitTarget): WaitQueue | undefined {
+    return this.#queues.get(name)?.get(slots);
+  }
+
+  #allQueues(only?: string): WaitQueue[] {
+    const groups = only === undefined ? [...this.#queues.values()] : [this.#queues.get(only)];
+    return groups.flatMap((queues) => [...(queues?.values() ?? [])]);
+  }
+
+  #ownWaiters(only?: string): PostedWaiter[] {
+    const queued = this.#allQueues(only).flatMap(({ name, slots, waiters }) =>
+      waiters.map(({ owner, sinceUnixMs }) => ({ name, slots, owner, sinceUnixMs })),
+    );
+    return [...queued, ...this.#watchers];
+  }
+
   #count(change: 1 | -1): void {
-    this.total += change;
-    if (this.#deps.waitBoard === undefined) return;
-    if (change === 1) this.#nextPost ??= this.#postAfter(postAfterMs);
-    if (this.total > 0) return;
-    this.#nextPost?.cancel();
-    this.#nextPost = undefined;
-    if (this.#posted !== undefined) void this.#post(() => []);
+    this.#total += change;
+    this.#others?.changed(this.#total);
   }
 
-  #openBoard(): Promise<WaitBoard> | undefined {
-    this.#board ??= this.#deps.waitBoard?.();
-    return this.#board;
-  }
-
-  #postAfter(delayMs: number): ScheduledCall {
-    return this.#deps.clock.schedule(delayMs, () => {
-      this.#nextPost = this.#postAfter(repostMs);
-      void this.#post(() => [
-        ...this.#watchers,
-        ...[...this.#queues.values()].flatMap(({ name, waiters }) =>
-          waiters.map(({ owner, sinceUnixMs }) => ({ name, owner, sinceUnixMs })),
-        ),
-      ]);
-    });
-  }
-
-  /** Posts in order, so that an older list never replaces a newer one. Never rejects. */
-  #post(waiters: () => readonly PostedWaiter[]): Promise<void> {
-    const post = async (): Promise<void> => (await this.#openBoard())?.post(waiters());
-    this.#posted = (this.#posted ?? Promise.resolve()).then(post).catch(() => {});
-    return this.#posted;
+  #ahead(queue: WaitQueue, head: Waiter): number {
+    // Its lease would not be withdrawn.
+    if (head.gone && head.keyHash !== undefined) return Infinity;
+    const older = this.#others?.waiters(queue).filter((one) => one.sinceUnixMs < head.sinceUnixMs);
+    const to = older?.[0]?.sinceUnixMs;
+    if (older === undefined || to === undefined) return 0;
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (queue.yielding?.to !== to) queue.yielding = { to, sinceMs: nowMs };
+    // A process that goes on posting but never takes its turn must not block the key.
+    return nowMs - queue.yielding.sinceMs < yieldMsMax ? older.length : 0;
   }
 
   #wakeQueue(queue: WaitQueue): void {
@@ -251,19 +278,19 @@ export class WaitQueues {
     void this.#advance(queue);
   }
 
-  #assignPosition(name: string, waiter: Waiter): void {
-    const { keyHash } = waiter;
+  #assignPosition(waiter: Waiter): void {
+    const { name, keyHash } = waiter;
     const saved = this.#saved.get(`${name} ${keyHash}`);
     const isSaved = saved !== undefined && saved.untilMs > this.#deps.clock.monotonicMs();
     // The server may not have noticed yet that the earlier request has ended.
     const stillWaiting = () =>
-      this.#queues.get(name)?.waiters.find((one) => one.keyHash === keyHash);
+      this.#queueOf(waiter)?.waiters.find((one) => one.keyHash === keyHash);
     const before = keyHash === undefined ? undefined : isSaved ? saved : stillWaiting();
     waiter.ticket = before?.ticket ?? this.#tickets++;
     waiter.sinceUnixMs = before?.sinceUnixMs ?? waiter.sinceUnixMs;
   }
 
-  #savePosition(name: string, { keyHash, ticket, sinceUnixMs }: Position): void {
+  #savePosition({ name, keyHash, ticket, sinceUnixMs }: Waiter): void {
     const nowMs = this.#deps.clock.monotonicMs();
     const id = `${name} ${keyHash}`;
     this.#saved.delete(id);
@@ -276,64 +303,74 @@ export class WaitQueues {
 
   #insert({ waiters, trying }: WaitQueue, waiter: Waiter): void {
     const ahead = waiters.findLastIndex(({ ticket }) => ticket <= waiter.ticket) + 1;
-    waiters.splice(Math.max(ahead, trying ? 1 : 0), 0, waiter);
+    waiters.splice(Math.max(ahead, trying || waiters[0]?.isHanded ? 1 : 0), 0, waiter);
   }
 
   #removeAt(queue: WaitQueue, at: number): void {
     const [left] = queue.waiters.splice(at, 1);
-    if (left?.gone && left.keyHash !== undefined) this.#savePosition(queue.name, left);
+    // A caller that was offered a slot comes back if somebody else was faster.
+    const mayReturn = left?.keyHash !== undefined && (left.gone || left.slots !== undefined);
+    if (mayReturn) this.#savePosition(left);
     this.#count(-1);
-    if (queue.waiters.length > 0 || queue.trying) return;
-    queue.timer?.cancel();
-    this.#queues.delete(queue.name);
+    if (queue.waiters.length === 0 && !queue.trying) this.#delete(queue);
   }
 
-  /** Lets each head try until one finds the key held, or the queue is empty. Never rejects. */
+  #delete({ name, slots, timer }: WaitQueue): void {
+    timer?.cancel();
+    const queues = this.#queues.get(name);
+    if (queues?.delete(slots) && queues.size === 0) this.#queues.delete(name);
+  }
+
+  /** Lets each head try until one is blocked, or the queue is empty. Never rejects. */
   async #advance(queue: WaitQueue): Promise<void> {
     queue.timer?.cancel();
     queue.timer = undefined;
     queue.trying = true;
-    for (let head = queue.waiters[0]; head !== undefined; head = queue.waiters[0]) {
+    for (let next = queue.waiters[0]; next !== undefined; next = queue.waiters[0]) {
+      const head = next;
       queue.wokenAgain = false;
-      const held = head.gone ? undefined : await this.#tryHead(queue, head);
-      if (held !== undefined && !head.gone && !queue.wokenAgain) {
-        queue.lastHeld = held;
-        break;
-      }
-      if (held === undefined || head.gone) this.#removeAt(queue, 0);
+      const blocked = head.gone ? undefined : await head.attempt(() => this.#ahead(queue, head));
+      if (blocked === undefined) queue.pollMs = waitPollMsMin;
+      else queue.lastHeld = blocked.kind === "held" ? blocked : undefined;
+      if (blocked?.kind === "held") queue.yielding = undefined;
+      if (blocked === undefined || head.gone) this.#removeAt(queue, 0);
+      else if (!this.#makeWay(queue, head) && !queue.wokenAgain) break;
     }
     queue.trying = false;
-    if (queue.waiters.length === 0) this.#queues.delete(queue.name);
-    else this.#scheduleRetry(queue);
+    if (queue.waiters.length === 0) this.#delete(queue);
+    else
+      queue.timer = this.#deps.clock.schedule(this.#retryMs(queue), () => this.#wakeQueue(queue));
+    // Whoever has the next turn must know of this waiter by the time that it frees the key.
+    if (queue.yielding !== undefined && queue.waiters.length > 0) this.#others?.flush();
   }
 
-  /** The current holder, or undefined when the head is done (granted, withdrawn or failed). */
-  async #tryHead(queue: WaitQueue, head: Waiter): Promise<HeldByOther | undefined> {
-    try {
-      const result = await head.attempt();
-      if (result.kind === "held") return result;
-      queue.pollMs = waitPollMsMin;
-      if (head.gone) await head.withdraw(result);
-      else head.resolve(result);
-    } catch (error) {
-      head.reject(error);
-    }
-    return undefined;
+  /**
+   * Lets a repeated request pass a blocked head: one that came back to its position during the
+   * head's attempt, or one whose earlier attempt has got the lease. True if the head has changed.
+   */
+  #makeWay({ waiters, lastHeld }: WaitQueue, head: Waiter): boolean {
+    if (head.isHanded) return false;
+    const { keyHash, untilMs = 0 } = lastHeld?.record.binding ?? {};
+    const isRepeatable = untilMs > this.#deps.clock.wallMs();
+    const holder = isRepeatable ? waiters.find((one) => one.keyHash === keyHash) : undefined;
+    if (holder !== undefined && holder !== head) holder.ticket = head.ticket - 1;
+    else if ((waiters[1]?.ticket ?? Infinity) >= head.ticket) return false;
+    waiters.sort((a, b) => a.ticket - b.ticket);
+    return true;
   }
 
-  #scheduleRetry(queue: WaitQueue): void {
+  #retryMs(queue: WaitQueue): number {
     const { clock, random, store } = this.#deps;
+    if (queue.lastHeld === undefined) return yieldPollMs;
     const untilExpiryMs = queue.lastHeld.lease.expiresAtMs - clock.wallMs();
     // The wall clock and the timer may run at different rates, so check early rather than late, but
     // keep a minimum interval. A lease that stays overdue is in doubt, and is checked ever less
     // often.
-    let delayMs = Math.min(Math.max(waitRetryMsMin, Math.abs(untilExpiryMs)), waitRecheckMs);
+    const delayMs = Math.min(Math.max(waitRetryMsMin, Math.abs(untilExpiryMs)), waitRecheckMs);
+    if (store.capabilities.exclusive) return delayMs;
     // Other processes may free the key without waking us, so poll.
-    if (!store.capabilities.exclusive) {
-      const jitter = 1 + (random.fraction() * 2 - 1) * waitPollJitter;
-      delayMs = Math.min(delayMs, queue.pollMs * jitter);
-      queue.pollMs = Math.min(queue.pollMs * waitPollGrowth, waitPollMsMax);
-    }
-    queue.timer = clock.schedule(delayMs, () => this.#wakeQueue(queue));
+    const pollMs = queue.pollMs * (1 + (random.fraction() * 2 - 1) * waitPollJitter);
+    queue.pollMs = Math.min(queue.pollMs * waitPollGrowth, waitPollMsMax);
+    return Math.min(delayMs, pollMs);
   }
 }

@@ -4,6 +4,7 @@ import type { LockdApiError } from "../../../api/errors.ts";
 import { floorToSecond } from "../../time/seconds.ts";
 import {
   type KeyRecord,
+  nextVersion,
   type StagedChanges,
   type StoredState,
   stateObjects,
@@ -52,7 +53,7 @@ export function withStaged(
 ): KeyRecord & { readonly staged: StagedChanges } {
   const fresh: StagedChanges = {
     txnId,
-    version: record.version + 1,
+    version: nextVersion(record),
     state: undefined,
     removed: false,
     queryHidden: undefined,
@@ -154,7 +155,7 @@ export function stageRemoval(
   if (nothingStaged && record.state === undefined) {
     return keep({ removed: false, version: record.version });
   }
-  const version = (staged?.version ?? record.version) + 1;
+  const version = staged === undefined ? nextVersion(record) : staged.version + 1;
   const changes = { version, state: undefined, removed: true, queryHidden: undefined };
   const next = withStaged(record, claim, changes, nowMs);
   return write(next, { removed: true, version }, stateObjects(staged?.state));

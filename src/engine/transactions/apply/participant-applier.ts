@@ -70,7 +70,7 @@ export class ParticipantApplier {
     const records = batch.readAll(names.map((name) => repository.ref(name)));
     for (const [at, record] of records.entries()) {
       const next = applyToKey(record, outcome, nowMs);
-      if (next !== undefined) batch.add([repository.put(names[at] ?? "", record, next)]);
+      if (next !== undefined) batch.add([repository.put(batch, names[at] ?? "", record, next)]);
     }
     this.#readAhead(batch, participants, outcome);
     // Messages after keys: a consumer woken by a message must see the keys committed with it.
@@ -128,7 +128,7 @@ export class ParticipantApplier {
       if (lease.explicit && record.staged !== undefined) return [];
       const explicit = { ...record, lease: { ...lease, explicit: true } };
       const held = withStaged(explicit, { txnId }, {}, view.nowMs);
-      return repository.put(refOf(one).name, record, { record: held, garbage: [] });
+      return repository.put(view, refOf(one).name, record, { record: held, garbage: [] });
     });
   }
 

@@ -1,6 +1,7 @@
 /** The checkpointer's worker thread, which keeps writing to SQLite off the event loop. */
 import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { serveRequests } from "../../common/worker-thread.ts";
+import { workerLimits } from "../shrink.ts";
 import { SqliteRows } from "../sqlite-rows.ts";
 import type { CheckpointerRequest } from "./checkpointer.ts";
 import { checkpointSegment } from "./recovery.ts";
@@ -15,6 +16,7 @@ function serve(port: MessagePort): void {
     if (request.kind === "stop") return rows?.close();
     rows ??= SqliteRows.open({ path: databasePath });
     if (request.kind === "move") return checkpointSegment(request.file, rows);
+    if (request.kind === "shrink") return rows.shrink(workerLimits);
     return (await import("../../log/cache/cache-file.ts")).performJob(rows, request.job);
   });
 }

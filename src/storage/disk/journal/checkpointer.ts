@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { StoreFailure } from "../../../engine/ports/store.ts";
 import { findProgram, openThread, programFile, WorkerClient } from "../../common/worker-thread.ts";
 import type { CacheJob } from "../../log/cache/cache-file.ts";
+import type { ShrinkProgress } from "../shrink.ts";
 import { storeFailureOf } from "../sqlite-failure.ts";
 import { type JournalFiles, recycleSegment } from "./segment-file.ts";
 
@@ -129,9 +130,11 @@ export function isTransient({ kind }: StoreFailure): boolean {
 export type CheckpointerRequest =
   | { readonly kind: "move"; readonly file: string }
   | { readonly kind: "cache"; readonly job: CacheJob }
+  | { readonly kind: "shrink" }
   | { readonly kind: "stop" };
 
-export type SegmentCheckpointer = Pick<Checkpointer, "checkpoint" | "stop">;
+export type SegmentCheckpointer = Pick<Checkpointer, "checkpoint" | "stop"> &
+  Partial<Pick<Checkpointer, "shrink">>;
 
 /** Heap of the worker in MiB: a segment and its rows, with headroom. */
 const heapMegabytes = 96;
@@ -160,6 +163,11 @@ export class Checkpointer {
     await this.#thread.call({ kind: "move", file });
   }
 
+  /** One step of shrinking the database's files. @throws StoreFailure */
+  async shrink(): Promise<ShrinkProgress> {
+    return (await this.#thread.call({ kind: "shrink" })) as ShrinkProgress;
+  }
+
   /** For a database that is the cache of a shared log. @throws StoreFailure */
   perform(job: CacheJob): Promise<unknown> {
     const transfer = job.kind === "take" ? [job.frame.buffer as ArrayBuffer] : [];
@@ -176,6 +184,7 @@ interface SealedSegment {
   readonly generation: number;
   readonly names: readonly string[];
   readonly lastSeq: number;
+  readonly usedBytes: number;
 }
 
 /** The journal's queue: a segment's file is recycled after its checkpoint. */

@@ -3,16 +3,19 @@
  * journal. The checkpointer later writes the last version of each record into SQLite; until then
  * reads find it in the overlay. All write batches that arrive during one sync share the next frame.
  */
-import type {
-  ApplyResult,
-  Snapshot,
-  StoreCapabilities,
-  StoreFailure,
-  WriteBatch,
+import {
+  type ApplyResult,
+  lockOutName,
+  type Snapshot,
+  type StoreCapabilities,
+  type StoreFailure,
+  type WriteBatch,
 } from "../../../engine/ports/store.ts";
 import type { PersistentStore } from "../../persistent-store.ts";
 import type { ContentFiles } from "../content-files.ts";
 import { DiskStore, takeSnapshot } from "../disk-store.ts";
+import { blockingLimits } from "../shrink.ts";
+import { SpaceKeeper } from "../space-keeper.ts";
 import { retryWhileBusy } from "../sqlite-failure.ts";
 import { type JournalDependencies, JournalWriter } from "./journal-writer.ts";
 import { OverlaidRows } from "./overlay.ts";
@@ -35,6 +38,7 @@ export async function openExclusiveStore(
 
 class ExclusiveStore extends DiskStore {
   readonly capabilities: StoreCapabilities = { exclusive: true, watch: false };
+  protected readonly keeper: SpaceKeeper;
   readonly #dependencies: ExclusiveStoreDependencies;
   readonly #writer: JournalWriter;
   readonly #records: OverlaidRows;
@@ -44,13 +48,25 @@ class ExclusiveStore extends DiskStore {
     this.#dependencies = dependencies;
     this.#writer = writer;
     this.#records = new OverlaidRows(dependencies.rows, writer.overlay, this.label);
+    this.keeper = new SpaceKeeper({
+      directory: dependencies.directory,
+      pendingBytes: () => writer.pendingBytes,
+      pages: () => dependencies.rows.pages(),
+      shrink: (drains) => writer.shrink(drains),
+    });
+    // Makes the reserve's file, and shrinks what an earlier owner has left.
+    this.keeper.admit([]);
   }
 
   apply(batch: WriteBatch): Promise<ApplyResult> {
-    return new Promise((resolve, reject) => {
+    const applying = new Promise<ApplyResult>((resolve, reject) => {
       this.refuseWhenClosed();
+      this.keeper.admit(batch);
       this.#writer.apply(batch, { resolve, reject });
     });
+    if (!batch.some(({ name }) => name === lockOutName)) return applying;
+    // If 0.3.0 recovered the journal, it would not change the database's format.
+    return applying.then((result) => this.#writer.drain().then(() => result));
   }
 
   fatalFailure(): StoreFailure | undefined {
@@ -61,7 +77,8 @@ class ExclusiveStore extends DiskStore {
   async snapshot(): Promise<Snapshot> {
     this.refuseWhenClosed();
     const { rows, content } = this.#dependencies;
-    return takeSnapshot({ file: rows.path, content, drain: () => this.#writer.drain() });
+    const drain = (): Promise<void> => this.#writer.drain();
+    return takeSnapshot({ file: rows.path, content, keeper: this.keeper, drain });
   }
 
   get encryptionMetadata(): string | undefined {
@@ -85,9 +102,14 @@ class ExclusiveStore extends DiskStore {
   protected async finish(): Promise<void> {
     let clean = false;
     try {
+      await this.keeper.stop();
       clean = await this.#writer.close();
     } finally {
-      this.#dependencies.onClosed(clean);
+      const { rows, onClosed } = this.#dependencies;
+      await this.keeper.finish(
+        () => (clean ? rows.shrink(blockingLimits) : "done"),
+        () => onClosed(clean),
+      );
     }
   }
 }

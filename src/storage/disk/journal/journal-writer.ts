@@ -22,6 +22,7 @@ import {
   tagAfter,
 } from "../../common/entry-frame.ts";
 import { firstFailingStep } from "../../common/record-store.ts";
+import type { ShrinkProgress } from "../shrink.ts";
 import { storeFailureOf } from "../sqlite-failure.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
 import {
@@ -81,7 +82,9 @@ export class JournalWriter {
   readonly #encoder = new FrameEncoder();
   /** The newest entry of each name that has a queued or running write. */
   #pending = new BusyMap<string, JournalEntry>();
+  readonly #checkpointer: SegmentCheckpointer;
   readonly #sealed: SealedSegments;
+  #sealedBytes = 0;
   #segment: SegmentFile;
   /** The name of each entry in the segment. */
   #segmentNames: string[] = [];
@@ -105,9 +108,10 @@ export class JournalWriter {
     this.#segment = segment;
     this.#seq = dependencies.rows.lastSeq();
     this.overlay = new Overlay(this.#seq);
-    const checkpointer = dependencies.checkpointer ?? new Checkpointer(dependencies.rows.path);
-    this.#sealed = new SealedSegments(layout.files, checkpointer, ({ names, lastSeq }) => {
-      this.overlay.drop(names, lastSeq);
+    this.#checkpointer = dependencies.checkpointer ?? new Checkpointer(dependencies.rows.path);
+    this.#sealed = new SealedSegments(layout.files, this.#checkpointer, (sealed) => {
+      this.overlay.drop(sealed.names, sealed.lastSeq);
+      this.#sealedBytes -= sealed.usedBytes;
       // The first read after a checkpoint writes to SQLite's mapped file, which raises SIGBUS on a
       // full copy-on-write file system. So read now, while there is free space.
       dependencies.rows.lastSeq();
@@ -125,6 +129,21 @@ export class JournalWriter {
   /** The failure after which no batch is taken any more. */
   get failed(): StoreFailure | undefined {
     return this.#failed ?? this.#sealed.failed;
+  }
+
+  /** Bytes of the writes that SQLite does not have yet. */
+  get pendingBytes(): number {
+    return this.#queuedBytes + this.#segment.usedBytes + this.#sealedBytes;
+  }
+
+  /** One step of shrinking SQLite's files, after `drain` if asked. @throws StoreFailure */
+  async shrink(drains: boolean): Promise<ShrinkProgress> {
+    if (this.failed !== undefined) return "done";
+    if (drains) await this.drain();
+    const progress = await this.#checkpointer.shrink?.();
+    // The same read as after a checkpoint.
+    this.#rows.lastSeq();
+    return progress ?? "done";
   }
 
   /** @throws StoreFailure if the batch is refused at once; every other result goes to the waiter */
@@ -152,7 +171,8 @@ export class JournalWriter {
       this.#enqueue({ entries, bytes, result, resolve, reject });
       return;
     }
-    const isFinal = batch.slice(0, step + 1).every(({ name }) => !this.#pending.get(name));
+    const checked = batch.slice(0, step + 1).flatMap((one) => [one, one.dependsOn ?? one]);
+    const isFinal = checked.every(({ name }) => !this.#pending.get(name));
     const result = { kind: "conflict", step } as const;
     // A conflict with a pending write is reported only once that write is durable: it may fail.
     if (isFinal) resolve(result);
@@ -351,7 +371,9 @@ export class JournalWriter {
       generation: full.generation,
       names: this.#segmentNames,
       lastSeq: this.#segmentLastSeq,
+      usedBytes: full.usedBytes,
     });
+    this.#sealedBytes += full.usedBytes;
     this.#segmentNames = [];
     await full.close();
   }

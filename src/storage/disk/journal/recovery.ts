@@ -4,6 +4,7 @@ import path from "node:path";
 import { StoreFailure } from "../../../engine/ports/store.ts";
 import { freeBytes } from "../../../platform/bytes/buffers.ts";
 import { syncDirectory } from "../../../platform/replace-file.ts";
+import { diskSpaceOf } from "../reserve.ts";
 import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
 import { journalDirectory, readSegment, segmentsIn } from "./segment-format.ts";
@@ -69,12 +70,23 @@ async function remove(directory: string, files: readonly string[]): Promise<void
   }
 }
 
+/** What one entry may add to the WAL beside its bytes: a page of the table and of each index. */
+const walBytesPerEntry = 3 * 4096;
+
 /**
- * Writes a segment into SQLite in one durable transaction; may be repeated. @throws StoreFailure
+ * Writes a segment into SQLite durably; may be repeated. It takes one transaction, or several of
+ * whole frames if the WAL of one might not fit on the disk. @throws StoreFailure
  */
 export function checkpointSegment(file: string, rows: SqliteRows): void {
-  const { entries, buffer } = readSegment(file);
-  const lastSeq = entries.at(-1)?.seq ?? 0;
-  if (lastSeq > 0) rows.writeEntries(entries, lastSeq);
+  const { entries, frameEnds, buffer } = readSegment(file);
+  const { freeBytes: free, heldBytes } = diskSpaceOf(path.dirname(rows.path));
+  const walBytesMax = (free + heldBytes) / 4;
+  let [from, at, walBytes] = [0, 0, 0];
+  for (const end of frameEnds) {
+    for (; at < end; at += 1) walBytes += walBytesPerEntry + (entries[at]?.bytes?.length ?? 0);
+    if (walBytes < walBytesMax && end < entries.length) continue;
+    rows.writeEntries(entries.slice(from, end), entries[end - 1]?.seq ?? 0);
+    [from, walBytes] = [end, 0];
+  }
   freeBytes(buffer);
 }

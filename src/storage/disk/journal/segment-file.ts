@@ -7,6 +7,7 @@ import { syncDirectory } from "../../../platform/replace-file.ts";
 import { decodeFrame, frameHeaderBytes } from "../../common/entry-frame.ts";
 import { inherit } from "../../inherited-access.ts";
 import { makeStorePart } from "../../make-directory.ts";
+import { diskSpaceOf, releaseReserveAfter, sizeOrZero } from "../reserve.ts";
 import { storeFailureOf, unless } from "../sqlite-failure.ts";
 import {
   encodeSegmentHeader,
@@ -79,6 +80,8 @@ function systemFile(handle: FileHandle): JournalFile {
 /** Bytes of a segment: large enough to coalesce hot keys, small enough to replay quickly. */
 export const segmentBytesDefault = 8 * 1024 * 1024;
 
+const segmentBytesMin = 16 * 1024;
+
 /** Files kept for reuse, which saves filling new ones with zeros. */
 const freeFilesMax = 2;
 
@@ -119,6 +122,16 @@ export class SegmentFile {
    * @throws StoreFailure "full" and others; nothing is left behind then
    */
   static async prepare(layout: JournalLayout, header: SegmentHeader): Promise<SegmentFile> {
+    for (;;) {
+      try {
+        return await SegmentFile.#prepare({ ...layout, segmentBytes: affordable(layout) }, header);
+      } catch (error) {
+        if (!releaseReserveAfter(error, layout.directory)) throw error;
+      }
+    }
+  }
+
+  static async #prepare(layout: JournalLayout, header: SegmentHeader): Promise<SegmentFile> {
     const { files, directory, segmentBytes } = layout;
     const journal = journalDirectory(directory);
     const target = segmentPath(directory, header.generation);
@@ -126,8 +139,9 @@ export class SegmentFile {
     try {
       if (await files.makeDirectory(journal)) await files.syncDirectory(directory);
       const [free] = await freeFilesIn(files, journal);
-      if (free === undefined) await fillWithZeros(layout, fresh);
-      else await files.rename(path.join(journal, free), fresh);
+      if (free !== undefined) await files.rename(path.join(journal, free), fresh);
+      if (free === undefined || sizeOrZero(fresh) < segmentBytes)
+        await fillWithZeros(layout, fresh);
       const file = await files.openSynced(fresh);
       try {
         await writeAll(file, encodeSegmentHeader(header), 0);
@@ -150,13 +164,25 @@ export class SegmentFile {
     return this.#at + frameBytes + frameHeaderBytes <= this.#segmentBytes;
   }
 
+  get usedBytes(): number {
+    return this.#at - segmentHeaderBytes;
+  }
+
   get isHalfFull(): boolean {
     return this.#at > this.#segmentBytes / 2;
   }
 
   /** Writes and syncs one frame (the file is opened O_DSYNC: one trip through the thread pool). */
   async append(frame: Uint8Array): Promise<void> {
-    await writeAll(this.#file, frame, this.#at);
+    for (;;) {
+      try {
+        await writeAll(this.#file, frame, this.#at);
+        break;
+      } catch (error) {
+        // A frame that is larger than a small segment makes its file grow.
+        if (!releaseReserveAfter(error, path.dirname(path.dirname(this.path)))) throw error;
+      }
+    }
     this.#at += frame.length;
   }
 
@@ -174,6 +200,14 @@ export class SegmentFile {
   async close(): Promise<void> {
     await this.#file.close();
   }
+}
+
+/** Segments are smaller on a small or full disk, so that they and their checkpoints fit. */
+function affordable({ directory, segmentBytes }: JournalLayout): number {
+  const { freeBytes, reserveBytes } = diskSpaceOf(directory);
+  // A power of two, so that a used file mostly has the size of the next segment.
+  const bytes = 2 ** Math.floor(Math.log2(Math.min(freeBytes, reserveBytes) / 8));
+  return Math.min(segmentBytes, Math.max(bytes, segmentBytesMin));
 }
 
 async function writeAll(file: JournalFile, bytes: Uint8Array, at: number): Promise<void> {

@@ -47,6 +47,8 @@ interface SegmentContent {
   readonly generation: number;
   /** In the order in which they were written. */
   readonly entries: readonly JournalEntry[];
+  /** For each frame, how many entries there are up to its end. */
+  readonly frameEnds: readonly number[];
   readonly sealed: boolean;
   /** True if its first entry directly follows the last write before this segment. */
   readonly isConsecutive: boolean;
@@ -86,7 +88,9 @@ export function readSegment(file: string): SegmentContent {
   if (header === undefined) throw new StoreFailure("corrupt", `${file}: bad segment header`);
   const entries: JournalEntry[] = [];
   const isConsecutive = (segment.readUInt8(consecutiveFlag.at) & consecutiveFlag.bit) !== 0;
-  const content = { generation: header.generation, entries, isConsecutive, buffer: segment };
+  const frameEnds: number[] = [];
+  const { generation } = header;
+  const content = { generation, entries, frameEnds, isConsecutive, buffer: segment };
   let at = segmentHeaderBytes;
   for (;;) {
     const frame = decodeFrame(segment, at, header.salt, file);
@@ -94,6 +98,7 @@ export function readSegment(file: string): SegmentContent {
     if (frame.entries.length === 0) return { ...content, sealed: true };
     // Not spread into `push`: a frame may hold more entries than a call may have arguments.
     for (const entry of frame.entries) entries.push(entry);
+    frameEnds.push(entries.length);
     at = frame.end;
   }
   refuseHiddenFrames(file, segment, at, header.salt);

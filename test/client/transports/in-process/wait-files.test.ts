@@ -1,10 +1,11 @@
 /** Who waits for a key of a directory store, as other processes see it. */
+import { randomUUID } from "node:crypto";
 import { chmodSync, existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { statusText } from "../../../../src/cli/lease/lease-output.ts";
-import { WaitFiles } from "../../../../src/client/transports/in-process/wait-files.ts";
 import type { Instant } from "../../../../src/engine/ports/clock.ts";
+import { WaitFiles } from "../../../../src/storage/disk/wait-files.ts";
 import { until } from "../../../support/until.ts";
 import { localLockd, request, storeDirectory } from "./local-fixture.ts";
 
@@ -38,36 +39,35 @@ test("status and overview name the waiters of other engines while they wait", as
 
 const anna = { name: "k/default/a", owner: "anna", sinceUnixMs: 0 };
 
-function board(root: string, nowMs = 0, hidesOwners = false): WaitFiles {
-  return new WaitFiles({ root, clock: { wallMs: () => nowMs as Instant }, hidesOwners });
+function board(root: string, nowMs = 0, hidesOwners = false, woken = () => {}): WaitFiles {
+  const clock = { wallMs: () => nowMs as Instant };
+  return new WaitFiles({ root, clock, random: { uuid: randomUUID }, hidesOwners, woken });
 }
 
 test("the post of a killed process is first ignored, then removed", async () => {
   const root = await storeDirectory();
-  await board(root).post([anna]);
-  expect(await board(root, 4_000).others()).toEqual([anna]);
-  expect(await board(root, 6_000).others()).toEqual([]);
+  board(root).post([anna]);
+  expect(board(root, 2_400).others()).toEqual(new Map([[anna.name, [anna]]]));
+  expect(board(root, 2_600).others()).toEqual(new Map());
   expect(readdirSync(root)).toEqual(["waiting"]);
-  await board(root, 61_000).others();
+  board(root, 61_000).others();
   expect(readdirSync(root)).toEqual([]);
 });
 
-test("who leaves the board clears up what crashes have left on it", async () => {
+test("who reads the board clears up what crashes have left on it", async () => {
   const root = await storeDirectory();
-  await board(root).post([anna]);
+  board(root).post([anna]);
   for (const ending of ["json", "json.new"]) {
-    writeFileSync(path.join(root, "waiting", `${crypto.randomUUID()}.${ending}`), "");
+    writeFileSync(path.join(root, "waiting", `${randomUUID()}.${ending}`), "");
   }
-  const later = board(root, Date.now() + 600_000);
-  await later.post([anna]);
-  await later.post([]);
+  board(root, Date.now() + 600_000).others();
   expect(readdirSync(root)).toEqual([]);
 });
 
 test("a post has the store's permissions, and no owner if the store is encrypted", async () => {
   const root = await storeDirectory();
   chmodSync(root, 0o2770);
-  await board(root, 0, true).post([anna]);
+  board(root, 0, true).post([anna]);
   const directory = path.join(root, "waiting");
   const file = path.join(directory, readdirSync(directory)[0] ?? "");
   expect([directory, file].map((one) => statSync(one).mode & 0o777)).toEqual([0o770, 0o660]);
@@ -77,6 +77,18 @@ test("a post has the store's permissions, and no owner if the store is encrypted
 test("a board that cannot be used fails nobody, and says that it does not know", async () => {
   const root = await storeDirectory();
   writeFileSync(path.join(root, "waiting"), "");
-  await board(root).post([anna]);
-  expect(await board(root).others()).toBeUndefined();
+  board(root).post([anna]);
+  expect(board(root).others()).toBeUndefined();
+});
+
+test("a process is woken through its post, which stays readable", async () => {
+  const root = await storeDirectory();
+  const woken = Promise.withResolvers<void>();
+  const waiting = board(root, 0, false, woken.resolve);
+  waiting.post([anna]);
+  const other = board(root);
+  for (const waiter of other.others()?.get(anna.name) ?? []) other.wake(waiter);
+  await woken.promise;
+  expect(board(root).others()?.get(anna.name)).toEqual([anna]);
+  waiting.post([]);
 });

@@ -133,7 +133,7 @@ describe("windows", () => {
 
 describe("a consumer that leaves", () => {
   test.each(["dequeue", "subscribe"] as const)(
-    "defers the message that was on its way when it gave up %s",
+    "returns the message that was on its way when it gave up %s",
     async (verb) => {
       const { queues, engine, put, waiting, counts, front } = await served();
       const leaving = new AbortController();
@@ -146,7 +146,7 @@ describe("a consumer that leaves", () => {
       expect(await failure).toMatchObject({ message: "enough" });
       expect(await counts()).toMatchObject({ inFlight: 1 });
       letPass();
-      expect(await engine.dequeue(ask)).toMatchObject([{ attempts: 2, failureAttempts: 0 }]);
+      expect(await engine.dequeue(ask)).toMatchObject([{ attempts: 1, failureAttempts: 0 }]);
     },
   );
 

@@ -1,0 +1,36 @@
+/** The table of `queue peek`. Scripts may cut it by position, so new columns go last. */
+import { isHeldUntilDecided, type QueuedMessage } from "../../api/observation.ts";
+import { isoTime } from "../../platform/text.ts";
+import { table } from "../output/plain-text.ts";
+import { payloadStartText } from "./payload-start.ts";
+
+const payloadWidth = 100;
+
+function untilText(message: QueuedMessage): string {
+  if (message.state === "ready") return "-";
+  return isHeldUntilDecided(message) ? "decided" : isoTime(message.notVisibleUntilUnix);
+}
+
+function startedText({ state, startedAtUnix }: QueuedMessage): string {
+  if (state !== "in_flight") return "-";
+  return startedAtUnix === undefined ? "?" : isoTime(startedAtUnix);
+}
+
+export function messageTable(messages: readonly QueuedMessage[]): string {
+  const head = ["MESSAGE", "STATE", "SENT", "UNTIL", "ATTEMPTS", "BYTES", "GROUP", "OWNER"];
+  const hasUnique = messages.some(({ unique }) => unique !== undefined);
+  const rows = messages.map((one) => [
+    one.messageId,
+    one.state,
+    isoTime(one.enqueuedAtUnix),
+    untilText(one),
+    String(one.attempts),
+    String(one.payloadBytes),
+    one.group ?? "-",
+    one.owner ?? "-",
+    ...(hasUnique ? [one.unique ?? "-"] : []),
+    startedText(one),
+    payloadStartText(one, payloadWidth),
+  ]);
+  return table([...head, ...(hasUnique ? ["UNIQUE"] : []), "STARTED", "PAYLOAD"], rows);
+}

@@ -1,0 +1,298 @@
+/** One worker of `startConsumers`: its subscription, its handler's runs, and its restarts. */
+import { hostname } from "node:os";
+import { LockdError } from "../../api/errors.ts";
+import type { InternalClient } from "../client-base.ts";
+import type { MessageTransactions } from "../database/message-transactions.ts";
+import { invalidOption } from "../guard/argument-checks.ts";
+import { BodyUsed } from "../once-body.ts";
+import { isServerTooOld } from "../transports/http/old-servers.ts";
+import { Consumer } from "./consumer.ts";
+import type { ConsumerConfig, ConsumerEvent } from "./consumer-types.ts";
+import type { GatheredAcks } from "./gathered-acks.ts";
+import type { WorkerSignals } from "./group-signals.ts";
+import { warnOfOutage } from "./group-warnings.ts";
+import { useRetryDelay, warnOfFailure, warnOfUnreadPayload } from "./job-failures.ts";
+import { type Message, receivedMessage } from "./message.ts";
+import type { SubscribeOptions } from "./queue-types.ts";
+import {
+  isFatal,
+  type ResolvedRestartPolicy,
+  restartPauseMs,
+  restartPolicy,
+} from "./retry-pauses.ts";
+import {
+  handleMessage,
+  messages,
+  type SubscriptionConfig,
+  subscriptionConfig,
+} from "./subscription.ts";
+
+/** @throws LockdConfigError */
+function transactionsOf(
+  client: InternalClient,
+  { queue, database, settle }: ConsumerConfig,
+): MessageTransactions<unknown> | undefined {
+  if (database === undefined) return undefined;
+  // The database's code is loaded only by programs that open one.
+  const opened: { client?: InternalClient; messageTransactions(): MessageTransactions<unknown> } =
+    Object(database);
+  const consumer = `the consumer of "${queue}"`;
+  if (opened.client?.shared !== client.shared) {
+    throw invalidOption(`the database of ${consumer} must be await client.postgres(pool)`);
+  }
+  if (settle === "manual") throw invalidOption(`${consumer} settles by its database's commit`);
+  return opened.messageTransactions();
+}
+
+/** An `onError` hook threw or returned an error: the consumer gives up with that as the cause. */
+class StoppedByHook extends Error {
+  override readonly name = "StoppedByHook";
+}
+
+/** One worker of a consumer: a subscription whose messages the handler gets one at a time. */
+export class ConsumerWorker {
+  /** Workers created in this process; makes each owner name unique. */
+  static #count = 0;
+  readonly #client: InternalClient;
+  readonly #config: ConsumerConfig;
+  readonly #signals: WorkerSignals;
+  readonly #options: SubscriptionConfig;
+  readonly #subscribeOptions: SubscribeOptions;
+  readonly #policy: ResolvedRestartPolicy;
+  /** Set for a consumer with a database. */
+  readonly #transactions: MessageTransactions<unknown> | undefined;
+  readonly #acks: GatheredAcks;
+  /** True if the subscription may be waiting for the ack of a message that never arrived. */
+  #mustResubscribe = false;
+  #subscription: AsyncGenerator<Message> | undefined;
+  /** The message that is being handled or settled. */
+  #inHand: Message | undefined;
+  /** Subscriptions so far. */
+  #attempt = 0;
+  /** The message whose failure has ended the subscription, until that is reported. */
+  #failed: Message | undefined;
+
+  /** @throws LockdConfigError */
+  constructor(
+    client: InternalClient,
+    config: ConsumerConfig,
+    signals: WorkerSignals,
+    acks: GatheredAcks,
+  ) {
+    this.#acks = acks;
+    this.#client = client;
+    this.#config = config;
+    this.#signals = signals;
+    this.#policy = restartPolicy(config.restart);
+    const { namespace, withState, limitMs } = config;
+    const owner = config.subscribe?.owner ?? this.#owner();
+    this.#subscribeOptions = { ...config.subscribe, namespace, withState, owner };
+    this.#options = subscriptionConfig(client, config.queue, {
+      ...this.#subscribeOptions,
+      limitMs,
+    });
+    this.#transactions = transactionsOf(client, config);
+  }
+
+  /** Resolves once stopped. @throws the error that made the worker give up */
+  run(): Promise<void> {
+    const { ending } = this.#signals;
+    ending.addEventListener("abort", () => this.#unsubscribe());
+    const consumer = new Consumer({
+      clock: this.#client.options.clock,
+      signal: ending,
+      messages: (waiting) => this.#subscribe(waiting),
+      work: (message) => this.#work(message),
+      failed: (error, failures) => this.#recover(error, failures),
+    });
+    return consumer.run();
+  }
+
+  async *#subscribe(signal: AbortSignal): AsyncGenerator<Message> {
+    this.#attempt += 1;
+    await this.#config.onStart?.(this.#event());
+    let failed = false;
+    try {
+      yield* this.#transactions?.messages(this.#config.queue, this.#subscribeOptions, signal) ??
+        this.#messages(signal);
+    } catch (error) {
+      failed = !signal.aborted;
+      if (failed) throw error;
+    } finally {
+      if (!failed) await this.#config.onStop?.(this.#event());
+    }
+  }
+
+  async *#messages(signal: AbortSignal): AsyncGenerator<Message> {
+    do {
+      this.#mustResubscribe = false;
+      this.#subscription = messages(this.#client, { ...this.#options, call: { signal } });
+      for await (const message of this.#subscription) {
+        yield message;
+        if (this.#mustResubscribe) break;
+      }
+    } while (this.#mustResubscribe);
+  }
+
+  /**
+   * An open subscription would keep its prefetched messages during a drain, and get another after
+   * the ack. It stays open only if the handler's payload may still be arriving through it.
+   */
+  #unsubscribe(): void {
+    if (this.#signals.stopped.aborted || this.#inHand?.hasWholePayload !== true) return;
+    // Messages that it fails to give back come again when their leases end.
+    this.#subscription?.return(undefined).catch(() => {});
+  }
+
+  /** Handles a message of the subscription, and then those that the acks bring. */
+  async #work(first: Message): Promise<void> {
+    const { ending } = this.#signals;
+    let message: Message | undefined = first;
+    while (message !== undefined && !ending.aborted) {
+      this.#inHand = message;
+      try {
+        message = await this.#handle(message);
+      } finally {
+        this.#inHand = undefined;
+      }
+    }
+    await message?.giveBack({ failed: false });
+  }
+
+  /** @returns the next message, if the ack has brought it */
+  async #ack(message: Message): Promise<Message | undefined> {
+    const { request, onCloseDelayMs } = this.#options;
+    const { ending, stopped, drainOver } = this.#signals;
+    const isAlone = request.withState || message.result?.isLarge;
+    if (!ending.aborted && !isAlone && this.#acks.isAvailable) {
+      try {
+        const delivery = await message.ackThrough(this.#acks.ack);
+        const info = delivery && { delivery, endpoint: message.endpoint, onCloseDelayMs };
+        return info && receivedMessage(this.#client, info, request);
+      } catch {
+        // An ack of its own finds out what has become of this message.
+        this.#mustResubscribe = message.mayBeAcked;
+      }
+    }
+    if (stopped.aborted) await message.ackSurely(this.#client.options.closeTimeoutMs);
+    else await message.ackSurely(undefined, drainOver);
+    return undefined;
+  }
+
+  /** @returns as `#ack` */
+  async #handle(message: Message): Promise<Message | undefined> {
+    const client = this.#client;
+    const { logger } = client.options;
+    const { handler, settle } = this.#config;
+    const manual = settle === "manual";
+    const { state, attempts: attempt } = message;
+    const transactions = this.#transactions;
+    const tx = transactions?.tx;
+    const { limitMs } = this.#options;
+    const { ending, stopped, drainOver } = this.#signals;
+    const limits = { stopped, drainOver, limitMs, abandonsAtStop: true, txSignal: tx?.signal };
+    const retryDelay = useRetryDelay(message, this.#config);
+    const handled = await handleMessage(client, message, limits, async (signal) => {
+      const context = {
+        get signal() {
+          return signal();
+        },
+        message,
+        client,
+        logger,
+        name: this.name,
+        attempt,
+        ...(state && { state }),
+        ...(tx && { tx }),
+      };
+      const value = await handler(context);
+      if (!manual && !message.settled) message.result?.set(value);
+    });
+    let failure = handled.kind === "done" ? undefined : { error: handled.error };
+    const failed = handled.kind !== "stopped" && !stopped.aborted;
+    let next: Message | undefined;
+    try {
+      if (transactions !== undefined) {
+        await transactions.settle(message, failure && { failed, ...failure });
+      } else {
+        if (handled.kind === "done" && !manual && !message.settled) {
+          next = await this.#ack(message);
+        }
+        await message.giveBack({ failed, ...failure });
+      }
+    } catch (error) {
+      const { queue, messageId } = message;
+      const fields = { queue, messageId, error: String(error) };
+      logger.warn("client.consumer.settle_failed", fields);
+      if (failure === undefined || isServerTooOld(error)) failure = { error };
+    }
+    if (retryDelay?.error !== undefined) await this.#report(0, retryDelay.error, 0, message);
+    if (failure === undefined || failure.error === stopped.reason) return next;
+    const endsStream = (manual && handled.kind === "failed") || transactions?.mustPause === true;
+    // Nobody would report an error of a stream that is ending anyway.
+    if (endsStream && !ending.aborted) {
+      this.#failed = message;
+      throw failure.error;
+    }
+    // A handler's failure concerns its own message only: the stream goes on.
+    await this.#report(0, failure.error, 0, message);
+    return next;
+  }
+
+  /** Returns the pause before the next subscription. @throws to give up */
+  async #recover(error: unknown, failures: number): Promise<number> {
+    if (error instanceof StoppedByHook) throw error.cause;
+    const { maxFailures } = this.#policy;
+    const last = isFatal(error) || (maxFailures > 0 && failures > maxFailures);
+    const { random } = this.#client.options;
+    const pauseMs = last ? 0 : restartPauseMs(this.#policy, random, { failures, error });
+    const isUnheard = this.#config.onError === undefined && error instanceof LockdError;
+    if (isUnheard && pauseMs > 0) warnOfOutage(this.#client, this.name, error);
+    await this.#report(this.#attempt, error, pauseMs).catch(({ cause }: StoppedByHook) => {
+      throw cause;
+    });
+    if (last) throw error;
+    return pauseMs;
+  }
+
+  /** @throws StoppedByHook */
+  async #report(
+    attempt: number,
+    error: unknown,
+    restartInMs: number,
+    message = this.#failed,
+  ): Promise<void> {
+    this.#failed = undefined;
+    if (message && !this.#config.onError) warnOfFailure(this.#client, message, error);
+    message?.payload.rewind();
+    try {
+      const failure = { ...this.#event(), attempt, error, restartInMs };
+      const result = await this.#config.onError?.(message ? { ...failure, message } : failure);
+      if (result instanceof Error) throw result;
+    } catch (cause) {
+      // Logging the payload works for small jobs, so the first large one must not stop the group.
+      if (message && cause instanceof BodyUsed) return warnOfUnreadPayload(this.#client, message);
+      throw new StoppedByHook("onError said stop", { cause });
+    }
+  }
+
+  get name(): string {
+    return this.#config.name ?? this.#config.queue;
+  }
+
+  /** Letters, digits, dots, dashes and underscores; other characters become dashes. */
+  #owner(): string {
+    ConsumerWorker.#count += 1;
+    const name = this.name.slice(0, nameLengthMax);
+    const parts = ["consumer", name, hostname(), process.pid, ConsumerWorker.#count];
+    return parts.map((part) => String(part).replace(/[^A-Za-z0-9._-]+/g, "-")).join("-");
+  }
+
+  #event(): ConsumerEvent {
+    const { queue, withState = false } = this.#config;
+    return { name: this.name, queue, withState, attempt: this.#attempt };
+  }
+}
+
+/** Characters of a consumer's name that go into its owner name, whose length servers limit. */
+const nameLengthMax = 200;

@@ -1,0 +1,51 @@
+/** The result of one delivery, on its way from a handler or command to the ack. */
+import { batchedResultBytesMax, storableResult } from "../../api/job-outcomes.ts";
+import type { JsonText } from "../../api/json-text.ts";
+import type { Delivery } from "../../api/queues.ts";
+import { warnProgram } from "../client-options.ts";
+import { isServerTooOld } from "../transports/http/old-servers.ts";
+import type { ClientLogger } from "../types.ts";
+
+/** How the library reports a result that it has dropped. */
+export function resultWarning(logger: ClientLogger): (text: string) => void {
+  return (text) => warnProgram(logger, "client.queue.result_dropped", text);
+}
+
+export class JobResult {
+  json: JsonText | undefined;
+  readonly #job: Pick<Delivery, "queue" | "messageId">;
+  readonly #warn: (text: string) => void;
+
+  constructor(job: Pick<Delivery, "queue" | "messageId">, warn: (text: string) => void) {
+    this.#job = job;
+    this.#warn = warn;
+  }
+
+  /** True if the ack must be sent alone. */
+  get isLarge(): boolean {
+    return Buffer.byteLength(this.json?.text ?? "") > batchedResultBytesMax;
+  }
+
+  /** Takes the value as it is now. One that cannot be stored is dropped with a warning. */
+  set(value: unknown): this {
+    if (value !== undefined) this.json = storableResult(value, (why) => this.drop(why));
+    return this;
+  }
+
+  drop(why: string): void {
+    const { queue, messageId } = this.#job;
+    this.json = undefined;
+    this.#warn(`the result of job ${messageId} of ${queue} is dropped: ${why}`);
+  }
+
+  /** Makes a call with the result, or without it after a failover to an older server. */
+  async send<T>(call: (result: JsonText | undefined) => Promise<T>): Promise<T> {
+    try {
+      return await call(this.json);
+    } catch (error) {
+      if (this.json === undefined || !isServerTooOld(error)) throw error;
+      this.drop("the server is too old to keep it");
+      return await call(undefined);
+    }
+  }
+}

@@ -1,0 +1,29 @@
+import type { Delivery, Queues } from "../../api/queues.ts";
+import type { TxnState } from "../../api/transactions.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
+import type { Call } from "../call-types.ts";
+import type { ResolvedSessionOptions } from "../client-options.ts";
+
+/** Extends a message's lease in the background; stopped while other calls change the message. */
+export interface Extender {
+  start(): void;
+  /** Resolves when no extension is under way any more. */
+  stop(): Promise<void>;
+}
+
+/** The parts of a client that a message uses; `lockd work` provides its own. */
+export interface MessageHost {
+  readonly lockd: { readonly queues: Pick<Queues, "ack" | "nack" | "extend"> };
+  readonly options: Pick<ResolvedSessionOptions, "clock" | "random" | "closeTimeoutMs" | "logger">;
+  readonly carrierCall: (options: Call<object> | undefined) => TransportCall;
+}
+
+export interface MessageInfo {
+  readonly delivery: Delivery;
+  readonly endpoint: string;
+  readonly onCloseDelayMs?: number | undefined;
+  /** By the client's clock, from before the message was asked for. */
+  readonly sentAt?: number;
+  /** Reads the state of the caller's transaction, if the message was dequeued in one. */
+  readonly txnState?: ((call: TransportCall) => Promise<TxnState>) | undefined;
+}

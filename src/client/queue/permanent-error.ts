@@ -1,0 +1,50 @@
+/** Failures that no further attempt can mend. */
+import { LockdError } from "../../api/errors.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import type { QueueAddress, Queues } from "../../api/queues.ts";
+
+/** Marks the errors of every copy of lockd in a process, whatever a subclass calls itself. */
+const mark = Symbol.for("lockd.PermanentError");
+
+/**
+ * Thrown by a handler whose message must not be tried again. The message becomes a dead letter at
+ * once, with the reason `permanent_failure` and this error's message.
+ *
+ * @example throw new PermanentError(`no such address: ${to}`, { cause: error });
+ */
+export class PermanentError extends Error {
+  override readonly name: string = "PermanentError";
+
+  static {
+    Object.defineProperty(PermanentError.prototype, mark, { value: true });
+  }
+}
+
+/** A nack that counts. `delayMs` overrides the consumer's pause, and that `defaultDelayMs`. */
+export interface Failure {
+  readonly error: unknown;
+  readonly isPermanent: boolean;
+  readonly delayMs?: number | undefined;
+  readonly defaultDelayMs?: number | undefined;
+}
+
+export function isPermanent(error: unknown): boolean {
+  return typeof error === "object" && error !== null && mark in error;
+}
+
+/**
+ * Finds out whether the server knows permanent failures, by a nack of a message that cannot exist.
+ * @throws server_too_old, and the errors of an unreachable server
+ */
+export async function assertPermanentFailures(
+  queues: Pick<Queues, "nack">,
+  { namespace, queue }: QueueAddress,
+  call: LockdCall,
+): Promise<void> {
+  const none = { messageId: "none", leaseId: "none", metaEtag: "none" };
+  try {
+    await queues.nack({ namespace, queue, ...none, intent: "permanent" }, call);
+  } catch (error) {
+    if (!(error instanceof LockdError) || error.code !== "not_found") throw error;
+  }
+}

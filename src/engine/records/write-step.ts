@@ -1,0 +1,68 @@
+/** The steps of the store's batch that the writes of a change become. */
+import {
+  type BatchStep,
+  batchBytesMax,
+  batchStepsMax,
+  type NamedPrecondition,
+  type Precondition,
+  recordBytesMax,
+  type VersionTag,
+} from "../ports/store.ts";
+import type { Write } from "./decision.ts";
+import type { CacheEntry, Ref, StoredRecord } from "./record-kind.ts";
+
+const absent: Precondition = { kind: "absent" };
+const any: Precondition = { kind: "any" };
+
+/** True if the batch must be written even when space is short. */
+export function isExempt(writes: readonly Write[]): boolean {
+  return writes.some(
+    ({ ref, next, unseen }) =>
+      next === undefined && unseen === undefined && ref.kind.growth?.deletionExempts === true,
+  );
+}
+
+/** What the steps of one batch share. */
+interface Batch {
+  readonly writeId: string;
+  /** False if the batch is exempt. */
+  readonly mayAdd: boolean;
+  readonly dependsOn: NamedPrecondition | undefined;
+}
+
+export function stepOf(
+  { next, unseen }: Write,
+  entry: CacheEntry<unknown>,
+  { writeId, mayAdd, dependsOn }: Batch,
+): BatchStep {
+  const { kind, name, tag } = entry;
+  const when = unseen === undefined ? unchangedSince(tag) : unseen === "any" ? any : absent;
+  if (next === undefined) return { kind: "delete", name, when, dependsOn };
+  const bytes = kind.codec.encode(next, writeId);
+  const adds = mayAdd ? kind.growth?.additionOf?.(entry.value, next, name) : undefined;
+  return { kind: "put", name, bytes, when, adds, dependsOn };
+}
+
+export function unchangedSince(tag: VersionTag | undefined): Precondition {
+  return tag === undefined ? absent : { kind: "tag", tag };
+}
+
+/** True if the record still has the version that the step was based on. */
+export function isUntouched(
+  { kind }: Ref<unknown>,
+  { tag }: StoredRecord<unknown>,
+  step?: BatchStep,
+): boolean {
+  if (step?.when.kind === "tag") return step.when.tag === tag;
+  return (
+    step?.kind === "put" && step.when.kind === "absent" && tag === undefined && kind.isPermanent
+  );
+}
+
+export function isWithinBounds(steps: readonly BatchStep[]): boolean {
+  let bytes = 0;
+  for (const step of steps) if (step.kind === "put") bytes += step.bytes.length;
+  return (
+    steps.length <= batchStepsMax && bytes <= (steps.length > 1 ? batchBytesMax : recordBytesMax)
+  );
+}

@@ -1,0 +1,156 @@
+/**
+ * The wait board of a directory store, on which processes show their waiters to each other.
+ * `waiting/` has one file, a post, for each process with waiters. A post that is not rewritten
+ * belongs to a process that was killed or stopped. Like the store's SQLite, it is read and written
+ * synchronously, because a grant is decided in one step.
+ */
+import * as fs from "node:fs";
+import path from "node:path";
+// Not the global one: programs replace that in their tests.
+import { performance } from "node:perf_hooks";
+import { orUndefined } from "../../api/or-undefined.ts";
+import type { Clock } from "../../engine/ports/clock.ts";
+import type { Random } from "../../engine/ports/random.ts";
+import { type PostedWaiter, postValidMs, type WaitBoard } from "../../engine/ports/wait-board.ts";
+import { inherit } from "../inherited-access.ts";
+import { makeStorePart } from "../make-directory.ts";
+
+/** An older file is deleted by any process that reads the board. */
+const leftoverMs = 60_000;
+
+/** The board is read again after so many times the last reading's duration, within these bounds. */
+const reread = { times: 20, msMin: 1, msMax: 100 };
+
+/** A post or its draft. Nothing else in the directory is read or deleted. */
+const postName = /^[0-9a-f-]{36}\.json(\.new)?$/;
+
+interface Post {
+  readonly atMs: number;
+  readonly waiters: readonly PostedWaiter[];
+}
+
+interface WaitFilesOptions {
+  /** The store's directory. */
+  readonly root: string;
+  readonly clock: Pick<Clock, "wallMs">;
+  readonly random: Pick<Random, "uuid">;
+  /** An encrypted store hides owners, so its waiters go by their process id. */
+  readonly hidesOwners: boolean;
+  readonly woken: () => void;
+}
+
+export class WaitFiles implements WaitBoard {
+  readonly #options: WaitFilesOptions;
+  readonly #directory: string;
+  #ownFile: string | undefined;
+  #watcher: fs.FSWatcher | undefined;
+  #others: ReturnType<WaitBoard["others"]>;
+  #readAgainMs = 0;
+  readonly #fileOf = new WeakMap<PostedWaiter, string>();
+
+  constructor(options: WaitFilesOptions) {
+    this.#options = options;
+    this.#directory = path.join(options.root, "waiting");
+  }
+
+  post(waiters: readonly PostedWaiter[]): void {
+    this.#ownFile ??= path.join(this.#directory, `${this.#options.random.uuid()}.json`);
+    const file = this.#ownFile;
+    this.#watcher?.close();
+    // After a failure the next post tries again.
+    orUndefined(() => (waiters.length === 0 ? this.#remove(file) : this.#write(file, waiters)));
+  }
+
+  others(): ReturnType<WaitBoard["others"]> {
+    const startedMs = performance.now();
+    if (startedMs < this.#readAgainMs) return this.#others;
+    const names = orUndefined(() => this.#names());
+    const waiters = names?.flatMap((name) => this.#read(path.join(this.#directory, name)));
+    this.#others = waiters && Map.groupBy(waiters, ({ name }) => name);
+    const keptMs = (performance.now() - startedMs) * reread.times;
+    this.#readAgainMs = startedMs + Math.min(Math.max(keptMs, reread.msMin), reread.msMax);
+    return this.#others;
+  }
+
+  /** Appends a space to the waiter's post, which its process watches. */
+  wake(waiter: PostedWaiter): void {
+    const { O_WRONLY, O_APPEND, O_NOFOLLOW } = fs.constants;
+    orUndefined(() => {
+      const fd = fs.openSync(this.#fileOf.get(waiter) ?? "", O_WRONLY | O_APPEND | O_NOFOLLOW);
+      orUndefined(() => fs.writeSync(fd, " "));
+      fs.closeSync(fd);
+    });
+  }
+
+  #names(): readonly string[] {
+    // Most of the time nobody waits, and an error costs far more than this check.
+    if (!fs.existsSync(this.#directory)) return [];
+    try {
+      return fs.readdirSync(this.#directory).filter((name) => postName.test(name));
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
+      throw error;
+    }
+  }
+
+  #write(file: string, provided: readonly PostedWaiter[]): void {
+    const { root, clock, hidesOwners, woken } = this.#options;
+    const owner = `process ${process.pid}`;
+    const waiters = hidesOwners ? provided.map((one) => ({ ...one, owner })) : provided;
+    const text = JSON.stringify({ atMs: clock.wallMs(), waiters } satisfies Post);
+    // A store that was deleted is not made again.
+    fs.accessSync(root);
+    const draft = `${file}.new`;
+    const create = (): number => {
+      makeStorePart(this.#directory);
+      return fs.openSync(draft, "wx", 0o600);
+    };
+    // The last process to leave may have removed the directory between the two steps.
+    const fd = orUndefined(create) ?? create();
+    try {
+      inherit(fd, draft);
+      fs.writeFileSync(fd, text);
+      fs.renameSync(draft, file);
+    } catch (error) {
+      fs.rmSync(draft, { force: true });
+      throw error;
+    } finally {
+      fs.closeSync(fd);
+    }
+    // Without this watcher, the store's own finds the commit, only later.
+    this.#watcher = fs.watch(file, { persistent: false }, () => {
+      this.#readAgainMs = 0;
+      woken();
+    });
+    this.#watcher.on("error", () => {});
+  }
+
+  #read(file: string): readonly PostedWaiter[] {
+    if (file === this.#ownFile) return [];
+    try {
+      const text = fs.readFileSync(file, "utf8");
+      // A crash may have left it empty.
+      const post = orUndefined(() => JSON.parse(text) as Post);
+      const atMs = post?.atMs ?? fs.statSync(file).mtimeMs;
+      const ageMs = Math.abs(this.#options.clock.wallMs() - atMs);
+      if (ageMs > leftoverMs) this.#remove(file);
+      const isValid = post !== undefined && ageMs <= postValidMs && file.endsWith(".json");
+      const waiters = isValid ? post.waiters.filter(isWaiter) : [];
+      for (const waiter of waiters) this.#fileOf.set(waiter, file);
+      return waiters;
+    } catch {
+      // The post was removed meanwhile.
+      return [];
+    }
+  }
+
+  /** Also removes the directory; that fails unless this was its last file. */
+  #remove(file: string): void {
+    fs.rmSync(file, { force: true });
+    fs.rmdirSync(this.#directory);
+  }
+}
+
+function isWaiter({ name, owner, sinceUnixMs }: PostedWaiter): boolean {
+  return typeof name === "string" && typeof owner === "string" && Number.isFinite(sinceUnixMs);
+}

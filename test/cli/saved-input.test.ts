@@ -1,0 +1,28 @@
+/** Tokens and statements from files as editors and PowerShell save them. */
+import { Readable } from "node:stream";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { sqlStatement } from "../../src/cli/input/sql-statement.ts";
+import { tokenInput } from "../../src/cli/setup/setup-flags.ts";
+import { newToken } from "../../src/security/token.ts";
+import { authority } from "../support/certificates.ts";
+
+test("a token in UTF-16 is read from stdin", async () => {
+  const terms = { address: "eu:9341", kind: "client", expiresAtMs: 5_000 } as const;
+  const token = newToken(terms, (await authority("root")).certificate);
+  const bytes = Buffer.from(`\ufeff${token}\r\n`, "utf16le");
+  const stdin = vi.spyOn(process, "stdin", "get").mockReturnValue(Readable.from([bytes]) as never);
+  onTestFinished(() => stdin.mockRestore());
+  expect(await tokenInput("-", {})).toMatchObject(terms);
+});
+
+test("a statement loses its byte-order mark", () => {
+  expect(sqlStatement("\ufeffTABLE shop.sql", [])).toBe("TABLE shop.sql");
+});
+
+test.each([
+  ["schema.sql", []],
+  ["-", []],
+  ["schema", ["--file"]],
+])("lockd sql %j after %j names the right command", (text, flags) => {
+  expect(() => sqlStatement(text, flags)).toThrow("$(cat FILE)");
+});

@@ -1,0 +1,103 @@
+/** Kept outcomes and results, on every transport and store. */
+import { resultBytesMax } from "../../src/api/job-outcomes.ts";
+import { JsonText, printJson } from "../../src/api/json-text.ts";
+import { systemRandom } from "../../src/platform/random.ts";
+import { expect, type LockdFixture, refusal, test } from "./lockd-suite.ts";
+import { identityOf, QueueFixture } from "./queue-fixture.ts";
+
+const random = systemRandom();
+
+async function keeping(fixture: LockdFixture) {
+  const q = new QueueFixture(fixture);
+  const { queue, queues } = q;
+  await queues.configure({ queue, keepSeconds: 3_600 });
+  const finished = async ({ messageId }: { readonly messageId: string }, waitSeconds = 0) =>
+    (await queues.outcome({ queue, messageId, waitSeconds })).finished;
+  return { q, queue, queues, finished };
+}
+
+export function outcomeCases(fixture: LockdFixture): void {
+  test("a keep time is listed, outlasts a resume, has bounds and can be switched off", async () => {
+    const { q, queue, queues, finished } = await keeping(fixture);
+    expect(await queues.configure({ queue, paused: false })).toEqual({ keepSeconds: 3_600 });
+    for (const keepSeconds of [-1, 366 * 86_400]) {
+      const wrong = queues.configure({ queue, keepSeconds, paused: true });
+      expect(await refusal(wrong)).toBe("invalid_queue_option");
+    }
+    const [listed] = (await queues.list({ queue })).queues;
+    expect([listed?.keepSeconds, listed?.paused]).toEqual([3_600, undefined]);
+    expect(await queues.configure({ queue, keepSeconds: 0 })).toEqual({});
+    await q.put();
+    const delivery = await q.take();
+    expect(delivery.keepsResult).toBeUndefined();
+    await queues.ack({ ...identityOf(delivery), result: 1 });
+    expect(await refusal(finished(delivery))).toBe("outcome_not_found");
+  });
+
+  test("an ack stores its result as written, and ends a wait; a large one is dropped", async () => {
+    const { q, queue, queues, finished } = await keeping(fixture);
+    const longest = JSON.stringify("x".repeat(resultBytesMax - 2));
+    for (const text of ['{"2":1.50,"1":12345678901234567890}', "null", '""', longest]) {
+      for (const isBatch of [false, true]) {
+        const waiting = finished(await q.put(), 30);
+        const delivery = await q.take();
+        expect(delivery.keepsResult).toBe(true);
+        const result = new JsonText(text);
+        const { messageId, leaseId, fencingToken } = delivery;
+        const messages = [{ messageId, leaseId, fencingToken, result }];
+        if (isBatch && queues.ackMany) await queues.ackMany({ queue, messages });
+        else await queues.ack({ ...identityOf(delivery), result });
+        const job = await waiting;
+        expect([job?.state, job?.attempts, printJson(job?.result)]).toEqual(["done", 1, text]);
+      }
+    }
+    await q.put();
+    const delivery = await q.take();
+    const acked = await queues.ack({ ...identityOf(delivery), result: longest });
+    expect(acked.resultDropped).toBe(true);
+    const job = await finished(delivery);
+    expect([job?.state, job?.result]).toEqual(["done", undefined]);
+  });
+
+  test("cancelled, purged and dead jobs are found; a redriven one is unfinished", async () => {
+    const { q, queue, queues, finished } = await keeping(fixture);
+    const dead = await q.put("", { maxAttempts: 1 });
+    await queues.nack({ ...identityOf(await q.take()), lastError: { detail: "refused" } });
+    const lastError = { previous: { detail: "refused" } };
+    expect(await finished(dead)).toMatchObject({ state: "dead", lastError });
+    const [first, behind] = [await q.put("", { group: "g" }), await q.put("", { group: "g" })];
+    await queues.cancel({ queue, messageId: behind.messageId });
+    expect([await finished(first), (await finished(behind))?.state]).toEqual([
+      undefined,
+      "cancelled",
+    ]);
+    await queues.purgeMessages({ queue });
+    expect((await finished(first))?.state).toBe("cancelled");
+    await queues.redrive({ queue, all: true });
+    expect(await finished(dead)).toBeUndefined();
+  });
+
+  test("a commit stores the result of its own delivery; a rollback leaves nothing", async () => {
+    const { q, queues, finished } = await keeping(fixture);
+    const decide = (txnId: string, state: string) =>
+      fixture.lockd.transactions.decide({ txnId, state });
+    const txnId = random.xid();
+    const staged = await q.put("", { txnId });
+    expect(await finished(staged)).toBeUndefined();
+    await decide(txnId, "rollback");
+    expect(await refusal(finished(staged))).toBe("outcome_not_found");
+
+    for (const how of ["extend", "ack", "none"] as const) {
+      const job = await q.put();
+      const undone = await q.take({ txnId: random.xid() });
+      await queues.extend({ ...identityOf(undone), result: "undone" });
+      await decide(undone.txnId, "rollback");
+      expect(await finished(job)).toBeUndefined();
+      const delivery = await q.take({ txnId: random.xid() });
+      if (how !== "none") await queues[how]({ ...identityOf(delivery), result: how });
+      for (const _ of [1, 2]) await decide(delivery.txnId, "commit");
+      const { state, result = "none" } = (await finished(job)) ?? {};
+      expect([state, result]).toEqual(["done", how]);
+    }
+  });
+}

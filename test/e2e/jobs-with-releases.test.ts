@@ -1,0 +1,48 @@
+/** What the servers of earlier releases make of the features of jobs that they lack. */
+import path from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { createClient, type Lockd, PermanentError } from "../../src/index.ts";
+import { checkoutOf, releases } from "../support/releases.ts";
+import { Sandbox } from "./sandbox.ts";
+
+const daily = { cron: "@daily", queue: "q" };
+const someId = "019301d0-7a5e-7f3a-9b1c-2f9e6a0c4d11";
+
+const calls: Readonly<Record<string, (lockd: Lockd) => Promise<unknown>>> = {
+  unique: (lockd) => lockd.enqueue("q", "x", { unique: "k" }),
+  "unique in a batch": (lockd) => lockd.enqueueMany("q", [{ payload: "x", unique: "k" }]),
+  keep: (lockd) => lockd.queues.setKeep("q", 60_000),
+  finished: (lockd) => lockd.queues.show("q", someId, { finished: true }),
+  wait: (lockd) => lockd.queues.wait("q", someId),
+  "no overlap": (lockd) => lockd.schedules.add("n", { ...daily, noOverlap: true }),
+  run: (lockd) => lockd.schedules.run("n"),
+};
+
+test.each(releases)("a server of %s is reported as too old", async (release) => {
+  const program = [process.execPath, path.join(await checkoutOf(release), "bin/lockd.js")];
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.remove());
+  const flags = ["--store=mem://", "--listen=127.0.0.1:0", "--disable-mtls", "--drain-grace=0s"];
+  const server = sandbox.startProgram([...program, "serve", ...flags]);
+  onTestFinished(async () => {
+    server.child.kill();
+    await server.ended;
+  });
+  await server.waitForStderr('"address":"http:');
+  const endpoints = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
+  const tooOld = { code: "server_too_old" };
+  for (const wire of ["first", "never"] as const) {
+    await using lockd = createClient({ endpoints, wire });
+    for (const [name, call] of Object.entries(calls)) {
+      await expect(call(lockd), `${name}, ${wire}`).rejects.toMatchObject(tooOld);
+    }
+    expect(await Array.fromAsync(lockd.queues.list())).toEqual([]);
+    await lockd.enqueue("q", "x");
+    const message = await lockd.dequeue("q", { owner: "w" });
+    const error = new PermanentError("no");
+    await expect(message?.nack({ error, delayMs: 0 })).rejects.toMatchObject(tooOld);
+    const again = await lockd.dequeue("q", { owner: "w" });
+    expect(again?.failureAttempts).toBe(1);
+    await again?.ack({ result: "ignored" });
+  }
+});

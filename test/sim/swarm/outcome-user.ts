@@ -1,0 +1,121 @@
+/** Makes a queue keep outcomes, acks jobs with results and waits for others; and its checks. */
+import { LockdError } from "../../../src/api/errors.ts";
+import {
+  type OutcomeRecord,
+  outcomeCodec,
+  outcomePrefix,
+} from "../../../src/engine/queues/kept-outcomes.ts";
+import { ownerOf } from "../../../src/engine/queues/message.ts";
+import { dequeueCall, settleCall } from "../queue/calls.ts";
+import type { Evidence, Report } from "../queue/checks.ts";
+import { configureCall } from "../queue/controller.ts";
+import type { SeenDelivery } from "../queue/delivery.ts";
+import type { QueueCall } from "../queue/queue-network.ts";
+import { callTimeoutMs } from "../queue/worker.ts";
+import type { Actor, ActorDependencies } from "../queue/world.ts";
+
+const queue = "q0";
+
+/** Longer than the work, and shorter than the sweeps at the end of a run. */
+const keepSeconds = 12 * 3_600;
+
+export class OutcomeUser implements Actor {
+  readonly #deps: ActorDependencies;
+  /** By message id, every outcome that an engine has written. */
+  readonly #written = new Map<string, OutcomeRecord[]>();
+  /** The messages whose ack with a result has succeeded. */
+  readonly #acked: SeenDelivery[] = [];
+  #keptFromMs = Number.POSITIVE_INFINITY;
+  #lost: readonly string[] = [];
+
+  constructor(deps: ActorDependencies) {
+    this.#deps = deps;
+    deps.cluster.truth.watch((name, object, isRestored) => {
+      if (!name.startsWith(outcomePrefix) || object === undefined || isRestored) return;
+      const { messageId } = ownerOf(name);
+      const { value } = outcomeCodec.decode(name, object.bytes);
+      this.#written.set(messageId, [...(this.#written.get(messageId) ?? []), value]);
+    });
+  }
+
+  async run(): Promise<void> {
+    const { scheduler, rng, name } = this.#deps;
+    await scheduler.sleep(rng.between(0, 1_000));
+    if ((await this.#call(configureCall({ queue, keepSeconds }))).kind !== "ok") return;
+    this.#keptFromMs = scheduler.now;
+    for (let round = 0; round < 3; round += 1) {
+      const ask = { waitSeconds: 1, pageSize: 1, visibilitySeconds: 3 };
+      const taken = await this.#call(dequeueCall(queue, name, ask));
+      for (const delivery of taken.kind === "ok" ? (taken.response as SeenDelivery[]) : []) {
+        const withResult = { ...delivery, result: delivery.leaseId };
+        const acked = await this.#call(settleCall("ack", withResult, {}));
+        if (acked.kind === "ok") this.#acked.push(delivery);
+      }
+      for (const messageId of [undefined, this.#acked.at(-1)?.messageId]) {
+        await this.#call({ verb: "read", about: { what: "outcome" }, run: waitFor(messageId) });
+      }
+    }
+  }
+
+  async finish(): Promise<void> {
+    const kept = new Set(this.#stored());
+    this.#lost = [...this.#written.keys()].filter((messageId) => !kept.has(messageId));
+  }
+
+  check({ history, ledger, clockFaults }: Evidence, report: Report): void {
+    const fail = (messageId: string, text: string) => report("P16 outcomes", messageId, text);
+    const outcomeOf = (messageId: string) => this.#written.get(messageId)?.[0];
+    // A clock that jumps ahead by a day ends the keep time.
+    for (const messageId of clockFaults ? [] : this.#lost) fail(messageId, "its outcome is lost");
+    for (const messageId of this.#stored()) fail(messageId, "its outcome is never swept");
+    for (const [messageId, all] of this.#written) {
+      if (all.length > 1) fail(messageId, `has ${all.length} outcomes`);
+    }
+    for (const { messageId, leaseId } of this.#acked) {
+      if (outcomeOf(messageId)?.result !== `"${leaseId}"`) fail(messageId, "has lost its result");
+    }
+    const late = ledger.leases.filter((one) => one.queue === queue && one.atMs > this.#keptFromMs);
+    const lateLeases = new Set(late.map(({ message }) => message.lease?.id));
+    for (const { kind, messageId, message, hasOther } of ledger.removals) {
+      if (kind !== "message" || hasOther || message.expiresAtMs !== undefined) continue;
+      if (lateLeases.has(message.lease?.id) && !outcomeOf(messageId)) fail(messageId, "has none");
+    }
+    for (const { verb, about, outcome, invokedMs, returnedMs } of history.operations) {
+      if (outcome?.kind !== "ok") continue;
+      const id = String(about.messageId);
+      const isKept = about.queue === queue && invokedMs > this.#keptFromMs;
+      if (verb === "cancel" && isKept && outcomeOf(id)?.state !== "cancelled") {
+        fail(id, "has no outcome of its cancel");
+      }
+      const { goneId } = about.what === "outcome" ? (outcome.response as { goneId?: string }) : {};
+      if (goneId === undefined || clockFaults) continue;
+      // A message that has expired may still be cancelled.
+      if (outcomeOf(goneId)?.state === "done") fail(goneId, `was called gone at ${returnedMs}`);
+    }
+  }
+
+  #stored(): readonly string[] {
+    const objects = this.#deps.cluster.truth.objects(outcomePrefix);
+    return objects.map(({ name }) => ownerOf(name).messageId);
+  }
+
+  #call(call: QueueCall) {
+    const { network, rng, nodes } = this.#deps;
+    return network.call(rng.pick(nodes), call, callTimeoutMs);
+  }
+}
+
+/** Without an id, waits for the oldest message. */
+function waitFor(given: string | undefined): QueueCall["run"] {
+  return async (queues, _signal, { observation }) => {
+    const messageId = given ?? (await observation.messages({ queue })).messages[0]?.messageId;
+    if (messageId === undefined) return {};
+    return await queues.outcome({ queue, messageId, waitSeconds: 2 }).catch((error: unknown) => {
+      if (!(error instanceof LockdError)) throw error;
+      if (error.code === "outcome_not_found") return { goneId: messageId };
+      // The check for a job that is gone is a write batch, which faults of writes can hit.
+      if (error.code.startsWith("store_") || error.code === "shutdown_draining") return {};
+      throw error;
+    });
+  };
+}
