@@ -25,7 +25,7 @@ for (const name of [
   "query-scan",
   "index",
   "index-writers",
-  "sealed-index",
+  "encrypted-index",
   "queue-http",
 ]) {
   console.log(`== ${name}`);

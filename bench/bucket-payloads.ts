@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { HttpLockd } from "../src/client/transports/http/http-lockd.ts";
-import { openBlobs } from "../src/storage/blobs/open-blobs.ts";
+import { openBlobs } from "../src/features/shared-log/storage/blobs/open-blobs.ts";
 import { type LogUrl, parseStoreUrl } from "../src/storage/store-url.ts";
 import { memoryGrowth, scratchDirectory, startLockd } from "./support/children.ts";
 import { localBuckets } from "./support/local-buckets.ts";

@@ -4,7 +4,7 @@
  * writers is measured by index-writers.ts.
  */
 import { statSync } from "node:fs";
-import { indexFile, indexNumbers } from "../src/storage/index/index-files.ts";
+import { indexFile, indexNumbers } from "../src/features/query/storage/index-files.ts";
 import { hits } from "./support/documents.ts";
 import {
   equalityCosts,

@@ -9,7 +9,7 @@ import { monitorEventLoopDelay } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 import { absentRecord, recordName } from "../src/engine/keys/key-record.ts";
 import { encodeRecord } from "../src/engine/keys/record-codec.ts";
-import type { Store } from "../src/engine/ports/store.ts";
+import type { Store } from "../src/ports/store.ts";
 import { openStore } from "../src/storage/open.ts";
 
 const [, , url = "", task = "server", amount = "0"] = process.argv;

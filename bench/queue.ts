@@ -9,9 +9,9 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import type { Delivery } from "../src/api/queues.ts";
 import { Engine } from "../src/engine/engine.ts";
-import { silentTelemetry } from "../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../src/platform/clock.ts";
 import { systemRandom } from "../src/platform/random.ts";
+import { silentTelemetry } from "../src/ports/telemetry.ts";
 import { openStore } from "../src/storage/open.ts";
 
 const messages = Number(process.argv[2] ?? 1_000_000);

@@ -10,9 +10,9 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { HttpLockd } from "../src/client/transports/http/http-lockd.ts";
+import { openBlobs } from "../src/features/shared-log/storage/blobs/open-blobs.ts";
 import { createClient } from "../src/index.ts";
 import { systemRandom } from "../src/platform/random.ts";
-import { openBlobs } from "../src/storage/blobs/open-blobs.ts";
 import { type LogUrl, parseStoreUrl } from "../src/storage/store-url.ts";
 import { S3Server } from "../test/support/s3-server.ts";
 import {

@@ -14,13 +14,13 @@ import type { Key, Namespace } from "../src/api/names.ts";
 import { Engine } from "../src/engine/engine.ts";
 import { type KeyRecord, recordName } from "../src/engine/keys/key-record.ts";
 import { decodeRecord, encodeRecord } from "../src/engine/keys/record-codec.ts";
-import type { Store } from "../src/engine/ports/store.ts";
-import { silentTelemetry } from "../src/engine/ports/telemetry.ts";
 import { floorToSecond } from "../src/engine/time/seconds.ts";
 import { encodeTxn } from "../src/engine/transactions/txn-codec.ts";
 import { type TxnRecord, txnName } from "../src/engine/transactions/txn-record.ts";
 import { SystemClock } from "../src/platform/clock.ts";
 import { systemRandom } from "../src/platform/random.ts";
+import type { Store } from "../src/ports/store.ts";
+import { silentTelemetry } from "../src/ports/telemetry.ts";
 import { MemoryStore } from "../src/storage/memory/memory-store.ts";
 import { openStore } from "../src/storage/open.ts";
 

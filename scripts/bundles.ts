@@ -76,7 +76,7 @@ export const withInk = {
 const sdks = globSync("src/**/*-sdk.ts", { cwd: root });
 
 /** Bundled by itself too, and loaded by the bundle of the other exporters. */
-const grpc = "src/platform/otlp/otlp-grpc.ts";
+const grpc = "src/features/telemetry/platform/otlp-grpc.ts";
 
 /**
  * What is bundled by itself. A source file in this list gets its own copy of what it imports from
@@ -84,7 +84,7 @@ const grpc = "src/platform/otlp/otlp-grpc.ts";
  */
 const separate = [
   ...sdks,
-  "src/platform/otlp/otlp-tracing.ts",
+  "src/features/telemetry/platform/otlp-tracing.ts",
   "@peculiar/x509",
   "croner",
   "prom-client",
@@ -171,10 +171,10 @@ const optionalPeers: Plugin = {
 
 /** Everything that starts as a separate process or thread, except the watchdog. */
 const programs = {
-  "lock-contender": "src/storage/checks/lock-contender.ts",
+  "lock-contender": "src/features/diagnostics/storage/lock-contender.ts",
   "checkpointer-worker": "src/storage/disk/journal/checkpointer-worker.ts",
-  "index-worker": "src/storage/index/index-worker.ts",
-  "extending-main": "src/client/transports/in-process/extending-main.ts",
+  "index-worker": "src/features/query/storage/index-worker.ts",
+  "extending-main": "src/embedded/extending-main.ts",
 };
 
 /** The library and the threads. A user's bundler needs the SDKs as ES modules too. */

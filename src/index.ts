@@ -7,23 +7,24 @@
 import type { BundleOptions, CertificateOptions, Credentials } from "./api/credentials.ts";
 import { LockdConfigError } from "./api/errors.ts";
 import type { Transport } from "./api/lockd.ts";
-import { clientOver } from "./client/client.ts";
-import type { DrainListener } from "./client/client-base.ts";
-import { warnProgram } from "./client/client-options.ts";
-import { checkOptions, invalidOption, isObject } from "./client/guard/argument-checks.ts";
-import { atCaller } from "./client/guard/guard.ts";
+import { checkOptions, invalidOption, isObject } from "./client/arguments/argument-checks.ts";
+import { atCaller } from "./client/arguments/checked-calls.ts";
 import {
   bundleOptions,
   certificateOptions,
   clientOptions,
   type OptionKinds,
   sessionOptions,
-} from "./client/guard/signatures.ts";
+} from "./client/arguments/signatures.ts";
+import { clientOver } from "./client/client.ts";
+import type { DrainListener } from "./client/client-base.ts";
+import { warnProgram } from "./client/client-options.ts";
 import { needClientNode, needNativeNode } from "./client/old-node.ts";
 import { parseEndpoints } from "./client/transports/http/endpoints.ts";
 import { HttpLockd } from "./client/transports/http/http-lockd.ts";
 import { withAllCalls } from "./client/transports/own-transport.ts";
 import type { ClientOptions, LockdClient, SessionOptions } from "./client/types.ts";
+import type { BlobSettings } from "./features/shared-log/storage/blobs/blob-settings.ts";
 import { activeTraceContext } from "./platform/trace-context.ts";
 import { expandPath } from "./security/bundle-file.ts";
 import {
@@ -32,7 +33,6 @@ import {
   namedCredentials,
   withServerName,
 } from "./security/client-credentials.ts";
-import type { BlobSettings } from "./storage/blobs/blob-settings.ts";
 
 /** The protocol's types for cluster members and the election, as `TcApi` uses them. */
 export type * as clusterWire from "./api/cluster.ts";
@@ -45,20 +45,10 @@ export type * as islandsWire from "./api/islands.ts";
 export type * as wire from "./api/lockd.ts";
 /** The protocol's types for queues, for implementing a `Transport`. */
 export type * as queueWire from "./api/queues.ts";
+export * from "./client/calls/error-tests.ts";
 export { withCorrelation } from "./client/client.ts";
-export type * from "./client/database/ports.ts";
-export type {
-  ClientOf,
-  PostgresClient,
-  PostgresDriver,
-  PostgresPool,
-  PostgresTransaction,
-} from "./client/database/postgres/driver.ts";
-export { Document, type DocumentInput } from "./client/document.ts";
-export * from "./client/error-tests.ts";
 export * from "./client/free-functions.ts";
-export type * from "./client/observation/observation-types.ts";
-export type * from "./client/query/query-types.ts";
+export { Document, type DocumentInput } from "./client/leases/document.ts";
 export { runConsumers, startConsumers } from "./client/queue/consumer-group.ts";
 export type * from "./client/queue/consumer-types.ts";
 export { PermanentError } from "./client/queue/permanent-error.ts";
@@ -72,17 +62,30 @@ export {
 export { parseRetryAfter } from "./client/transports/http/response-error.ts";
 export type * from "./client/txn/txn-types.ts";
 export type * from "./client/types.ts";
-export { matchSelector } from "./lql/match/compile-selector.ts";
+export type * from "./features/query/client/query-types.ts";
+export { matchSelector } from "./features/query/lql/match/compile-selector.ts";
 export {
   type ApplyOptions,
   applyMutations,
   type DocumentSource,
-} from "./lql/mutation/apply-mutations.ts";
-export type { FileMode, Mutation } from "./lql/mutation/mutation.ts";
-export { printMutation } from "./lql/mutation/mutation.ts";
-export { type ParseMutationsOptions, parseMutations } from "./lql/mutation/parse-mutations.ts";
-export { parseSelector } from "./lql/selector/parse-selector.ts";
-export type { Selector } from "./lql/selector/selector.ts";
+} from "./features/query/lql/mutation/apply-mutations.ts";
+export type { FileMode, Mutation } from "./features/query/lql/mutation/mutation.ts";
+export { printMutation } from "./features/query/lql/mutation/mutation.ts";
+export {
+  type ParseMutationsOptions,
+  parseMutations,
+} from "./features/query/lql/mutation/parse-mutations.ts";
+export { parseSelector } from "./features/query/lql/selector/parse-selector.ts";
+export type { Selector } from "./features/query/lql/selector/selector.ts";
+export type * from "./features/sql/client/ports.ts";
+export type {
+  ClientOf,
+  PostgresClient,
+  PostgresDriver,
+  PostgresPool,
+  PostgresTransaction,
+} from "./features/sql/client/postgres/driver.ts";
+export type * from "./features/watch/client/observation-types.ts";
 export type { TraceContext, TraceContextSource } from "./platform/trace-context.ts";
 export { loadBundle } from "./security/client-credentials.ts";
 export type { BlobSettings, Transport };
@@ -215,7 +218,7 @@ export async function openLockd(options: OpenOptions): Promise<Lockd> {
 }
 
 async function localClient(options: OpenOptions): Promise<Lockd> {
-  const { LocalLockd } = await import("./client/transports/in-process/local-lockd.ts");
+  const { LocalLockd } = await import("./embedded/local-lockd.ts");
   const { store, jsonBytesMax, defaultTtlMs, maxTtlMs, blobs, clientBundle, ...rest } = options;
   // A copy, because `process.env` cannot be handed to a thread.
   const log = { settings: { ...blobs, env: blobs?.env && { ...blobs.env } } };

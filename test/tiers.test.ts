@@ -88,7 +88,7 @@ test("every test file runs in exactly one tier, or in the rotation", () => {
 
 test("CI runs every suite, chaos test, scenario, simulated world and transcript", () => {
   const patterns = [
-    "test/**/{main,world,*-cases,*-chaos,*-suite}.ts",
+    "test/**/{main,simulation,*-cases,*-chaos,*-suite}.ts",
     "test/failover/scenarios/*.ts",
     "test/transcripts/**/*.txt",
   ];

@@ -4,11 +4,11 @@
  */
 
 import { Engine } from "../../src/engine/engine.ts";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import { openIndex } from "../../src/features/query/storage/open-index.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
+import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { startServer } from "../../src/server/server.ts";
-import { openIndex } from "../../src/storage/index/open-index.ts";
 import { openStore } from "../../src/storage/open.ts";
 
 const [storeUrl = "mem://", without] = process.argv.slice(2);

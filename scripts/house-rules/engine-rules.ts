@@ -1,5 +1,6 @@
 /** The engine takes clock, randomness, timers, process and I/O as arguments. */
 import ts from "typescript";
+import { asInCore } from "./import-rules.ts";
 import { type Finding, lineOf, type SourceModule } from "./source-tree.ts";
 
 /** Pure functions of Node that decide nothing and touch nothing. */
@@ -26,7 +27,9 @@ const bannedGlobals = new Set([
 const bannedMembers = new Set(["Date.now", "Math.random", "performance.now"]);
 
 export function engineFindings(modules: readonly SourceModule[]): Finding[] {
-  return modules.filter(({ file }) => file.startsWith("src/engine/")).flatMap(moduleFindings);
+  return modules
+    .filter(({ file }) => /^src\/(engine|ports)\//.test(asInCore(file)))
+    .flatMap(moduleFindings);
 }
 
 function moduleFindings(module: SourceModule): Finding[] {

@@ -2,62 +2,87 @@
 import path from "node:path";
 import type { Finding, SourceModule } from "./source-tree.ts";
 
-const base = ["api", "platform", "lql", "security", "engine/ports"];
+const base = ["api", "ports", "platform", "lql", "security"];
+const pure = ["api", "ports", "platform/bytes", "platform/json"];
 
 /**
- * For each folder below src/, the others that it may import; the longest matching folder counts.
+ * For each layer, the others that it may import; the longest matching name counts. A layer is a
+ * folder below src/, together with the folders of that name in the features.
  * A leading `~` allows only types and `await import()`, which keeps the start of commands fast.
  */
 const allowed: Readonly<Record<string, readonly string[]>> = {
   api: [],
-  platform: ["api", "engine/ports"],
-  lql: ["api", "platform/bytes"],
+  ports: ["api"],
+  "features/islands/ports": ["api", "~engine/records"],
+  platform: ["api", "ports"],
+  "platform/files/file-lock.ts": ["api", "ports", "storage/disk/ownership.ts"],
+  lql: pure,
   security: ["api", "platform"],
-  engine: ["api", "platform/bytes", "lql"],
-  storage: ["api", "platform", "security", "engine/ports"],
-  "storage/index": [...base, "engine"],
+  engine: [...pure, "lql"],
+  storage: ["api", "ports", "platform", "security"],
+  // The index reads the engine's records, and evaluates its selectors.
+  "features/query/storage": [...base, "engine"],
   client: base,
-  "client/transports/in-process": [...base, "~engine", "~storage"],
-  "client/admin": [...base, "~engine", "~storage"],
-  "client/database/postgres": [...base, "~storage/store-url.ts"],
+  "features/sql/client/postgres": [...base, "~storage/store-url.ts"],
   // The outbox checks a message by the engine's own rules, before any engine sees it.
-  "client/database/outbox": [...base, "engine/queues/requests.ts", "storage/store-url.ts"],
+  "features/sql/client/outbox": [...base, "engine/queues/requests.ts", "storage/store-url.ts"],
+  "features/backup/client": [...base, "~engine"],
+  "features/islands/client": [...base, "~storage"],
+  "features/shared-log/client": [...base, "~storage"],
+  embedded: [...base, "client", "~engine", "~storage"],
   server: base,
-  "server/node": [...base, "client", "~engine", "~storage"],
+  "server/node": [...base, "client", "embedded", "~engine", "~storage"],
+  "features/islands/server": [...base, "client", "~engine", "~storage"],
+  "features/encryption/server": [...base, "~storage"],
   runner: ["api", "platform", "client"],
-  cli: [...base, "client", "runner", "~engine", "~storage", "~server", "~commands"],
-  commands: ["api", "platform", "client", "runner", "cli", "~security", "~storage", "~tui"],
+  cli: [...base, "client", "embedded", "runner", "~engine", "~storage", "~server", "~commands"],
+  commands: [
+    "api",
+    "platform",
+    "client",
+    "embedded",
+    "runner",
+    "cli",
+    "~security",
+    "~storage",
+    "~tui",
+  ],
   tui: ["api", "platform", "client", "cli"],
-  "index.ts": [...base, "client", "~storage"],
+  "index.ts": [...base, "client", "~embedded", "~storage"],
   conformance: [...base, "index.ts", "engine", "storage/memory"],
   testing: [...base, "index.ts"],
 };
 
-/** Layers inside one top-level folder, highest first. A layer never imports an earlier one. */
-const layers: readonly (readonly string[])[] = [
+/** Folders inside one layer, highest first. A folder never imports an earlier one. */
+const orders: readonly (readonly string[])[] = [
   ["route", "decide", "apply"].map((step) => `engine/transactions/${step}`),
   ["transactions", "queues", "keys", "records"].map((folder) => `engine/${folder}`),
-  ["transactions", "consensus", "membership", "records"].map((folder) => `engine/${folder}`),
+  ["commit", "consensus", "membership"].map((folder) => `engine/${folder}`),
 ];
 
-function isIn(file: string, folder: string): boolean {
-  return `${file}/`.startsWith(`src/${folder}/`);
+/** The path that a feature's file would have in the core. */
+export function asInCore(file: string): string {
+  return file.replace(/^src\/features\/[^/]+\//, "src/");
 }
 
-function resolved(from: string, specifier: string): string | undefined {
+function isIn(file: string, folder: string): boolean {
+  return [file, asInCore(file)].some((one) => `${one}/`.startsWith(`src/${folder}/`));
+}
+
+export function resolved(from: string, specifier: string): string | undefined {
   if (!specifier.startsWith(".")) return undefined;
   return path.posix.normalize(path.posix.join(path.posix.dirname(from), specifier));
 }
 
 function isAllowed(folder: string, target: string, mayBeLazy: boolean): boolean {
-  const [topLevel = ""] = folder.split("/");
-  return [topLevel, ...(allowed[folder] ?? [])].some((entry) =>
+  const [, layer = ""] = asInCore(`src/${folder}`).split("/");
+  return [layer, ...(allowed[folder] ?? [])].some((entry) =>
     entry.startsWith("~") ? mayBeLazy && isIn(target, entry.slice(1)) : isIn(target, entry),
   );
 }
 
 function pointsUp(file: string, target: string): boolean {
-  return layers.some((order) => {
+  return orders.some((order) => {
     const [from = -1, to = -1] = [file, target].map((one) =>
       order.findIndex((folder) => isIn(one, folder)),
     );
@@ -68,6 +93,8 @@ function pointsUp(file: string, target: string): boolean {
 export function importFindings(modules: readonly SourceModule[]): Finding[] {
   const findings: Finding[] = [];
   for (const { file, imports } of modules.filter(({ file }) => file.startsWith("src/"))) {
+    // An entry file offers parts of several layers; `feature-rules.ts` says who may import it.
+    if (isIn(file, "entry.ts")) continue;
     const [folder] = Object.keys(allowed)
       .filter((one) => isIn(file, one))
       .sort((a, b) => b.length - a.length);
@@ -77,7 +104,7 @@ export function importFindings(modules: readonly SourceModule[]): Finding[] {
     }
     for (const { specifier, line, dynamic, typeOnly } of imports) {
       const target = resolved(file, specifier);
-      if (target === undefined) continue;
+      if (target === undefined || isIn(target, "entry.ts")) continue;
       if (isAllowed(folder, target, dynamic || typeOnly) && !pointsUp(file, target)) continue;
       findings.push({ file, line, rule: "import-direction", message: `may not import ${target}` });
     }

@@ -4,6 +4,7 @@
  * `asLines` ends a line that holds a value.
  */
 import ts from "typescript";
+import { asInCore } from "./import-rules.ts";
 import { type Finding, lineOf, type SourceModule } from "./source-tree.ts";
 
 /** The writers themselves, and the dashboard's reset of the terminal. */
@@ -36,7 +37,7 @@ export function outputFindings(modules: readonly SourceModule[]): Finding[] {
 
 function moduleFindings({ file, tree }: SourceModule): Finding[] {
   const findings: Finding[] = [];
-  const makesOutput = /^src\/(cli|commands)\//.test(file) && !otherLineFiles.has(file);
+  const makesOutput = /^src\/(cli|commands)\//.test(asInCore(file)) && !otherLineFiles.has(file);
   const report = (node: ts.Node, message: string): void => {
     findings.push({ file, line: lineOf(tree, node), rule: "plain-output", message });
   };

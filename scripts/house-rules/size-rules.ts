@@ -14,7 +14,7 @@ const columnsMax = 100;
 const tableFiles = new Set([
   "src/api/error-registry.ts",
   "src/api/operations/queues.ts",
-  "src/client/guard/signatures.ts",
+  "src/client/arguments/signatures.ts",
 ]);
 
 /** An import of one long path cannot be broken. */

@@ -190,13 +190,13 @@ export abstract class BaseCommand {
     }
     const isSilence = error instanceof LockdTransportError || error instanceof LockdTimeoutError;
     if (asJson || !isSilence || this.input.typed.has("server")) return;
-    const { otherIslandsAdvice } = await import("./connection/other-islands.ts");
+    const { otherIslandsAdvice } = await import("../features/islands/cli/other-islands.ts");
     for (const line of await otherIslandsAdvice(this.input, error).catch(() => [])) note(line);
   }
 
   /** For a question about the cluster: `input`, or another island if the one in use is silent. */
   protected async anyIsland(input: ConnectInput = this.input): Promise<ConnectInput> {
-    const { answeringInput } = await import("./connection/other-islands.ts");
+    const { answeringInput } = await import("../features/islands/cli/other-islands.ts");
     return await answeringInput(input, { usesOwnServer: this.context.id.startsWith("tc:") });
   }
 
@@ -266,7 +266,7 @@ export abstract class BaseCommand {
    */
   protected async onIslands(format: string, work: () => Promise<void>): Promise<void> {
     if (!this.input.typed.has("all-islands")) return await work();
-    const { runOnAllIslands } = await import("./connection/named-islands.ts");
+    const { runOnAllIslands } = await import("../features/islands/cli/named-islands.ts");
     await runOnAllIslands(this.input, format, async (input) => {
       this.input = input;
       await work();

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import path from "node:path";
 import { reasonOf, UsageError } from "../api/usage-error.ts";
 import { parseEndpoints } from "../client/transports/http/endpoints.ts";
-import { expandHome } from "../platform/home-directory.ts";
+import { expandHome } from "../platform/files/home-directory.ts";
 import { withoutSecrets } from "../platform/text.ts";
 import { firstGiven, parseWhole } from "../platform/values.ts";
 import { filesOfBundle } from "../security/separate-files.ts";

@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { UsageError } from "../api/usage-error.ts";
-import { homeDirectory } from "../platform/home-directory.ts";
+import { homeDirectory } from "../platform/files/home-directory.ts";
 import { withoutSecrets } from "../platform/text.ts";
 import { exactWords } from "../runner/process/raw-bytes.ts";
 import { keepIgnoring } from "../runner/process/signals.ts";

@@ -2,7 +2,11 @@
 import { LockdConfigError } from "../api/errors.ts";
 import type { Complete } from "../platform/client-ports.ts";
 import { type TraceContextSource, usesOpenTelemetry } from "../platform/trace-context.ts";
-import { type ResolvedCommonOptions, resolveCommonOptions, timeLimit } from "./common-options.ts";
+import {
+  type ResolvedCommonOptions,
+  resolveCommonOptions,
+  timeLimit,
+} from "./calls/common-options.ts";
 import type { ClientLogger, LockdClient, SessionOptions } from "./types.ts";
 
 /** Milliseconds for acquire and the first read of acquireForUpdate together. */

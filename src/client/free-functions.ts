@@ -1,8 +1,8 @@
 /** Methods of clients and sessions as standalone functions, for programs that prefer that style. */
 import { v7 } from "uuid";
-import type { BodyInput, Call } from "./call-types.ts";
+import { atCaller } from "./arguments/checked-calls.ts";
+import type { BodyInput, Call } from "./calls/call-types.ts";
 import { internalsOf } from "./client-base.ts";
-import { atCaller } from "./guard/guard.ts";
 import type {
   AcquireRequest,
   CasOptions,
@@ -15,10 +15,10 @@ import type {
   UpdateContext,
   UpdateOptions,
   UpdateResult,
-} from "./lease-types.ts";
+} from "./leases/lease-types.ts";
+import { leaseCall, withAcquired } from "./leases/with-lease.ts";
 import type { TransactionOptions } from "./txn/txn-types.ts";
 import type { LockdClient, Transaction } from "./types.ts";
-import { leaseCall, withAcquired } from "./with-lease.ts";
 
 /** Generates a correlation id, which is a UUIDv7. */
 export function generateCorrelationId(): string {

@@ -8,7 +8,7 @@ import type { DescribeResult } from "../api/lockd.ts";
 import type { QueuedMessage as ProtocolMessage } from "../api/observation.ts";
 import type * as protocol from "../api/queues.ts";
 import type { TxnExplanation, TxnParticipantStatus, TxnSummary } from "../api/transactions.ts";
-import type { AttachmentInfo, KeyDescription } from "./lease-types.ts";
+import type { AttachmentInfo, KeyDescription } from "./leases/lease-types.ts";
 import type {
   DeadLetter,
   EnqueueResult,

@@ -8,7 +8,7 @@ import { typedKey } from "../cli/lease/lease-input.ts";
 import { leaseVariables, txnKindVariables, writeVariables } from "../cli/lease/lease-output.ts";
 import { note, noteWriter, writeResult } from "../cli/output/output.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
-import { defaultOwner } from "../client/call-options.ts";
+import { defaultOwner } from "../client/calls/call-options.ts";
 import { firstGiven, parseTtlSeconds } from "../platform/values.ts";
 
 export default class Acquire extends BaseCommand {

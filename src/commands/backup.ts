@@ -12,8 +12,8 @@ import {
   refuseIncomplete,
   refuseMissingStore,
   withOwnerAccess,
-} from "../cli/store/backup.ts";
-import { saveBackup } from "../client/admin/backup-files.ts";
+} from "../features/backup/cli/backup.ts";
+import { saveBackup } from "../features/backup/client/backup-files.ts";
 
 export default class Backup extends BaseCommand {
   static override summary = "Copy a store into one file while it is used";

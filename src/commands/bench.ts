@@ -1,15 +1,15 @@
 import { BaseCommand } from "../cli/base-command.ts";
+import { clientConfig, selectMode } from "../cli/connection/mode.ts";
+import { Flags } from "../cli/flags.ts";
+import { writeResult } from "../cli/output/output.ts";
 import {
   benchJson,
   benchmark,
   benchOptionsOf,
   benchText,
   requireYesForRemote,
-} from "../cli/bench.ts";
-import { clientConfig, selectMode } from "../cli/connection/mode.ts";
-import { Flags } from "../cli/flags.ts";
-import { writeResult } from "../cli/output/output.ts";
-import { measureNames } from "../client/admin/bench.ts";
+} from "../features/diagnostics/cli/bench.ts";
+import { measureNames } from "../features/diagnostics/embedded/bench.ts";
 
 export default class Bench extends BaseCommand {
   static override summary = "Benchmark this store or server against the raw disk or bare HTTP";

@@ -20,9 +20,9 @@ export default class Connect extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Connect);
-    const { tokenInput } = await import("../cli/setup/setup-flags.ts");
+    const { tokenInput } = await import("../features/islands/cli/setup/setup-flags.ts");
     const token = await tokenInput(args.token, process.env);
-    const { connectClient } = await import("../cli/setup/connect-client.ts");
+    const { connectClient } = await import("../features/islands/cli/setup/connect-client.ts");
     const servers = this.input.typed.has("server") ? flags.server : undefined;
     const { json, lines } = await connectClient(token, servers, process.env, this.interruptible());
     await writeResult(flags, json, asLines(lines));

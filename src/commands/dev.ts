@@ -1,7 +1,11 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
-import { dashboardFlags, dashboardSettings, requireTerminal } from "../cli/observe/dashboard.ts";
-import { sampleNamespace } from "../cli/observe/samples.ts";
+import {
+  dashboardFlags,
+  dashboardSettings,
+  requireTerminal,
+} from "../features/watch/cli/dashboard.ts";
+import { sampleNamespace } from "../features/watch/cli/samples.ts";
 
 export default class Dev extends BaseCommand {
   static override summary = "Try things out: a server in memory, with the dashboard";

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { diagnosisJson, diagnosisText } from "../cli/doctor/finding.ts";
 import { Flags, postgresFlag } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
+import { diagnosisJson, diagnosisText } from "../features/diagnostics/cli/doctor/finding.ts";
 
 /** Per request; with the default timeout and retries a dead server would stall the checks. */
 const timeoutDefault = "5s";
@@ -31,7 +31,7 @@ export default class Doctor extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Doctor);
-    const { diagnose } = await import("../cli/doctor/diagnose.ts");
+    const { diagnose } = await import("../features/diagnostics/cli/doctor/diagnose.ts");
     const limits = { timeout: flags.timeout ?? timeoutDefault, retries: flags.retries ?? "-1" };
     const input = { ...this.input, flags: { ...flags, ...limits } };
     const diagnosis = await diagnose(input, this.context.version);

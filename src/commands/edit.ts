@@ -1,6 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
-import { editDocument, mutationArgs, mutationWords } from "../cli/state/mutations.ts";
+import { editDocument, mutationArgs, mutationWords } from "../features/query/cli/mutations.ts";
 
 export default class Edit extends BaseCommand {
   static override summary = "Change parts of a JSON file, without any store or server";

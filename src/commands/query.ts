@@ -1,8 +1,14 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { note } from "../cli/output/output.ts";
-import { noteEnd, printKeys, queryFlags, queryInput, writeRows } from "../cli/query.ts";
-import { oddTimeNote } from "../client/query/odd-times.ts";
-import { QueryPages } from "../client/query/query-pages.ts";
+import {
+  noteEnd,
+  printKeys,
+  queryFlags,
+  queryInput,
+  writeRows,
+} from "../features/query/cli/query.ts";
+import { oddTimeNote } from "../features/query/client/odd-times.ts";
+import { QueryPages } from "../features/query/client/query-pages.ts";
 
 export default class Query extends BaseCommand {
   static override summary = "Find keys, or whole documents, by what is in them";

@@ -1,5 +1,4 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { encryptionFindings } from "../cli/doctor/encryption-findings.ts";
 import { progressFlag, requiredArg } from "../cli/flags.ts";
 import { openFileBody } from "../cli/input/input.ts";
 import { note, writeResult } from "../cli/output/output.ts";
@@ -11,8 +10,9 @@ import {
   newStore,
   restoreWarnings,
   withOwnerAccess,
-} from "../cli/store/backup.ts";
-import { restoreBackup } from "../client/admin/backup-files.ts";
+} from "../features/backup/cli/backup.ts";
+import { restoreBackup } from "../features/backup/client/backup-files.ts";
+import { encryptionFindings } from "../features/diagnostics/cli/doctor/encryption-findings.ts";
 import { plainText } from "../platform/text.ts";
 
 export default class Restore extends BaseCommand {

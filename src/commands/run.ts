@@ -1,13 +1,13 @@
 import { exitCodes } from "../api/error-registry.ts";
 import { exitCodeOf, UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { namedDatabase } from "../cli/connection/postgres.ts";
 import { keyArgs } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
 import { noteWriter } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { runFlags, runKeys, runOptionsOf, splitCommand } from "../cli/run/run-options.ts";
-import { defaultOwner } from "../client/call-options.ts";
+import { defaultOwner } from "../client/calls/call-options.ts";
+import { namedDatabase } from "../features/sql/cli/postgres.ts";
 
 export default class Run extends BaseCommand {
   static override summary = "Run a command while holding a key";

@@ -2,7 +2,7 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputFlag } from "../cli/flags.ts";
 import { casInput, writerLease } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
-import { changeLocal, mutationArgs, readMutations } from "../cli/state/mutations.ts";
+import { changeLocal, mutationArgs, readMutations } from "../features/query/cli/mutations.ts";
 
 export default class SetState extends BaseCommand {
   static override summary = "Change parts of a state you hold, applying the mutations locally";

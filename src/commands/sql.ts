@@ -5,10 +5,10 @@ import { Flags, requiredArg } from "../cli/flags.ts";
 import { parseFailure } from "../cli/grammar.ts";
 import { commandInput } from "../cli/input/input.ts";
 import { fileText } from "../cli/input/input-text.ts";
-import { sqlStatement } from "../cli/input/sql-statement.ts";
 import { ownWords } from "../cli/output/eval-output.ts";
 import { jsonText, writeOut } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
+import { sqlStatement } from "../features/sql/cli/sql-statement.ts";
 import { describeFailure } from "../platform/text.ts";
 import { sendSql, supervisorSocket } from "../runner/sql/sql-socket.ts";
 

@@ -26,7 +26,7 @@ export default class Status extends BaseCommand {
     const { flags, args } = await this.parse(Status);
     if (flags.ha) {
       if (args.key !== undefined) throw new UsageError("--ha shows servers, and takes no key");
-      const { haReport } = await import("../cli/observe/ha-report.ts");
+      const { haReport } = await import("../features/shared-log/cli/ha-report.ts");
       const { json, text } = await haReport(await this.connect());
       return await writeResult(flags, json, text);
     }

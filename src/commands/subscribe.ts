@@ -1,5 +1,4 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { namedDatabase } from "../cli/connection/postgres.ts";
 import { Flags } from "../cli/flags.ts";
 import { note } from "../cli/output/output.ts";
 import { dequeueFlags, dequeueInput, queueArgs, wholeInput } from "../cli/queue/queue-input.ts";
@@ -7,6 +6,7 @@ import { printDeliveries } from "../cli/queue/receive.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { workFlags, workOptionsOf } from "../cli/work/work-options.ts";
+import { namedDatabase } from "../features/sql/cli/postgres.ts";
 
 export default class Subscribe extends BaseCommand {
   static override summary = "Print messages as they come, or run a shell command for each";

@@ -2,7 +2,7 @@ import { overviewLeasesMax } from "../api/observation.ts";
 import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
-import { topLoop } from "../cli/observe/top.ts";
+import { topLoop } from "../features/watch/cli/top.ts";
 import { parseTimeLimit, parseWhole } from "../platform/values.ts";
 
 /** Faster polling would load the server without being readable. */

@@ -1,6 +1,10 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
-import { dashboardFlags, dashboardSettings, requireTerminal } from "../cli/observe/dashboard.ts";
+import {
+  dashboardFlags,
+  dashboardSettings,
+  requireTerminal,
+} from "../features/watch/cli/dashboard.ts";
 
 export default class Tui extends BaseCommand {
   static override summary = "See what is stuck, and watch keys, queues and transactions";

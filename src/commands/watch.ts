@@ -1,5 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { keyArgs } from "../cli/flags.ts";
+import { note } from "../cli/output/output.ts";
+import { waitAs, waitFlags } from "../cli/wait-flags.ts";
 import {
   showChanges,
   watchedQueue,
@@ -7,9 +9,7 @@ import {
   watchFlags,
   watchOptionsOf,
   watchQueue,
-} from "../cli/observe/watch.ts";
-import { note } from "../cli/output/output.ts";
-import { waitAs, waitFlags } from "../cli/wait-flags.ts";
+} from "../features/watch/cli/watch.ts";
 
 export default class Watch extends BaseCommand {
   static override summary = "Show what happens: leases, commits, queues, transactions";

@@ -1,5 +1,4 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { namedDatabase } from "../cli/connection/postgres.ts";
 import { Flags } from "../cli/flags.ts";
 import { note } from "../cli/output/output.ts";
 import { dequeueFlags, dequeueInput, queueArgs } from "../cli/queue/queue-input.ts";
@@ -7,6 +6,7 @@ import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { splitCommand } from "../cli/run/run-options.ts";
 import { waitAs, waitFlags } from "../cli/wait-flags.ts";
 import { workFlags, workOptionsOf } from "../cli/work/work-options.ts";
+import { namedDatabase } from "../features/sql/cli/postgres.ts";
 
 export default class Work extends BaseCommand {
   static override summary = "Run a command for each message of a queue";

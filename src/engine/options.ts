@@ -1,10 +1,10 @@
 import type { QrfState } from "../api/observation.ts";
-import type { RestoreStore } from "./backup/engine-backups.ts";
-import type { EnginePorts } from "./ports/engine-ports.ts";
-import type { Meter } from "./ports/metrics.ts";
-import type { IslandOptions } from "./ports/peers.ts";
-import type { OpenWaitBoard } from "./ports/wait-board.ts";
-import type { NamespaceIndex } from "./query/candidates.ts";
+import type { RestoreStore } from "../features/backup/engine/engine-backups.ts";
+import type { IslandOptions } from "../features/islands/ports/peers.ts";
+import type { NamespaceIndex } from "../features/query/engine/candidates.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
+import type { Meter } from "../ports/metrics.ts";
+import type { OpenWaitBoard } from "../ports/waiter-registry.ts";
 import type { QueueSettings } from "./queues/queue-settings.ts";
 import type { RevokingServer } from "./revocations/revoked-serials.ts";
 import type { TxnOptions } from "./transactions/dependencies.ts";

@@ -9,7 +9,7 @@ import {
   type Store,
   StoreFailure,
   type StoreFailureKind,
-} from "./ports/store.ts";
+} from "../ports/store.ts";
 
 const codeOfKind: Readonly<Record<StoreFailureKind, ErrorCode>> = {
   full: "store_full",

@@ -3,7 +3,7 @@
  * with the same path on two machines share it, nor can a voter's `storeId`, which changes when its
  * island joins or leaves a cluster. A backup leaves the id out: a restored copy is another store.
  */
-import type { Random } from "./ports/random.ts";
+import type { Random } from "../ports/random.ts";
 import { put } from "./records/decision.ts";
 import { jsonCodec } from "./records/envelope.ts";
 import { RecordKind } from "./records/record-kind.ts";

@@ -9,7 +9,7 @@ import type {
   MachineTime,
   Monotonic,
   ScheduledCall,
-} from "../engine/ports/clock.ts";
+} from "../ports/clock.ts";
 import { LeaseClock } from "./lease-clock.ts";
 
 /**

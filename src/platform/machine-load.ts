@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { availableParallelism, cpus, freemem, loadavg, totalmem } from "node:os";
 import { posix } from "node:path";
 import { orUndefined } from "../api/or-undefined.ts";
-import type { MachineSample } from "../engine/ports/metrics.ts";
+import type { MachineSample } from "../ports/metrics.ts";
 
 interface Ticks {
   readonly idle: number;

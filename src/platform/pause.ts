@@ -1,5 +1,5 @@
 /** Pauses, and waits that end with a signal. */
-import { pause as endOfPause } from "../engine/ports/clock.ts";
+import { pause as endOfPause } from "../ports/clock.ts";
 import type { ClientClock } from "./client-ports.ts";
 
 /** The longest delay that a Node timer accepts. */

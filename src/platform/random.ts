@@ -1,6 +1,6 @@
 import { randomBytes, randomFillSync } from "node:crypto";
 import { v7 } from "uuid";
-import type { Random } from "../engine/ports/random.ts";
+import type { Random } from "../ports/random.ts";
 import { randomXid, XidSource } from "./xid.ts";
 
 /**

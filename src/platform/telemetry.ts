@@ -1,7 +1,7 @@
 /** The structured log of a server or command. */
 import { escapeControls } from "../api/control-characters.ts";
 import { printJson } from "../api/json-text.ts";
-import { type LogFields, type Telemetry, telemetryOf } from "../engine/ports/telemetry.ts";
+import { type LogFields, type Telemetry, telemetryOf } from "../ports/telemetry.ts";
 
 export const logLevels = ["trace", "debug", "info", "warn", "error", "fatal", "none"] as const;
 export type LogLevel = (typeof logLevels)[number];

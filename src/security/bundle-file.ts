@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import { homeDirectory } from "../platform/home-directory.ts";
+import { homeDirectory } from "../platform/files/home-directory.ts";
 import {
   certificatesIn,
   chainHeaders,

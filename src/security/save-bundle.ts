@@ -6,7 +6,7 @@ import { existsSync, statSync } from "node:fs";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../api/usage-error.ts";
-import { replaceFile } from "../platform/replace-file.ts";
+import { replaceFile } from "../platform/files/replace-file.ts";
 import { certificatesIn } from "./bundle.ts";
 import { readBundleFile } from "./bundle-file.ts";
 import { formatPem, type PemBlock, parsePem } from "./pem.ts";

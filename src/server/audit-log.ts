@@ -7,9 +7,9 @@ import { printJson } from "../api/json-text.ts";
 import type { LockdCall } from "../api/lockd.ts";
 import { type Field, type Json, rowsOf } from "../api/operations/fields.ts";
 import type { AnyOperation } from "../api/operations/operation.ts";
-import type { Clock, ScheduledCall } from "../engine/ports/clock.ts";
-import type { LogFields, Telemetry } from "../engine/ports/telemetry.ts";
 import { withoutSecrets } from "../platform/text.ts";
+import type { Clock, ScheduledCall } from "../ports/clock.ts";
+import type { LogFields, Telemetry } from "../ports/telemetry.ts";
 import { ClientGone } from "./http/exchange.ts";
 
 const sys = "api.audit";

@@ -1,7 +1,7 @@
 /** Logs finished calls, from HTTP and WebSocket alike. */
 import { AssertionError } from "node:assert";
 import { LockdError } from "../api/errors.ts";
-import type { Telemetry } from "../engine/ports/telemetry.ts";
+import type { Telemetry } from "../ports/telemetry.ts";
 import { type AuditDependencies, type AuditedCall, AuditLog } from "./audit-log.ts";
 import { ClientGone, errorResponse, StreamBroken } from "./http/exchange.ts";
 

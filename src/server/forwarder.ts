@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import { buffer, json } from "node:stream/consumers";
 import { ownerPath, renewalPath } from "../api/endpoints.ts";
 import { failure, LockdApiError } from "../api/errors.ts";
-import { type Clock, pause } from "../engine/ports/clock.ts";
+import { type Clock, pause } from "../ports/clock.ts";
 import { tlsOptionsOf } from "../security/bundle.ts";
 import { serverNameRefusal } from "../security/identities.ts";
 import { serverNamesIn } from "../security/rights-file.ts";

@@ -5,7 +5,7 @@
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import * as scan from "../lql/json/scan-json.ts";
+import * as scan from "../platform/json/scan-json.ts";
 import { bodyDepthMax } from "./limits.ts";
 
 /** Bytes of a string that are captured: enough for a namespace with every character escaped. */

@@ -4,7 +4,7 @@ import { chmodSync, lchownSync, lstatSync, unlinkSync } from "node:fs";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import type { Clock } from "../engine/ports/clock.ts";
+import type { Clock } from "../ports/clock.ts";
 import { lingerMs } from "./limits.ts";
 import type { ConnectionGuard } from "./protection/connection-guard.ts";
 

@@ -13,7 +13,7 @@ import {
 import { type AnyFields, type Field, type Json, rowsOf } from "../api/operations/fields.ts";
 import { passThroughFields } from "../api/websocket/protocol.ts";
 import { forItem } from "../api/with-details.ts";
-import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
+import { openBraceByte, ValueSkip } from "../platform/json/scan-json.ts";
 import { listItemsMax, textLengthMax } from "./limits.ts";
 
 export interface DecodeOptions {

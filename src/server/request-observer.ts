@@ -1,6 +1,6 @@
 /** The hook through which metrics and tracing see each request, and its tracing implementation. */
 import { LockdApiError, LockdError } from "../api/errors.ts";
-import type { RunningSpan, Tracing } from "../engine/ports/tracing.ts";
+import type { RunningSpan, Tracing } from "../ports/tracing.ts";
 import { ClientGone } from "./http/exchange.ts";
 
 /** A request as metrics and tracing see it. */

@@ -5,7 +5,7 @@ import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import type { Caller } from "../api/access.ts";
 import type { Enrolment, EnrolRequest } from "../api/enrolment.ts";
-import { pause, within } from "../engine/ports/clock.ts";
+import { pause, within } from "../ports/clock.ts";
 import { isForwarded } from "./gate.ts";
 import { http1Server } from "./http/http1-server.ts";
 import type { HttpRequest, HttpResponse } from "./http/messages.ts";

@@ -4,17 +4,12 @@
  * until they may own the store.
  */
 import { failure } from "../api/errors.ts";
-import type { Random } from "../engine/ports/random.ts";
-import {
-  refuseUnreadable,
-  type Store,
-  StoreFailure,
-  type WriteBatch,
-} from "../engine/ports/store.ts";
+import type { EncryptionMetadata } from "../features/encryption/storage/encryption-metadata.ts";
+import type { EncryptionOptions } from "../features/encryption/storage/encryption-options.ts";
 import { hash } from "../platform/bytes/checksums.ts";
+import type { Random } from "../ports/random.ts";
+import { refuseUnreadable, type Store, StoreFailure, type WriteBatch } from "../ports/store.ts";
 import { kindHeldIn } from "./disk/directory-layout.ts";
-import type { EncryptionMetadata } from "./encryption/encryption-metadata.ts";
-import type { EncryptionOptions } from "./encryption/encryption-options.ts";
 import type {
   AccessMode,
   LogOptions,
@@ -73,7 +68,9 @@ export async function initialMetadataOf(
 ): Promise<string | undefined> {
   if (encryption.disabled === true || !(encryption.keyFile ?? encryption.bundle)?.length)
     return undefined;
-  return (await import("./encryption/encrypted-store.ts")).metadataForNewStore(encryption);
+  return (await import("../features/encryption/storage/encrypted-store.ts")).metadataForNewStore(
+    encryption,
+  );
 }
 
 /** Wraps the store in encryption if it has encryption metadata; closes the store if that fails. */
@@ -83,7 +80,7 @@ export async function withEncryption(
 ): Promise<Store> {
   if (inner.encryptionMetadata === undefined) return inner;
   try {
-    const { openEncrypted } = await import("./encryption/encrypted-store.ts");
+    const { openEncrypted } = await import("../features/encryption/storage/encrypted-store.ts");
     return await openEncrypted(inner, encryption);
   } catch (error) {
     await inner.close();
@@ -116,7 +113,9 @@ async function openLocation(
 ): Promise<PersistentStore> {
   if (parsed.kind === "memory") throw failure("invalid_store", "mem:// is never encrypted");
   if (parsed.kind === "log") {
-    const { openLogStore, openError } = await import("./log/open-log.ts");
+    const { openLogStore, openError } = await import(
+      "../features/shared-log/storage/log/open-log.ts"
+    );
     return openLogStore(parsed.url, options).catch((error) => Promise.reject(openError(error)));
   }
   const { openDiskStore } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
@@ -136,7 +135,9 @@ export async function prepareLocation(
   const parsed = parseStoreUrl(url);
   if (location.kind !== "sqlite" || parsed.kind !== "disk" || !(await wantsLog(parsed)))
     return location;
-  const { convertToLog } = await import("./disk/convert-to-log.ts").catch(databaseMissing);
+  const { convertToLog } = await import("../features/shared-log/storage/convert-to-log.ts").catch(
+    databaseMissing,
+  );
   try {
     await convertToLog(location.directory, options);
   } catch (error) {
@@ -151,7 +152,7 @@ export async function storeExists(url: string, log?: LogOptions): Promise<boolea
   const location = await locationOf(url);
   if (location.kind === "memory") return false;
   if (location.kind === "sqlite") return kindHeldIn(location.directory) !== undefined;
-  const { logExists, openError } = await import("./log/open-log.ts");
+  const { logExists, openError } = await import("../features/shared-log/storage/log/open-log.ts");
   return logExists(location.url, log).catch((error) => Promise.reject(openError(error)));
 }
 
@@ -165,7 +166,7 @@ export async function storeEncryption(
 ): Promise<EncryptionMetadata | undefined> {
   const metadata = await readEncryptionMetadata(url, log);
   if (metadata === undefined) return undefined;
-  return (await import("./encryption/encryption-metadata.ts")).decodeMetadata(
+  return (await import("../features/encryption/storage/encryption-metadata.ts")).decodeMetadata(
     metadata,
     storeLabel(url),
   );
@@ -178,7 +179,9 @@ export async function readEncryptionMetadata(
   const location = await locationOf(url);
   if (location.kind === "memory") return undefined;
   if (location.kind === "log") {
-    const { readLogMetadata, openError } = await import("./log/open-log.ts");
+    const { readLogMetadata, openError } = await import(
+      "../features/shared-log/storage/log/open-log.ts"
+    );
     return readLogMetadata(location.url, log).catch((error) => Promise.reject(openError(error)));
   }
   const { readDiskMetadata } = await import("./disk/open-disk-store.ts").catch(databaseMissing);

@@ -1,9 +1,10 @@
 /**
  * The interface and the options of the stores whose data outlives the process: disk and shared log.
  */
-import type { Store } from "../engine/ports/store.ts";
-import type { BlobSettings } from "./blobs/blob-settings.ts";
-import type { LogPorts } from "./log/log-ports.ts";
+
+import type { BlobSettings } from "../features/shared-log/storage/blobs/blob-settings.ts";
+import type { LogPorts } from "../features/shared-log/storage/log/log-ports.ts";
+import type { Store } from "../ports/store.ts";
 
 /**
  * How a store is used: `shared` by several short-lived processes, or `exclusive` by one server

@@ -5,9 +5,9 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { failure, LockdApiError } from "../api/errors.ts";
 import { reasonOf } from "../api/usage-error.ts";
-import type { LogClaim, LogOwner, LogStatus } from "../engine/ports/shared-log.ts";
-import { LogOwned, type Store, StoreFailure } from "../engine/ports/store.ts";
-import type { Cipher } from "../engine/ports/store-encryption.ts";
+import type { LogClaim, LogOwner, LogStatus } from "../ports/shared-log.ts";
+import { LogOwned, type Store, StoreFailure } from "../ports/store.ts";
+import type { Cipher } from "../ports/store-encryption.ts";
 import type { OwnerClaim } from "./disk/ownership.ts";
 import {
   initialMetadataOf,
@@ -126,7 +126,7 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
  * empty store, whose fencing tokens begin at 1 again.
  */
 async function sameStoreCheck(directory: string): Promise<() => void> {
-  const { sameFileCheck } = await import("./disk/private-database.ts");
+  const { sameFileCheck } = await import("../platform/files/private-database.ts");
   const check = sameFileCheck(path.join(directory, "lockd.db"));
   return () => {
     try {
@@ -141,10 +141,10 @@ async function sameStoreCheck(directory: string): Promise<() => void> {
 async function openLogStandby(url: LogUrl, options: StoreOptions): Promise<Omit<Standby, "place">> {
   const [{ openNode, openError }, { LogStandby }, { verifyAtStart }, { hasFrame }] =
     await Promise.all([
-      import("./log/open-log.ts"),
-      import("./log/log-standby.ts"),
-      import("./log/create-once.ts"),
-      import("./log/read-frames.ts"),
+      import("../features/shared-log/storage/log/open-log.ts"),
+      import("../features/shared-log/storage/log/log-standby.ts"),
+      import("../features/shared-log/storage/log/create-once.ts"),
+      import("../features/shared-log/storage/log/read-frames.ts"),
     ]);
   const { encryption = {} } = options;
   const initialMetadata = () => initialMetadataOf(encryption);
@@ -209,9 +209,9 @@ async function cipherFor(
   { encryption = {} }: StoreOptions,
 ): Promise<Cipher | undefined> {
   if (encryptionMetadata === undefined) return undefined;
-  const { unlock } = await import("./encryption/encrypted-store.ts");
-  const { ValueCipher } = await import("./encryption/value-cipher.ts");
-  const { keysOfStore } = await import("./encryption/find-keys.ts");
+  const { unlock } = await import("../features/encryption/storage/encrypted-store.ts");
+  const { ValueCipher } = await import("../features/encryption/storage/value-cipher.ts");
+  const { keysOfStore } = await import("../features/encryption/storage/find-keys.ts");
   const { rootKeys, metadata } = unlock({ label, encryptionMetadata }, encryption);
   return new ValueCipher(keysOfStore(rootKeys, metadata));
 }

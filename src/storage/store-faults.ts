@@ -5,10 +5,10 @@
 import { LockdError } from "../api/errors.ts";
 import type { StoreFault } from "../api/observation.ts";
 import { reasonOf } from "../api/usage-error.ts";
-import type { Clock, ScheduledCall } from "../engine/ports/clock.ts";
-import { type ApplyResult, type Store, StoreFailure } from "../engine/ports/store.ts";
-import type { StoreSpace } from "../engine/ports/store-space.ts";
-import type { Telemetry } from "../engine/ports/telemetry.ts";
+import type { Clock, ScheduledCall } from "../ports/clock.ts";
+import { type ApplyResult, type Store, StoreFailure } from "../ports/store.ts";
+import type { StoreSpace } from "../ports/store-space.ts";
+import type { Telemetry } from "../ports/telemetry.ts";
 import { observedStore, type StoreCall } from "./decorators/observed-store.ts";
 import { writeNothing } from "./decorators/store-with.ts";
 import { diskSpaceOf } from "./disk/reserve.ts";

@@ -22,7 +22,9 @@ export async function locationOf(text: string): Promise<StoreLocation> {
   if (url.kind !== "disk") return { kind: "log", url };
   refuseMisreadPercent(text, url.directory);
   if (existsSync(convertingDirectoryOf(url.directory))) {
-    await (await import("./disk/convert-to-log.ts")).finishConversion(url.directory);
+    await (await import("../features/shared-log/storage/convert-to-log.ts")).finishConversion(
+      url.directory,
+    );
   }
   const kind = kindHeldIn(url.directory) ?? ((await wantsLog(url)) ? "log" : "sqlite");
   return kind === "log" ? { kind, url } : { kind, directory: url.directory };
@@ -39,7 +41,7 @@ function refuseMisreadPercent(text: string, directory: string): void {
 /** True if the directory's store should be a log, whatever it is now. */
 export async function wantsLog({ directory, isShared }: DiskUrl): Promise<boolean> {
   if (isShared !== undefined) return isShared;
-  const { suitsLog } = await import("./disk/file-systems.ts");
+  const { suitsLog } = await import("../platform/files/file-systems.ts");
   return orUndefined(() => suitsLog(directory)) ?? false;
 }
 
@@ -51,7 +53,7 @@ export async function networkNotice(text: string) {
   const url = parseStoreUrl(text);
   if (url.kind !== "disk" || url.isShared !== undefined) return undefined;
   const { directory } = url;
-  const { kindAt, whyUnreliableForSqlite } = await import("./disk/file-systems.ts");
+  const { kindAt, whyUnreliableForSqlite } = await import("../platform/files/file-systems.ts");
   const system = orUndefined(() => kindAt(directory));
   if (system?.trait !== "network" || kindHeldIn(directory) === "log") return undefined;
   if ((await locationOf(text)).kind === "log") {

@@ -1,8 +1,13 @@
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { reasonOf } from "../api/usage-error.ts";
-import { wrongOption } from "../platform/postgres/options.ts";
-import { type Host, hostsOf, isPostgresUrl, parsePostgresUrl } from "../platform/postgres/url.ts";
+import { wrongOption } from "../features/sql/platform/options.ts";
+import {
+  type Host,
+  hostsOf,
+  isPostgresUrl,
+  parsePostgresUrl,
+} from "../features/sql/platform/url.ts";
 import { shellWord, withoutSecrets } from "../platform/text.ts";
 
 export interface DiskUrl {

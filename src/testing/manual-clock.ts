@@ -1,5 +1,5 @@
 import timers from "node:timers";
-import type { Clock, Instant, Monotonic, ScheduledCall } from "../engine/ports/clock.ts";
+import type { Clock, Instant, Monotonic, ScheduledCall } from "../ports/clock.ts";
 
 /** Taken at once, because a test runner's fake timers replace it later. */
 export const { setImmediate: nextTurn } = timers;

@@ -1,19 +1,23 @@
 /** `lockd dev`: a server in memory or a cluster of islands, with or without the dashboard. */
 import { setTimeout as sleep } from "node:timers/promises";
-import {
-  clusterLinesToTry,
-  type DevIsland,
-  islandAddresses,
-  startCluster,
-} from "../cli/dev/dev-cluster.ts";
-import { DevProcesses } from "../cli/dev/processes.ts";
-import { runTransfers, type Transfers, transfersText } from "../cli/dev/transfers.ts";
-import { addSamples, linesToTry } from "../cli/observe/samples.ts";
 import { note, writeOut } from "../cli/output/output.ts";
 import { asLines, columns } from "../cli/output/plain-text.ts";
 import { runServer } from "../cli/serve/serve.ts";
 import { serveOptionsOf } from "../cli/serve/serve-options.ts";
 import { readSettings } from "../cli/serve/settings.ts";
+import {
+  clusterLinesToTry,
+  type DevIsland,
+  islandAddresses,
+  startCluster,
+} from "../features/islands/cli/dev/dev-cluster.ts";
+import { DevProcesses } from "../features/islands/cli/dev/processes.ts";
+import {
+  runTransfers,
+  type Transfers,
+  transfersText,
+} from "../features/islands/cli/dev/transfers.ts";
+import { addSamples, linesToTry } from "../features/watch/cli/samples.ts";
 import { untilAborted } from "../platform/pause.ts";
 import { openTelemetry } from "../platform/telemetry.ts";
 import { describeFailure } from "../platform/text.ts";

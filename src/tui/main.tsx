@@ -4,7 +4,7 @@
  */
 import process from "node:process";
 import { render } from "ink";
-import type { Transfers } from "../cli/dev/transfers.ts";
+import type { Transfers } from "../features/islands/cli/dev/transfers.ts";
 import { DashboardScreen, KeyListener, ScreenReaderView, WholeScreen } from "./components.tsx";
 import { Dashboard, framesPerSecondMax } from "./dashboard.ts";
 import { runEffect } from "./effects.ts";

@@ -12,9 +12,13 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { freePort } from "../../examples/support/free-port.ts";
+import {
+  checkpointPrefix,
+  framePrefix,
+  numberOfName,
+} from "../../src/features/shared-log/storage/log/log-objects.ts";
+import { logTimes } from "../../src/features/shared-log/storage/log/log-ports.ts";
 import { openLockd } from "../../src/index.ts";
-import { checkpointPrefix, framePrefix, numberOfName } from "../../src/storage/log/log-objects.ts";
-import { logTimes } from "../../src/storage/log/log-ports.ts";
 import { Rng } from "../sim/rng.ts";
 import { type S3Call, type S3Fault, S3Server } from "../support/s3-server.ts";
 import { until } from "../support/until.ts";

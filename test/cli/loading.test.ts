@@ -67,7 +67,7 @@ function under(...starts: readonly string[]): (file: string) => boolean {
 const packages = (...names: readonly string[]) =>
   under(...names.map((one) => `node_modules/${one}`));
 
-const enginePorts = under("src/engine/ports", "src/engine/limits");
+const enginePorts = under("src/ports", "src/engine/limits");
 const engineOrStore = under("src/engine/", "src/storage/", "node_modules/better-sqlite3");
 const engine = (file: string): boolean => engineOrStore(file) && !enginePorts(file);
 const drawing = packages("ink", "react", "yoga-layout");
@@ -89,7 +89,7 @@ test("a command against a server loads neither engine nor store", () => {
 });
 
 // An update needs these without a server too: the body that can be sent again, and JSON's syntax.
-const ofUpdates = under("src/lql/json/compact", "src/lql/json/scan-json");
+const ofUpdates = under("src/platform/json/compact", "src/platform/json/scan-json");
 
 test.each([
   ["a database", []],
@@ -100,12 +100,17 @@ test.each([
   expect(
     among(files, [
       ...rest,
-      under("src/client/transports/http/", "src/platform/multipart/", "src/lql/"),
+      under("src/client/transports/http/", "src/platform/multipart/", "src/features/query/lql/"),
     ]),
   ).toEqual([]);
-  expect(among(files, [under("src/engine/membership/", "src/engine/consensus/island.ts")])).toEqual(
-    [],
-  );
+  expect(
+    among(files, [
+      under(
+        "src/features/islands/engine/membership/",
+        "src/features/islands/engine/consensus/island.ts",
+      ),
+    ]),
+  ).toEqual([]);
 });
 
 /** Names of the classes of which lockd made an object while it ran with these words. */
@@ -142,11 +147,13 @@ test("a server that nobody observes loads neither metrics nor traces", async () 
   const files = await loadedByServer(["serve", "--store", "mem://", "--listen", "127.0.0.1:0"]);
   expect(files.some((file) => file.includes("src/server/server"))).toBe(true);
   const own = under(
-    "src/server/metrics",
+    "src/features/telemetry/server",
     "src/server/request-observer",
-    "src/platform/otlp/otlp-tracing",
+    "src/features/telemetry/platform/otlp-tracing",
   );
-  expect(among(files, [observing, own, under("src/platform/otlp/otlp-grpc")])).toEqual([]);
+  expect(
+    among(files, [observing, own, under("src/features/telemetry/platform/otlp-grpc")]),
+  ).toEqual([]);
 });
 
 test("help, version and usage errors load nothing of either", () => {
@@ -154,14 +161,7 @@ test("help, version and usage errors load nothing of either", () => {
   for (const words of [...help, ["version"], ["status", "--nope"], ["acquire", "--ttl", "x"]]) {
     const files = loadedBy(words);
     expect(among(files, [under("src/cli/launch")])).toHaveLength(1);
-    expect(
-      among(files, [
-        engine,
-        screen,
-        ...rest,
-        under("src/client/transports/in-process/", "src/tui/"),
-      ]),
-    ).toEqual([]);
+    expect(among(files, [engine, screen, ...rest, under("src/embedded/", "src/tui/")])).toEqual([]);
   }
 });
 

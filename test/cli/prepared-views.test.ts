@@ -1,11 +1,11 @@
 /** What operators are shown of a transaction that waits for its database. */
 import { expect, test } from "vitest";
 import { deciderName, settleAdvice } from "../../src/api/deciders.ts";
-import { probeKey, probeTransactions } from "../../src/cli/check/probes.ts";
 import { forcibleLease } from "../../src/cli/lease/forcible-lease.ts";
 import { wouldDecide } from "../../src/cli/txn/decide.ts";
 import { explanationText, listText, settleNotes } from "../../src/cli/txn/txn-output.ts";
 import { txnInfo, txnStory } from "../../src/client/results.ts";
+import { probeKey, probeTransactions } from "../../src/features/diagnostics/cli/check/probes.ts";
 import { doubtText } from "../../src/tui/view/stuck.ts";
 import { decider, hold, prepare, send, txnId } from "../engine/transactions/prepared-steps.ts";
 import { testEngine } from "../support/test-engine.ts";

@@ -1,9 +1,9 @@
 /** Tokens and statements from files as editors and PowerShell save them. */
 import { Readable } from "node:stream";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { sqlStatement } from "../../src/cli/input/sql-statement.ts";
-import { tokenInput } from "../../src/cli/setup/setup-flags.ts";
-import { newToken } from "../../src/security/token.ts";
+import { tokenInput } from "../../src/features/islands/cli/setup/setup-flags.ts";
+import { newToken } from "../../src/features/islands/security/token.ts";
+import { sqlStatement } from "../../src/features/sql/cli/sql-statement.ts";
 import { authority } from "../support/certificates.ts";
 
 test("a token in UTF-16 is read from stdin", async () => {

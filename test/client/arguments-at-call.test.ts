@@ -4,7 +4,7 @@ import { clientOver } from "../../src/client/client.ts";
 import { internalsOf } from "../../src/client/client-base.ts";
 import type { LeaseSession, LockdClient, Transaction } from "../../src/client/types.ts";
 import { openTestLockd } from "../../src/testing/testing.ts";
-import { founded } from "./txn/islands-fixture.ts";
+import { founded } from "../features/islands/client/islands-fixture.ts";
 
 async function opened() {
   const { lockd } = await openTestLockd();

@@ -4,7 +4,7 @@ import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { LeaseLostError } from "../../src/api/errors.ts";
 import type { StateAccess } from "../../src/client/types.ts";
-import { advancing, sessionFixture } from "./session-fixture.ts";
+import { advancing, sessionFixture } from "./leases/session-fixture.ts";
 import { failureOf } from "./transports/http/http-fixture.ts";
 
 const short = { key: "orders/1", owner: "w1", ttlMs: 2_000 };

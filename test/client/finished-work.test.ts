@@ -6,8 +6,8 @@ import { expect, test } from "vitest";
 import { startConsumers } from "../../src/client/queue/consumer-group.ts";
 import type { ConsumerConfig } from "../../src/client/queue/consumer-types.ts";
 import { settled } from "../../src/testing/manual-clock.ts";
+import { databaseFixture } from "../features/sql/client/fixture.ts";
 import { until } from "../support/until.ts";
-import { databaseFixture } from "./database/fixture.ts";
 
 setFlagsFromString("--expose-gc");
 const collect = runInNewContext("gc") as () => void;

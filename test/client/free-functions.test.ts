@@ -15,7 +15,7 @@ import {
   updateBytes,
   withTransaction,
 } from "../../src/index.ts";
-import { request, sessionFixture } from "./session-fixture.ts";
+import { request, sessionFixture } from "./leases/session-fixture.ts";
 
 test("update stages a state that get reads, and release commits it", async () => {
   const { client } = sessionFixture();

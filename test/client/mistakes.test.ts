@@ -2,7 +2,7 @@
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { createClient, LockdError, openLockd, startConsumers, withLease } from "../../src/index.ts";
 import { startRealServer } from "../support/real-server.ts";
-import { request, sessionFixture } from "./session-fixture.ts";
+import { request, sessionFixture } from "./leases/session-fixture.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: calls that no compiler would let through
 type Loose = any;

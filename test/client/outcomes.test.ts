@@ -3,7 +3,6 @@ import { describe, expect, test } from "vitest";
 import { failure, LockdTimeoutError } from "../../src/api/errors.ts";
 import type { QueueMessage } from "../../src/client/queue/queue-types.ts";
 import type { LockdClient, Transaction, UpdateContext } from "../../src/client/types.ts";
-import { queueFixture } from "./queue/queue-fixture.ts";
 import {
   advancing,
   leaseExpired,
@@ -11,7 +10,8 @@ import {
   lostAnswer,
   request,
   sessionFixture,
-} from "./session-fixture.ts";
+} from "./leases/session-fixture.ts";
+import { queueFixture } from "./queue/queue-fixture.ts";
 import { TxnProbe } from "./txn/txn-probe.ts";
 
 const unknown = { outcomeUnknown: true };

@@ -9,7 +9,7 @@ import {
   withRetention,
 } from "../engine/keys/retention-steps.ts";
 import { ProbedLockd } from "../support/probed-lockd.ts";
-import { advancing, lostAnswer } from "./session-fixture.ts";
+import { advancing, lostAnswer } from "./leases/session-fixture.ts";
 
 async function setUp(exclusive: boolean) {
   const tested = await withRetention(exclusive);

@@ -4,7 +4,7 @@ import { homedir } from "node:os";
 import path from "node:path";
 import { parseEnv } from "node:util";
 import { readText } from "../../src/platform/bytes/text-encoding.ts";
-import { expandStoreUrl } from "../../src/platform/home-directory.ts";
+import { expandStoreUrl } from "../../src/platform/files/home-directory.ts";
 import { withoutToken } from "../../src/platform/text.ts";
 import { parseStoreUrl, storeLabel } from "../../src/storage/store-url.ts";
 import type { SharedStore } from "../support/shared-stores.ts";

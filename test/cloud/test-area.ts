@@ -3,8 +3,8 @@ import { randomUUID } from "node:crypto";
 import { mkdir, rm, stat } from "node:fs/promises";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { deleteNamesMax } from "../../src/storage/blobs/blobs.ts";
-import { kindAt } from "../../src/storage/disk/file-systems.ts";
+import { deleteNamesMax } from "../../src/features/shared-log/storage/blobs/blobs.ts";
+import { kindAt } from "../../src/platform/files/file-systems.ts";
 import { parseStoreUrl } from "../../src/storage/store-url.ts";
 import { blobsOf, type SharedStore, storeBelow } from "../support/shared-stores.ts";
 

@@ -1,7 +1,7 @@
 /** What every adapter of the blob port has to do. */
 import { createHash } from "node:crypto";
 import { describe, expect, it, type TestContext } from "vitest";
-import type { Blobs, LargeBody } from "../../src/storage/blobs/blobs.ts";
+import type { Blobs, LargeBody } from "../../src/features/shared-log/storage/blobs/blobs.ts";
 import { listed } from "../support/test-blobs.ts";
 
 /** Opens an empty store for one test, or skips it. The suite closes the store. */

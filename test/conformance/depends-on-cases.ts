@@ -1,6 +1,6 @@
 /** What every store promises of a step's precondition on an object that it does not write. */
 import { expect, test } from "vitest";
-import type { BatchStep, Precondition, Store } from "../../src/engine/ports/store.ts";
+import type { BatchStep, Precondition, Store } from "../../src/ports/store.ts";
 import { absent, any, fresh, put, tagAfter } from "./store-steps.ts";
 
 function dependent(name: string, when: Precondition, own = fresh()): BatchStep {

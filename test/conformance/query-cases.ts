@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import type { LeaseAddress } from "../../src/api/keys.ts";
 import type { Lockd } from "../../src/api/lockd.ts";
 import type { DocumentRow, QueryKeys, QueryRequest } from "../../src/api/queries.ts";
-import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
+import { parseSelector } from "../../src/features/query/lql/selector/parse-selector.ts";
 import { addressOf, bytesOf, expect, json, type LockdFixture, test } from "./lockd-suite.ts";
 
 /** The documents of one test case, in a namespace of their own that is searched by scanning. */

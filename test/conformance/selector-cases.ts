@@ -1,6 +1,6 @@
 /** Selector semantics on stored documents: the results must not depend on the query engine. */
 import type { QueryRequest } from "../../src/api/queries.ts";
-import { documentD, matchingCases, tableOfD } from "../lql/matching-tables.ts";
+import { documentD, matchingCases, tableOfD } from "../features/query/lql/matching-tables.ts";
 import { expect, type LockdFixture, test } from "./lockd-suite.ts";
 import { Dataset } from "./query-cases.ts";
 

@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
-import type { Snapshot, Store, WriteBatch } from "../../src/engine/ports/store.ts";
+import type { Snapshot, Store, WriteBatch } from "../../src/ports/store.ts";
 import { chunksOf, streamBytes } from "./store-streams.ts";
 
 const any = { kind: "any" } as const;

@@ -7,7 +7,7 @@ import type {
   Precondition,
   Store,
   VersionTag,
-} from "../../src/engine/ports/store.ts";
+} from "../../src/ports/store.ts";
 
 export const absent: Precondition = { kind: "absent" };
 export const any: Precondition = { kind: "any" };

@@ -1,6 +1,6 @@
 /** Large objects for the store suite: as sources, and as they are read. */
 import { expect } from "vitest";
-import type { Store } from "../../src/engine/ports/store.ts";
+import type { Store } from "../../src/ports/store.ts";
 
 export async function* chunksOf(bytes: Uint8Array, size: number): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += size) yield bytes.subarray(at, at + size);

@@ -1,5 +1,5 @@
 /**
- * What every store adapter promises (src/engine/ports/store.ts). A new adapter adds one line to
+ * What every store adapter promises (src/ports/store.ts). A new adapter adds one line to
  * `stores.test.ts`, not new tests.
  */
 import { randomBytes } from "node:crypto";
@@ -10,7 +10,7 @@ import {
   type Store,
   scanBytesMax,
   type VersionTag,
-} from "../../src/engine/ports/store.ts";
+} from "../../src/ports/store.ts";
 import { dependsOnCases } from "./depends-on-cases.ts";
 import { snapshotCases } from "./snapshot-cases.ts";
 import { absent, allChanges, any, fresh, put, tagAfter, textOf } from "./store-steps.ts";

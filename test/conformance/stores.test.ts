@@ -2,10 +2,10 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { encryptedStore } from "../../src/features/encryption/storage/encrypted-store.ts";
+import type { EncryptionOptions } from "../../src/features/encryption/storage/encryption-options.ts";
 import { newRootKey } from "../../src/security/storage-keys.ts";
 import { observedStore } from "../../src/storage/decorators/observed-store.ts";
-import { encryptedStore } from "../../src/storage/encryption/encrypted-store.ts";
-import type { EncryptionOptions } from "../../src/storage/encryption/encryption-options.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { type AccessMode, openStore } from "../../src/storage/open.ts";
 import { TestCa } from "../support/certificates.ts";

@@ -1,7 +1,7 @@
 /** What every store that others may write to promises of `writtenSince`. */
 import { expect, test } from "vitest";
-import { recentWritesMin } from "../../src/engine/ports/recent-writes.ts";
-import { type BatchStep, batchStepsMax, type Store } from "../../src/engine/ports/store.ts";
+import { recentWritesMin } from "../../src/ports/recent-writes.ts";
+import { type BatchStep, batchStepsMax, type Store } from "../../src/ports/store.ts";
 
 const when = { kind: "any" } as const;
 const put = (name: string): BatchStep => ({ kind: "put", name, bytes: Buffer.from("x"), when });

@@ -22,7 +22,7 @@ a state | engine/limits jsonBytesMaxDefault
 nesting of a state | engine/limits jsonDepthMax
 the body and the result | engine/limits jsonBytesMaxDefault
 the body of a mutate | server/endpoints/keys mutateBodyBytesMax
-one stored record | engine/ports/store recordBytesMax
+one stored record | ports/store recordBytesMax
 attachments of a key | engine/keys/attachments/stage-attachment attachmentsPerKeyMax
 an attachment | engine/keys/attachments/engine-attachments attachmentBytesMaxDefault
 the name of an attachment | engine/keys/attachments/engine-attachments attachmentNameBytesMax
@@ -43,38 +43,38 @@ a message's last error | api/last-error lastErrorBytesMax
 messages in one dequeue | engine/queues/requests deliveryPageMax
 rows in a list of queues | engine/queues/requests queueRowsMax
 participants of a transaction | api/participant-limit txnParticipantsMax
-unchanged keys in a transaction | engine/ports/store batchStepsMax-2 batchBytesMax
+unchanged keys in a transaction | ports/store batchStepsMax-2 batchBytesMax
 a decider | api/deciders deciderLengthMax
 a backend hash | engine/transactions/checked-txn backendHashLengthMax
 rows in a list of transactions | engine/transactions/checked-txn txnListMax
 the endpoint of an island | api/endpoints endpointLengthMax
-a path | lql/path pathSegmentsMax pathLengthMax
-clauses of a selector | lql/selector/selector selectorClausesMax
-nesting of a selector | lql/selector/selector selectorNestingMax
-path segments and listed values | lql/selector/selector selectorPartsMax
-numbers in a selector that have | lql/json/parse-keeping-digits preciseNumbersMax
-rows in a page of a query | engine/query/query-request queryRowsMax
-expressions of a mutate | lql/mutation/lql-text mutationsMax
-separators in a block | lql/mutation/lql-text separatorsMax
-segments of one path | lql/mutation/parse-mutations mutationPathSegmentsMax
-segments of all its paths | lql/mutation/parse-mutations mutationSegmentsMax
-segments of its paths with | lql/mutation/parse-mutations wildcardSegmentsMax
-nesting of blocks | lql/mutation/parse-mutations blockDepthMax
-text of nested blocks | lql/mutation/parse-mutations nestedBlockLengthMax
+a path | features/query/lql/path pathSegmentsMax pathLengthMax
+clauses of a selector | features/query/lql/selector/selector selectorClausesMax
+nesting of a selector | features/query/lql/selector/selector selectorNestingMax
+path segments and listed values | features/query/lql/selector/selector selectorPartsMax
+numbers in a selector that have | platform/json/parse-keeping-digits preciseNumbersMax
+rows in a page of a query | features/query/engine/query-request queryRowsMax
+expressions of a mutate | features/query/lql/mutation/lql-text mutationsMax
+separators in a block | features/query/lql/mutation/lql-text separatorsMax
+segments of one path | features/query/lql/mutation/parse-mutations mutationPathSegmentsMax
+segments of all its paths | features/query/lql/mutation/parse-mutations mutationSegmentsMax
+segments of its paths with | features/query/lql/mutation/parse-mutations wildcardSegmentsMax
+nesting of blocks | features/query/lql/mutation/parse-mutations blockDepthMax
+text of nested blocks | features/query/lql/mutation/parse-mutations nestedBlockLengthMax
 leases in a page | api/observation overviewLeasesMax
 names in a list of keys | api/observation namesMax
-a filter of the overview | engine/observe/overview overviewFilterLengthMax
+a filter of the overview | features/watch/engine/overview overviewFilterLengthMax
 a prefix for a list of names | api/names keyBytesMax
 any text field in the body | server/limits textLengthMax
 any list field | server/limits listItemsMax
 the JSON body of a lease | server/limits bodyBytesMaxDefault
 the body of a call | api/operations/transactions bodyBytesMax
-the body of a query | server/endpoints/queries queryBodyBytesMax
+the body of a query | features/query/server/endpoints queryBodyBytesMax
 the body of an index flush | api/operations/queries flushBodyBytesMax
 the body of a namespace's | api/operations/queries configBodyBytesMax
 the body of a change | server/endpoints/keys metadataBodyBytesMax
 values and field names | server/limits bodyValuesMax
-values and field names | server/endpoints/queries queryValuesMax
+values and field names | features/query/server/endpoints queryValuesMax
 nesting of a JSON body | server/limits bodyDepthMax
 expansion of a compressed body | server/http/content-coding factorMax freeBytes
 parts before the payload | server/endpoints/queues enqueuePartsMax
@@ -96,13 +96,13 @@ values and field names | server/websocket/session messageValuesMax
 calls in a WebSocket message | server/websocket/session messageCallsMax
 a body that is read over | api/websocket/protocol packetBodyBytesMax
 waiters for one key | engine/keys/leases/wait-queues waitersPerKeyMax
-callers of one client that queue | client/slots queuedCallersMax
+callers of one client that queue | client/leases/slots queuedCallersMax
 waiters for all keys | engine/keys/leases/wait-queues waitersMax
 consumers that wait | cli/serve/serve-options consumersMaxDefault
 subscriptions and queue watches | engine/queues/queue-directory queueStreamsMax
-event streams | engine/observe/engine-observation changeStreamsMax
-running queries | engine/query/engine-queries queriesRunningMax
-namespaces whose index is being | engine/query/engine-queries backgroundFlushesMax
+event streams | features/watch/engine/engine-observation changeStreamsMax
+running queries | features/query/engine/engine-queries queriesRunningMax
+namespaces whose index is being | features/query/engine/engine-queries backgroundFlushesMax
 the bodies of one certificate's | server/http/body-budgets heldBytesMax
 Brotli bodies of one | server/http/body-budgets decodersMax
 one certificate's share of what | engine/pool certificateShare

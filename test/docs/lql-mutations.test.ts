@@ -2,8 +2,8 @@
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { applyToBytes } from "../../src/lql/mutation/apply-mutations.ts";
-import { parseMutations } from "../../src/lql/mutation/parse-mutations.ts";
+import { applyToBytes } from "../../src/features/query/lql/mutation/apply-mutations.ts";
+import { parseMutations } from "../../src/features/query/lql/mutation/parse-mutations.ts";
 
 const page = readFileSync(path.join(import.meta.dirname, "../../docs/reference/lql.md"), "utf8");
 const table = page.slice(page.indexOf("| before | mutations | after |"));

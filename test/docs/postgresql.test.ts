@@ -5,7 +5,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, expect, type TestContext, test } from "vitest";
-import { setupSql } from "../../src/client/database/postgres/schema.ts";
+import { setupSql } from "../../src/features/sql/client/postgres/schema.ts";
 import { Sandbox } from "../e2e/sandbox.ts";
 import { PostgresServer } from "../support/postgres.ts";
 import { until } from "../support/until.ts";

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { dashboardSvg, dashboardSvgFile } from "../../scripts/dashboard-picture.ts";
-import { helpRows } from "../../src/tui/view/sheets.ts";
+import { helpRows } from "../../src/tui/view/panels.ts";
 import { initialState } from "../../src/tui/view-model/state.ts";
 
 const page = readFileSync(path.join(import.meta.dirname, "../../docs/guides/tui.md"), "utf8");

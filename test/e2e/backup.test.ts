@@ -10,12 +10,12 @@ import {
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
-import { restoreBackup } from "../../src/engine/backup/restore-backup.ts";
+import { restoreBackup } from "../../src/features/backup/engine/restore-backup.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { openStore } from "../../src/storage/open.ts";
-import { stage } from "../engine/consensus/steps.ts";
+import { stage } from "../features/islands/engine/consensus/steps.ts";
 import { Islands } from "../support/islands.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { testEngine } from "../support/test-engine.ts";

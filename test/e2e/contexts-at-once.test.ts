@@ -6,7 +6,7 @@ import { chmodSync, mkdirSync, readdirSync, readFileSync, utimesSync } from "nod
 import path from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { exitCodeOf } from "../../src/api/usage-error.ts";
-import { lockFileName, withFileLock } from "../../src/storage/file-lock.ts";
+import { lockFileName, withFileLock } from "../../src/platform/files/file-lock.ts";
 import { Sandbox } from "./sandbox.ts";
 
 let sandbox: Sandbox;
@@ -25,7 +25,7 @@ const add = (name: string) => sandbox.run(["context", "add", name, "--server", "
 /** Starts a process that takes the lock, and keeps it until it is killed or its input ends. */
 async function startHolder(): Promise<ChildProcess> {
   mkdirSync(directory, { recursive: true });
-  const module = new URL("../../src/storage/file-lock.ts", import.meta.url);
+  const module = new URL("../../src/platform/files/file-lock.ts", import.meta.url);
   const script = `const { withFileLock } = await import("${module}");
     await withFileLock(process.argv[1], async () => {
       console.log("held");

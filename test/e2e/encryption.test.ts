@@ -10,7 +10,7 @@ import {
   fill,
   marker,
   oldKey,
-} from "../storage/encryption/encrypted-place.ts";
+} from "../features/encryption/storage/encrypted-place.ts";
 import { Sandbox } from "./sandbox.ts";
 
 let sandbox: Sandbox;

@@ -2,10 +2,10 @@
 import { copyFileSync, readdirSync, renameSync, rmSync } from "node:fs";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
+import { newKey, saveServerBundles } from "../../src/features/islands/security/enrolled-bundles.ts";
+import { issueEnrolled } from "../../src/features/islands/security/issue-enrolled.ts";
+import { publicKeyText } from "../../src/features/islands/security/token.ts";
 import { readCa } from "../../src/security/bundle-file.ts";
-import { newKey, saveServerBundles } from "../../src/security/enrolled-bundles.ts";
-import { issueEnrolled } from "../../src/security/issue-enrolled.ts";
-import { publicKeyText } from "../../src/security/token.ts";
 import { until } from "../support/until.ts";
 import { type Machine, machinesOf } from "./machines.ts";
 

@@ -4,7 +4,7 @@ import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { freePort } from "../../examples/support/free-port.ts";
 import { createClient, openLockd } from "../../src/index.ts";
-import { drain, program, rowCount } from "../client/database/outbox-set-up.ts";
+import { drain, program, rowCount } from "../features/sql/client/outbox-set-up.ts";
 import { checkoutOf, releases } from "../support/releases.ts";
 import { until } from "../support/until.ts";
 import { Shop } from "./shop.ts";

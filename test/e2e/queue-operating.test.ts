@@ -1,6 +1,6 @@
 /** The commands that operate a queue, with real processes. */
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
-import { EncryptedPlace } from "../storage/encryption/encrypted-place.ts";
+import { EncryptedPlace } from "../features/encryption/storage/encrypted-place.ts";
 import { realBucket } from "../support/services.ts";
 import { Sandbox } from "./sandbox.ts";
 

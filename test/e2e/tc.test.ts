@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { describe, expect, it, type TestContext } from "vitest";
 import { connect } from "../../src/cli/connection/connect.ts";
-import { decideAtLeader } from "../../src/cli/txn/decide-across.ts";
+import { decideAtLeader } from "../../src/features/islands/cli/decide-across.ts";
 import { IslandSites, type Site } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
 import { type ProcessResult, Sandbox } from "./sandbox.ts";

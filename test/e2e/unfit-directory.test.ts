@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync } from "node:fs";
 import path from "node:path";
 import { describe, expect, type TestContext, test } from "vitest";
-import type { StoreReport } from "../../src/storage/verify.ts";
+import type { StoreReport } from "../../src/features/diagnostics/storage/verify.ts";
 import { brokenLocks } from "../support/broken-locks.ts";
 import { mountTmpfs, remountReadOnly } from "../support/own-file-system.ts";
 import { type ProcessResult, Sandbox } from "./sandbox.ts";

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { LocalLockd } from "../../src/client/transports/in-process/local-lockd.ts";
+import { LocalLockd } from "../../src/embedded/local-lockd.ts";
 import { createClient, openLockd } from "../../src/index.ts";
 import { checkoutOf, releases } from "../support/releases.ts";
 import { until } from "../support/until.ts";

@@ -2,11 +2,11 @@
 import { describe, expect, test, vi } from "vitest";
 import type { AcquireResult } from "../../src/api/lockd.ts";
 import type { Engine } from "../../src/engine/engine.ts";
-import { StoreFailure } from "../../src/engine/ports/store.ts";
+import { StoreFailure } from "../../src/ports/store.ts";
+import { backupOf, restored } from "../features/backup/engine/restored-store.ts";
 import { settled } from "../support/manual-clock.ts";
 import { ScriptedStore } from "../support/scripted-store.ts";
 import { type TestEngine, testEngine } from "../support/test-engine.ts";
-import { backupOf, restored } from "./backup/restored-store.ts";
 import {
   delayWrite,
   finish,

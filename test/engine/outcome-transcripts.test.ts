@@ -13,7 +13,7 @@ import { LockdError } from "../../src/api/errors.ts";
 import type { LeaseAddress } from "../../src/api/lockd.ts";
 import type { Delivery } from "../../src/api/queues.ts";
 import type { Engine } from "../../src/engine/engine.ts";
-import { StoreFailure } from "../../src/engine/ports/store.ts";
+import { StoreFailure } from "../../src/ports/store.ts";
 import { identityOf } from "../conformance/queue-fixture.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { type Script, ScriptedStore } from "../support/scripted-store.ts";

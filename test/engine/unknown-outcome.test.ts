@@ -2,8 +2,8 @@
 import { describe, expect, test } from "vitest";
 import type { AcquireResult } from "../../src/api/lockd.ts";
 import { Engine } from "../../src/engine/engine.ts";
-import { StoreFailure } from "../../src/engine/ports/store.ts";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import { StoreFailure } from "../../src/ports/store.ts";
+import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { ScriptedStore } from "../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../support/test-engine.ts";
 

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import type { SlotRequest } from "../../src/api/keys.ts";
 import type { Engine } from "../../src/engine/engine.ts";
-import type { OpenWaitBoard, PostedWaiter } from "../../src/engine/ports/wait-board.ts";
+import type { OpenWaitBoard, PostedWaiter } from "../../src/ports/waiter-registry.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { ScriptedStore } from "../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../support/test-engine.ts";

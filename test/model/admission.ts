@@ -1,17 +1,17 @@
 /** Admission of an island that is new, or has been alone: the cluster's side, then the island's. */
 import type { Marks, VoterConfig } from "../../src/api/islands.ts";
+import { isOlder } from "../../src/engine/txn-ids.ts";
 import {
   type AcceptorState,
   joinCluster,
   raiseWatermarks,
-} from "../../src/engine/consensus/acceptor-state.ts";
-import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
-import { isVoting } from "../../src/engine/consensus/voters.ts";
+} from "../../src/features/islands/engine/consensus/acceptor-state.ts";
+import { isVoting } from "../../src/features/islands/engine/consensus/voters.ts";
 import { decide } from "./proposer.ts";
 import { type Poll, present } from "./reconfiguration.ts";
+import { type Steps, unlessRefused } from "./simulation.ts";
 import type { Store } from "./store.ts";
 import { forget } from "./watermarks.ts";
-import { type Steps, unlessRefused } from "./world.ts";
 
 const scansMax = 2;
 

@@ -1,11 +1,15 @@
 /** Damage to stores, and the operator's recovery when too many voters are lost. */
 import type { Voter, VoterConfig } from "../../src/api/islands.ts";
-import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
-import { highest } from "../../src/engine/consensus/ballots.ts";
-import type { StoredVote } from "../../src/engine/consensus/vote-records.ts";
-import { isAlone, majorityOf, recoveryConfig } from "../../src/engine/consensus/voters.ts";
+import type { AcceptorState } from "../../src/features/islands/engine/consensus/acceptor-state.ts";
+import { highest } from "../../src/features/islands/engine/consensus/ballots.ts";
+import type { StoredVote } from "../../src/features/islands/engine/consensus/vote-records.ts";
+import {
+  isAlone,
+  majorityOf,
+  recoveryConfig,
+} from "../../src/features/islands/engine/consensus/voters.ts";
+import type { World } from "./simulation.ts";
 import { Store } from "./store.ts";
-import type { World } from "./world.ts";
 
 export interface Backup {
   readonly acceptorState: AcceptorState;

@@ -1,13 +1,13 @@
 /** Checks liveness: when the faults stop, every transaction and reconfiguration must end. */
-import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
-import { majorityOf } from "../../src/engine/consensus/voters.ts";
+import { isOlder } from "../../src/engine/txn-ids.ts";
+import { majorityOf } from "../../src/features/islands/engine/consensus/voters.ts";
 import { bringBack, clusterPeersOf, intact, recover } from "./damage.ts";
 import { ask } from "./events.ts";
 import { Violation } from "./judge.ts";
 import { reconcileOnce } from "./reconciler.ts";
+import type { World } from "./simulation.ts";
 import type { Store } from "./store.ts";
 import { txnName } from "./trace-text.ts";
-import type { World } from "./world.ts";
 
 const roundsMax = 20;
 

@@ -1,13 +1,13 @@
 /** Sets a scene up, and lets its events happen. */
 import type { VoterConfig } from "../../src/api/islands.ts";
-import { bootstrapConfig } from "../../src/engine/consensus/voters.ts";
+import { bootstrapConfig } from "../../src/features/islands/engine/consensus/voters.ts";
 import { type Backup, backUp, bringBack, empty, lose, recover, restore } from "./damage.ts";
 import { settle, stage } from "./proposer.ts";
 import { forgetting, nameVoters, reconcileOnce, type Task } from "./reconciler.ts";
-import type { Scene } from "./scenes.ts";
+import type { Scene } from "./scenarios.ts";
+import type { World } from "./simulation.ts";
 import { Store } from "./store.ts";
 import { configText, txnIdAt } from "./trace-text.ts";
-import type { World } from "./world.ts";
 
 export type EventName = keyof ReturnType<typeof eventsOf>;
 

@@ -1,8 +1,8 @@
 /** Observes every step, and ends a run at the first violated invariant. */
 import type { Ballot, Outcome, VoterConfig } from "../../src/api/islands.ts";
-import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
-import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
-import { isAmong, majorityOf } from "../../src/engine/consensus/voters.ts";
+import { isOlder } from "../../src/engine/txn-ids.ts";
+import type { AcceptorState } from "../../src/features/islands/engine/consensus/acceptor-state.ts";
+import { isAmong, majorityOf } from "../../src/features/islands/engine/consensus/voters.ts";
 import type { Store } from "./store.ts";
 import { configText, txnName } from "./trace-text.ts";
 

@@ -7,7 +7,7 @@ import { parseArgs } from "node:util";
 import * as databases from "./databases/rules.ts";
 import { search as searchDatabases } from "./databases/search.ts";
 import { isRule, rules } from "./rules.ts";
-import { type SceneName, scenes } from "./scenes.ts";
+import { type SceneName, scenes } from "./scenarios.ts";
 import { search } from "./search.ts";
 
 const usage = "usage: npm run model -- [--runs N] [--seed N] [--traces] [SCENE or RULE]...";

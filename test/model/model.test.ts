@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { isRule, type Rule, rules } from "./rules.ts";
-import { type SceneName, scenes } from "./scenes.ts";
+import { type SceneName, scenes } from "./scenarios.ts";
 import { search } from "./search.ts";
 
 /**

@@ -1,17 +1,17 @@
 /** The Paxos proposer, and the transactions that use it. */
 import type * as api from "../../src/api/islands.ts";
+import { isOlder } from "../../src/engine/txn-ids.ts";
 import {
   ballotAbove,
   castVote,
   firstBallot,
   highest,
   isYes,
-} from "../../src/engine/consensus/ballots.ts";
-import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
-import { majorityOf } from "../../src/engine/consensus/voters.ts";
+} from "../../src/features/islands/engine/consensus/ballots.ts";
+import { majorityOf } from "../../src/features/islands/engine/consensus/voters.ts";
+import type { Steps } from "./simulation.ts";
 import type { PendingWrite, Store } from "./store.ts";
 import { txnName } from "./trace-text.ts";
-import type { Steps } from "./world.ts";
 
 const attemptsMax = 3;
 

@@ -7,7 +7,7 @@ import {
   type AcceptorState,
   abandonBootstrap,
   raiseWatermarks,
-} from "../../src/engine/consensus/acceptor-state.ts";
+} from "../../src/features/islands/engine/consensus/acceptor-state.ts";
 import {
   bootstrapConfig,
   bootstrapProgress,
@@ -15,12 +15,12 @@ import {
   isAlone,
   isAmong,
   isSameVoters,
-} from "../../src/engine/consensus/voters.ts";
+} from "../../src/features/islands/engine/consensus/voters.ts";
 import { invite } from "./admission.ts";
 import { changeVoters, type Poll, present, startVoters } from "./reconfiguration.ts";
+import { type Steps, unlessRefused } from "./simulation.ts";
 import type { Store } from "./store.ts";
 import { forget } from "./watermarks.ts";
-import { type Steps, unlessRefused } from "./world.ts";
 
 export type Task = (poll: Poll, config: VoterConfig) => Steps;
 

@@ -1,15 +1,15 @@
 /** Reconfiguration: the early copy, the vote on the next configuration, and the final copy. */
 import type { Voter, VoterConfig } from "../../src/api/islands.ts";
-import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
+import type { AcceptorState } from "../../src/features/islands/engine/consensus/acceptor-state.ts";
 import {
   type ConfigChange,
   isAmong,
   majorityOf,
   successor,
-} from "../../src/engine/consensus/voters.ts";
+} from "../../src/features/islands/engine/consensus/voters.ts";
 import { decideNext } from "./proposer.ts";
+import { type Steps, unlessRefused } from "./simulation.ts";
 import type { Page, Store } from "./store.ts";
-import { type Steps, unlessRefused } from "./world.ts";
 
 /** The island that acts, and the acceptor states that its last poll returned. */
 export interface Poll {

@@ -1,5 +1,5 @@
 /** The rules of the protocol. The search can take each away alone, and must then find a failure. */
-import type { SceneName } from "./scenes.ts";
+import type { SceneName } from "./scenarios.ts";
 
 interface RuleEntry {
   readonly says: string;

@@ -4,8 +4,8 @@ import { playToTheEnd } from "./ending.ts";
 import { setUp } from "./events.ts";
 import { Violation } from "./judge.ts";
 import type { Rule } from "./rules.ts";
-import { type Scene, type SceneName, scenes } from "./scenes.ts";
-import { type FaultRates, World } from "./world.ts";
+import { type Scene, type SceneName, scenes } from "./scenarios.ts";
+import { type FaultRates, World } from "./simulation.ts";
 
 export interface Search {
   readonly scene: SceneName;

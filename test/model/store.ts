@@ -1,5 +1,6 @@
 /** One store, as `Acceptor` and `VoteRecords` treat it. Each method is one atomic step. */
 import type * as api from "../../src/api/islands.ts";
+import { isOlder } from "../../src/engine/txn-ids.ts";
 import {
   type AcceptorState,
   applyConfig,
@@ -9,13 +10,17 @@ import {
   startVoting,
   voteRefusal,
   votersChanged,
-} from "../../src/engine/consensus/acceptor-state.ts";
-import { castVote, isYes, mergeVotes, noVote } from "../../src/engine/consensus/ballots.ts";
-import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
-import type { StoredVote } from "../../src/engine/consensus/vote-records.ts";
-import { isVoting } from "../../src/engine/consensus/voters.ts";
+} from "../../src/features/islands/engine/consensus/acceptor-state.ts";
+import {
+  castVote,
+  isYes,
+  mergeVotes,
+  noVote,
+} from "../../src/features/islands/engine/consensus/ballots.ts";
+import type { StoredVote } from "../../src/features/islands/engine/consensus/vote-records.ts";
+import { isVoting } from "../../src/features/islands/engine/consensus/voters.ts";
+import type { StoreAddress, World } from "./simulation.ts";
 import { changeText, txnName, voteText } from "./trace-text.ts";
-import type { StoreAddress, World } from "./world.ts";
 
 /** A vote that was checked against the acceptor state, and may not be written yet. */
 export interface PendingWrite {

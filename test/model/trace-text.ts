@@ -1,6 +1,6 @@
 /** How traces name transactions, configurations and votes. */
 import type { Ballot, TxnVote, VoterConfig } from "../../src/api/islands.ts";
-import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
+import type { AcceptorState } from "../../src/features/islands/engine/consensus/acceptor-state.ts";
 
 /** The id of the transaction that was made in this second. */
 export function txnIdAt(second: number): string {

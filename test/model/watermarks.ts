@@ -1,10 +1,10 @@
 /** Raising the watermark. Its value is arbitrary, as a wrong clock would propose it. */
 import type { VoterConfig } from "../../src/api/islands.ts";
-import { raiseWatermarks } from "../../src/engine/consensus/acceptor-state.ts";
-import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
-import { majorityOf } from "../../src/engine/consensus/voters.ts";
+import { isOlder } from "../../src/engine/txn-ids.ts";
+import { raiseWatermarks } from "../../src/features/islands/engine/consensus/acceptor-state.ts";
+import { majorityOf } from "../../src/features/islands/engine/consensus/voters.ts";
+import type { Steps } from "./simulation.ts";
 import type { Store } from "./store.ts";
-import type { Steps } from "./world.ts";
 
 export function* forget(home: Store, config: VoterConfig, watermark: number): Steps {
   const { world } = home;

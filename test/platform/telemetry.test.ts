@@ -1,8 +1,8 @@
 /** Log lines: the order of fields, short and verbose names, and the ids of a span. */
 import { expect, test } from "vitest";
-import type { Tracing } from "../../src/engine/ports/tracing.ts";
-import { tracedTelemetry } from "../../src/platform/otlp/otlp-tracing.ts";
+import { tracedTelemetry } from "../../src/features/telemetry/platform/otlp-tracing.ts";
 import { openTelemetry } from "../../src/platform/telemetry.ts";
+import type { Tracing } from "../../src/ports/tracing.ts";
 
 async function written(options: { readonly verboseFields?: boolean; readonly active?: boolean }) {
   const lines: string[] = [];

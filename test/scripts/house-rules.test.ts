@@ -33,7 +33,7 @@ describe("import rules", () => {
     ["src/cli/a.ts", 'import type { Engine } from "../engine/engine.ts";'],
     ["src/server/node/a.ts", 'import { x } from "../../client/client.ts";'],
     ["src/engine/transactions/route/a.ts", 'import { x } from "../apply/fan-out.ts";'],
-    ["src/storage/a.ts", 'import type { Store } from "../engine/ports/store.ts";'],
+    ["src/storage/a.ts", 'import type { Store } from "../ports/store.ts";'],
   ])("%s may: %s", (file, text) => {
     expect(importFindings([parseModule(file, text)])).toEqual([]);
   });

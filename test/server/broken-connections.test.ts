@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { clusterCalls } from "../../src/api/operations/cluster.ts";
 import { islandCalls } from "../../src/api/operations/islands.ts";
-import type { BodyStream } from "../../src/engine/ports/store.ts";
+import type { BodyStream } from "../../src/ports/store.ts";
 import { routes } from "../../src/server/router.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
 import { slowBodies } from "../support/slow-bodies.ts";

@@ -4,8 +4,8 @@ import { existsSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:f
 import { hostname, tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test, vi } from "vitest";
-import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { createClient } from "../../src/index.ts";
+import { StoreFailure } from "../../src/ports/store.ts";
 import { reachableAt } from "../../src/server/node/node.ts";
 import { TestCa } from "../support/certificates.ts";
 import { Fleet, leaseMs, type Member, nodeOptionsOf } from "../support/fleet.ts";

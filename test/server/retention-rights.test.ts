@@ -2,7 +2,7 @@
 import { afterAll, expect, test } from "vitest";
 import type { SetNamespaceConfigRequest } from "../../src/api/queries.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
-import type { Store } from "../../src/engine/ports/store.ts";
+import type { Store } from "../../src/ports/store.ts";
 import { credentialsIn } from "../../src/security/client-credentials.ts";
 import { TestCa } from "../support/certificates.ts";
 import { startRealServer } from "../support/real-server.ts";

@@ -1,6 +1,6 @@
 /** A server sweeps whether or not it is ever idle. */
 import { expect, test } from "vitest";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { sweepLoop } from "../../src/server/node/sweep-loop.ts";
 import { meterTotal } from "../support/recording-meter.ts";
 import { testEngine } from "../support/test-engine.ts";

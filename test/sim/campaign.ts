@@ -4,7 +4,7 @@ import path from "node:path";
 import type { FaultKind } from "./faults.ts";
 import type { Mutant } from "./mutant.ts";
 import { type ScenarioOverrides, scenarioOf } from "./scenario.ts";
-import { type RunReport, runScenario } from "./world.ts";
+import { type RunReport, runScenario } from "./simulation.ts";
 
 export interface Campaign {
   readonly seeds: Iterable<number>;

@@ -2,7 +2,7 @@
 import { describeOperation, type Operation } from "./history.ts";
 import { checkLinearizable, sortOperations, type Verdict } from "./linearize.ts";
 import { epochMs } from "./sim-clock.ts";
-import type { World } from "./world.ts";
+import type { World } from "./simulation.ts";
 
 export interface CheckSummary {
   readonly keys: number;

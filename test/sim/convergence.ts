@@ -14,7 +14,7 @@ import type { AcquireCall, Outcome } from "./calls.ts";
 import { filesText } from "./files.ts";
 import { maxTtlSeconds, type SimNode } from "./node.ts";
 import { sha256 } from "./response.ts";
-import type { World } from "./world.ts";
+import type { World } from "./simulation.ts";
 
 /** Virtual milliseconds within which a waiter is served once the key is free. */
 export const servedWithinMs = 3_000;

@@ -2,7 +2,7 @@
 import { runCampaign, type Tally } from "./campaign.ts";
 import { describeScenario, type ScenarioOverrides, scenarioOf } from "./scenario.ts";
 import { type SimWorld, Stopwatch, seedsOf, showFailed, showReplayed } from "./seed-selection.ts";
-import { runScenario } from "./world.ts";
+import { runScenario } from "./simulation.ts";
 
 export function coreWorld(overrides: ScenarioOverrides): SimWorld {
   return {

@@ -1,11 +1,12 @@
 /** Encrypts a simulated store with the product's code, and decrypts it again for the checks. */
-import type { Store } from "../../src/engine/ports/store.ts";
+
+import { BodyCipher } from "../../src/features/encryption/storage/body-cipher.ts";
+import { partsOfStoredName } from "../../src/features/encryption/storage/encrypted-bodies.ts";
+import { encryptedStore } from "../../src/features/encryption/storage/encrypted-store.ts";
+import { ValueCipher } from "../../src/features/encryption/storage/value-cipher.ts";
+import type { Store } from "../../src/ports/store.ts";
 import type { StorageKeys } from "../../src/security/storage-keys.ts";
 import { streamOf } from "../../src/storage/common/record-store.ts";
-import { BodyCipher } from "../../src/storage/encryption/body-cipher.ts";
-import { partsOfStoredName } from "../../src/storage/encryption/encrypted-bodies.ts";
-import { encryptedStore } from "../../src/storage/encryption/encrypted-store.ts";
-import { ValueCipher } from "../../src/storage/encryption/value-cipher.ts";
 import { wholeBody } from "./response.ts";
 import { StoreTruth } from "./store-truth.ts";
 

@@ -2,7 +2,7 @@
 
 import { type KeyRecord, referencedObjects } from "../../src/engine/keys/key-record.ts";
 import { decodeRecord, encodeRecord } from "../../src/engine/keys/record-codec.ts";
-import type { Store, WriteBatch } from "../../src/engine/ports/store.ts";
+import type { Store, WriteBatch } from "../../src/ports/store.ts";
 import type { Mutant } from "./mutant.ts";
 import { withApply } from "./with-apply.ts";
 

@@ -6,20 +6,20 @@ import { parseArgs } from "node:util";
 import { seedRange } from "../tiers.ts";
 import { bankCampaign, replayBank } from "./bank/main.ts";
 import { regressionSeeds } from "./campaign.ts";
-import { runClockSeed } from "./clock/world.ts";
+import { runClockSeed } from "./clock/simulation.ts";
 import { coreWorld } from "./core-main.ts";
-import { runDatabasesSeed } from "./databases/world.ts";
-import { runIslandsSeed } from "./islands/world.ts";
-import { runEnginesSeed } from "./log/engine-worlds.ts";
-import { runLogSeed } from "./log/world.ts";
-import { runOutboxSeed } from "./outbox/world.ts";
-import { plainWorld } from "./plain-world.ts";
+import { runDatabasesSeed } from "./databases/simulation.ts";
+import { runIslandsSeed } from "./islands/simulation.ts";
+import { runEnginesSeed } from "./log/engine-simulations.ts";
+import { runLogSeed } from "./log/simulation.ts";
+import { runOutboxSeed } from "./outbox/simulation.ts";
+import { plainWorld } from "./plain-simulation.ts";
 import { queueCampaign, replayQueues } from "./queue/main.ts";
 import type { SimWorld } from "./seed-selection.ts";
 import { swarmWorld } from "./swarm/main.ts";
-import { runTxnSeed } from "./txn/world.ts";
-import { runMoveSeed } from "./txn-move/world.ts";
-import { runWaitingSeed } from "./waiting/world.ts";
+import { runTxnSeed } from "./txn/simulation.ts";
+import { runMoveSeed } from "./txn-move/simulation.ts";
+import { runWaitingSeed } from "./waiting/simulation.ts";
 
 const { values } = parseArgs({
   options: {

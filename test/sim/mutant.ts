@@ -4,8 +4,8 @@
  */
 import type { ServedLockd } from "../../src/api/lockd.ts";
 import type { Engine } from "../../src/engine/engine.ts";
-import type { Clock } from "../../src/engine/ports/clock.ts";
-import type { Store } from "../../src/engine/ports/store.ts";
+import type { Clock } from "../../src/ports/clock.ts";
+import type { Store } from "../../src/ports/store.ts";
 import type { StoreTruth } from "./store-truth.ts";
 
 export interface Mutant {

@@ -1,6 +1,6 @@
 /** The seeded bugs which the simulator must find within its usual budget. */
 import { WaitQueues } from "../../src/engine/keys/leases/wait-queues.ts";
-import type { Store, StoredObject, VersionTag, WriteBatch } from "../../src/engine/ports/store.ts";
+import type { Store, StoredObject, VersionTag, WriteBatch } from "../../src/ports/store.ts";
 import { fileMutants } from "./file-mutants.ts";
 import type { Mutant } from "./mutant.ts";
 import { type Apply, withApply } from "./with-apply.ts";

@@ -3,9 +3,9 @@
  * of a write.
  */
 import { LockdError } from "../../src/api/errors.ts";
-import { type Store, StoreFailure, type VersionTag } from "../../src/engine/ports/store.ts";
 import type { Decision, Write } from "../../src/engine/records/decision.ts";
 import { Records } from "../../src/engine/records/records.ts";
+import { type Store, StoreFailure, type VersionTag } from "../../src/ports/store.ts";
 import type { Mutant } from "./mutant.ts";
 import { replaced } from "./replaced.ts";
 import { withApply } from "./with-apply.ts";

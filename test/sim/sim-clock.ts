@@ -1,5 +1,5 @@
 /** The clock of one node: its own idea of wall time, its own rate, jumps that only it sees. */
-import type { Clock, Instant, Monotonic, ScheduledCall } from "../../src/engine/ports/clock.ts";
+import type { Clock, Instant, Monotonic, ScheduledCall } from "../../src/ports/clock.ts";
 import type { SimProcess } from "./process.ts";
 import type { Scheduler } from "./scheduler.ts";
 

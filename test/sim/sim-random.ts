@@ -1,4 +1,4 @@
-import type { Random } from "../../src/engine/ports/random.ts";
+import type { Random } from "../../src/ports/random.ts";
 import type { Rng } from "./rng.ts";
 
 const digits = "0123456789abcdefghijklmnopqrstuv";

@@ -6,7 +6,7 @@
  * lands whatever becomes of the sender. Exclusive: the node's own disk with a volatile cache; what
  * is not synced when the node dies may be lost, and nothing lands after it died.
  */
-import type { WrittenNames } from "../../src/engine/ports/recent-writes.ts";
+import type { WrittenNames } from "../../src/ports/recent-writes.ts";
 import {
   type ApplyResult,
   type ChangePage,
@@ -21,7 +21,7 @@ import {
   StoreFailure,
   type StreamPage,
   type WriteBatch,
-} from "../../src/engine/ports/store.ts";
+} from "../../src/ports/store.ts";
 import { snapshotOf } from "../support/snapshot-of.ts";
 import type { FaultKind, Faults } from "./faults.ts";
 import type { SimProcess } from "./process.ts";

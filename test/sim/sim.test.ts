@@ -5,7 +5,7 @@ import { mutantTests } from "./mutant-tests.ts";
 import { mutants } from "./mutants.ts";
 import { expectSameTraces } from "./same-traces.ts";
 import { scenarioOf } from "./scenario.ts";
-import { runScenario } from "./world.ts";
+import { runScenario } from "./simulation.ts";
 
 const budget = 120;
 const first = 20_000;

@@ -11,7 +11,7 @@ import {
   type StoredObject,
   type VersionTag,
   type WriteBatch,
-} from "../../src/engine/ports/store.ts";
+} from "../../src/ports/store.ts";
 import { RecentNames } from "../../src/storage/common/recent-names.ts";
 import type { Rng } from "./rng.ts";
 

@@ -1,4 +1,4 @@
-import type { Store } from "../../src/engine/ports/store.ts";
+import type { Store } from "../../src/ports/store.ts";
 import { storeWith } from "../../src/storage/decorators/store-with.ts";
 
 export type Apply = Store["apply"];

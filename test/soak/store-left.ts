@@ -1,9 +1,9 @@
 /** Finds leftovers in a server's directory after the server has stopped. */
 import { readdir } from "node:fs/promises";
 import path from "node:path";
-import type { PageOptions, Store } from "../../src/engine/ports/store.ts";
 import { dedupeCodec, isForgettable } from "../../src/engine/queues/groups-and-dedupe.ts";
 import { dedupePrefix, messagePrefix } from "../../src/engine/queues/message.ts";
+import type { PageOptions, Store } from "../../src/ports/store.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { leftoversIn, type StoreContent } from "../sim/leftovers.ts";
 

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { listLimitMax, type Store } from "../../src/engine/ports/store.ts";
+import { listLimitMax, type Store } from "../../src/ports/store.ts";
 import { openStore } from "../../src/storage/open.ts";
 
 let directory: string;

@@ -1,7 +1,7 @@
 /** What metrics and traces see of a store. */
 import { expect, test } from "vitest";
-import type { WriteBatch } from "../../src/engine/ports/store.ts";
-import type { RunningSpan, SpanStart, Tracing } from "../../src/engine/ports/tracing.ts";
+import type { WriteBatch } from "../../src/ports/store.ts";
+import type { RunningSpan, SpanStart, Tracing } from "../../src/ports/tracing.ts";
 import {
   observedStore,
   type StoreCall,

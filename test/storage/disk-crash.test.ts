@@ -7,7 +7,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import Database from "better-sqlite3";
 import { afterEach, describe, expect, test } from "vitest";
-import type { Store } from "../../src/engine/ports/store.ts";
+import type { Store } from "../../src/ports/store.ts";
 import { type AccessMode, openStore } from "../../src/storage/open.ts";
 import { mountTmpfs } from "../support/own-file-system.ts";
 import { until } from "../support/until.ts";

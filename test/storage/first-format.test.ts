@@ -10,9 +10,9 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { BodyOut } from "../../src/api/lockd.ts";
 import type { Delivery } from "../../src/api/queues.ts";
 import { Engine } from "../../src/engine/engine.ts";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import { codeOf } from "../../src/platform/files/sqlite-failure.ts";
 import { systemRandom } from "../../src/platform/random.ts";
-import { codeOf } from "../../src/storage/disk/sqlite-failure.ts";
+import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { openStore, prepareLocation } from "../../src/storage/open.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 

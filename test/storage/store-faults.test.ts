@@ -1,9 +1,9 @@
 import { expect, test, vi } from "vitest";
-import type { LogStatus } from "../../src/engine/ports/shared-log.ts";
-import { StoreFailure, type StoreFailureKind } from "../../src/engine/ports/store.ts";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import { openError } from "../../src/features/shared-log/storage/log/open-log.ts";
+import type { LogStatus } from "../../src/ports/shared-log.ts";
+import { StoreFailure, type StoreFailureKind } from "../../src/ports/store.ts";
+import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { writeNothing } from "../../src/storage/decorators/store-with.ts";
-import { openError } from "../../src/storage/log/open-log.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { StoreFaults } from "../../src/storage/store-faults.ts";
 import { ManualClock } from "../support/manual-clock.ts";

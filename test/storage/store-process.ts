@@ -3,9 +3,9 @@
  * directory, access mode.
  */
 import { once } from "node:events";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import { openIndex } from "../../src/features/query/storage/open-index.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
-import { openIndex } from "../../src/storage/index/open-index.ts";
+import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { type AccessMode, openStore } from "../../src/storage/open.ts";
 
 const [directory = "", accessMode = "shared"] = process.argv.slice(2);

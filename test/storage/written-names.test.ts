@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { expect, onTestFinished, test } from "vitest";
-import type { Store } from "../../src/engine/ports/store.ts";
+import type { Store } from "../../src/ports/store.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { type AccessMode, openStore } from "../../src/storage/open.ts";
 import { expectBoundedHistory } from "../conformance/written-names-cases.ts";

@@ -4,15 +4,15 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { promiseHooks } from "node:v8";
 import { expect, onTestFinished, vi } from "vitest";
-import { StoreCaller } from "../../src/client/transports/in-process/store-caller.ts";
 import type { LockdClient } from "../../src/client/types.ts";
+import { StoreCaller } from "../../src/embedded/store-caller.ts";
 import { createClient, openLockd } from "../../src/index.ts";
 import { Router } from "../../src/server/router.ts";
 import { WebSocketCall } from "../../src/server/websocket/call.ts";
 import { FrameEncoder } from "../../src/storage/common/entry-frame.ts";
 import { SegmentFile } from "../../src/storage/disk/journal/segment-file.ts";
+import { SharedStore } from "../../src/storage/disk/multi-process-store.ts";
 import { RowsConnection } from "../../src/storage/disk/rows-connection.ts";
-import { SharedStore } from "../../src/storage/disk/shared-store.ts";
 import { SqliteRows } from "../../src/storage/disk/sqlite-rows.ts";
 import { startRealServer } from "./real-server.ts";
 

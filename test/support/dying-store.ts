@@ -1,5 +1,5 @@
 /** A store whose process dies before or after any write. */
-import type { Store } from "../../src/engine/ports/store.ts";
+import type { Store } from "../../src/ports/store.ts";
 import { storeWith } from "../../src/storage/decorators/store-with.ts";
 
 const dead = new Promise<never>(() => {});

@@ -2,13 +2,13 @@
 import type { TestContext } from "vitest";
 import { serveOptionsOf } from "../../src/cli/serve/serve-options.ts";
 import { readSettings, type SettingName } from "../../src/cli/serve/settings.ts";
-import type { Instant, MachineClock } from "../../src/engine/ports/clock.ts";
-import { StoreFailure } from "../../src/engine/ports/store.ts";
-import { telemetryOf } from "../../src/engine/ports/telemetry.ts";
+import type { Blobs } from "../../src/features/shared-log/storage/blobs/blobs.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
+import type { Instant, MachineClock } from "../../src/ports/clock.ts";
+import { StoreFailure } from "../../src/ports/store.ts";
+import { telemetryOf } from "../../src/ports/telemetry.ts";
 import { ServerCertificates } from "../../src/server/node/certificates.ts";
 import { startNode } from "../../src/server/node/node.ts";
-import type { Blobs } from "../../src/storage/blobs/blobs.ts";
 import { MemoryBlobs } from "./memory-blobs.ts";
 
 export type Settings = Partial<Record<SettingName, string>>;

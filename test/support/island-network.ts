@@ -6,8 +6,8 @@ import type { Lockd, LockdCall } from "../../src/api/lockd.ts";
 import { type Fields, writeFields } from "../../src/api/operations/fields.ts";
 import type { PlainOperation } from "../../src/api/operations/operation.ts";
 import { readFields } from "../../src/client/transports/http/read-response.ts";
-import { pause } from "../../src/engine/ports/clock.ts";
-import type { PeerCall, Peers } from "../../src/engine/ports/peers.ts";
+import type { PeerCall, Peers } from "../../src/features/islands/ports/peers.ts";
+import { pause } from "../../src/ports/clock.ts";
 import { forwardedCaller } from "../../src/server/access.ts";
 import { ManualClock } from "./manual-clock.ts";
 

@@ -10,17 +10,20 @@
 
 import { failure } from "../../src/api/errors.ts";
 import { Engine } from "../../src/engine/engine.ts";
-import type { ClusterHooks } from "../../src/engine/membership/dependencies.ts";
-import { ServerNode } from "../../src/engine/membership/server-node.ts";
 import type { EngineOptions } from "../../src/engine/options.ts";
-import type { Clock, Instant } from "../../src/engine/ports/clock.ts";
-import { type IslandListStore, memoryIslandList } from "../../src/engine/ports/island-list.ts";
-import type { IslandOptions, Peers } from "../../src/engine/ports/peers.ts";
-import type { Random } from "../../src/engine/ports/random.ts";
-import { StoreFailure } from "../../src/engine/ports/store.ts";
-import { type LogFields, type Telemetry, telemetryOf } from "../../src/engine/ports/telemetry.ts";
-import { islandCode } from "../../src/engine/transactions/island-code.ts";
+import { islandCode } from "../../src/features/islands/engine/commit/island-code.ts";
+import type { ClusterHooks } from "../../src/features/islands/engine/membership/dependencies.ts";
+import { ServerNode } from "../../src/features/islands/engine/membership/server-node.ts";
+import {
+  type IslandListStore,
+  memoryIslandList,
+} from "../../src/features/islands/ports/island-list.ts";
+import type { IslandOptions, Peers } from "../../src/features/islands/ports/peers.ts";
 import { XidSource } from "../../src/platform/xid.ts";
+import type { Clock, Instant } from "../../src/ports/clock.ts";
+import type { Random } from "../../src/ports/random.ts";
+import { StoreFailure } from "../../src/ports/store.ts";
+import { type LogFields, type Telemetry, telemetryOf } from "../../src/ports/telemetry.ts";
 import { storeWith } from "../../src/storage/decorators/store-with.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { Rng } from "../sim/rng.ts";

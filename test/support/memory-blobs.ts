@@ -5,7 +5,7 @@ import type {
   ByteRange,
   Created,
   Got,
-} from "../../src/storage/blobs/blobs.ts";
+} from "../../src/features/shared-log/storage/blobs/blobs.ts";
 
 /** Blobs in a map: the reference for the other adapters. Any number of logs may share it. */
 export class MemoryBlobs implements Blobs {

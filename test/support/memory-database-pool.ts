@@ -4,7 +4,7 @@
  */
 import { failure } from "../../src/api/errors.ts";
 import type { Outcome } from "../../src/api/islands.ts";
-import type { DatabaseAdapter, ResourceManager } from "../../src/client/database/ports.ts";
+import type { DatabaseAdapter, ResourceManager } from "../../src/features/sql/client/ports.ts";
 import {
   connectionLost,
   type MemoryDatabase,

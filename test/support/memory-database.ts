@@ -3,8 +3,8 @@
  * wherever lockd's protocol depends on that. Programs reach it through a `MemoryPool`.
  */
 import { failure } from "../../src/api/errors.ts";
-import type { OutcomeRow } from "../../src/client/database/ports.ts";
-import type { ScheduledCall } from "../../src/engine/ports/clock.ts";
+import type { OutcomeRow } from "../../src/features/sql/client/ports.ts";
+import type { ScheduledCall } from "../../src/ports/clock.ts";
 
 export interface DatabaseClock {
   schedule(delayMs: number, run: () => void): ScheduledCall;

@@ -1,6 +1,6 @@
-import type { Store } from "../../src/engine/ports/store.ts";
-import type { NamespaceIndex } from "../../src/engine/query/candidates.ts";
+import type { NamespaceIndex } from "../../src/features/query/engine/candidates.ts";
 import { byBytes } from "../../src/platform/bytes/buffers.ts";
+import type { Store } from "../../src/ports/store.ts";
 
 /**
  * The simplest possible index: returns all keys that existed at the last flush, whatever the

@@ -1,13 +1,13 @@
 import { Engine } from "../../src/engine/engine.ts";
-import { silentTelemetry, type Telemetry } from "../../src/engine/ports/telemetry.ts";
+import { EveryKey } from "../../src/features/query/storage/open-index.ts";
+import { StoreIndex } from "../../src/features/query/storage/store-index.ts";
+import { parseOtlpEndpoint } from "../../src/features/telemetry/platform/otlp-endpoint.ts";
+import { tracingSettingsOf } from "../../src/features/telemetry/platform/tracing-settings.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
-import { parseOtlpEndpoint } from "../../src/platform/otlp/otlp-endpoint.ts";
-import { tracingSettingsOf } from "../../src/platform/otlp/tracing-settings.ts";
 import { systemRandom } from "../../src/platform/random.ts";
+import { silentTelemetry, type Telemetry } from "../../src/ports/telemetry.ts";
 import { openObservers } from "../../src/server/node/observers.ts";
 import { startServer } from "../../src/server/server.ts";
-import { EveryKey } from "../../src/storage/index/open-index.ts";
-import { StoreIndex } from "../../src/storage/index/store-index.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { protectionOf, type SettingFlags } from "./protection-settings.ts";
 

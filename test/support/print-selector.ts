@@ -1,5 +1,5 @@
 /** Checked selectors as text: any selector that a test makes up can go through the parser. */
-import { literalText } from "../../src/lql/selector/clause-text.ts";
+import { literalText } from "../../src/features/query/lql/selector/clause-text.ts";
 import type {
   CheckedSelector,
   Clause,
@@ -7,7 +7,7 @@ import type {
   SelectorNode,
   TermName,
   TextClause,
-} from "../../src/lql/selector/selector.ts";
+} from "../../src/features/query/lql/selector/selector.ts";
 
 /**
  * The text form of a selector, in one canonical spelling: printing what a print parses to gives the

@@ -1,12 +1,12 @@
 import type { X509Certificate } from "node:crypto";
 import { join } from "node:path";
 import { Engine } from "../../src/engine/engine.ts";
-import type { Clock } from "../../src/engine/ports/clock.ts";
-import type { Store } from "../../src/engine/ports/store.ts";
-import { silentTelemetry, type Telemetry } from "../../src/engine/ports/telemetry.ts";
-import type { NamespaceIndex } from "../../src/engine/query/candidates.ts";
+import type { NamespaceIndex } from "../../src/features/query/engine/candidates.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
+import type { Clock } from "../../src/ports/clock.ts";
+import type { Store } from "../../src/ports/store.ts";
+import { silentTelemetry, type Telemetry } from "../../src/ports/telemetry.ts";
 import { parseServerBundle } from "../../src/security/bundle.ts";
 import type { AccessRules } from "../../src/server/access.ts";
 import { type RunningServer, type ServerOptions, startServer } from "../../src/server/server.ts";

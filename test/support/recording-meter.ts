@@ -6,7 +6,7 @@ import {
   engineCounters,
   engineHistograms,
   type Meter,
-} from "../../src/engine/ports/metrics.ts";
+} from "../../src/ports/metrics.ts";
 
 type Name = EngineCounter | EngineHistogram;
 

@@ -3,9 +3,9 @@
 import type { ServedLockd } from "../../src/api/lockd.ts";
 import type { Delivery, DeliveryStream, ServedQueues } from "../../src/api/queues.ts";
 import { Engine } from "../../src/engine/engine.ts";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
+import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { type RunningServer, startServer } from "../../src/server/server.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { disabledQueues } from "./disabled-queues.ts";

@@ -13,7 +13,7 @@ import type {
   StreamPage,
   VersionTag,
   WriteBatch,
-} from "../../src/engine/ports/store.ts";
+} from "../../src/ports/store.ts";
 import { snapshotOf } from "./snapshot-of.ts";
 
 /** What the next `apply` does instead of simply working. */

@@ -1,6 +1,6 @@
 /** A store whose bodies end with one large chunk and are slow to close. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { BodyStream, Store } from "../../src/engine/ports/store.ts";
+import type { BodyStream, Store } from "../../src/ports/store.ts";
 import { storeWith } from "../../src/storage/decorators/store-with.ts";
 
 /** Milliseconds a body takes to be closed: long enough for a connection to break meanwhile. */

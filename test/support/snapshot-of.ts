@@ -1,4 +1,4 @@
-import type { Snapshot, StoredObject } from "../../src/engine/ports/store.ts";
+import type { Snapshot, StoredObject } from "../../src/ports/store.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 
 /** A snapshot of a store made of maps. */

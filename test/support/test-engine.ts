@@ -1,7 +1,7 @@
 import { Engine } from "../../src/engine/engine.ts";
 import type { EngineOptions } from "../../src/engine/options.ts";
-import type { Random } from "../../src/engine/ports/random.ts";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import type { Random } from "../../src/ports/random.ts";
+import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { RecordingMeter } from "./recording-meter.ts";
 import { ScriptedStore } from "./scripted-store.ts";

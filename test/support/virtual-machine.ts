@@ -1,7 +1,7 @@
 import { Engine } from "../../src/engine/engine.ts";
-import type { Clock, Instant, MachineClock, MachineTime } from "../../src/engine/ports/clock.ts";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { StoreClock } from "../../src/engine/store-clock/store-clock.ts";
+import type { Clock, Instant, MachineClock, MachineTime } from "../../src/ports/clock.ts";
+import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { ScriptedStore } from "./scripted-store.ts";
 import { countingRandom } from "./test-engine.ts";

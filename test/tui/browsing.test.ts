@@ -1,7 +1,7 @@
 /** Browsing the stored keys of a real engine, through the reducer. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../src/api/errors.ts";
-import { cursorBefore, keyOfCursor } from "../../src/engine/query/query-request.ts";
+import { cursorBefore, keyOfCursor } from "../../src/features/query/engine/query-request.ts";
 import { runEffect } from "../../src/tui/effects.ts";
 import { lockdSource } from "../../src/tui/source/lockd-source.ts";
 import { searchOf } from "../../src/tui/view-model/browsing.ts";

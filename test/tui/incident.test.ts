@@ -1,11 +1,11 @@
 /** An incident on a real engine, as the dashboard and `check queue` report it. */
 import { afterEach, describe, expect, test } from "vitest";
 import type { Delivery } from "../../src/api/queues.ts";
-import { thresholdsOf } from "../../src/cli/check/check-command.ts";
-import { probeQueue, queueMetrics } from "../../src/cli/check/probes.ts";
-import { judge } from "../../src/cli/check/verdict.ts";
 import type { Engine } from "../../src/engine/engine.ts";
 import { startMsOf } from "../../src/engine/queues/queue-activity.ts";
+import { thresholdsOf } from "../../src/features/diagnostics/cli/check/check-command.ts";
+import { probeQueue, queueMetrics } from "../../src/features/diagnostics/cli/check/probes.ts";
+import { judge } from "../../src/features/diagnostics/cli/check/verdict.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { lockdSource } from "../../src/tui/source/lockd-source.ts";
 import { screenReaderLines } from "../../src/tui/view/screen-reader.ts";

@@ -2,9 +2,9 @@
 import { describe, expect, test } from "vitest";
 import { failure } from "../../src/api/errors.ts";
 import type { IslandsStatus } from "../../src/api/islands.ts";
-import type { Transfers } from "../../src/cli/dev/transfers.ts";
 import { cellWidth } from "../../src/cli/output/cells.ts";
 import { collectOut } from "../../src/cli/output/output.ts";
+import type { Transfers } from "../../src/features/islands/cli/dev/transfers.ts";
 import { type OnceOptions, printOnce } from "../../src/tui/once.ts";
 import { newSentences, screenReaderLines } from "../../src/tui/view/screen-reader.ts";
 import { pollRequest, requestKeyOf } from "../../src/tui/view-model/polls.ts";

@@ -2,7 +2,7 @@
 
 import path from "node:path";
 import { UsageError } from "../../api/usage-error.ts";
-import { configDirectory, expandHome } from "../../platform/home-directory.ts";
+import { configDirectory, expandHome } from "../../platform/files/home-directory.ts";
 import { expandPath } from "../../security/bundle-file.ts";
 import { separateBundle, tlsSettings } from "../../security/separate-files.ts";
 import { loadConfig } from "../connection/config-file.ts";

@@ -3,7 +3,7 @@
 import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { configDirectory } from "../../platform/home-directory.ts";
+import { configDirectory } from "../../platform/files/home-directory.ts";
 import { plainText } from "../../platform/text.ts";
 import { certificatesIn, issuerAmong, mainCertificate } from "../../security/bundle.ts";
 import {
@@ -125,7 +125,7 @@ async function admissionFor(provided: string | undefined, paths: ServerPaths) {
   if (provided !== undefined || bundleExists(file)) {
     const admission = admissionOf(file, paths);
     // What was revoked on another island is only in the list of islands, and in the store.
-    const { IslandFile } = await import("../../storage/island-file.ts");
+    const { IslandFile } = await import("../../features/islands/storage/island-file.ts");
     const home = () =>
       file === paths.bundle() ? configDirectory(process.env) : path.dirname(file);
     const spread = orUndefined(() => new IslandFile(home()).current.revoked) ?? [];

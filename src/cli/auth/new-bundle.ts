@@ -185,7 +185,7 @@ export async function issueInto(
   }
   if (needsCa) readCa(caFile());
   const caution = kind === "ca" ? ", and a new CA means new bundles for everybody" : "";
-  const { changeBundlesIn } = await import("../../storage/file-lock.ts");
+  const { changeBundlesIn } = await import("../../platform/files/file-lock.ts");
   const { file, notes } = await changeBundlesIn(path.dirname(target.file), () =>
     write(fileFor(target, caution), () => readCa(caFile())),
   );

@@ -1,6 +1,12 @@
 /** `auth revoke`: changes the server bundles of this host, and then the store. */
 import { UsageError } from "../../api/usage-error.ts";
 import { isServerTooOld } from "../../client/transports/http/old-servers.ts";
+import {
+  knownClients,
+  type ServerHost,
+  type SourceFlags,
+  sourceOf,
+} from "../../features/islands/cli/known-clients.ts";
 import { plainText } from "../../platform/text.ts";
 import { readDenylist } from "../../security/denylist.ts";
 import {
@@ -15,7 +21,6 @@ import type { ConnectInput } from "../connection/mode.ts";
 import { note, writeResult } from "../output/output.ts";
 import { asLines, columns } from "../output/plain-text.ts";
 import { resolveConfigPath } from "./bundle-paths.ts";
-import { knownClients, type ServerHost, type SourceFlags, sourceOf } from "./known-clients.ts";
 import {
   addToStore,
   namesStore,
@@ -60,7 +65,7 @@ export async function revokeCertificates(words: string[], flags: RevokeFlags, in
   // Separate files have no denylist, so only the store can keep the revocation.
   const hasBundle = !isSeparate(file);
   const propagates = flags.propagate && !isSeparate(source);
-  const { changeBundlesIn } = await import("../../storage/file-lock.ts");
+  const { changeBundlesIn } = await import("../../platform/files/file-lock.ts");
   const done = hasBundle
     ? await revoke({ serials, source, target, propagates }, changeBundlesIn)
     : { updated: undefined, propagated: [], failures: [], denylist: serials };

@@ -8,7 +8,7 @@ import {
   type Unconfirmed,
 } from "../../api/revocations.ts";
 import { reasonOf } from "../../api/usage-error.ts";
-import type { ListedServer } from "../../engine/ports/island-list.ts";
+import type { ListedServer } from "../../features/islands/ports/island-list.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { loadConfig, serverValue } from "../connection/config-file.ts";
 import { connect } from "../connection/connect.ts";
@@ -52,7 +52,7 @@ export async function onServersStore<Result extends object>(
   };
   const inline = await inlineStoreOf(input);
   if (inline !== undefined) {
-    const { requireStore } = await import("../../client/admin/existing-store.ts");
+    const { requireStore } = await import("../../embedded/existing-store.ts");
     try {
       await requireStore(inline.store, inline.log);
     } catch (error) {

@@ -1,11 +1,11 @@
 /** Looks up names to complete, from a server, the local store or the configuration. */
 import { setTimeout } from "node:timers/promises";
 import type { Lockd } from "../../api/lockd.ts";
+import { namedIslands } from "../../features/islands/cli/named-islands.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { connect } from "../connection/connect.ts";
 import { readContexts, useContextNamespace } from "../connection/contexts.ts";
 import { type ConnectInput, clientConfig, selectMode } from "../connection/mode.ts";
-import { namedIslands } from "../connection/named-islands.ts";
 import type { Completion, TypedWords } from "./candidates.ts";
 
 /** More candidates than this are too many to read. */
@@ -24,7 +24,7 @@ export async function liveNames(
   const input = connectInput(typed, env, limitMs);
   const config = await clientConfig(input);
   if (source === "island") {
-    const { clusterIslands } = await import("../connection/cluster-names.ts");
+    const { clusterIslands } = await import("../../features/islands/cli/cluster-names.ts");
     const local = namedIslands(config, env);
     const listing = clusterIslands(input, config, { prefersCache: true }).catch(() => []);
     // A slow server must not cost the local names. Its response is cached for the next time.

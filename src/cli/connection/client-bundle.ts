@@ -5,7 +5,7 @@ import type { Credentials } from "../../api/credentials.ts";
 import { LockdError } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
-import { expandHome, knownConfigDirectory } from "../../platform/home-directory.ts";
+import { expandHome, knownConfigDirectory } from "../../platform/files/home-directory.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { bundleFilesIn, expandPath } from "../../security/bundle-file.ts";
 import { enrolledUri, type Role, rolesOf } from "../../security/certificate.ts";

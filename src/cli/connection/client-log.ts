@@ -4,7 +4,7 @@
 
 import { appendFileSync } from "node:fs";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
-import { expandHome } from "../../platform/home-directory.ts";
+import { expandHome } from "../../platform/files/home-directory.ts";
 import { firstGiven, logLevels, parseLogLevel } from "../../platform/values.ts";
 import { note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";

@@ -4,7 +4,7 @@ import { lstatSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
-import { expandHome, knownConfigDirectory } from "../../platform/home-directory.ts";
+import { expandHome, knownConfigDirectory } from "../../platform/files/home-directory.ts";
 import { fileText } from "../input/input-text.ts";
 import type { ActiveContext, ContextSetting } from "./contexts.ts";
 import { loadAdvice, variablesIn } from "./env-file.ts";

@@ -4,7 +4,7 @@ import type { Credentials } from "../../api/credentials.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { homeStoreWarning } from "../../platform/home-directory.ts";
+import { homeStoreWarning } from "../../platform/files/home-directory.ts";
 import { describeFailure, plainText, withoutSecrets } from "../../platform/text.ts";
 import { firstGiven, listItems } from "../../platform/values.ts";
 import { note, noteOnce } from "../output/output.ts";
@@ -38,7 +38,7 @@ export interface Connection {
   readonly failureRetries?: number | undefined;
 }
 
-const clusterNames = () => import("./cluster-names.ts");
+const clusterNames = () => import("../../features/islands/cli/cluster-names.ts");
 
 /** Opens the store or the server connection, loading only the code of that mode. */
 export async function connect(input: ConnectInput): Promise<Connection> {
@@ -100,7 +100,7 @@ async function openInline(
   config: LoadedConfig,
   mode: Mode & { readonly kind: "inline" },
 ): Promise<Connection> {
-  const { inlineKeys } = await import("./inline-keys.ts");
+  const { inlineKeys } = await import("../../features/encryption/cli/inline-keys.ts");
   const { locationOf } = await import("../../storage/store-location.ts");
   const keys = await inlineKeys(input, config);
   const { encryption, ignored } = keys;
@@ -108,7 +108,10 @@ async function openInline(
   const location = await locationOf(mode.storeUrl).catch(() => undefined);
   const shared =
     location?.kind === "log"
-      ? (await import("./shared-store.ts")).sharedStore(input, config, { mode, client: ignored })
+      ? (await import("../../features/shared-log/cli/shared-store.ts")).sharedStore(input, config, {
+          mode,
+          client: ignored,
+        })
       : undefined;
   if (ignored !== undefined && shared === undefined && input.typed.has("bundle")) {
     noteClientBundle(input, config, ignored);
@@ -126,7 +129,7 @@ async function openInline(
   if (input.typed.has("server-name") && shared === undefined) {
     note("warning: --server-name is ignored, because no server is named; add --server");
   }
-  const { LocalLockd } = await import("../../client/transports/in-process/local-lockd.ts");
+  const { LocalLockd } = await import("../../embedded/local-lockd.ts");
   const { inheritedTraceContext } = await import("../../platform/trace-context.ts");
   const traceContext = inheritedTraceContext(process.env);
   const log = clientLog(input, config);

@@ -9,7 +9,11 @@ import { LockdError } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
 import { nearest } from "../../api/nearest.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
-import { configDirectory, isClosed, knownConfigDirectory } from "../../platform/home-directory.ts";
+import {
+  configDirectory,
+  isClosed,
+  knownConfigDirectory,
+} from "../../platform/files/home-directory.ts";
 import { fileText } from "../input/input-text.ts";
 import { lastValue } from "../output/eval-output.ts";
 
@@ -117,9 +121,9 @@ export async function changeContexts(
 ): Promise<ContextFile> {
   if (dryRun) return change(readContexts(env));
   const file = contextFilePath(env);
-  const { withFileLock } = await import("../../storage/file-lock.ts");
-  const { replaceFile } = await import("../../platform/replace-file.ts");
-  const { makeDirectory } = await import("../../storage/make-directory.ts");
+  const { withFileLock } = await import("../../platform/files/file-lock.ts");
+  const { replaceFile } = await import("../../platform/files/replace-file.ts");
+  const { makeDirectory } = await import("../../platform/files/make-directory.ts");
   try {
     makeDirectory(path.dirname(file), 0o700, "owner");
     return await withFileLock(path.dirname(file), async () => {

@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 import type { Credentials } from "../../api/credentials.ts";
 import { nearest } from "../../api/nearest.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { configDirectory, expandStoreUrl } from "../../platform/home-directory.ts";
+import { configDirectory, expandStoreUrl } from "../../platform/files/home-directory.ts";
 import { withoutSecrets } from "../../platform/text.ts";
 import { firstGiven, parseTtlSeconds } from "../../platform/values.ts";
 import type { globalFlags, ParsedFlags } from "../flags.ts";

@@ -1,7 +1,7 @@
 /** `--tls-cert`, `--tls-key` and `--tls-ca` of a client, which together stand for a bundle. */
 import path from "node:path";
 import { UsageError } from "../../api/usage-error.ts";
-import { expandHome } from "../../platform/home-directory.ts";
+import { expandHome } from "../../platform/files/home-directory.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { separateBundle, type TlsSetting, tlsSettings } from "../../security/separate-files.ts";
 import { variableOf } from "./config-file.ts";

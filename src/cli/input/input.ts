@@ -5,8 +5,8 @@ import { type FileHandle, open, readFile } from "node:fs/promises";
 import type { ReplayableBody } from "../../api/bodies.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { emptyInput, UsageError, unreadableFile } from "../../api/usage-error.ts";
-import { fileBody } from "../../platform/body-spool.ts";
 import { readAll } from "../../platform/bytes/chunks.ts";
+import { fileBody } from "../../platform/files/body-spool.ts";
 import { note } from "../output/output.ts";
 import { shellLine } from "../output/suggestions.ts";
 

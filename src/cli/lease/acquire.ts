@@ -47,7 +47,7 @@ export async function acquireLease(
   warnOfPrefix([request], say);
   // Under `--transaction` or `--postgres` the lease must join the enclosing transaction, or fail.
   if (txnId !== undefined && txnId === enclosingTxnId(env)) {
-    const { checkJoined } = await import("../../client/acquire.ts");
+    const { checkJoined } = await import("../../client/leases/acquire.ts");
     await checkJoined(lockd, lease, txnId, call);
   }
   // An enclosing command paces its renewals by the time that was granted.

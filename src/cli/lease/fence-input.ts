@@ -47,7 +47,7 @@ export async function withReplacement<T>(
 
 /** @throws UsageError when the new content cannot be read or staged */
 async function stage(file: string, source: string): Promise<string> {
-  const { guardedFile, stageReplacement } = await import("../../storage/fence/token-guard.ts");
+  const { guardedFile, stageReplacement } = await import("./fence-file.ts");
   try {
     return await stageReplacement(guardedFile(file), contentOf(source));
   } catch (error) {

@@ -15,7 +15,11 @@ import {
 } from "../../api/names.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
-import { deliveryShortenedTo, type RequestedLease, shortenedTo } from "../../client/short-lease.ts";
+import {
+  deliveryShortenedTo,
+  type RequestedLease,
+  shortenedTo,
+} from "../../client/leases/short-lease.ts";
 import { plainText, spanText, withoutSecrets } from "../../platform/text.ts";
 import { type ConnectInput, clientConfig, maxTtlSecondsOf } from "../connection/mode.ts";
 import { noteOnce } from "../output/output.ts";
@@ -74,7 +78,7 @@ async function waitText(
     const status = await lockd.status({ namespace, key }, call);
     return status.held ? `${status.namespace}/${key}, held by ${status.owner}` : undefined;
   }
-  const { holdersText, namedHoldersMax, slotKey } = await import("../../client/slots.ts");
+  const { holdersText, namedHoldersMax, slotKey } = await import("../../client/leases/slots.ts");
   const found = await Promise.all(
     Array.from({ length: Math.min(slots, namedHoldersMax) }, (_, at) =>
       lockd.status(

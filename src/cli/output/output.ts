@@ -8,7 +8,7 @@ import { escapeControls } from "../../api/control-characters.ts";
 import { exitCodes } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
 import { printJson, stringEnd } from "../../api/json-text.ts";
-import type { Content } from "../../platform/replace-file.ts";
+import type { Content } from "../../platform/files/replace-file.ts";
 import { plainText } from "../../platform/text.ts";
 import { asLines } from "./plain-text.ts";
 
@@ -164,7 +164,7 @@ export function prettyJson(compact: string): string {
 /** Writes to standard output, or atomically to a file. @throws file_unwritable */
 export async function writeTo(file: string | undefined, content: Content): Promise<void> {
   if (file !== undefined && file !== "-") {
-    const { replaceFile } = await import("../../platform/replace-file.ts");
+    const { replaceFile } = await import("../../platform/files/replace-file.ts");
     return await replaceFile(file, content);
   }
   if (typeof content === "string" || content instanceof Uint8Array) return await writeOut(content);

@@ -2,7 +2,7 @@
 
 import type { AckRequest, DequeueRequest, QueueAddress } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { defaultOwner } from "../../client/call-options.ts";
+import { defaultOwner } from "../../client/calls/call-options.ts";
 import { firstGiven, parseDuration, parseWhole } from "../../platform/values.ts";
 import { Flags, optionalArg, type ParsedFlags } from "../flags.ts";
 

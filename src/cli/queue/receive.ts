@@ -14,7 +14,7 @@ import { addressOf } from "../../client/queue/message-fields.ts";
 import { isEmptyQueue, reconnecting } from "../../client/queue/reconnect.ts";
 import { readAll } from "../../platform/bytes/chunks.ts";
 import { SystemClock } from "../../platform/clock.ts";
-import { writableTmpdir } from "../../platform/replace-file.ts";
+import { writableTmpdir } from "../../platform/files/replace-file.ts";
 import { noteShortDelivery } from "../lease/lease-notes.ts";
 import { note, writeOut } from "../output/output.ts";
 import { deliveryJson } from "./queue-output.ts";

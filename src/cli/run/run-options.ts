@@ -3,7 +3,7 @@ import type { KeyAddress } from "../../api/keys.ts";
 import { slotsMax } from "../../api/keys.ts";
 import { keyName } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { closeTimeoutMsDefault } from "../../client/common-options.ts";
+import { closeTimeoutMsDefault } from "../../client/calls/common-options.ts";
 import { plainText } from "../../platform/text.ts";
 import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/values.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "../../runner/fencing/deadlines.ts";

@@ -1,11 +1,11 @@
 /** The connections that the runner of `lockd run` and `lockd work` gets from the configuration. */
 import type { TxnResult } from "../../api/transactions.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import { type NamedDatabase, noDatabase, withRecovery } from "../../features/sql/cli/postgres.ts";
 import type { CommandDatabase } from "../../runner/sql/command-database.ts";
 import type { IslandConnector, StoreConnection, TxnIslands } from "../../runner/txn/txn-islands.ts";
 import { type Connection, connect } from "../connection/connect.ts";
 import type { ConnectInput, Mode } from "../connection/mode.ts";
-import { type NamedDatabase, noDatabase, withRecovery } from "../connection/postgres.ts";
 import { postgresVariable } from "../flags.ts";
 
 export interface RunnerInput {
@@ -69,7 +69,7 @@ export async function withConnections<T>(run: RunnerInput, commands: number, use
 async function withIslands<T>({ connection, input, env }: RunnerInput, use: Use<T>): Promise<T> {
   const modes = new Map<string, Mode>();
   const { TxnIslands } = await import("../../runner/txn/txn-islands.ts");
-  const { connectIsland } = await import("../connection/named-islands.ts");
+  const { connectIsland } = await import("../../features/islands/cli/named-islands.ts");
   const { islandAddressOf, labelOf } = await import("../txn/join-txn.ts");
   const storeOf = ({ lockd, mode }: Connection): StoreConnection => {
     return { lockd, label: labelOf(mode), address: islandAddressOf(mode) };

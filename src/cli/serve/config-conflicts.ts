@@ -1,7 +1,7 @@
 /** Finds conflicts between a server's flags and its config file that may surprise the user. */
 import { realpathSync } from "node:fs";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { expandStoreUrl } from "../../platform/home-directory.ts";
+import { expandStoreUrl } from "../../platform/files/home-directory.ts";
 import { withoutSecrets } from "../../platform/text.ts";
 import { type LoadedConfig, serverValue } from "../connection/config-file.ts";
 import { type SettingValues, settingReaders } from "./settings.ts";

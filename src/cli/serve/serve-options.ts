@@ -1,13 +1,16 @@
 /** Validates the settings and turns them into the server's options. */
 
 import { UsageError } from "../../api/usage-error.ts";
-import { type OtlpEndpoint, parseOtlpEndpoint } from "../../platform/otlp/otlp-endpoint.ts";
-import { tracingSettingsOf } from "../../platform/otlp/tracing-settings.ts";
+import { encryptionOptionsOf } from "../../features/encryption/cli/encryption-options.ts";
+import { blobSettingsOf } from "../../features/shared-log/cli/blob-settings.ts";
+import {
+  type OtlpEndpoint,
+  parseOtlpEndpoint,
+} from "../../features/telemetry/platform/otlp-endpoint.ts";
+import { tracingSettingsOf } from "../../features/telemetry/platform/tracing-settings.ts";
 import { type LogLevel, parseLogLevel } from "../../platform/telemetry.ts";
 import { parseSize } from "../../platform/values.ts";
 import type { EngineSettings, NodeOptions } from "../../server/node/options.ts";
-import { blobSettingsOf } from "../store/blob-settings.ts";
-import { encryptionOptionsOf } from "./encryption-options.ts";
 import { haOptionsOf, islandSettingsOf } from "./ha-options.ts";
 import {
   certificateOptionsOf,

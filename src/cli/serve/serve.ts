@@ -1,8 +1,8 @@
 /** `lockd serve` from its flags: bootstrap if requested, read the settings, run the server. */
 
 import { isatty } from "node:tty";
-import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { type LogLevel, openTelemetry, parseLogLevel } from "../../platform/telemetry.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 import { SignalWatch } from "../../runner/process/signals.ts";
 import type { BootstrapFiles } from "../../server/node/bootstrap.ts";
 import type { ProcessControl } from "../../server/node/life-cycle.ts";

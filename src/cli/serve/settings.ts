@@ -4,7 +4,7 @@
  */
 import type { Interfaces } from "@oclif/core";
 import { UsageError } from "../../api/usage-error.ts";
-import { expandStoreUrl } from "../../platform/home-directory.ts";
+import { expandStoreUrl } from "../../platform/files/home-directory.ts";
 import { withoutSecrets } from "../../platform/text.ts";
 import { parseDuration, parseSwitch, parseWhole } from "../../platform/values.ts";
 import {

@@ -17,7 +17,7 @@ import type { BodyIn, Lockd, LockdCall } from "../../api/lockd.ts";
 import { attachmentCalls, attachmentInfo } from "../../api/operations/attachments.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { verifiedBody } from "../../client/attachments.ts";
+import { verifiedBody } from "../../client/leases/attachments.ts";
 import { abortableChunks } from "../../platform/bytes/chunks.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { Flags, type ParsedFlags } from "../flags.ts";

@@ -48,7 +48,7 @@ export async function compactInput(
   const text = fileText(provided, name);
   if (text.trim() === "") throw emptyInput(name);
   if (type === "yaml") return Buffer.from(await yamlToJson(text, name));
-  const { compactJson, JsonSyntaxError } = await import("../../lql/json/compact.ts");
+  const { compactJson, JsonSyntaxError } = await import("../../platform/json/compact.ts");
   const { jsonDepthMax } = await import("../../engine/limits.ts");
   const bytes = Buffer.from(text);
   try {

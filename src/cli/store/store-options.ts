@@ -1,12 +1,12 @@
 /** The store that a maintenance command opens itself, and where its keys are. */
 
 import { UsageError } from "../../api/usage-error.ts";
-import type { StoreTarget } from "../../client/admin/existing-store.ts";
+import type { StoreTarget } from "../../embedded/existing-store.ts";
+import { commandEncryption } from "../../features/encryption/cli/encryption-options.ts";
 import { shellWord } from "../../platform/text.ts";
 import type { LogOptions } from "../../storage/persistent-store.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { type ConnectInput, clientConfig, locationText, selectMode } from "../connection/mode.ts";
-import { commandEncryption } from "../serve/encryption-options.ts";
 import { flagSettings, serverStore } from "../serve/settings.ts";
 
 /** Undefined unless the store is a shared log. @throws invalid_store, UsageError */
@@ -18,7 +18,7 @@ export async function logOptionsOf(
 ): Promise<LogOptions | undefined> {
   const { locationOf } = await import("../../storage/store-location.ts");
   if ((await locationOf(store)).kind !== "log") return undefined;
-  const { commandBlobSettings } = await import("./blob-settings.ts");
+  const { commandBlobSettings } = await import("../../features/shared-log/cli/blob-settings.ts");
   return { settings: commandBlobSettings(config, env, flagSettings(flags)) };
 }
 

@@ -10,6 +10,7 @@ import {
   type TxnWithParticipants,
   txnWithParticipants,
 } from "../../client/txn/by-id.ts";
+import type { TxnTarget } from "../../features/islands/cli/decide-across.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
 import { recordRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";
@@ -19,7 +20,6 @@ import { retriesOf } from "../connection/server-options.ts";
 import { destructiveFlags } from "../flags.ts";
 import { type FormatFlags, formatOf, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import type { TxnTarget } from "./decide-across.ts";
 import { joinTxn } from "./join-txn.ts";
 import { participantFlags, participantsInput, txnArgs, txnFlags, txnInput } from "./txn-input.ts";
 import { namesFor, namesText, writeOutcome } from "./txn-output.ts";
@@ -76,7 +76,7 @@ export async function resolveIslands(
     clusterId: isUnknown ? await clusterOf(target) : clusterId,
   };
   if (participants.every(({ backendHash }) => backendHash === undefined)) return request;
-  const { withHashes } = await import("./decide-across.ts");
+  const { withHashes } = await import("../../features/islands/cli/decide-across.ts");
   return { ...request, participants: await withHashes(target, participants) };
 }
 
@@ -123,7 +123,7 @@ async function sendDecision(
     if (!(error instanceof LockdApiError)) throw error;
     const { code, leaderEndpoint } = error;
     if (code !== "tc_not_leader" || leaderEndpoint === undefined) throw error;
-    const { decideAtLeader } = await import("./decide-across.ts");
+    const { decideAtLeader } = await import("../../features/islands/cli/decide-across.ts");
     const result = await decideAtLeader(target, leaderEndpoint, request, call);
     if (result === undefined) throw error;
     return result;

@@ -2,7 +2,7 @@
 import { LockdConfigError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { isPostgresUrl } from "../../platform/postgres/url.ts";
+import { isPostgresUrl } from "../../features/sql/platform/url.ts";
 import { withoutSecrets, withoutToken } from "../../platform/text.ts";
 import { firstGiven } from "../../platform/values.ts";
 import type { IslandAddress } from "../../runner/txn/keys-file.ts";
@@ -49,7 +49,7 @@ export async function joinTxn(
   const { txnLocal, begunIn } = kindOf(txnId, env);
   if (txnLocal === true) await checkSameStore({ lockd, mode }, txnId, env, call);
   if (txnLocal !== false) return { txnLocal };
-  const { OneCluster } = await import("../../client/txn/one-cluster.ts");
+  const { OneCluster } = await import("../../features/islands/client/one-cluster.ts");
   const { RunClock } = await import("../../runner/fencing/deadlines.ts");
   const member = await new OneCluster(new RunClock()).admit(lockd, call, labelOf(mode));
   const { clusterId, backendHash } = member;

@@ -4,8 +4,8 @@
  */
 
 import { UsageError } from "../../api/usage-error.ts";
+import type { NamedDatabase } from "../../features/sql/cli/postgres.ts";
 import { parseDuration, parseTimeLimit } from "../../platform/values.ts";
-import type { NamedDatabase } from "../connection/postgres.ts";
 import { Flags, type ParsedFlags, postgresFlag } from "../flags.ts";
 import { wholeInput } from "../queue/queue-input.ts";
 import { closeTimeoutOf, positiveTime } from "../run/run-options.ts";

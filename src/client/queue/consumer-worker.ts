@@ -1,14 +1,14 @@
 /** One worker of `startConsumers`: its subscription, its handler's runs, and its restarts. */
 import { hostname } from "node:os";
 import { LockdError } from "../../api/errors.ts";
+import type { MessageTransactions } from "../../features/sql/client/message-transactions.ts";
+import { invalidOption } from "../arguments/argument-checks.ts";
+import { BodyUsed } from "../calls/once-body.ts";
 import type { InternalClient } from "../client-base.ts";
-import type { MessageTransactions } from "../database/message-transactions.ts";
-import { invalidOption } from "../guard/argument-checks.ts";
-import { BodyUsed } from "../once-body.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
+import type { GatheredAcks } from "./batched-acks.ts";
 import { Consumer } from "./consumer.ts";
 import type { ConsumerConfig, ConsumerEvent } from "./consumer-types.ts";
-import type { GatheredAcks } from "./gathered-acks.ts";
 import type { WorkerSignals } from "./group-signals.ts";
 import { warnOfOutage } from "./group-warnings.ts";
 import { useRetryDelay, warnOfFailure, warnOfUnreadPayload } from "./job-failures.ts";

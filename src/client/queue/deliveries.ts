@@ -5,8 +5,8 @@ import { failure, LockdError } from "../../api/errors.ts";
 import type { BodyOut, LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
 import { reasonOf } from "../../api/usage-error.ts";
+import { writing } from "../../platform/files/replace-file.ts";
 import { abortLater } from "../../platform/pause.ts";
-import { writing } from "../../platform/replace-file.ts";
 import { addressOf, withCurrentEtag } from "./message-fields.ts";
 
 /** Timeout of the nack that returns a message. */

@@ -3,7 +3,7 @@ import { setMaxListeners } from "node:events";
 import { LockdTimeoutError } from "../../api/errors.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { withinGrace } from "../../platform/pause.ts";
-import { checkArguments, invalidOption } from "../guard/argument-checks.ts";
+import { checkArguments, invalidOption } from "../arguments/argument-checks.ts";
 import type { DrainOptions } from "./consumer-types.ts";
 
 const drainTimeoutMsDefault = 30_000;

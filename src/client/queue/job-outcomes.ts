@@ -6,7 +6,7 @@ import { reasonText } from "../../api/last-error.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { Queues } from "../../api/queues.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { limitedSignal } from "../call-options.ts";
+import { limitedSignal } from "../calls/call-options.ts";
 import { doublingPauses } from "../retry/backoff.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
 import { shownMessage } from "./bulk-calls.ts";

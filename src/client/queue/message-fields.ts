@@ -4,9 +4,9 @@ import { plainJson } from "../../api/json-text.ts";
 import { lastErrorOf } from "../../api/last-error.ts";
 import type { DamagedLetter, Delivery, ExtendResult, MessageAddress } from "../../api/queues.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { blockSeconds, checkOwner, secondsOf } from "../call-options.ts";
-import { copyOfJson } from "../guard/copies.ts";
-import { type Hold, heldSince, meansLeaseLost } from "../lease-keeper.ts";
+import { copyOfJson } from "../arguments/copies.ts";
+import { blockSeconds, checkOwner, secondsOf } from "../calls/call-options.ts";
+import { type Hold, heldSince, meansLeaseLost } from "../leases/lease-keeper.ts";
 import type { DequeueOptions } from "./queue-types.ts";
 
 /** Deliveries after which a message enqueued by the library or CLI becomes a dead letter. */

@@ -1,7 +1,7 @@
 import type { Delivery, Queues } from "../../api/queues.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import type { Call } from "../call-types.ts";
+import type { Call } from "../calls/call-types.ts";
 import type { ResolvedSessionOptions } from "../client-options.ts";
 
 /** Extends a message's lease in the background; stopped while other calls change the message. */

@@ -7,11 +7,11 @@ import type {
   SkippedLetter,
 } from "../../api/queues.ts";
 import { closedError } from "../../api/transport-call.ts";
-import { anySignal, callOptions, secondsOf } from "../call-options.ts";
-import type { Call, InNamespace } from "../call-types.ts";
+import { invalidOption } from "../arguments/argument-checks.ts";
+import { anySignal, callOptions, secondsOf } from "../calls/call-options.ts";
+import type { Call, InNamespace } from "../calls/call-types.ts";
+import { ReadOnceBody } from "../calls/once-body.ts";
 import type { ClientBase } from "../client-base.ts";
-import { invalidOption } from "../guard/argument-checks.ts";
-import { ReadOnceBody } from "../once-body.ts";
 import * as results from "../results.ts";
 import { deadLetterSteps, shownMessage } from "./bulk-calls.ts";
 import { shownJob, waitForJob } from "./job-outcomes.ts";

@@ -2,13 +2,18 @@ import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { copyOfError } from "../../api/with-details.ts";
-import { jsonBody, streamedBody } from "../body-input.ts";
-import { callOptions, isStreamLost, secondsOf } from "../call-options.ts";
-import type { BodyInput, CallOptions, InNamespace } from "../call-types.ts";
+import {
+  checkOptions,
+  invalidOption,
+  isJsonPayload,
+  isObject,
+} from "../arguments/argument-checks.ts";
+import { copyOfBody, copyOfJson } from "../arguments/copies.ts";
+import { newMessage } from "../arguments/signatures.ts";
+import { jsonBody, streamedBody } from "../calls/body-input.ts";
+import { callOptions, isStreamLost, secondsOf } from "../calls/call-options.ts";
+import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts";
 import { ClientBase } from "../client-base.ts";
-import { checkOptions, invalidOption, isJsonPayload, isObject } from "../guard/argument-checks.ts";
-import { copyOfBody, copyOfJson } from "../guard/copies.ts";
-import { newMessage } from "../guard/signatures.ts";
 import * as results from "../results.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import {

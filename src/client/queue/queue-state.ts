@@ -1,9 +1,9 @@
 import { LockdConfigError } from "../../api/errors.ts";
 import { stateKeyOf } from "../../api/names.ts";
 import type { DeliveredState, Delivery } from "../../api/queues.ts";
-import { HeldLease, type LeaseHost } from "../held-lease.ts";
-import type { UpdateResult } from "../lease-types.ts";
-import { StateCalls } from "../state-calls.ts";
+import { HeldLease, type LeaseHost } from "../leases/held-lease.ts";
+import type { UpdateResult } from "../leases/lease-types.ts";
+import { StateCalls } from "../leases/state-calls.ts";
 import type { QueueStateHandle } from "./queue-types.ts";
 
 /** The state of one delivery. Its lease is extended and released with the message's. */

@@ -2,8 +2,8 @@
 
 import type { QueueActivity } from "../../api/queue-workers.ts";
 import type * as protocol from "../../api/queues.ts";
-import type { BodyInput, Call, CallOptions, InNamespace, OnceBody } from "../call-types.ts";
-import type { StateAccess } from "../lease-types.ts";
+import type { BodyInput, Call, CallOptions, InNamespace, OnceBody } from "../calls/call-types.ts";
+import type { StateAccess } from "../leases/lease-types.ts";
 
 /**
  * What a message carries. Text, bytes and streams are sent as they are, and `null` is empty. A

@@ -1,6 +1,6 @@
 /** The library's public types for repeating jobs. */
 import type * as protocol from "../../api/schedules.ts";
-import type { CallOptions, InNamespace } from "../call-types.ts";
+import type { CallOptions, InNamespace } from "../calls/call-types.ts";
 import type { EnqueueOptions } from "./queue-types.ts";
 
 /** When a schedule sends which message. */

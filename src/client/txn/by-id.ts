@@ -13,7 +13,7 @@ import type {
   TxnState,
 } from "../../api/transactions.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../calls/outcome.ts";
 import { mayRetry } from "../queue/reconnect.ts";
 import { doublingPauses } from "../retry/backoff.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";

@@ -13,10 +13,10 @@ import type { KeyAddress } from "../../api/keys.ts";
 import { normalizeKey } from "../../api/names.ts";
 import type { DecideRequest, Transactions, TxnResult, TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import { within } from "../../engine/ports/clock.ts";
+import type { ClusterMember } from "../../features/islands/client/one-cluster.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import type { HeldLease } from "../held-lease.ts";
-import type { ClusterMember } from "./one-cluster.ts";
+import { within } from "../../ports/clock.ts";
+import type { HeldLease } from "../leases/held-lease.ts";
 import { decideOverIslands, decideWithRetries, isRefusal, leavesOutcomeOpen } from "./own-txn.ts";
 
 /** A release, ack or nack that may decide the transaction. */

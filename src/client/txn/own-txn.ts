@@ -9,14 +9,14 @@ import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
 import type { DecideRequest, Transactions, TxnResult, TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
+import type { ClusterMember } from "../../features/islands/client/one-cluster.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { pause } from "../../platform/pause.ts";
 import { encodeXid } from "../../platform/xid.ts";
-import { isTransient } from "../call-options.ts";
-import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
+import { isTransient } from "../calls/call-options.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../calls/outcome.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
-import type { ClusterMember } from "./one-cluster.ts";
 
 /**
  * Milliseconds for a commit over islands, which may have to wait for voters, or for servers of

@@ -5,14 +5,14 @@
 
 import { failure, type LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import { untilAborted } from "../../platform/pause.ts";
-import { tooBusyError } from "../acquire-for-update.ts";
-import { callOptions, limitedSignal } from "../call-options.ts";
-import type { Call } from "../call-types.ts";
-import type { HeldLease } from "../held-lease.ts";
+import { callOptions, limitedSignal } from "../calls/call-options.ts";
+import type { Call } from "../calls/call-types.ts";
+import { WorkSignal } from "../calls/work-signal.ts";
+import { tooBusyError } from "../leases/acquire-for-update.ts";
+import type { HeldLease } from "../leases/held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { backoffPauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
-import { WorkSignal } from "../work-signal.ts";
 import { type RunningTransaction, type RunOptions, runOptions } from "./running-transaction.ts";
 import type { TransactionOptions } from "./txn-types.ts";
 

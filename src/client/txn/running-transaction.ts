@@ -8,23 +8,29 @@ import {
 } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { TxnState } from "../../api/transactions.ts";
+import { OneCluster } from "../../features/islands/client/one-cluster.ts";
+import type { StoreTransaction } from "../../features/sql/client/participants.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { anySignal, callOptions, defaultOwner, positiveMs, ttlMsDefault } from "../call-options.ts";
-import type { Call, CallOptions } from "../call-types.ts";
+import { guard } from "../arguments/checked-calls.ts";
+import { copyOfTree } from "../arguments/copies.ts";
+import { transactionSignatures } from "../arguments/signatures.ts";
+import {
+  anySignal,
+  callOptions,
+  defaultOwner,
+  positiveMs,
+  ttlMsDefault,
+} from "../calls/call-options.ts";
+import type { Call, CallOptions } from "../calls/call-types.ts";
+import { isRetryable } from "../calls/error-tests.ts";
+import { asUnknown } from "../calls/outcome.ts";
+import { WorkSignal } from "../calls/work-signal.ts";
 import { type ClientBase, type ClientShared, internalsOf } from "../client-base.ts";
-import type { StoreTransaction } from "../database/participants.ts";
-import { isRetryable } from "../error-tests.ts";
-import { copyOfTree } from "../guard/copies.ts";
-import { guard } from "../guard/guard.ts";
-import { transactionSignatures } from "../guard/signatures.ts";
-import { type HeldLease, isOwnConflict } from "../held-lease.ts";
-import { asUnknown } from "../outcome.ts";
+import { type HeldLease, isOwnConflict } from "../leases/held-lease.ts";
 import { copyOfMessage, copyOfMessages, type QueueCalls } from "../queue/queue-calls.ts";
 import type { Transaction } from "../types.ts";
-import { WorkSignal } from "../work-signal.ts";
 import { decideTransaction } from "./decision.ts";
 import { assertFinished } from "./failed-calls.ts";
-import { OneCluster } from "./one-cluster.ts";
 import { islandsCommitMsMax, isRefusal, mintTxnId } from "./own-txn.ts";
 import { transactionOverError } from "./transaction-messages.ts";
 import { type TransactionContext, TransactionPart, WaitBudget } from "./transaction-part.ts";

@@ -10,20 +10,20 @@ import {
   normalizeNamespace,
 } from "../../api/names.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
+import type { ClusterMember, OneCluster } from "../../features/islands/client/one-cluster.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { acquireLease, isKeyOf } from "../acquire.ts";
-import { anySignal, callOptions } from "../call-options.ts";
-import type { Call, CallOptions } from "../call-types.ts";
-import { checkOptions } from "../guard/argument-checks.ts";
-import { guard } from "../guard/guard.ts";
-import { leaseOptions, transactionSignatures } from "../guard/signatures.ts";
-import { type HeldLease, isOutcomeUnknown } from "../held-lease.ts";
-import type { AcquireRequest, LeaseOptions, UpdateResult } from "../lease-types.ts";
+import { checkOptions } from "../arguments/argument-checks.ts";
+import { guard } from "../arguments/checked-calls.ts";
+import { leaseOptions, transactionSignatures } from "../arguments/signatures.ts";
+import { anySignal, callOptions } from "../calls/call-options.ts";
+import type { Call, CallOptions } from "../calls/call-types.ts";
+import { acquireLease, isKeyOf } from "../leases/acquire.ts";
+import { type HeldLease, isOutcomeUnknown } from "../leases/held-lease.ts";
+import type { AcquireRequest, LeaseOptions, UpdateResult } from "../leases/lease-types.ts";
+import { Session } from "../leases/session.ts";
+import { checkNamespace } from "../leases/with-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
-import { Session } from "../session.ts";
-import { checkNamespace } from "../with-lease.ts";
 import type { StoreParticipants } from "./decision.ts";
-import type { ClusterMember, OneCluster } from "./one-cluster.ts";
 import {
   type RunContext,
   TransactionMessages,

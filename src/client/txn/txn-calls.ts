@@ -1,8 +1,8 @@
 import { LockdConfigError } from "../../api/errors.ts";
 import type { ApplyRequest } from "../../api/transactions.ts";
-import type { Call } from "../call-types.ts";
+import { copyOfTree } from "../arguments/copies.ts";
+import type { Call } from "../calls/call-types.ts";
 import type { ClientBase } from "../client-base.ts";
-import { copyOfTree } from "../guard/copies.ts";
 import { txnInfo, txnStory, withoutEmpty } from "../results.ts";
 import { decideById } from "./by-id.ts";
 import type { TcApi, TxnApi, TxnApplied, TxnDecision } from "./txn-types.ts";

@@ -9,8 +9,8 @@ import type {
   TxnState,
   TxnSummary,
 } from "../../api/transactions.ts";
-import type { Call } from "../call-types.ts";
-import type { LeaseOptions, LeaseSession } from "../lease-types.ts";
+import type { Call } from "../calls/call-types.ts";
+import type { LeaseOptions, LeaseSession } from "../leases/lease-types.ts";
 import type {
   DequeueOptions,
   EnqueueOptions,

@@ -12,7 +12,7 @@ export default class AuthClients extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(AuthClients);
-    const { listClients } = await import("../../cli/auth/list-clients.ts");
+    const { listClients } = await import("../../features/islands/cli/list-clients.ts");
     await listClients(flags, this.input);
   }
 }

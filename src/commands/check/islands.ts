@@ -1,4 +1,8 @@
-import { CheckCommand, type Probe, thresholdFlags } from "../../cli/check/check-command.ts";
+import {
+  CheckCommand,
+  type Probe,
+  thresholdFlags,
+} from "../../features/diagnostics/cli/check/check-command.ts";
 
 export default class CheckIslands extends CheckCommand {
   static override summary = "Probe for monitoring: can the islands decide transactions";
@@ -18,7 +22,9 @@ export default class CheckIslands extends CheckCommand {
   protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckIslands);
     this.input = await this.anyIsland();
-    const { probeIslands, islandMetrics } = await import("../../cli/check/probes.ts");
+    const { probeIslands, islandMetrics } = await import(
+      "../../features/diagnostics/cli/check/probes.ts"
+    );
     return { flags, metrics: islandMetrics, collect: probeIslands };
   }
 }

@@ -1,6 +1,10 @@
-import { CheckCommand, type Probe, thresholdFlags } from "../../cli/check/check-command.ts";
 import { Flags, keyArgs, keyFlags } from "../../cli/flags.ts";
 import { keyInput } from "../../cli/lease/lease-input.ts";
+import {
+  CheckCommand,
+  type Probe,
+  thresholdFlags,
+} from "../../features/diagnostics/cli/check/check-command.ts";
 import { firstGiven } from "../../platform/values.ts";
 
 export default class CheckKey extends CheckCommand {
@@ -29,7 +33,7 @@ export default class CheckKey extends CheckCommand {
 
   protected override async prepare(): Promise<Probe> {
     const { flags, args } = await this.parse(CheckKey);
-    const { probeKey, keyMetrics } = await import("../../cli/check/probes.ts");
+    const { probeKey, keyMetrics } = await import("../../features/diagnostics/cli/check/probes.ts");
     const { namespace, key = "" } = keyInput(flags, args.key, process.env);
     const probe = { namespace, key, expect: flags.expect, owner: firstGiven(flags.owner) };
     const collect: Probe["collect"] = (lockd, call) => probeKey(lockd, probe, call);

@@ -1,5 +1,9 @@
-import { CheckCommand, type Probe, thresholdFlags } from "../../cli/check/check-command.ts";
 import { queueArgs, queueFlags, queueInput } from "../../cli/queue/queue-input.ts";
+import {
+  CheckCommand,
+  type Probe,
+  thresholdFlags,
+} from "../../features/diagnostics/cli/check/check-command.ts";
 
 export default class CheckQueue extends CheckCommand {
   static override summary = "Probe for monitoring: how full a queue is, and how old";
@@ -20,7 +24,9 @@ export default class CheckQueue extends CheckCommand {
 
   protected override async prepare(): Promise<Probe> {
     const { flags, args } = await this.parse(CheckQueue);
-    const { probeQueue, queueMetrics } = await import("../../cli/check/probes.ts");
+    const { probeQueue, queueMetrics } = await import(
+      "../../features/diagnostics/cli/check/probes.ts"
+    );
     const probe = queueInput(flags, args.queue, process.env);
     const collect: Probe["collect"] = (lockd, call) => probeQueue(lockd, probe, call);
     return { flags, metrics: queueMetrics, collect };

@@ -1,6 +1,10 @@
-import { CheckCommand, type Probe, thresholdFlags } from "../../cli/check/check-command.ts";
-import type { CheckStatus } from "../../cli/check/verdict.ts";
 import { Flags, keyFlags } from "../../cli/flags.ts";
+import {
+  CheckCommand,
+  type Probe,
+  thresholdFlags,
+} from "../../features/diagnostics/cli/check/check-command.ts";
+import type { CheckStatus } from "../../features/diagnostics/cli/check/verdict.ts";
 import { firstGiven } from "../../platform/values.ts";
 
 export default class CheckServer extends CheckCommand {
@@ -23,7 +27,9 @@ export default class CheckServer extends CheckCommand {
 
   protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckServer);
-    const { probeServer, serverMetrics } = await import("../../cli/check/probes.ts");
+    const { probeServer, serverMetrics } = await import(
+      "../../features/diagnostics/cli/check/probes.ts"
+    );
     const probe = { namespace: firstGiven(flags.namespace), write: flags.write };
     const collect: Probe["collect"] = (lockd, call, credentials) =>
       probeServer(lockd, { ...probe, readable: credentials?.readable }, call);

@@ -1,4 +1,8 @@
-import { CheckCommand, type Probe, thresholdFlags } from "../../cli/check/check-command.ts";
+import {
+  CheckCommand,
+  type Probe,
+  thresholdFlags,
+} from "../../features/diagnostics/cli/check/check-command.ts";
 
 export default class CheckTxn extends CheckCommand {
   static override summary = "Probe for monitoring: transactions that are old or in doubt";
@@ -16,7 +20,9 @@ export default class CheckTxn extends CheckCommand {
   protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckTxn);
     this.input = { ...this.input, readsAllNamespaces: true };
-    const { probeTransactions, txnMetrics } = await import("../../cli/check/probes.ts");
+    const { probeTransactions, txnMetrics } = await import(
+      "../../features/diagnostics/cli/check/probes.ts"
+    );
     // A default: the last range of a metric wins, so the user's own overrides it.
     const warning = ["in-doubt=0", ...(flags.warning ?? [])];
     return { flags: { ...flags, warning }, metrics: txnMetrics, collect: probeTransactions };

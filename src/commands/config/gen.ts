@@ -8,8 +8,8 @@ import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { defaultListenFor } from "../../cli/serve/listener-options.ts";
 import { configJson, configText, readSettings } from "../../cli/serve/settings.ts";
-import { configDirectory, expandHome } from "../../platform/home-directory.ts";
-import { replaceFile, writing } from "../../platform/replace-file.ts";
+import { configDirectory, expandHome } from "../../platform/files/home-directory.ts";
+import { replaceFile, writing } from "../../platform/files/replace-file.ts";
 
 export default class ConfigGen extends BaseCommand {
   static override summary = "Write a config file with every server setting and its default";
@@ -53,7 +53,7 @@ export default class ConfigGen extends BaseCommand {
       await writeResult(flags, { dry_run: true, wrote: file, replaced }, text);
       return;
     }
-    const { makeDirectory } = await import("../../storage/make-directory.ts");
+    const { makeDirectory } = await import("../../platform/files/make-directory.ts");
     await writing(file, () => makeDirectory(path.dirname(file), 0o755, "owner"));
     await replaceFile(file, configText(here));
     await writeResult(flags, { wrote: file }, asLines(`wrote default config to ${file}`));

@@ -1,12 +1,12 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { clientConfig, type Mode, selectMode } from "../../cli/connection/mode.ts";
-import { namedDatabase } from "../../cli/connection/postgres.ts";
 import { postgresVariable } from "../../cli/flags.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { defaultListenFor } from "../../cli/serve/listener-options.ts";
 import { maskedSettings, readSettings } from "../../cli/serve/settings.ts";
-import { shownPostgresUrl } from "../../platform/postgres/url.ts";
+import { namedDatabase } from "../../features/sql/cli/postgres.ts";
+import { shownPostgresUrl } from "../../features/sql/platform/url.ts";
 import { withoutSecrets } from "../../platform/text.ts";
 import { firstGiven } from "../../platform/values.ts";
 

@@ -3,8 +3,8 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, Flags, progressFlag } from "../../cli/flags.ts";
 import { progressMode } from "../../cli/output/progress.ts";
 import { storeFlags } from "../../cli/serve/settings.ts";
-import { printRebuilds } from "../../cli/store/rebuild-index.ts";
 import { serverStoreTarget } from "../../cli/store/store-options.ts";
+import { printRebuilds } from "../../features/query/cli/rebuild-index.ts";
 import { parseTimeLimit } from "../../platform/values.ts";
 
 export default class IndexRebuild extends BaseCommand {

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { allIslandsFlag, keyFlags, outputFlag } from "../../cli/flags.ts";
 import { formatOf } from "../../cli/output/output.ts";
-import { writeNamespaceConfig } from "../../cli/query.ts";
+import { writeNamespaceConfig } from "../../features/query/cli/query.ts";
 import { firstGiven } from "../../platform/values.ts";
 
 export default class NamespaceGet extends BaseCommand {

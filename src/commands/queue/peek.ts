@@ -4,12 +4,12 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { queuedMessage } from "../../api/operations/observation.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
-import { warnOfStoreClock } from "../../cli/observe/store-clock.ts";
 import { formatOf, note, writeList } from "../../cli/output/output.ts";
 import { messageTable } from "../../cli/queue/message-table.ts";
 import { onlyQueue, operateFlags } from "../../cli/queue/operate.ts";
 import { queueArgs, wholeInput } from "../../cli/queue/queue-input.ts";
 import { problemLines } from "../../cli/queue/queue-problems.ts";
+import { warnOfStoreClock } from "../../cli/store/store-clock.ts";
 
 export default class QueuePeek extends BaseCommand {
   static override summary = "List the messages of a queue, oldest first, without taking them";

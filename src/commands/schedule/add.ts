@@ -4,11 +4,11 @@ import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputFlag, requiredArg } from "../../cli/flags.ts";
 import { fileText } from "../../cli/input/input-text.ts";
-import { warnOfStoreClock } from "../../cli/observe/store-clock.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { enqueueFlags, payloadInput, scheduleOptionsOf } from "../../cli/queue/enqueue-input.ts";
 import { queueFlags, queueNamespace } from "../../cli/queue/queue-input.ts";
+import { warnOfStoreClock } from "../../cli/store/store-clock.ts";
 import { readAll } from "../../platform/bytes/chunks.ts";
 import { isoTime } from "../../platform/text.ts";
 

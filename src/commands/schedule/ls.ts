@@ -3,10 +3,10 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { scheduleFields } from "../../api/operations/schedules.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { outputFlag } from "../../cli/flags.ts";
-import { warnOfStoreClock } from "../../cli/observe/store-clock.ts";
 import { writeList } from "../../cli/output/output.ts";
 import { table } from "../../cli/output/plain-text.ts";
 import { queueFlags, queueNamespace } from "../../cli/queue/queue-input.ts";
+import { warnOfStoreClock } from "../../cli/store/store-clock.ts";
 import { isoTime } from "../../platform/text.ts";
 
 const heads = ["NAME", "CRON", "TIME ZONE", "QUEUE", "NEXT", "LAST", "STATE", "LAST SKIPPED"];

@@ -1,9 +1,9 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { outputFlag, requiredArg } from "../../cli/flags.ts";
-import { warnOfStoreClock } from "../../cli/observe/store-clock.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { queueFlags, queueNamespace } from "../../cli/queue/queue-input.ts";
+import { warnOfStoreClock } from "../../cli/store/store-clock.ts";
 
 export default class ScheduleRm extends BaseCommand {
   static override summary = "End a schedule";

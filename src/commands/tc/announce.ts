@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { announceFlags, announcement } from "../../cli/tc/cluster-command.ts";
-import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
+import { announceFlags, announcement } from "../../features/islands/cli/tc/cluster-command.ts";
+import { writeEndpoints } from "../../features/islands/cli/tc/cluster-output.ts";
 
 export default class TcAnnounce extends BaseCommand {
   static override summary = "Announce a server to another one, and print the members";

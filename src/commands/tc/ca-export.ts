@@ -21,7 +21,9 @@ export default class TcCaExport extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcCaExport);
-    const { anchorsIn, trustEntryOf, saveExport } = await import("../../security/change-trust.ts");
+    const { anchorsIn, trustEntryOf, saveExport } = await import(
+      "../../features/islands/security/change-trust.ts"
+    );
     const paths = await loadServerPaths(flags, process.env);
     const cas = anchorsIn(paths.bundle(flags.bundle), "server");
     const pem = cas.join("");

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, requiredArg } from "../../cli/flags.ts";
-import { islandFlags } from "../../cli/setup/setup-flags.ts";
+import { islandFlags } from "../../features/islands/cli/setup/setup-flags.ts";
 
 export default class TcInit extends BaseCommand {
   static override summary = "Make this machine the first island of a cluster, and serve it";
@@ -28,7 +28,7 @@ export default class TcInit extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(TcInit);
-    const { initIsland } = await import("../../cli/setup/init-island.ts");
+    const { initIsland } = await import("../../features/islands/cli/setup/init-island.ts");
     process.exitCode = await initIsland(this.input, {
       name: args.name,
       invite: flags.invite ?? [],

@@ -45,9 +45,9 @@ export default class TcInvite extends BaseCommand {
         ? ({ kind: "client", claims: claimsOf(flags), isCoordinator: flags.coordinator } as const)
         : ({ kind: flags.standby ? "standby" : "island" } as const)),
     };
-    const { invite } = await import("../../cli/setup/invitations.ts");
+    const { invite } = await import("../../features/islands/cli/setup/invitations.ts");
     const invitation = await invite(this.input, invitee, flags.self);
-    const { earlierCertificates } = await import("../../cli/auth/list-clients.ts");
+    const { earlierCertificates } = await import("../../features/islands/cli/list-clients.ts");
     const revoke = flags.client ? await earlierCertificates(args.name, this.input) : undefined;
     await writeResult(
       flags,

@@ -1,11 +1,15 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { IslandNames } from "../../cli/connection/island-names.ts";
 import { Flags, optionalArg } from "../../cli/flags.ts";
 import { formatOf, note } from "../../cli/output/output.ts";
-import { hasToken, islandFlags, tokenInput } from "../../cli/setup/setup-flags.ts";
-import { announceFlags, announcement, join } from "../../cli/tc/cluster-command.ts";
-import { adviceOf, writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
+import { IslandNames } from "../../features/islands/cli/island-names.ts";
+import { hasToken, islandFlags, tokenInput } from "../../features/islands/cli/setup/setup-flags.ts";
+import {
+  announceFlags,
+  announcement,
+  join,
+} from "../../features/islands/cli/tc/cluster-command.ts";
+import { adviceOf, writeEndpoints } from "../../features/islands/cli/tc/cluster-output.ts";
 import { plainText, plural } from "../../platform/text.ts";
 
 export default class TcJoin extends BaseCommand {
@@ -37,7 +41,7 @@ export default class TcJoin extends BaseCommand {
     const waitMs = waitMsOf(flags, "45s");
     if (hasToken(args.token, this.input)) {
       const token = await tokenInput(args.token, process.env);
-      const { joinIsland } = await import("../../cli/setup/join-island.ts");
+      const { joinIsland } = await import("../../features/islands/cli/setup/join-island.ts");
       const how = { storageKeyFile: flags["storage-key"], serves: !flags["no-serve"], waitMs };
       process.exitCode = await joinIsland(this.input, { ...this.context, ...how, token });
       return;

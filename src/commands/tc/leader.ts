@@ -2,11 +2,11 @@ import { failure } from "../../api/errors.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { clusterInput } from "../../cli/connection/cluster-servers.ts";
 import { allIslandsFlag } from "../../cli/flags.ts";
 import { fieldLines, formatOf, writeResult } from "../../cli/output/output.ts";
-import { clusterFlags } from "../../cli/tc/cluster-command.ts";
-import { explainUnavailable } from "../../client/admin/cluster.ts";
+import { clusterInput } from "../../features/islands/cli/cluster-servers.ts";
+import { clusterFlags } from "../../features/islands/cli/tc/cluster-command.ts";
+import { explainUnavailable } from "../../features/islands/client/cluster.ts";
 import { isoTime } from "../../platform/text.ts";
 
 export default class TcLeader extends BaseCommand {

@@ -1,11 +1,15 @@
 import { UsageError } from "../../api/usage-error.ts";
-import { serverInput } from "../../cli/connection/cluster-servers.ts";
 import { Flags, optionalArg, serverBundleFlag } from "../../cli/flags.ts";
 import { formatOf, note } from "../../cli/output/output.ts";
-import { ClusterCommand, clusterFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
-import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
-import { explainUnavailable, statusOf } from "../../client/admin/cluster.ts";
+import { serverInput } from "../../features/islands/cli/cluster-servers.ts";
+import {
+  ClusterCommand,
+  clusterFlags,
+  yesFlag,
+} from "../../features/islands/cli/tc/cluster-command.ts";
+import { writeEndpoints } from "../../features/islands/cli/tc/cluster-output.ts";
+import { explainUnavailable, statusOf } from "../../features/islands/client/cluster.ts";
 import { plainText } from "../../platform/text.ts";
 
 const leaveWait = "90s";
@@ -44,7 +48,7 @@ export default class TcLeave extends ClusterCommand {
     if (args.island !== undefined) {
       const waitMs = waitMsOf(flags, leaveWait);
       const view = await this.view(flags);
-      const { leaveIsland } = await import("../../cli/tc/leave-island.ts");
+      const { leaveIsland } = await import("../../features/islands/cli/tc/leave-island.ts");
       return await leaveIsland(view, args.island, flags, { waitMs, signal: this.interruptible() });
     }
     if (flags.yes || flags.finish || flags.wait || flags.block || flags["no-wait"]) {

@@ -1,10 +1,10 @@
 import { clusterCalls } from "../../api/operations/cluster.ts";
 import { writeFields } from "../../api/operations/fields.ts";
-import { clusterInput } from "../../cli/connection/cluster-servers.ts";
 import { allIslandsFlag, Flags } from "../../cli/flags.ts";
 import { formatOf, writeList, writeResult } from "../../cli/output/output.ts";
-import { ClusterCommand, clusterFlags } from "../../cli/tc/cluster-command.ts";
-import { clusterJson, clusterText } from "../../cli/tc/cluster-output.ts";
+import { clusterInput } from "../../features/islands/cli/cluster-servers.ts";
+import { ClusterCommand, clusterFlags } from "../../features/islands/cli/tc/cluster-command.ts";
+import { clusterJson, clusterText } from "../../features/islands/cli/tc/cluster-output.ts";
 import { plainText } from "../../platform/text.ts";
 
 export default class TcList extends ClusterCommand {

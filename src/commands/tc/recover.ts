@@ -4,9 +4,19 @@ import { Flags } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
-import { atLeader, LeaderCommand, leaderFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
-import { writeConfig } from "../../cli/tc/cluster-output.ts";
-import { choicesInput, chooseOutcomes, doubtLine, recoverQuestion } from "../../cli/tc/recover.ts";
+import {
+  atLeader,
+  LeaderCommand,
+  leaderFlags,
+  yesFlag,
+} from "../../features/islands/cli/tc/cluster-command.ts";
+import { writeConfig } from "../../features/islands/cli/tc/cluster-output.ts";
+import {
+  choicesInput,
+  chooseOutcomes,
+  doubtLine,
+  recoverQuestion,
+} from "../../features/islands/cli/tc/recover.ts";
 
 const ids = (description: string) => Flags.string({ description, multiple: true, helpValue: "ID" });
 

@@ -1,7 +1,12 @@
 import { requiredArg } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
-import { atLeader, LeaderCommand, leaderFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
-import { warnOfOneVoter, writeConfig } from "../../cli/tc/cluster-output.ts";
+import {
+  atLeader,
+  LeaderCommand,
+  leaderFlags,
+  yesFlag,
+} from "../../features/islands/cli/tc/cluster-command.ts";
+import { warnOfOneVoter, writeConfig } from "../../features/islands/cli/tc/cluster-output.ts";
 import { plainText } from "../../platform/text.ts";
 
 export default class TcRemove extends LeaderCommand {

@@ -1,8 +1,12 @@
 import { UsageError } from "../../api/usage-error.ts";
 import { requiredArg } from "../../cli/flags.ts";
-import { atLeader, LeaderCommand, leaderFlags } from "../../cli/tc/cluster-command.ts";
-import { writeConfig } from "../../cli/tc/cluster-output.ts";
-import { expandStoreUrl } from "../../platform/home-directory.ts";
+import {
+  atLeader,
+  LeaderCommand,
+  leaderFlags,
+} from "../../features/islands/cli/tc/cluster-command.ts";
+import { writeConfig } from "../../features/islands/cli/tc/cluster-output.ts";
+import { expandStoreUrl } from "../../platform/files/home-directory.ts";
 
 export default class TcVote extends LeaderCommand {
   static override summary = "Name the voters: an odd number of islands and witnesses";

@@ -1,8 +1,8 @@
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { namedDatabase } from "../../cli/connection/postgres.ts";
 import { Flags, postgresFlag } from "../../cli/flags.ts";
 import { txnFlags } from "../../cli/txn/txn-input.ts";
+import { namedDatabase } from "../../features/sql/cli/postgres.ts";
 
 export default class TxnSettle extends BaseCommand {
   static override summary = "Finish the transactions that wait for a database, and its outbox";
@@ -41,7 +41,7 @@ export default class TxnSettle extends BaseCommand {
     const database = await namedDatabase(this.input);
     if (database === undefined) throw new UsageError("--postgres URL is required");
     const connection = await this.connect({ ...this.input, isLongRunning: flags.watch });
-    const { settle } = await import("../../cli/txn/settle.ts");
+    const { settle } = await import("../../features/sql/cli/settle.ts");
     process.exitCode = await settle(connection, database, flags);
   }
 }

@@ -5,8 +5,8 @@ import { writeResult } from "../../cli/output/output.ts";
 import { haOptionsOf } from "../../cli/serve/ha-options.ts";
 import { flagSettings, readSettings, storeFlags } from "../../cli/serve/settings.ts";
 import { serverStoreTarget } from "../../cli/store/store-options.ts";
-import { verifyText } from "../../cli/store/verify-output.ts";
-import { verifyStoreAndTransactions } from "../../client/admin/verify-store.ts";
+import { verifyText } from "../../features/diagnostics/cli/verify-output.ts";
+import { verifyStoreAndTransactions } from "../../features/diagnostics/embedded/verify-store.ts";
 
 export default class VerifyStore extends BaseCommand {
   static override summary = "Check that a store can be trusted";

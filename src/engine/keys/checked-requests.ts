@@ -16,7 +16,7 @@ import {
   normalizeKey,
   normalizeNamespace,
 } from "../../api/names.ts";
-import type { Mutation } from "../../lql/mutation/mutation.ts";
+import type { Mutation } from "../../features/query/lql/mutation/mutation.ts";
 import { ownerLengthMax } from "../limits.ts";
 import { requestedTtl, type Ttl } from "../time/seconds.ts";
 import type { CasClaim, LeaseClaim, TtlLimits } from "./leases/lease-rules.ts";

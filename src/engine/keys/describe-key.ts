@@ -1,7 +1,7 @@
 /** The calls `describe` and `status`, which report on a key without its lease. */
 
 import type { DescribeResult, KeyAddress, KeyMetadata, StatusResult } from "../../api/lockd.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { requireKey } from "./checked-requests.ts";
 import { hasData } from "./key-lookup.ts";

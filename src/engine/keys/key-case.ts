@@ -9,15 +9,15 @@
 import { failure } from "../../api/errors.ts";
 import { shownKey } from "../../api/names.ts";
 import type { KeyCase } from "../../api/queries.ts";
-import { lockOutOlderReleases } from "../backup/restore-mark.ts";
-import { listLimitMax, type Store } from "../ports/store.ts";
-import { configCodec, configName, type StoredConfig } from "../query/config-codec.ts";
+import { listLimitMax, type Store } from "../../ports/store.ts";
 import { put, type View, type Write } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import type { Records } from "../records/records.ts";
+import { lockOutOlderReleases } from "../records/store-mark.ts";
 import { callStore } from "../store-failure.ts";
 import { isInternalKey, recordName } from "./key-record.ts";
+import { configCodec, configName, type StoredConfig } from "./namespace-settings.ts";
 
 /** Decisions are not backed up: a restored namespace shows its own by its keys or its settings. */
 export const keyCasePrefix = ".lockd/key-case/";

@@ -1,12 +1,12 @@
 /** Deletes the records of empty keys that nobody has held for the retention of their namespace. */
 import { isQueueKey } from "../../api/names.ts";
-import { batchStepsMax } from "../ports/store.ts";
-import type { NamespaceIndex } from "../query/candidates.ts";
-import type { StoredConfig } from "../query/config-codec.ts";
+import type { NamespaceIndex } from "../../features/query/engine/candidates.ts";
+import { batchStepsMax } from "../../ports/store.ts";
 import { isDamage } from "../store-failure.ts";
 import { hasData } from "./key-lookup.ts";
 import { type KeyRecord, keyOfRecordName, namespaceOfRecord } from "./key-record.ts";
 import type { KeyRepository } from "./key-repository.ts";
+import type { StoredConfig } from "./namespace-settings.ts";
 
 export interface RetentionDependencies {
   readonly keys: KeyRepository;

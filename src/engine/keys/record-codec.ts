@@ -6,7 +6,7 @@
  */
 
 import { strict as assert } from "node:assert";
-import { StoreFailure } from "../ports/store.ts";
+import { StoreFailure } from "../../ports/store.ts";
 import { checkEnvelope, newRecord, writeEnvelope } from "../records/envelope.ts";
 import type { Codec } from "../records/record-kind.ts";
 import { ceilToSecond, toSeconds, toSecondsUp } from "../time/seconds.ts";

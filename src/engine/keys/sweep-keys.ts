@@ -8,9 +8,9 @@
  * no longer hold a lease under which to reference it.
  */
 import { isQueueStateKey } from "../../api/names.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
-import type { Meter } from "../ports/metrics.ts";
-import type { Store } from "../ports/store.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
+import type { Meter } from "../../ports/metrics.ts";
+import type { Store } from "../../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import type { Orphans } from "../sweep/orphans.ts";
 import type { PageMemory, SweepPhase } from "../sweep/sweeper.ts";

@@ -13,7 +13,7 @@ import {
 } from "../../api/message-batch.ts";
 import type { AckManyResult, Delivery } from "../../api/queues.ts";
 import { forItem } from "../../api/with-details.ts";
-import { batchStepsMax } from "../ports/store.ts";
+import { batchStepsMax } from "../../ports/store.ts";
 import { also, type View, type Write, writesOf } from "../records/decision.ts";
 import { unlessDamaged } from "../store-failure.ts";
 import { deliverAlong } from "./deliver.ts";

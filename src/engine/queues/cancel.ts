@@ -12,8 +12,8 @@ import { failure, LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
+import { listLimitMax } from "../../ports/store.ts";
 import { present } from "../keys/checked-requests.ts";
-import { listLimitMax } from "../ports/store.ts";
 import {
   also,
   BatchBuilder,

@@ -8,8 +8,8 @@
 
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/queues.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
-import { listLimitMax, type NamedObject, type ObjectStream } from "../ports/store.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
+import { listLimitMax, type NamedObject, type ObjectStream } from "../../ports/store.ts";
 import { also, type Decision, remove, type View, type Write } from "../records/decision.ts";
 import { type Discard, writeOrDiscard } from "../records/garbage.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";

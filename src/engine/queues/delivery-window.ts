@@ -2,7 +2,7 @@
 import type { Caller } from "../../api/access.ts";
 import type { Delivery } from "../../api/queues.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
-import type { Clock } from "../ports/clock.ts";
+import type { Clock } from "../../ports/clock.ts";
 import type { Message } from "./message.ts";
 import { type CheckedDequeue, type DeliveryClaim, isPlainConsumer } from "./requests.ts";
 

@@ -6,7 +6,7 @@
 import { failure, LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
-import { pause } from "../ports/clock.ts";
+import { pause } from "../../ports/clock.ts";
 import { type DeliveryDependencies, deliverTo } from "./deliver.ts";
 import { candidateRetryMs, type LiveQueue } from "./live-queue.ts";
 import { type CheckedDequeue, checkDequeue } from "./requests.ts";

@@ -8,7 +8,7 @@
  */
 import { failure } from "../../api/errors.ts";
 import { storableResult } from "../../api/job-outcomes.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { overwrite, type View, type Write, whileAbsent } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
 import { type Codec, RecordKind, type Ref } from "../records/record-kind.ts";

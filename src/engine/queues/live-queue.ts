@@ -5,8 +5,8 @@
  * If this process is the only writer, the queue is read once. Otherwise the store is scanned
  * (`scan`) before the queue is reported empty, and polled while consumers wait.
  */
-import type { ScheduledCall } from "../ports/clock.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
+import type { ScheduledCall } from "../../ports/clock.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
 import { type Message, type MessageLocator, type QueueId, scheduleOf } from "./message.ts";
 import { LiveConfig } from "./queue-config.ts";

@@ -17,8 +17,8 @@
  */
 
 import { JsonText, jsonString, parseJson, printJson } from "../../api/json-text.ts";
-import type { Clock } from "../ports/clock.ts";
-import { StoreFailure } from "../ports/store.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { StoreFailure } from "../../ports/store.ts";
 import { checkEnvelope, newRecord, writeEnvelope } from "../records/envelope.ts";
 import { afterClockSteps, type Codec } from "../records/record-kind.ts";
 import { toSeconds, toSecondsUp } from "../time/seconds.ts";

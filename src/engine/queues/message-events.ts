@@ -1,7 +1,7 @@
 /** The events that watchers get for the changes of a message. Pure. */
 import type { ChangeKind } from "../../api/observation.ts";
+import type { ChangeDraft } from "../../ports/engine-ports.ts";
 import { leaseEventFields } from "../keys/key-record.ts";
-import type { ChangeDraft } from "../ports/engine-ports.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { isCancelled, type Message, type MessageLease, type MessageLocator } from "./message.ts";
 

@@ -5,11 +5,11 @@
 
 import { stateKeyOf } from "../../api/names.ts";
 import type { Delivery } from "../../api/queues.ts";
+import type { EnginePorts, Publish } from "../../ports/engine-ports.ts";
 import { recordName } from "../keys/key-record.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import { withdrawGrant } from "../keys/leases/grant.ts";
 import type { Transition } from "../keys/transition.ts";
-import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
 import {
   also,
   type Decision,

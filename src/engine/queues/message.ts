@@ -6,10 +6,10 @@
  */
 
 import type { Namespace } from "../../api/names.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Random } from "../../ports/random.ts";
 import type { Lease } from "../keys/key-record.ts";
 import type { LeaseEnd } from "../keys/leases/lease-rules.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { Random } from "../ports/random.ts";
 import { type Shift, shiftInSeconds } from "../time/clock-steps.ts";
 import { ceilToSecond } from "../time/seconds.ts";
 

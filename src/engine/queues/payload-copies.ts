@@ -1,6 +1,6 @@
 /** A payload object is named after its message, so it is copied when another message takes it. */
 import { failure } from "../../api/errors.ts";
-import type { Store } from "../ports/store.ts";
+import type { Store } from "../../ports/store.ts";
 import { type Discard, writeOrDiscard } from "../records/garbage.ts";
 import { callStore } from "../store-failure.ts";
 import type { BatchEntry } from "./groups-and-dedupe.ts";

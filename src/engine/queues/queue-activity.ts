@@ -1,10 +1,10 @@
 /** A queue's workers and running jobs, from its messages in flight and this process's memory. */
 import type { LongJobs, QueueActivity, WorkerCount } from "../../api/queue-workers.ts";
-import { birthOf } from "../consensus/txn-ids.ts";
-import type { SteppedClock } from "../ports/clock.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
+import type { SteppedClock } from "../../ports/clock.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { shiftPeriod } from "../time/clock-steps.ts";
 import { toSeconds } from "../time/seconds.ts";
+import { birthOf } from "../txn-ids.ts";
 import type { LiveQueue } from "./live-queue.ts";
 import type { Message } from "./message.ts";
 import type { QueueDirectory } from "./queue-directory.ts";

@@ -8,8 +8,8 @@
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
-import { pause } from "../ports/clock.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
+import { pause } from "../../ports/clock.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type View, type Write, whileAbsent } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
 import { type Codec, RecordKind, type Ref, readRecord } from "../records/record-kind.ts";

@@ -1,7 +1,7 @@
 /** The queues this process has in memory, with counts of their consumers and deliveries. */
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
+import type { QueueConsumers } from "../../ports/metrics.ts";
 import { Pool } from "../pool.ts";
-import type { QueueConsumers } from "../ports/metrics.ts";
 import { LiveQueue, type LiveQueuePorts } from "./live-queue.ts";
 import type { Message, MessageLocator, QueueId } from "./message.ts";
 import { workerAbsenceMsMax } from "./recent-workers.ts";

@@ -8,10 +8,10 @@
  *
  * A read takes time, so this process's own writes during it take precedence over its result.
  */
-import { pause } from "../ports/clock.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
-import { recentWritesMin } from "../ports/recent-writes.ts";
-import { getManyMax, listLimitMax } from "../ports/store.ts";
+import { pause } from "../../ports/clock.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
+import { recentWritesMin } from "../../ports/recent-writes.ts";
+import { getManyMax, listLimitMax } from "../../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import { isMessageId, messagePrefix, nameOf, type QueueId } from "./message.ts";
 import { readSchedule } from "./message-codec.ts";

@@ -3,7 +3,7 @@
  * nor holds a message is between two calls, and only this memory shows that it exists.
  */
 import { workerAbsenceSecondsMax } from "../../api/queue-workers.ts";
-import type { Clock } from "../ports/clock.ts";
+import type { Clock } from "../../ports/clock.ts";
 
 export const workerAbsenceMsMax = workerAbsenceSecondsMax * 1000;
 

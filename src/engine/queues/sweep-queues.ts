@@ -6,7 +6,7 @@
  * an orphan is deleted only after it has been seen as one twice, a day apart.
  */
 import { messageKeyOf } from "../../api/names.ts";
-import type { NamedObject } from "../ports/store.ts";
+import type { NamedObject } from "../../ports/store.ts";
 import { afterClockSteps } from "../records/record-kind.ts";
 import { callStore } from "../store-failure.ts";
 import { type Orphans, orphanDayMs } from "../sweep/orphans.ts";

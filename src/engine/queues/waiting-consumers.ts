@@ -1,6 +1,6 @@
 /** The consumers that wait for one queue, first come first served. */
 import type { Delivery } from "../../api/queues.ts";
-import type { Clock, ScheduledCall } from "../ports/clock.ts";
+import type { Clock, ScheduledCall } from "../../ports/clock.ts";
 import { type CheckedDequeue, isPlainConsumer } from "./requests.ts";
 
 /** How long a consumer waits for a message, and the signal that cancels the wait. */

@@ -5,7 +5,7 @@
 
 import { failure } from "../../api/errors.ts";
 import { repeatMarginMs, repeatWindowMs, sourceWindowMs } from "../../api/message-batch.ts";
-import type { Publish } from "../ports/engine-ports.ts";
+import type { Publish } from "../../ports/engine-ports.ts";
 import {
   BatchBuilder,
   type Decide,

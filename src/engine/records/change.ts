@@ -15,7 +15,7 @@
  *   After a few reads the outcome is reported as unknown. Nothing is ever written twice.
  */
 import { failure } from "../../api/errors.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import {
   type ApplyResult,
   type BatchStep,
@@ -24,7 +24,7 @@ import {
   StoreFailure,
   unknownOutcomeText,
   type VersionTag,
-} from "../ports/store.ts";
+} from "../../ports/store.ts";
 import { engineErrorOf } from "../store-failure.ts";
 import { BatchTooLarge, type Decide, type Decision, type View, type Write } from "./decision.ts";
 import {

@@ -9,7 +9,7 @@
  */
 import { Slabs } from "../../platform/bytes/buffers.ts";
 import { crc32 } from "../../platform/bytes/checksums.ts";
-import { refuseUnreadable, StoreFailure } from "../ports/store.ts";
+import { refuseUnreadable, StoreFailure } from "../../ports/store.ts";
 import type { Codec } from "./record-kind.ts";
 
 const bodyAt = 8;

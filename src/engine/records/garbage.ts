@@ -3,8 +3,8 @@
  * that just read the old record still open them. Losing the queue in a crash is harmless: the
  * sweeper finds the leftovers.
  */
-import { pause } from "../ports/clock.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
+import { pause } from "../../ports/clock.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 
 /** Milliseconds a superseded content object stays readable before it is deleted. */
 export const garbageDelayMs = 1_000;

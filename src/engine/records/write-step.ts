@@ -7,7 +7,7 @@ import {
   type Precondition,
   recordBytesMax,
   type VersionTag,
-} from "../ports/store.ts";
+} from "../../ports/store.ts";
 import type { Write } from "./decision.ts";
 import type { CacheEntry, Ref, StoredRecord } from "./record-kind.ts";
 

@@ -4,8 +4,8 @@
  * first process to open the log stores the offset between the two clocks, and all processes use it.
  */
 import { failure } from "../../api/errors.ts";
-import type { Clock, Instant, MachineClock } from "../ports/clock.ts";
-import { type Store, unknownOutcomeText } from "../ports/store.ts";
+import type { Clock, Instant, MachineClock } from "../../ports/clock.ts";
+import { type Store, unknownOutcomeText } from "../../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import {
   advanceReading,

@@ -14,8 +14,8 @@
  * remaining time (`../time/clock-steps.ts`). A wall clock that is behind is only approached slowly
  * (slewed), unless nothing in the store depends on the order of time.
  */
-import type { ClockStep, MachineTime } from "../ports/clock.ts";
-import type { Store } from "../ports/store.ts";
+import type { ClockStep, MachineTime } from "../../ports/clock.ts";
+import type { Store } from "../../ports/store.ts";
 import { dedupePrefix, messagePrefix } from "../queues/message.ts";
 
 /** Small differences are closed at this share of the elapsed time; holders' margins cover it. */

@@ -1,6 +1,6 @@
 /** A store's clock, persisted in the store so that each process continues from the last one. */
-import type { Clock, ClockStep, Instant, MachineClock, Monotonic } from "../ports/clock.ts";
-import { listLimitMax, type Store, type VersionTag } from "../ports/store.ts";
+import type { Clock, ClockStep, Instant, MachineClock, Monotonic } from "../../ports/clock.ts";
+import { listLimitMax, type Store, type VersionTag } from "../../ports/store.ts";
 import { isMessageId, messagePrefix, timeOfMessageId } from "../queues/message.ts";
 import {
   advanceReading,

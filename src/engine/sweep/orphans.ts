@@ -4,7 +4,7 @@
  * writer that was paused for nearly as long gives its body up.
  */
 import { failure } from "../../api/errors.ts";
-import type { Clock } from "../ports/clock.ts";
+import type { Clock } from "../../ports/clock.ts";
 
 /** How long an orphan stays if it belongs to a queue, or if other processes write the store. */
 export const orphanDayMs = 24 * 3_600_000;

@@ -3,10 +3,11 @@
  * one short run. A record in the store says when the next run is due and where it resumes. Two runs
  * at once would be safe; the record only spares the work.
  */
-import { readRestoreMark } from "../backup/restore-mark.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
-import type { BatchStep, Precondition, Store } from "../ports/store.ts";
+
+import type { EnginePorts } from "../../ports/engine-ports.ts";
+import type { BatchStep, Precondition, Store } from "../../ports/store.ts";
 import { decodeJsonRecord, encodeJsonRecord } from "../records/envelope.ts";
+import { readRestoreMark } from "../records/store-mark.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import { type Orphan, Orphans, orphanDayMs } from "./orphans.ts";
 import type { SweepBudget, Sweeper, SweepPosition } from "./sweeper.ts";

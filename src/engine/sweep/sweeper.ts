@@ -4,9 +4,9 @@
  * stopped.
  */
 
-import type { EnginePorts } from "../ports/engine-ports.ts";
-import type { Meter } from "../ports/metrics.ts";
-import { batchStepsMax, type NamedObject } from "../ports/store.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
+import type { Meter } from "../../ports/metrics.ts";
+import { batchStepsMax, type NamedObject } from "../../ports/store.ts";
 import { callStore, deleteUnchanged, isDamage } from "../store-failure.ts";
 import type { Orphans } from "./orphans.ts";
 

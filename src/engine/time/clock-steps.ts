@@ -3,7 +3,7 @@
  * deliveries, TTLs, the retention of transaction outcomes. Only delays follow the new time.
  */
 
-import type { ClockStep } from "../ports/clock.ts";
+import type { ClockStep } from "../../ports/clock.ts";
 import { ceilToSecond } from "./seconds.ts";
 
 /** Tolerance for timestamps, which are stored in whole seconds. */

@@ -1,19 +1,21 @@
 /** Constructs the layers of the transaction code, from the bottom up: apply, decide, route. */
 
-import type { Island } from "../consensus/island.ts";
-import { VoteRecords } from "../consensus/vote-records.ts";
+import { DistributedRouter } from "../../features/islands/engine/commit/distributed-router.ts";
+import { FanOut } from "../../features/islands/engine/commit/fan-out.ts";
+import { Enlister } from "../../features/islands/engine/commit/leader-calls.ts";
+import { PaxosDecider } from "../../features/islands/engine/commit/paxos-decider.ts";
+import type { Island } from "../../features/islands/engine/consensus/island.ts";
+import { VoteRecords } from "../../features/islands/engine/consensus/vote-records.ts";
+import type { IslandOptions } from "../../features/islands/ports/peers.ts";
+import type { EnginePorts, Publish } from "../../ports/engine-ports.ts";
+import type { Meter } from "../../ports/metrics.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
-import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
-import type { Meter } from "../ports/metrics.ts";
-import type { IslandOptions } from "../ports/peers.ts";
-import { FanOut } from "./apply/fan-out.ts";
 import { Finisher } from "./apply/finisher.ts";
 import { OutcomeApplier } from "./apply/outcome-applier.ts";
 import { ParticipantApplier } from "./apply/participant-applier.ts";
 import { DecisionRecorder } from "./decide/decision-recorder.ts";
 import { LocalDecider } from "./decide/local-decider.ts";
-import { PaxosDecider } from "./decide/paxos-decider.ts";
 import {
   type MessageApplier,
   type TxnOptions,
@@ -22,8 +24,6 @@ import {
 } from "./dependencies.ts";
 import { Joining } from "./joining.ts";
 import { Recovery } from "./recovery.ts";
-import { DistributedRouter } from "./route/distributed-router.ts";
-import { Enlister } from "./route/leader-calls.ts";
 import { TxnRouter } from "./route/router.ts";
 import { TxnLog } from "./txn-log.ts";
 import { TxnMeter } from "./txn-meter.ts";

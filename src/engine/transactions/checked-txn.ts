@@ -10,10 +10,10 @@ import type {
   TxnListRequest,
   TxnParticipant,
 } from "../../api/transactions.ts";
-import { checkTxnId } from "../consensus/txn-ids.ts";
+import { batchStepsMax } from "../../ports/store.ts";
 import { declaresDistributed, keyOf } from "../keys/checked-requests.ts";
 import { exists, type KeyRecord } from "../keys/key-record.ts";
-import { batchStepsMax } from "../ports/store.ts";
+import { checkTxnId } from "../txn-ids.ts";
 import type { TxnServices } from "./dependencies.ts";
 import type { ApiRequest } from "./route/router.ts";
 import { isLocal, type Outcome, type Participant, type TxnState } from "./txn-record.ts";

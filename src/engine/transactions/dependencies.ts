@@ -3,12 +3,12 @@
  * applies. Each class picks the fields that it uses.
  */
 
-import type { VoteRecords } from "../consensus/vote-records.ts";
+import type { VoteRecords } from "../../features/islands/engine/consensus/vote-records.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Store } from "../../ports/store.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { txnReplayIntervalMs } from "../limits.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { Store } from "../ports/store.ts";
 import type { ParticipantStatus } from "../queues/message-transactions.ts";
 import type { Decision, View, Write } from "../records/decision.ts";
 import type { TxnLog } from "./txn-log.ts";

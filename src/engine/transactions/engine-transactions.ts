@@ -14,8 +14,10 @@ import {
   operatorPermissions,
 } from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
-import { noIslands } from "../consensus/no-island.ts";
-import { checkTxnId } from "../consensus/txn-ids.ts";
+import type { IslandCode, ServedIsland } from "../../features/islands/engine/commit/island-code.ts";
+import { noIslands } from "../../features/islands/engine/consensus/no-island.ts";
+import type { Meter } from "../../ports/metrics.ts";
+import type { LogFields } from "../../ports/telemetry.ts";
 import {
   type KeyRecord,
   keyOfRecordName,
@@ -25,16 +27,14 @@ import {
 } from "../keys/key-record.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { type ChangeExtras, keep, write } from "../keys/transition.ts";
-import type { Meter } from "../ports/metrics.ts";
-import type { LogFields } from "../ports/telemetry.ts";
 import type { JoinOptions } from "../queues/message-transactions.ts";
 import { BatchTooLarge, type View, type Write } from "../records/decision.ts";
 import { ceilToSecond, floorToSecond, toSeconds } from "../time/seconds.ts";
+import { checkTxnId } from "../txn-ids.ts";
 import { stateOrThrow } from "./apply/outcome-applier.ts";
 import { assembleLayers, type TxnDependencies, type TxnLayers } from "./assemble.ts";
 import { checkApply, checkDecide, tooManyKeys, withStoredKeys } from "./checked-txn.ts";
 import { TxnViews } from "./explain/txn-views.ts";
-import type { IslandCode, ServedIsland } from "./island-code.ts";
 import type { Joining } from "./joining.ts";
 import type { Recovery } from "./recovery.ts";
 import type { Authorizer } from "./route/router.ts";

@@ -5,6 +5,8 @@
 
 import type { Caller } from "../../api/access.ts";
 import { preparedError } from "../../api/deciders.ts";
+import type { Enlister } from "../../features/islands/engine/commit/leader-calls.ts";
+import type { PaxosDecider } from "../../features/islands/engine/commit/paxos-decider.ts";
 import { type KeyRecord, recordName } from "../keys/key-record.ts";
 import type { StagingOptions } from "../keys/key-transactions.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
@@ -14,9 +16,7 @@ import { put, type View, type Write } from "../records/decision.ts";
 import { unlessDamaged } from "../store-failure.ts";
 import { ceilToSecond } from "../time/seconds.ts";
 import { decideTxn } from "./decide/decide-txn.ts";
-import type { PaxosDecider } from "./decide/paxos-decider.ts";
 import { type TxnServices, timesOf } from "./dependencies.ts";
-import type { Enlister } from "./route/leader-calls.ts";
 import {
   conflict,
   isDecided,

@@ -8,18 +8,21 @@ import { preparedError } from "../../api/deciders.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import { operatorPermissions } from "../../api/operations/transactions.ts";
 import type { ResolveResult } from "../../api/transactions.ts";
+import {
+  type DistributedRouter,
+  splitOutcome,
+} from "../../features/islands/engine/commit/distributed-router.ts";
+import type { PaxosDecider } from "../../features/islands/engine/commit/paxos-decider.ts";
+import { type Monotonic, within } from "../../ports/clock.ts";
+import type { NamedObject } from "../../ports/store.ts";
 import { txnReplayIntervalMs, txnReplayRecordsMax, txnReplayRunMsMax } from "../limits.ts";
-import { type Monotonic, within } from "../ports/clock.ts";
-import type { NamedObject } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import type { SweepPhase } from "../sweep/sweeper.ts";
 import { type Finisher, markerPhase } from "./apply/finisher.ts";
 import { type OutcomeApplier, stateOrThrow, type TxnStatus } from "./apply/outcome-applier.ts";
 import { dueOutcome } from "./decide/decide-txn.ts";
 import type { DecisionRecorder } from "./decide/decision-recorder.ts";
-import type { PaxosDecider } from "./decide/paxos-decider.ts";
 import type { TxnServices } from "./dependencies.ts";
-import { type DistributedRouter, splitOutcome } from "./route/distributed-router.ts";
 import type { TxnRouter } from "./route/router.ts";
 import { decodeTxn } from "./txn-codec.ts";
 import type { SweepMode } from "./txn-meter.ts";

@@ -5,8 +5,8 @@
  * transaction that does not exist costs no read. Other processes read the store.
  */
 import { failure } from "../../api/errors.ts";
+import type { Store } from "../../ports/store.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
-import type { Store } from "../ports/store.ts";
 import { overwrite, put, remove, type View, type Write } from "../records/decision.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import { scanPages } from "../store-failure.ts";

@@ -1,8 +1,9 @@
 /** The metrics and log lines of transactions. */
-import type { Clock } from "../ports/clock.ts";
-import type { EngineCounter, EngineHistogram, Meter } from "../ports/metrics.ts";
-import type { ClusterNode } from "../ports/peers.ts";
-import type { LogFields, Telemetry } from "../ports/telemetry.ts";
+
+import type { ClusterNode } from "../../features/islands/ports/peers.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { EngineCounter, EngineHistogram, Meter } from "../../ports/metrics.ts";
+import type { LogFields, Telemetry } from "../../ports/telemetry.ts";
 import type { Participant } from "./txn-record.ts";
 
 /** Milliseconds after which an operation on a transaction is reported as slow. */

@@ -1,14 +1,14 @@
 /** Whether a transaction is local or distributed, and whether a distributed one may be joined. */
 
 import { failure } from "../../api/errors.ts";
+import { isLeaving } from "../../features/islands/engine/consensus/acceptor-state.ts";
+import type { Island } from "../../features/islands/engine/consensus/island.ts";
+import { isAlone, nameOf } from "../../features/islands/engine/consensus/voters.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
-import { isLeaving } from "../consensus/acceptor-state.ts";
-import type { Island } from "../consensus/island.ts";
-import { isMintedBy, isOlder, mayBeMinted } from "../consensus/txn-ids.ts";
-import { isAlone, nameOf } from "../consensus/voters.ts";
 import { type KeyRecord, type Lease, namespaceOfRecord } from "../keys/key-record.ts";
 import type { View } from "../records/decision.ts";
 import { ceilToSecond } from "../time/seconds.ts";
+import { isMintedBy, isOlder, mayBeMinted } from "../txn-ids.ts";
 import type { TxnServices } from "./dependencies.ts";
 import { conflict, type StoredTxn } from "./txn-record.ts";
 import type { RequiredRight } from "./txn-rights.ts";

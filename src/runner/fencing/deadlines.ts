@@ -7,13 +7,13 @@
 import { LockdError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { resolveSessionOptions } from "../../client/client-options.ts";
-import type { LeaseHost } from "../../client/held-lease.ts";
+import type { LeaseHost } from "../../client/leases/held-lease.ts";
 import {
   type Hold,
   heldSince,
   type KeeperOptions,
   LeaseKeeper,
-} from "../../client/lease-keeper.ts";
+} from "../../client/leases/lease-keeper.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { LeaseClock } from "../../platform/lease-clock.ts";
 

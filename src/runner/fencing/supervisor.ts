@@ -12,7 +12,7 @@
 import { AssertionError } from "node:assert";
 import { LockdError } from "../../api/errors.ts";
 import { reasonOf } from "../../api/usage-error.ts";
-import type { Hold, LeaseKeeper } from "../../client/lease-keeper.ts";
+import type { Hold, LeaseKeeper } from "../../client/leases/lease-keeper.ts";
 import type { CleanupOptions } from "../process/child-process.ts";
 import {
   daemonsText,

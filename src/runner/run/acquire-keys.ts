@@ -3,9 +3,9 @@ import { failure } from "../../api/errors.ts";
 import type { AcquireRequest, KeyAddress, Lockd } from "../../api/lockd.ts";
 import { lockOrderName, sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { checkJoined, isKeyOf, requestLease } from "../../client/acquire.ts";
-import { blockSecondsLeft } from "../../client/call-options.ts";
-import type { LeaseKeeper } from "../../client/lease-keeper.ts";
+import { blockSecondsLeft } from "../../client/calls/call-options.ts";
+import { checkJoined, isKeyOf, requestLease } from "../../client/leases/acquire.ts";
+import type { LeaseKeeper } from "../../client/leases/lease-keeper.ts";
 import { abortLater } from "../../platform/pause.ts";
 import {
   keeperOf,

@@ -3,7 +3,7 @@ import { exitCodes } from "../../api/error-registry.ts";
 import { ForbiddenError, LockdError } from "../../api/errors.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import { exitCodeOf, reasonOf } from "../../api/usage-error.ts";
-import { closeTimeoutMsDefault } from "../../client/common-options.ts";
+import { closeTimeoutMsDefault } from "../../client/calls/common-options.ts";
 import { islandsCommitMsMax } from "../../client/txn/own-txn.ts";
 import { describeFailure } from "../../platform/text.ts";
 import type { RunClock } from "../fencing/deadlines.ts";

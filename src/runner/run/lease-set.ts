@@ -1,15 +1,15 @@
 /** The leases of one `lockd run`, and how long they can be relied on. */
 import { LockdError } from "../../api/errors.ts";
 import type { LeaseAddress } from "../../api/lockd.ts";
-import type { Grant } from "../../client/acquire.ts";
-import type { HeldLease } from "../../client/held-lease.ts";
+import type { Grant } from "../../client/leases/acquire.ts";
+import type { HeldLease } from "../../client/leases/held-lease.ts";
 import {
   clockDriftFraction,
   type Hold,
   heldSince,
   meansLeaseLost,
   roundedMs,
-} from "../../client/lease-keeper.ts";
+} from "../../client/leases/lease-keeper.ts";
 import {
   type FencedLease,
   isStale,

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import type { ClientBase, FieldDef, QueryResult } from "pg";
 import { parsePassThrough, printJson } from "../../api/json-text.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { firstWords, transactionControl } from "../../platform/postgres/statements.ts";
+import { firstWords, transactionControl } from "../../features/sql/platform/statements.ts";
 import type { Statement, StatementResult } from "./sql-socket.ts";
 
 /**
@@ -29,7 +29,7 @@ export async function runStatement(
   { text, parameters }: Statement,
   onRow: (json: string) => void,
 ): Promise<StatementResult> {
-  const { Query } = await import("../../platform/postgres/pg-sdk.ts");
+  const { Query } = await import("../../features/sql/platform/pg-sdk.ts");
   const config = {
     text,
     values: [...parameters],

@@ -8,8 +8,13 @@ import { rm } from "node:fs/promises";
 import path from "node:path";
 import { failure, type LockdError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { HeldLease } from "../../client/held-lease.ts";
-import { type Hold, heldSince, LeaseKeeper, meansLeaseLost } from "../../client/lease-keeper.ts";
+import { HeldLease } from "../../client/leases/held-lease.ts";
+import {
+  type Hold,
+  heldSince,
+  LeaseKeeper,
+  meansLeaseLost,
+} from "../../client/leases/lease-keeper.ts";
 import {
   type CommitOptions,
   DelegatedTransaction,

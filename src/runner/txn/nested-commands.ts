@@ -16,8 +16,8 @@ import type {
 } from "../../api/lockd.ts";
 import { acquiredKey, foldKey, keyName, literalKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { meansLeaseLost } from "../../client/lease-keeper.ts";
-import { tmpdirAdvice, unwritable } from "../../platform/replace-file.ts";
+import { meansLeaseLost } from "../../client/leases/lease-keeper.ts";
+import { tmpdirAdvice, unwritable } from "../../platform/files/replace-file.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { runLeasesVariable } from "../process/process-tree.ts";
 import {

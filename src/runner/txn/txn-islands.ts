@@ -2,8 +2,8 @@
 
 import assert from "node:assert";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import { naming } from "../../client/cluster-islands.ts";
-import { type ClusterMember, OneCluster } from "../../client/txn/one-cluster.ts";
+import { naming } from "../../features/islands/client/cluster-islands.ts";
+import { type ClusterMember, OneCluster } from "../../features/islands/client/one-cluster.ts";
 import { RunClock } from "../fencing/deadlines.ts";
 import type { IslandAddress } from "./keys-file.ts";
 

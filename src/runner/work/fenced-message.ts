@@ -1,7 +1,7 @@
 /** The library's `Message` with the lease timing of self-fencing. */
 import type { Delivery, Queues } from "../../api/queues.ts";
-import { callOptions } from "../../client/call-options.ts";
-import type { Hold } from "../../client/lease-keeper.ts";
+import { callOptions } from "../../client/calls/call-options.ts";
+import type { Hold } from "../../client/leases/lease-keeper.ts";
 import { Message } from "../../client/queue/message.ts";
 import { extendMsMax, meansMessageLost } from "../../client/queue/message-fields.ts";
 import type { ClientLogger } from "../../client/types.ts";

@@ -2,12 +2,12 @@
 
 import { LockdError } from "../../api/errors.ts";
 import { reasonOf } from "../../api/usage-error.ts";
-import { isOutcomeUnknown } from "../../client/held-lease.ts";
+import { isOutcomeUnknown } from "../../client/leases/held-lease.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { isRefusal } from "../../client/queue/reconnect.ts";
 import { isServerTooOld } from "../../client/transports/http/old-servers.ts";
 import { rolledBackBy } from "../../client/txn/delegated-transaction.ts";
-import { sqlState } from "../../platform/postgres/failures.ts";
+import { sqlState } from "../../features/sql/platform/failures.ts";
 import { describeFailure } from "../../platform/text.ts";
 import { killAt } from "../fencing/deadlines.ts";
 import { type HaltReason, type StopReason, supervise } from "../fencing/supervisor.ts";

@@ -9,7 +9,7 @@ import {
 } from "node:http2";
 import type { Socket } from "node:net";
 import { Readable } from "node:stream";
-import type { Clock, ScheduledCall } from "../../engine/ports/clock.ts";
+import type { Clock, ScheduledCall } from "../../ports/clock.ts";
 import { headerBytesMax, headerLinesMax, idleConnectionMs, lingerMs } from "../limits.ts";
 import type { Connections } from "../listener.ts";
 import type { Router } from "../router.ts";

@@ -1,5 +1,5 @@
 import type { BodyOut, BodyOutStream } from "../../api/lockd.ts";
-import type { BodyStream } from "../../engine/ports/store.ts";
+import type { BodyStream } from "../../ports/store.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
 
 /**

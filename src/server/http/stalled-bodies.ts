@@ -3,7 +3,7 @@
  * read: a socket's own timeout would also blame the client for a slow store.
  */
 import { failure } from "../../api/errors.ts";
-import type { Clock } from "../../engine/ports/clock.ts";
+import type { Clock } from "../../ports/clock.ts";
 import type { Router } from "../router.ts";
 import { type HttpRequest, type HttpResponse, hasNoBody } from "./messages.ts";
 

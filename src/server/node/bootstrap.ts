@@ -5,12 +5,12 @@
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { UsageError } from "../../api/usage-error.ts";
-import type { Telemetry } from "../../engine/ports/telemetry.ts";
-import { replaceFile, writing } from "../../platform/replace-file.ts";
+import type { BlobSettings } from "../../features/shared-log/storage/blobs/blob-settings.ts";
+import { replaceFile, writing } from "../../platform/files/replace-file.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 import { familyOf, readCa } from "../../security/bundle-file.ts";
 import { claimsFrom } from "../../security/claims.ts";
 import { bundleProblems } from "../../security/inspect-bundle.ts";
-import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
 
 /** Absolute paths. All but the config file are in one directory. */
 export interface BootstrapFiles {
@@ -51,7 +51,7 @@ export async function bootstrapNode(options: BootstrapOptions): Promise<void> {
   // The lock is taken only if there is work, because a complete directory may be read-only.
   if (missingFiles(files).length > 0) {
     const writers = await writersOf(options);
-    const { changeBundlesIn } = await import("../../storage/file-lock.ts");
+    const { changeBundlesIn } = await import("../../platform/files/file-lock.ts");
     await changeBundlesIn(path.dirname(files.ca), async () => {
       for (const name of missingFiles(files)) {
         await writers[name](files[name]);
@@ -99,7 +99,9 @@ async function signOfOtherCa({ url, label, blobs }: BootstrapStore): Promise<str
   if (keyIds) return `${label} is encrypted with the storage key ${keyIds}, which a new CA lacks`;
   const location = await (await import("../../storage/store-location.ts")).locationOf(url);
   if (location.kind !== "log") return undefined;
-  const { readLogOwner, openError } = await import("../../storage/log/open-log.ts");
+  const { readLogOwner, openError } = await import(
+    "../../features/shared-log/storage/log/open-log.ts"
+  );
   const owner = await readLogOwner(location.url, { settings: blobs }).catch((error: unknown) => {
     throw openError(error);
   });
@@ -108,7 +110,7 @@ async function signOfOtherCa({ url, label, blobs }: BootstrapStore): Promise<str
 
 async function writersOf({ files, configText, nowMs }: BootstrapOptions) {
   const { writeCa, writeClient, writeServer } = await import("../../security/issue-bundle.ts");
-  const { makeDirectory } = await import("../../storage/make-directory.ts");
+  const { makeDirectory } = await import("../../platform/files/make-directory.ts");
   const subject = (commonName: string, years: number) => ({
     commonName,
     nowMs,

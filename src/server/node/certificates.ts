@@ -2,8 +2,9 @@
 
 import { createSecureContext } from "node:tls";
 import { reasonOf } from "../../api/usage-error.ts";
-import { type Clock, pause } from "../../engine/ports/clock.ts";
-import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { ExpiringClients } from "../../features/islands/server/expiring-clients.ts";
+import { type Clock, pause } from "../../ports/clock.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 import { parseServerBundle, type ServerBundle, tlsOptionsOf } from "../../security/bundle.ts";
 import { readBundleFile } from "../../security/bundle-file.ts";
 import {
@@ -31,7 +32,6 @@ import {
 import type { RunningServer } from "../server.ts";
 import type { TlsMaterial } from "../tls/client-trust.ts";
 import type { TlsOptions } from "../tls/tls-connections.ts";
-import { ExpiringClients } from "./expiring-clients.ts";
 import type { CertificateOptions } from "./options.ts";
 
 const dayMs = 24 * 3_600_000;

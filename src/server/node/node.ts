@@ -10,21 +10,23 @@ import { normalizeNamespace } from "../../api/names.ts";
 import type { StoreFault } from "../../api/observation.ts";
 import { type Health, healthOf } from "../../api/server-health.ts";
 import { reasonOf } from "../../api/usage-error.ts";
-import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
-import { type MachineClock, pause, within } from "../../engine/ports/clock.ts";
-import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { isLinkedSocket, socketName } from "../../embedded/owner-socket.ts";
+import type { KeyWatch } from "../../features/encryption/server/key-watch.ts";
+import { servedEnrolment } from "../../features/islands/server/enrolment.ts";
+import type { ServedIsland } from "../../features/islands/server/served-island.ts";
+import type { SharedRevocations } from "../../features/islands/server/shared-revocations.ts";
+import type { LockdMetrics } from "../../features/telemetry/server/lockd-metrics.ts";
 import { systemRandom } from "../../platform/random.ts";
 import { usableSocketPath } from "../../platform/socket-path.ts";
+import { type MachineClock, pause, within } from "../../ports/clock.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Standby } from "../../storage/standby.ts";
 import type { StoreFaults } from "../../storage/store-faults.ts";
 import type { StoreLocation } from "../../storage/store-location.ts";
 import type { ListenerAddress } from "../listener.ts";
-import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
 import type { GuardDependencies } from "../protection/connection-guard.ts";
 import type { DrainSummary, HandOver, RunningServer, ServerOptions } from "../server.ts";
 import type { ServerCertificates } from "./certificates.ts";
-import { servedEnrolment } from "./enrolment.ts";
-import type { KeyWatch } from "./key-watch.ts";
 import { openObservers } from "./observers.ts";
 import type { HaOptions, NodeOptions } from "./options.ts";
 import { Ownership } from "./ownership.ts";
@@ -34,8 +36,6 @@ import {
   openServedEngine,
   openServedStandby,
 } from "./served-engine.ts";
-import type { ServedIsland } from "./served-island.ts";
-import type { SharedRevocations } from "./shared-revocations.ts";
 import { sweepLoop } from "./sweep-loop.ts";
 
 /** How long a handover waits while the other islands are notified that this server leaves. */
@@ -107,7 +107,9 @@ class Node {
     const { telemetry, measures } = observers;
     const servedIsland =
       options.island &&
-      (await (await import("./served-island.ts")).openIsland(deps, options.island));
+      (await (
+        await import("../../features/islands/server/served-island.ts")
+      ).openIsland(deps, options.island));
     this.#island = servedIsland;
     const sharedRevocations = await this.#shareRevocations();
     const standby = await openServedStandby(deps);
@@ -198,7 +200,9 @@ class Node {
   async #shareRevocations(): Promise<SharedRevocations | undefined> {
     const { certificates, clock, observers } = this.#deps;
     if (certificates === undefined) return undefined;
-    const shared = new (await import("./shared-revocations.ts")).SharedRevocations({
+    const shared = new (
+      await import("../../features/islands/server/shared-revocations.ts")
+    ).SharedRevocations({
       ...{ certificates, clock, observers, island: this.#island, ended: this.#stopping.signal },
       ownership: () => this.#ownership,
     });
@@ -232,7 +236,7 @@ class Node {
     const ownerSockets =
       ownership.served === undefined ? [] : await ownerSocket(location, telemetry);
     const { startServer } = await import("../server.ts");
-    const { noCluster } = await import("../../engine/consensus/no-island.ts");
+    const { noCluster } = await import("../../features/islands/engine/consensus/no-island.ts");
     return await startServer({
       sparesLoopback: options.sparesLoopback,
       bodyIdleTimeoutMs: options.bodyIdleTimeoutMs,
@@ -288,7 +292,7 @@ async function ownerSocket(
   telemetry: Telemetry,
 ): Promise<ListenerAddress[]> {
   if (location.kind !== "sqlite") return [];
-  const { accessIn } = await import("../../storage/inherited-access.ts");
+  const { accessIn } = await import("../../platform/files/inherited-access.ts");
   const path = `${location.directory}/${socketName}`;
   if (isLinkedSocket(path)) rmSync(path, { force: true });
   const via = usableSocketPath(path);

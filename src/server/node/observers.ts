@@ -4,12 +4,15 @@
  */
 
 import type { ServedLockd } from "../../api/lockd.ts";
-import type { Clock } from "../../engine/ports/clock.ts";
-import type { Store } from "../../engine/ports/store.ts";
-import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { LockdMetrics } from "../../features/telemetry/server/lockd-metrics.ts";
+import type {
+  MetricsOptions,
+  RunningMetrics,
+} from "../../features/telemetry/server/metrics-server.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Store } from "../../ports/store.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 import type { AroundStoreCall } from "../../storage/decorators/observed-store.ts";
-import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
-import type { MetricsOptions, RunningMetrics } from "../metrics/metrics-server.ts";
 import type { RequestObserver } from "../request-observer.ts";
 import type { ObserverOptions } from "./options.ts";
 
@@ -40,13 +43,15 @@ export async function openObservers(input: ObserversInput) {
   if (tracing !== undefined) {
     const { tracedRequests } = await import("../request-observer.ts");
     const { tracedStoreCalls } = await import("../../storage/decorators/observed-store.ts");
-    const { tracedTelemetry } = await import("../../platform/otlp/otlp-tracing.ts");
+    const { tracedTelemetry } = await import("../../features/telemetry/platform/otlp-tracing.ts");
     requests = tracedRequests(tracing);
     aroundStore.push(tracedStoreCalls(tracing));
     telemetry = tracedTelemetry(telemetry, tracing);
   }
   if (measures !== undefined) {
-    const { meteredRequests, meteredStoreCalls } = await import("../metrics/metered-calls.ts");
+    const { meteredRequests, meteredStoreCalls } = await import(
+      "../../features/telemetry/server/metered-calls.ts"
+    );
     requests = meteredRequests(measures, requests);
     aroundStore.push(meteredStoreCalls(measures));
   }
@@ -69,7 +74,7 @@ export async function openObservers(input: ObserversInput) {
     async listen(scraped: Scraped): Promise<void> {
       load?.shedder?.start();
       if (load === undefined || measures === undefined || listener === undefined) return;
-      const { startMetrics } = await import("../metrics/metrics-server.ts");
+      const { startMetrics } = await import("../../features/telemetry/server/metrics-server.ts");
       const deps = { metrics: measures, listener, telemetry };
       listening = await startMetrics({ ...scraped, ...load, ...deps });
     },
@@ -99,14 +104,16 @@ async function openLoad(input: ObserversInput, measures: LockdMetrics | undefine
   const shared = { inFlight: new CallsInFlight(), sampleMachine: () => machine.sample() };
   const shedder =
     shedding && new LoadShedder({ ...shared, options: shedding, clock, telemetry, measures });
-  const meters = measures && (await import("../metrics/metered-calls.ts")).callMeters(measures);
+  const meters =
+    measures &&
+    (await import("../../features/telemetry/server/metered-calls.ts")).callMeters(measures);
   const watch = (inner: ServedLockd) => watchedLockd(inner, { ...shared, shedder, meters });
   return { ...shared, shedder, watch };
 }
 
 async function openMetrics({ options, ...settings }: ObserversInput) {
   if (options.metricsListen === undefined) return undefined;
-  const { LockdMetrics } = await import("../metrics/lockd-metrics.ts");
+  const { LockdMetrics } = await import("../../features/telemetry/server/lockd-metrics.ts");
   return new LockdMetrics({ ...settings, profiling: options.profilingMetrics });
 }
 
@@ -120,6 +127,6 @@ async function openTraces({ options, ...settings }: ObserversInput) {
     );
   }
   if (endpoint === undefined) return undefined;
-  const { openTracing } = await import("../../platform/otlp/otlp-tracing.ts");
+  const { openTracing } = await import("../../features/telemetry/platform/otlp-tracing.ts");
   return openTracing({ ...settings, ...exporting, endpoint });
 }

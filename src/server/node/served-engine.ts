@@ -7,18 +7,18 @@ import type { RestoreResult } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
 import type { LockdCall, ServedLockd } from "../../api/lockd.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { MachineClock } from "../../engine/ports/clock.ts";
-import type { IslandOptions } from "../../engine/ports/peers.ts";
-import type { Random } from "../../engine/ports/random.ts";
-import type { Store } from "../../engine/ports/store.ts";
-import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { RevokingCluster } from "../../engine/revocations/revoked-serials.ts";
-import { isPostgresUrl } from "../../platform/postgres/url.ts";
-import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
-import type { Blobs } from "../../storage/blobs/blobs.ts";
-import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
+import { watchKeys } from "../../features/encryption/server/key-watch.ts";
+import type { EncryptionOptions } from "../../features/encryption/storage/encryption-options.ts";
+import type { IslandOptions } from "../../features/islands/ports/peers.ts";
+import type { BlobSettings } from "../../features/shared-log/storage/blobs/blob-settings.ts";
+import type { Blobs } from "../../features/shared-log/storage/blobs/blobs.ts";
+import { isPostgresUrl } from "../../features/sql/platform/url.ts";
+import type { MachineClock } from "../../ports/clock.ts";
+import type { Random } from "../../ports/random.ts";
+import type { Store } from "../../ports/store.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 import type { ServerCertificates } from "./certificates.ts";
-import { watchKeys } from "./key-watch.ts";
 import type { Observers } from "./observers.ts";
 import type { NodeOptions } from "./options.ts";
 import { ServerRevocations } from "./stored-revocations.ts";
@@ -87,7 +87,7 @@ async function prepareStore(
   // The bundle may be unreadable by the time of a takeover; a plaintext store does not need it.
   logEncryption(rawStore, await bundleHasKey(options.encryption).catch(() => false), telemetry);
   const store = await observers.store(rawStore);
-  await (await import("../../engine/backup/raise-tokens.ts")).raiseTokensAfterLoss(store);
+  await (await import("../../features/backup/engine/raise-tokens.ts")).raiseTokensAfterLoss(store);
   const onStep = (ms: number): void =>
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
   const clock = await openClock({ store, machine, onStep });
@@ -99,7 +99,7 @@ async function prepareStore(
 
 /** A program cannot see how its server reaches the store, so the server must say it. */
 async function warnOfPooler({ storeUrl, blobs }: NodeOptions, telemetry: Telemetry): Promise<void> {
-  const pooler = await import("../../client/database/postgres/pooler.ts");
+  const pooler = await import("../../features/sql/client/postgres/pooler.ts");
   if ((await pooler.poolOfStore({ store: storeUrl, env: blobs.env })) === undefined) return;
   noticesTo(telemetry)("storage.postgres.pooler", { message: pooler.servedPoolerWarning });
 }
@@ -107,7 +107,7 @@ async function warnOfPooler({ storeUrl, blobs }: NodeOptions, telemetry: Telemet
 /** @throws invalid_bundle for a bundle without a storage key, unless encryption is off */
 async function bundleHasKey(options: EncryptionOptions): Promise<boolean> {
   if ((options.keyFile ?? options.bundle) === undefined || options.disabled === true) return false;
-  const { keysForNewStore } = await import("../../storage/encryption/find-keys.ts");
+  const { keysForNewStore } = await import("../../features/encryption/storage/find-keys.ts");
   return (await keysForNewStore(options)) !== undefined;
 }
 
@@ -133,7 +133,7 @@ async function newEngine(
   await revokingServer?.load("owner", async (name) => (await store.get(name))?.bytes);
   const [{ Engine }, { openIndex, queryEngineDefault }, { keptOpen }] = await Promise.all([
     import("../../engine/engine.ts"),
-    import("../../storage/index/open-index.ts"),
+    import("../../features/query/storage/open-index.ts"),
     import("../../storage/decorators/store-with.ts"),
   ]);
   const islandOptions = await island?.options();
@@ -163,13 +163,13 @@ async function newEngine(
 async function targetOf(engine: Engine, store: Store, context: NodeContext): Promise<ServedLockd> {
   const { observers, island } = context;
   const { onlyRestorable, readRestoreMark, unfinished } = await import(
-    "../../engine/backup/restore-mark.ts"
+    "../../engine/records/store-mark.ts"
   );
   const mark = await readRestoreMark(store);
   if (mark === undefined || mark.isWhole) {
     if (island === undefined) await warnIfIsland(engine, observers.telemetry);
     else {
-      const { islandCode } = await import("../../engine/transactions/island-code.ts");
+      const { islandCode } = await import("../../features/islands/engine/commit/island-code.ts");
       await engine.startIsland(islandCode).then(island.started);
     }
     return await observers.lockd(engine);
@@ -195,7 +195,7 @@ export async function openServedEngine(context: NodeContext, taken: Store) {
   const { random } = context;
   const prepared = await prepareStore(context, taken);
   const { store, clock } = prepared;
-  const { onlyRestorable } = await import("../../engine/backup/restore-mark.ts");
+  const { onlyRestorable } = await import("../../engine/records/store-mark.ts");
   let isRestoring = false;
   let isClosed = false;
   let open = await newEngine(context, prepared, restore);
@@ -215,7 +215,9 @@ export async function openServedEngine(context: NodeContext, taken: Store) {
     if (isRestoring) throw busy();
     isRestoring = true;
     try {
-      const { refuseFilled, restoreBackup } = await import("../../engine/backup/restore-backup.ts");
+      const { refuseFilled, restoreBackup } = await import(
+        "../../features/backup/engine/restore-backup.ts"
+      );
       // Check this before requests start being refused.
       await refuseFilled(store);
       lockd = onlyRestorable(open.engine, busy);

@@ -1,8 +1,8 @@
 /** Applies the revocations in a store to a server, both as its owner and as a standby. */
 import { hostname } from "node:os";
 import { reasonOf } from "../../api/usage-error.ts";
-import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { RevokingCluster, RevokingServer } from "../../engine/revocations/revoked-serials.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Standby } from "../../storage/standby.ts";
 import type { ServerCertificates } from "./certificates.ts";
 

@@ -1,8 +1,8 @@
 /** When a server sweeps its store: at full speed while it is idle, else between its calls. */
 import type { Engine } from "../../engine/engine.ts";
-import { type Clock, pause } from "../../engine/ports/clock.ts";
-import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { SweepSummary } from "../../engine/sweep/sweeper.ts";
+import { type Clock, pause } from "../../ports/clock.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 import type { SweepOptions } from "./options.ts";
 
 interface SweptStore {

@@ -4,7 +4,7 @@
  */
 import { promisify } from "node:util";
 import { reasonOf } from "../../api/usage-error.ts";
-import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 
 interface SystemdDependencies {
   readonly env: NodeJS.ProcessEnv;

@@ -5,9 +5,10 @@
  *
  * There are no timers: windows and blocks end when an address is next seen.
  */
-import type { Clock } from "../../engine/ports/clock.ts";
-import type { LogFields, Telemetry } from "../../engine/ports/telemetry.ts";
-import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
+
+import type { LockdMetrics } from "../../features/telemetry/server/lockd-metrics.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { LogFields, Telemetry } from "../../ports/telemetry.ts";
 
 /** Addresses remembered; beyond that, the one that was seen longest ago is forgotten. */
 const addressesMax = 10_000;

@@ -9,10 +9,10 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { failure } from "../../api/errors.ts";
 import type { LeaseAddress, LockdCall } from "../../api/lockd.ts";
 import type { QrfState } from "../../api/observation.ts";
-import type { Clock, ScheduledCall } from "../../engine/ports/clock.ts";
-import type { MachineSample } from "../../engine/ports/metrics.ts";
-import type { LogFields, Telemetry } from "../../engine/ports/telemetry.ts";
-import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
+import type { LockdMetrics } from "../../features/telemetry/server/lockd-metrics.ts";
+import type { Clock, ScheduledCall } from "../../ports/clock.ts";
+import type { MachineSample } from "../../ports/metrics.ts";
+import type { LogFields, Telemetry } from "../../ports/telemetry.ts";
 import type { CallsInFlight, LoadClass } from "./calls-in-flight.ts";
 import {
   type Delays,

@@ -6,7 +6,7 @@ import type { AnyOperation } from "../../api/operations/operation.ts";
 import { queryCalls } from "../../api/operations/queries.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { ServedQueues } from "../../api/queues.ts";
-import type { CallMeters, Meter } from "../metrics/metered-calls.ts";
+import type { CallMeters, Meter } from "../../features/telemetry/server/metered-calls.ts";
 import type { CallsInFlight } from "./calls-in-flight.ts";
 import type { LoadShedder, PacedKind } from "./load-shedder.ts";
 

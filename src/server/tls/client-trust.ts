@@ -6,6 +6,7 @@ import type { X509Certificate } from "node:crypto";
 import { dirname } from "node:path";
 import { createSecureContext } from "node:tls";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { invitationKeyOf, readInvitation } from "../../features/islands/security/invitations.ts";
 import type { ClientBundle } from "../../security/bundle.ts";
 import {
   extensionIds,
@@ -13,7 +14,6 @@ import {
   identityOf,
   mayBeUsedFor,
 } from "../../security/certificate.ts";
-import { invitationKeyOf, readInvitation } from "../../security/invitations.ts";
 import { isRevoked, revokedCas } from "../../security/revoked-certificates.ts";
 import type { RightsTable } from "../../security/rights-file.ts";
 import type { Trust } from "../access.ts";

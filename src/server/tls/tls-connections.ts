@@ -8,7 +8,7 @@ import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { type Caller, isAllowed } from "../../api/access.ts";
 import { failure } from "../../api/errors.ts";
-import type { ScheduledCall } from "../../engine/ports/clock.ts";
+import type { ScheduledCall } from "../../ports/clock.ts";
 import { identityOf, serialOf } from "../../security/certificate.ts";
 import { isSameRights, rightsAdvice, rightsOf } from "../../security/rights-file.ts";
 import { type AccessRules, callerOf, type Trust } from "../access.ts";

@@ -6,8 +6,8 @@
  *    16  entries: kind (u8), length of the name (u16), seq (u48), length of the bytes (u32), both
  */
 
-import { StoreFailure, type VersionTag, type WriteBatch } from "../../engine/ports/store.ts";
 import { crc32 } from "../../platform/bytes/checksums.ts";
+import { StoreFailure, type VersionTag, type WriteBatch } from "../../ports/store.ts";
 
 export const frameHeaderBytes = 16;
 const entryHeaderBytes = 13;

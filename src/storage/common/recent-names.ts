@@ -1,9 +1,5 @@
 /** `Store.writtenSince` for a store all of whose writes pass through this process. */
-import {
-  recentPrefix,
-  recentWritesMin,
-  type WrittenNames,
-} from "../../engine/ports/recent-writes.ts";
+import { recentPrefix, recentWritesMin, type WrittenNames } from "../../ports/recent-writes.ts";
 
 export class RecentNames {
   /** Oldest first. Undefined until the first reader, so that others pay nothing. */

@@ -13,7 +13,7 @@ import {
   scanBytesMax,
   type VersionTag,
   type WriteBatch,
-} from "../../engine/ports/store.ts";
+} from "../../ports/store.ts";
 
 /** Records that this machine holds, and that are read without waiting. */
 export interface Records {

@@ -2,8 +2,8 @@
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import type { MessagePort, Worker } from "node:worker_threads";
-import { StoreFailure, type StoreFailureKind } from "../../engine/ports/store.ts";
-import { storeFailureOf } from "../disk/sqlite-failure.ts";
+import { storeFailureOf } from "../../platform/files/sqlite-failure.ts";
+import { StoreFailure, type StoreFailureKind } from "../../ports/store.ts";
 
 interface RequestMessage {
   readonly id: number;

@@ -1,5 +1,5 @@
-import type { Store } from "../../engine/ports/store.ts";
-import type { Tracing } from "../../engine/ports/tracing.ts";
+import type { Store } from "../../ports/store.ts";
+import type { Tracing } from "../../ports/tracing.ts";
 import { storeWith } from "./store-with.ts";
 
 export interface StoreCall {

@@ -1,4 +1,4 @@
-import { type Store, StoreFailure } from "../../engine/ports/store.ts";
+import { type Store, StoreFailure } from "../../ports/store.ts";
 
 /** The store with some methods overridden; all others are delegated. */
 export function storeWith(inner: Store, overrides: Partial<Store>): Store {

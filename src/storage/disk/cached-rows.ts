@@ -10,7 +10,7 @@ import type {
   StoredObject,
   VersionTag,
   WriteBatch,
-} from "../../engine/ports/store.ts";
+} from "../../ports/store.ts";
 import type { ReadRows } from "./journal/overlay.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
 

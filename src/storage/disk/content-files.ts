@@ -9,18 +9,18 @@
 import { randomUUID } from "node:crypto";
 import { chmod, copyFile, type FileHandle, link, lstat, open, rename, rm } from "node:fs/promises";
 import path from "node:path";
-import type {
-  BodyStream,
-  ObjectStream,
-  PageOptions,
-  StreamPage,
-} from "../../engine/ports/store.ts";
 import { byBytes } from "../../platform/bytes/buffers.ts";
 import { crc32, hash } from "../../platform/bytes/checksums.ts";
-import { syncDirectory } from "../../platform/replace-file.ts";
-import { entriesOf, isAlive, removeAbandoned, writeAtomically } from "../files/atomic-file.ts";
-import { makeStorePart } from "../make-directory.ts";
-import { failureOfFile, onFile, unless } from "./sqlite-failure.ts";
+import {
+  entriesOf,
+  isAlive,
+  removeAbandoned,
+  writeAtomically,
+} from "../../platform/files/atomic-file.ts";
+import { makeStorePart } from "../../platform/files/make-directory.ts";
+import { syncDirectory } from "../../platform/files/replace-file.ts";
+import { failureOfFile, onFile, unless } from "../../platform/files/sqlite-failure.ts";
+import type { BodyStream, ObjectStream, PageOptions, StreamPage } from "../../ports/store.ts";
 
 /** Characters of an encoded name in one path component; file systems allow 255. */
 const componentMax = 200;

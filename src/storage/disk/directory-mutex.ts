@@ -11,8 +11,8 @@ import { randomUUID } from "node:crypto";
 import { statSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
-import { busyMsMax } from "./sqlite-failure.ts";
+import { busyMsMax } from "../../platform/files/sqlite-failure.ts";
+import { StoreFailure } from "../../ports/store.ts";
 
 interface Patience {
   /** How long one attempt may block the thread. */

@@ -1,3 +1,4 @@
+import { retryWhileBusy } from "../../platform/files/sqlite-failure.ts";
 import type {
   ApplyResult,
   ObjectStream,
@@ -5,14 +6,13 @@ import type {
   StoreCapabilities,
   StreamPage,
   WriteBatch,
-} from "../../engine/ports/store.ts";
-import { type Snapshot, StoreFailure } from "../../engine/ports/store.ts";
-import type { StoreSpace } from "../../engine/ports/store-space.ts";
+} from "../../ports/store.ts";
+import { type Snapshot, StoreFailure } from "../../ports/store.ts";
+import type { StoreSpace } from "../../ports/store-space.ts";
 import { RecordStore } from "../common/record-store.ts";
 import type { PersistentStore } from "../persistent-store.ts";
 import type { ContentFiles } from "./content-files.ts";
 import type { SpaceKeeper } from "./space-keeper.ts";
-import { retryWhileBusy } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 
 type ReplaceableRows = { refuseIfReplaced(): void };

@@ -6,10 +6,10 @@ import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
+import { brokenLocksAdvice, failingLocksReason } from "../../platform/files/file-systems.ts";
+import { databaseLock, isListed } from "../../platform/files/own-locks.ts";
+import { StoreFailure } from "../../ports/store.ts";
 import type { PersistentStoreOptions } from "../persistent-store.ts";
-import { brokenLocksAdvice, failingLocksReason } from "./file-systems.ts";
-import { databaseLock, isListed } from "./own-locks.ts";
 import { OwnerLock } from "./ownership.ts";
 
 /**
@@ -53,7 +53,9 @@ export async function isLockIgnored(
   try {
     // That saves starting a second process.
     if (isListed(databaseLock(path.join(directory, "owner.db")))) return false;
-    return await (await import("../checks/disk-checks.ts")).anotherProcessGetsLock(directory);
+    return await (
+      await import("../../features/diagnostics/storage/disk-checks.ts")
+    ).anotherProcessGetsLock(directory);
   } catch (error) {
     // A program that has bundled lockd, or may not start processes, cannot find out.
     onNotice?.("storage.disk.locks_unchecked", { directory, reason: String(error) });

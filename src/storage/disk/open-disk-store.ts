@@ -3,21 +3,29 @@ import { existsSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
-import { syncDirectory } from "../../platform/replace-file.ts";
-import { entriesOf } from "../files/atomic-file.ts";
-import { writeNewFile } from "../inherited-access.ts";
-import type { PersistentStore, PersistentStoreOptions } from "../persistent-store.ts";
-import { ContentFiles } from "./content-files.ts";
-import { DirectoryMutex } from "./directory-mutex.ts";
+import { entriesOf } from "../../platform/files/atomic-file.ts";
 import {
   fileSystemOf,
   freeBytesMin,
   hasFreeSpace,
   whyUnreliableForSqlite,
-} from "./file-systems.ts";
+} from "../../platform/files/file-systems.ts";
+import { writeNewFile } from "../../platform/files/inherited-access.ts";
+import { syncDirectory } from "../../platform/files/replace-file.ts";
+import {
+  codeOf,
+  failureOfFile,
+  onFile,
+  retryWhileBusy,
+  storeFailureOf,
+} from "../../platform/files/sqlite-failure.ts";
+import { StoreFailure } from "../../ports/store.ts";
+import type { PersistentStore, PersistentStoreOptions } from "../persistent-store.ts";
+import { ContentFiles } from "./content-files.ts";
+import { DirectoryMutex } from "./directory-mutex.ts";
 import { segmentsIn } from "./journal/segment-format.ts";
 import { refuseFailingLocks, requireFileLocking } from "./lock-support.ts";
+import { SharedRows, SharedStore } from "./multi-process-store.ts";
 import {
   clearClaim,
   OwnerLock,
@@ -26,8 +34,6 @@ import {
   storeOwnedError,
   writeClaim,
 } from "./ownership.ts";
-import { SharedRows, SharedStore } from "./shared-store.ts";
-import { codeOf, failureOfFile, onFile, retryWhileBusy, storeFailureOf } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 import { makeStoreDirectory, whyDenied } from "./store-directory.ts";
 import { locksLost } from "./watched-database.ts";

@@ -9,11 +9,11 @@ import path from "node:path";
 import type Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
-import { checkOf, databaseLock, type LockCheck } from "./own-locks.ts";
-import { openPrivateLock } from "./private-database.ts";
+import { checkOf, databaseLock, type LockCheck } from "../../platform/files/own-locks.ts";
+import { openPrivateLock } from "../../platform/files/private-database.ts";
+import { codeOf, storeFailureOf } from "../../platform/files/sqlite-failure.ts";
+import { StoreFailure } from "../../ports/store.ts";
 import { withReserve } from "./reserve.ts";
-import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
 
 const claimKey = "owner";

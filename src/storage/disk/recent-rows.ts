@@ -8,7 +8,7 @@
  * The keys sort just before `seq`, which every commit writes, so most notes change no further page.
  */
 import { orUndefined } from "../../api/or-undefined.ts";
-import { recentPrefix, recentWritesMin } from "../../engine/ports/recent-writes.ts";
+import { recentPrefix, recentWritesMin } from "../../ports/recent-writes.ts";
 import type { JournalEntry } from "../common/entry-frame.ts";
 import type { Statements } from "./rows-schema.ts";
 

@@ -16,11 +16,11 @@ import {
 } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
-import type { StoreSpace } from "../../engine/ports/store-space.ts";
-import { inherit } from "../inherited-access.ts";
-import { freeBytesMin, hasFreeSpace } from "./file-systems.ts";
-import { storeFailureOf } from "./sqlite-failure.ts";
+import { freeBytesMin, hasFreeSpace } from "../../platform/files/file-systems.ts";
+import { inherit } from "../../platform/files/inherited-access.ts";
+import { storeFailureOf } from "../../platform/files/sqlite-failure.ts";
+import { StoreFailure } from "../../ports/store.ts";
+import type { StoreSpace } from "../../ports/store-space.ts";
 
 export const reserveFileName = "lockd.reserve";
 

@@ -4,7 +4,7 @@ import {
   lockOutName,
   type VersionTag,
   type WriteBatch,
-} from "../../engine/ports/store.ts";
+} from "../../ports/store.ts";
 import { type JournalEntry, tagAfter, tagOf } from "../common/entry-frame.ts";
 import { firstFailingStep } from "../common/record-store.ts";
 import { noteWrites } from "./recent-rows.ts";

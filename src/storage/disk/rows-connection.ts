@@ -6,10 +6,15 @@
 import { dirname } from "node:path";
 import Database from "better-sqlite3";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
+import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "../../platform/files/file-systems.ts";
+import {
+  openPrivate,
+  refuseReadOnly,
+  sameFileCheck,
+} from "../../platform/files/private-database.ts";
+import { codeOf, onFile, storeFailureOf } from "../../platform/files/sqlite-failure.ts";
+import { StoreFailure } from "../../ports/store.ts";
 import { DirectoryMutex } from "./directory-mutex.ts";
-import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "./file-systems.ts";
-import { openPrivate, refuseReadOnly, sameFileCheck } from "./private-database.ts";
 import { releaseReserveAfter, withReserve } from "./reserve.ts";
 import {
   checkVersion,
@@ -19,7 +24,6 @@ import {
   type Statements,
 } from "./rows-schema.ts";
 import { emptyWal, type ShrinkLimits, type ShrinkProgress, shrinkDatabase } from "./shrink.ts";
-import { codeOf, onFile, storeFailureOf } from "./sqlite-failure.ts";
 import {
   closeDatabase,
   closeWithoutCheckpoint,

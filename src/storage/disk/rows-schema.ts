@@ -6,8 +6,8 @@
 import assert from "node:assert";
 import Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
-import { changesPrefix, lockOutName } from "../../engine/ports/store.ts";
 import { byBytes } from "../../platform/bytes/buffers.ts";
+import { changesPrefix, lockOutName } from "../../ports/store.ts";
 
 /**
  * The table of objects in each database format; a database with another format is refused. An

@@ -7,8 +7,8 @@ import path from "node:path";
 import { clearTimeout, setTimeout } from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { orUndefined } from "../../api/or-undefined.ts";
-import type { WriteBatch } from "../../engine/ports/store.ts";
-import type { Addition } from "../../engine/ports/store-space.ts";
+import type { WriteBatch } from "../../ports/store.ts";
+import type { Addition } from "../../ports/store-space.ts";
 import { bytesOfBatch } from "../common/entry-frame.ts";
 import {
   type DiskSpace,

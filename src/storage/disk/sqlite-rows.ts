@@ -5,6 +5,8 @@
  */
 
 import type Database from "better-sqlite3";
+import { freeBytesMin } from "../../platform/files/file-systems.ts";
+import { onFile } from "../../platform/files/sqlite-failure.ts";
 import {
   type ApplyResult,
   type NamedObject,
@@ -14,10 +16,9 @@ import {
   StoreFailure,
   type VersionTag,
   type WriteBatch,
-} from "../../engine/ports/store.ts";
+} from "../../ports/store.ts";
 import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
 import { scanPage } from "../common/record-store.ts";
-import { freeBytesMin } from "./file-systems.ts";
 import { notedUntil, notedUntilKey, notedWrites, notedWritesMax } from "./recent-rows.ts";
 import { knownAbsent, writeBatches, writeRows } from "./row-writes.ts";
 import { CommitOutcomeUnknown, type ConnectionOptions, RowsConnection } from "./rows-connection.ts";
@@ -32,7 +33,6 @@ import {
   successorKey,
 } from "./rows-schema.ts";
 import { type Pages, pagesOf, type ShrinkLimits, type ShrinkProgress } from "./shrink.ts";
-import { onFile } from "./sqlite-failure.ts";
 
 /**
  * Free bytes needed to checkpoint a journal segment: in the WAL and the database, with overhead.

@@ -2,9 +2,9 @@
 import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
-import { makeDirectory } from "../make-directory.ts";
-import { codeOf, onFile } from "./sqlite-failure.ts";
+import { existingAbove, makeDirectory } from "../../platform/files/make-directory.ts";
+import { codeOf, onFile } from "../../platform/files/sqlite-failure.ts";
+import { StoreFailure } from "../../ports/store.ts";
 
 /** `~`, `~user` or a variable, as systemd, cron and config files leave them. */
 const unexpanded = /(?<=\/)~[\w.-]*(?=\/|$)|\$\{\w+\}|\$[A-Z_][A-Z0-9_]*/;
@@ -32,13 +32,6 @@ export function mistakeInName(directory: string): string | undefined {
   if (missing.includes("\ufffd")) return "its name is not UTF-8";
   const [word] = unexpanded.exec(missing) ?? [];
   return word && `no shell has expanded ${word}`;
-}
-
-/** The directory itself, or its nearest existing ancestor. */
-export function existingAbove(directory: string): string {
-  let found = directory;
-  while (!existsSync(found) && found !== path.dirname(found)) found = path.dirname(found);
-  return found;
 }
 
 /** The first part of a store, or the directory above it, that this process may not change. */

@@ -9,11 +9,11 @@ import path from "node:path";
 // Not the global one: programs replace that in their tests.
 import { performance } from "node:perf_hooks";
 import { orUndefined } from "../../api/or-undefined.ts";
-import type { Clock } from "../../engine/ports/clock.ts";
-import type { Random } from "../../engine/ports/random.ts";
-import { type PostedWaiter, postValidMs, type WaitBoard } from "../../engine/ports/wait-board.ts";
-import { inherit } from "../inherited-access.ts";
-import { makeStorePart } from "../make-directory.ts";
+import { inherit } from "../../platform/files/inherited-access.ts";
+import { makeStorePart } from "../../platform/files/make-directory.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Random } from "../../ports/random.ts";
+import { type PostedWaiter, postValidMs, type WaitBoard } from "../../ports/waiter-registry.ts";
 
 /** An older file is deleted by any process that reads the board. */
 const leftoverMs = 60_000;

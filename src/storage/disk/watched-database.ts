@@ -11,15 +11,15 @@ import { existsSync, statSync } from "node:fs";
 import { clearInterval, setInterval } from "node:timers";
 import Database from "better-sqlite3";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
 import {
   checkOf,
   databaseLock,
   descriptorsOf,
   type LockCheck,
   sharedMemoryLock,
-} from "./own-locks.ts";
-import { codeOf } from "./sqlite-failure.ts";
+} from "../../platform/files/own-locks.ts";
+import { codeOf } from "../../platform/files/sqlite-failure.ts";
+import { StoreFailure } from "../../ports/store.ts";
 
 /** The longest that an idle connection keeps other threads from getting the locks back. */
 const idleCheckMs = 1_000;

@@ -1,3 +1,4 @@
+import { byBytes } from "../../platform/bytes/buffers.ts";
 import {
   type ChangePage,
   changesPrefix,
@@ -6,8 +7,7 @@ import {
   type ObjectPage,
   type PageOptions,
   type StoredObject,
-} from "../../engine/ports/store.ts";
-import { byBytes } from "../../platform/bytes/buffers.ts";
+} from "../../ports/store.ts";
 import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
 import { changePage, type Records, scanPage, sequenceOf } from "../common/record-store.ts";
 

@@ -1,4 +1,4 @@
-import type { WrittenNames } from "../../engine/ports/recent-writes.ts";
+import type { WrittenNames } from "../../ports/recent-writes.ts";
 import type {
   ApplyResult,
   BatchStep,
@@ -10,7 +10,7 @@ import type {
   StreamPage,
   VersionTag,
   WriteBatch,
-} from "../../engine/ports/store.ts";
+} from "../../ports/store.ts";
 import { tagAfter } from "../common/entry-frame.ts";
 import { RecentNames } from "../common/recent-names.ts";
 import { firstFailingStep, RecordStore, type Records, streamOf } from "../common/record-store.ts";

@@ -1,12 +1,12 @@
 /** The sources of `lockd tui`: its own connections, and those to the other islands of a cluster. */
 import { endpointList } from "../../api/endpoints.ts";
-import { readCache } from "../../cli/connection/cluster-names.ts";
 import { type Connection, connect, connectEach } from "../../cli/connection/connect.ts";
-import { islandAt } from "../../cli/connection/island-names.ts";
 import { type ConnectInput, clientConfig, homeOf } from "../../cli/connection/mode.ts";
-import { islandInput, namedIslands } from "../../cli/connection/named-islands.ts";
-import { ownerProbes } from "../../cli/observe/ha-report.ts";
-import type { ClusterIsland } from "../../client/cluster-islands.ts";
+import { readCache } from "../../features/islands/cli/cluster-names.ts";
+import { islandAt } from "../../features/islands/cli/island-names.ts";
+import { islandInput, namedIslands } from "../../features/islands/cli/named-islands.ts";
+import type { ClusterIsland } from "../../features/islands/client/cluster-islands.ts";
+import { ownerProbes } from "../../features/shared-log/cli/ha-report.ts";
 import { untilAborted } from "../../platform/pause.ts";
 import { serversMax } from "../limits.ts";
 import { namedIslandsOf } from "../view-model/islands.ts";

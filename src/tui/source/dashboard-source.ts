@@ -16,7 +16,7 @@ import type { DeadLetter, DeadLetterList, QueueStats, QueueSummary } from "../..
 import type { Schedule } from "../../api/schedules.ts";
 import type { TxnExplanation } from "../../api/transactions.ts";
 import type { ShownLease } from "../../cli/lease/forcible-lease.ts";
-import type { StoreServer } from "../../client/admin/owner-probes.ts";
+import type { StoreServer } from "../../features/shared-log/client/owner-probes.ts";
 
 export interface PollRequest {
   /** Empty: all. */

@@ -5,9 +5,9 @@ import type { DescribeResult, Lockd } from "../../api/lockd.ts";
 import type { OverviewLease, OverviewOrder, OverviewTrouble } from "../../api/observation.ts";
 import type { DamagedLetter, DeadLetterSelection, SkippedLetter } from "../../api/queues.ts";
 import { needsSecondLook, schedulesOf } from "../../cli/queue/queue-problems.ts";
-import type { OwnerProbes } from "../../client/admin/owner-probes.ts";
 import { damagedLetters } from "../../client/queue/message-fields.ts";
 import { withSkippedLetters } from "../../client/queue/skipped-letters.ts";
+import type { OwnerProbes } from "../../features/shared-log/client/owner-probes.ts";
 import { describeFailure, plural } from "../../platform/text.ts";
 import { leasesPerPoll } from "../limits.ts";
 import type {

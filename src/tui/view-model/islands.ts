@@ -5,7 +5,7 @@ import {
   clusterOf,
   type KnownCluster,
   selectorOf,
-} from "../../client/cluster-islands.ts";
+} from "../../features/islands/client/cluster-islands.ts";
 import { serversMax } from "../limits.ts";
 import type { ListedIsland } from "../source/dashboard-source.ts";
 import {

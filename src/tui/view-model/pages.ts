@@ -1,7 +1,7 @@
 /** Opens, scrolls and reloads the pages that cover a screen. */
 import { foldKey } from "../../api/names.ts";
 import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
-import { linksOf, sheetOf } from "../view/sheets.ts";
+import { linksOf, sheetOf } from "../view/panels.ts";
 import { isBrowsing, searchOf, searchText, turnedPage } from "./browsing.ts";
 import { type ClipboardTexts, nameOf, textsOfRow } from "./row.ts";
 import {

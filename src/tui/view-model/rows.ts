@@ -1,10 +1,10 @@
 /** The rows of each screen, and the selection within them. */
 
-import { islandProblems } from "../../api/island-health.ts";
 import { workerAbsenceSecondsMax } from "../../api/queue-workers.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { healthOf } from "../../api/server-health.ts";
 import { type QueueProblem, queueProblems } from "../../cli/queue/queue-problems.ts";
+import { islandProblems } from "../../features/islands/api/island-health.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
 import { clusterReporter } from "./islands.ts";
 import { queueId } from "./polls.ts";

@@ -1,7 +1,7 @@
 /** Everything the dashboard knows; changed only by `reduce`. */
 import type { OverviewOrder } from "../../api/observation.ts";
-import type { Transfers } from "../../cli/dev/transfers.ts";
-import type { StoreServer } from "../../client/admin/owner-probes.ts";
+import type { Transfers } from "../../features/islands/cli/dev/transfers.ts";
+import type { StoreServer } from "../../features/shared-log/client/owner-probes.ts";
 import type {
   Action,
   ControlVerb,

@@ -1,14 +1,15 @@
 /** The cluster screen: servers, who owns their store, the islands' leader, and what is wrong. */
+
+import type { IslandSighting, IslandsStatus, VoterSighting } from "../../api/islands.ts";
+import { cut, wrapText } from "../../cli/output/cells.ts";
 import {
   islandProblems,
   neededText,
   quorumOf,
   quorumText,
   shortHash,
-} from "../../api/island-health.ts";
-import type { IslandSighting, IslandsStatus, VoterSighting } from "../../api/islands.ts";
-import { cut, wrapText } from "../../cli/output/cells.ts";
-import type { StoreServer } from "../../client/admin/owner-probes.ts";
+} from "../../features/islands/api/island-health.ts";
+import type { StoreServer } from "../../features/shared-log/client/owner-probes.ts";
 import { clusterReporter, islandNameAt } from "../view-model/islands.ts";
 import {
   bodyRows,

@@ -1,8 +1,9 @@
 /** The first screen: what is stuck, the totals, the leases that end first, the fullest queues. */
-import { islandsSummary } from "../../api/island-health.ts";
+
 import type { QueueCounted } from "../../api/queues.ts";
 import { cellWidth, cut, wrapText } from "../../cli/output/cells.ts";
 import { isFromOldServer } from "../../cli/queue/queue-output.ts";
+import { islandsSummary } from "../../features/islands/api/island-health.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
 import { clusterReporter, serverNoun } from "../view-model/islands.ts";
 import type { Note, Row } from "../view-model/row.ts";

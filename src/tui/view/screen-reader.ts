@@ -3,11 +3,15 @@
  * nothing that changes every second.
  */
 
-import { islandName, islandProblems, islandsSummary } from "../../api/island-health.ts";
 import type { Schedule } from "../../api/schedules.ts";
 import { clean, cut } from "../../cli/output/cells.ts";
 import { oneLine } from "../../cli/queue/payload-start.ts";
 import { deliveryText, workersPhrase } from "../../cli/queue/queue-output.ts";
+import {
+  islandName,
+  islandProblems,
+  islandsSummary,
+} from "../../features/islands/api/island-health.ts";
 import { confirmation, confirmationText } from "../view-model/actions.ts";
 import { clusterReporter } from "../view-model/islands.ts";
 import { queueId } from "../view-model/polls.ts";
@@ -23,8 +27,8 @@ import {
 import { ownerText } from "./cluster.ts";
 import { lineText } from "./line.ts";
 import { counted, grouped, momentText } from "./numbers.ts";
+import { linksOf, sheetOf } from "./panels.ts";
 import { lateness } from "./schedules.ts";
-import { linksOf, sheetOf } from "./sheets.ts";
 import { deadText, doubtText, healthSummaryOf } from "./stuck.ts";
 
 export function screenReaderLines(state: DashboardState): readonly string[] {

@@ -1,7 +1,7 @@
 /** The whole screen as lines, exactly as many as the window has rows. Pure: state in, lines out. */
 
-import { transfersText } from "../../cli/dev/transfers.ts";
 import { cellWidth, clean, cut, fitText, wrapText } from "../../cli/output/cells.ts";
+import { transfersText } from "../../features/islands/cli/dev/transfers.ts";
 import {
   actionOn,
   confirmation,
@@ -48,7 +48,7 @@ import {
 } from "./lists.ts";
 import { ageText, clockText, durationText, grouped } from "./numbers.ts";
 import { overviewBody } from "./overview.ts";
-import { linksOf, sheetOf } from "./sheets.ts";
+import { linksOf, sheetOf } from "./panels.ts";
 
 /** In a smaller window the dashboard shows only the size it needs. */
 const columnsMin = 40;

@@ -1,10 +1,11 @@
 /** What is stuck: a health summary in one sentence, and the tables that follow it. */
-import { islandProblems } from "../../api/island-health.ts";
+
 import { beginningOf, causeText } from "../../api/last-error.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, cut, wrapText } from "../../cli/output/cells.ts";
 import { isFromOldServer } from "../../cli/queue/queue-output.ts";
 import type { QueueProblem } from "../../cli/queue/queue-problems.ts";
+import { islandProblems } from "../../features/islands/api/island-health.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
 import { queueId } from "../view-model/polls.ts";
 import { type ContendedKey, keyId, type Row } from "../view-model/row.ts";

@@ -1,9 +1,9 @@
 import { chownSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { beforeEach, expect, test } from "vitest";
+import { recordEnrolled } from "../../../src/features/islands/security/enrolled-clients.ts";
+import { changeBundlesIn } from "../../../src/platform/files/file-lock.ts";
 import { readServer } from "../../../src/security/bundle-file.ts";
-import { recordEnrolled } from "../../../src/security/enrolled-clients.ts";
 import { revoke } from "../../../src/security/revoke.ts";
-import { changeBundlesIn } from "../../../src/storage/file-lock.ts";
 import { openStore } from "../../../src/storage/open.ts";
 import { at, blocksOf, issue, rewrite, run, textAt, useAuthPlace } from "./auth-sandbox.ts";
 

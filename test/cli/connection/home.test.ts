@@ -10,7 +10,7 @@ import {
   homeDirectory,
   homeStoreWarning,
   passwdHome,
-} from "../../../src/platform/home-directory.ts";
+} from "../../../src/platform/files/home-directory.ts";
 import { expandPath } from "../../../src/security/bundle-file.ts";
 
 const top = mkdtempSync(path.join(tmpdir(), "lockd-home-"));

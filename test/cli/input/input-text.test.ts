@@ -8,8 +8,8 @@ import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import { changeContexts, readContexts } from "../../../src/cli/connection/contexts.ts";
 import { fileText, textChunks } from "../../../src/cli/input/input-text.ts";
 import { bulkEnqueue } from "../../../src/cli/queue/bulk-enqueue.ts";
-import { editDocument, mutationWords } from "../../../src/cli/state/mutations.ts";
 import { compactInput } from "../../../src/cli/state/state-format.ts";
+import { editDocument, mutationWords } from "../../../src/features/query/cli/mutations.ts";
 import { readAll } from "../../../src/platform/bytes/chunks.ts";
 import { encodingOf } from "../../../src/platform/bytes/text-encoding.ts";
 

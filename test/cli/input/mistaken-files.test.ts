@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
-import { readMutations } from "../../../src/cli/state/mutations.ts";
 import { compactInput } from "../../../src/cli/state/state-format.ts";
+import { readMutations } from "../../../src/features/query/cli/mutations.ts";
 
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-files-"));
 afterAll(() => rmSync(directory, { recursive: true }));

@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { failure, LockdTimeoutError } from "../../../src/api/errors.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
-import { emptyBackupText } from "../../../src/client/admin/backup-files.ts";
+import { emptyBackupText } from "../../../src/features/backup/client/backup-files.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { testEngine } from "../../support/test-engine.ts";

@@ -15,8 +15,8 @@ import {
 } from "../../../src/cli/output/output.ts";
 import { escapedJson } from "../../../src/cli/output/plain-text.ts";
 import { progressLine } from "../../../src/cli/output/progress.ts";
-import { writeRows } from "../../../src/cli/query.ts";
 import { printState } from "../../../src/cli/state/state-format.ts";
+import { writeRows } from "../../../src/features/query/cli/query.ts";
 import { openTelemetry } from "../../../src/platform/telemetry.ts";
 import { line, lineText } from "../../../src/tui/view/line.ts";
 

@@ -1,10 +1,10 @@
 /** Untrusted text, such as a key's owner, cannot control the terminal or add lines. */
 import { expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
-import { checkLine } from "../../../src/cli/check/verdict.ts";
 import { statusText } from "../../../src/cli/lease/lease-output.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { asLines, columns } from "../../../src/cli/output/plain-text.ts";
+import { checkLine } from "../../../src/features/diagnostics/cli/check/verdict.ts";
 import { plainText } from "../../../src/platform/text.ts";
 
 const evil = "bob\u001b]0;title\u0007\nstate  none\u202egnp.exe | held-for=0s";

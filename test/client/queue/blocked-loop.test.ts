@@ -8,7 +8,7 @@ import { test } from "vitest";
 import { ExtendingThread } from "../../../src/client/queue/extending-thread.ts";
 import type { Message } from "../../../src/client/queue/message.ts";
 import { startRealServer } from "../../support/real-server.ts";
-import { sessionFixture } from "../session-fixture.ts";
+import { sessionFixture } from "../leases/session-fixture.ts";
 
 const consumer = path.join(import.meta.dirname, "blocking-consumer.ts");
 

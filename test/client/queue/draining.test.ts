@@ -6,9 +6,9 @@ import type { ConsumerConfig, ConsumerContext } from "../../../src/client/queue/
 import { createClient } from "../../../src/index.ts";
 import { pause } from "../../../src/platform/pause.ts";
 import { openTestLockd } from "../../../src/testing/testing.ts";
+import { databaseFixture } from "../../features/sql/client/fixture.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { until } from "../../support/until.ts";
-import { databaseFixture } from "../database/fixture.ts";
 import { all, peek, queueFixture } from "./queue-fixture.ts";
 
 const away = new LockdTransportError("transport", "connection refused");

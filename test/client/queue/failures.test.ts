@@ -2,7 +2,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { ConsumerConfig, ConsumerFailure } from "../../../src/client/queue/consumer-types.ts";
 import { PermanentError, startConsumers } from "../../../src/index.ts";
-import { databaseFixture } from "../database/fixture.ts";
+import { databaseFixture } from "../../features/sql/client/fixture.ts";
 import { all, queueFixture } from "./queue-fixture.ts";
 
 /** A consumer of `q` whose handler throws `error`; `starts` are the seconds at which it ran. */

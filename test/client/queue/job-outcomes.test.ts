@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
 import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import { databaseFixture } from "../../features/sql/client/fixture.ts";
 import { settled } from "../../support/manual-clock.ts";
-import { databaseFixture } from "../database/fixture.ts";
 import { advanceUntil, all, queueFixture } from "./queue-fixture.ts";
 
 async function keeping(keepMs: number | "none" = 60_000) {

@@ -22,7 +22,7 @@ import { txnCalls } from "../../../src/api/operations/transactions.ts";
 import { clientOver } from "../../../src/client/client.ts";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import type { HttpLockdOptions } from "../../../src/client/transports/http/http-options.ts";
-import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
+import { LocalLockd } from "../../../src/embedded/local-lockd.ts";
 import { everyRoute } from "../../../src/server/router.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { type Reply, ScriptedNetwork } from "../retry/scripted-network.ts";
@@ -164,7 +164,7 @@ test("calls end that go to the owner of their store", async () => {
   const lockd = new LocalLockd({ store: `disk://${directory}`, clock });
   await lockd.open();
   // Loads the code that a mutate needs, which the manual clock would not wait for.
-  await import("../../../src/lql/mutation/repeatable.ts");
+  await import("../../../src/features/query/lql/mutation/repeatable.ts");
   expect(await runningAfter(55_000, lockd, clock)).toEqual(unlimited);
 });
 

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { apiErrorOf, LockdConfigError } from "../../../src/api/errors.ts";
 import type { DequeueRequest } from "../../../src/api/queues.ts";
-import { leaseExpired, sessionFixture } from "../session-fixture.ts";
+import { leaseExpired, sessionFixture } from "../leases/session-fixture.ts";
 
 type Instead = (request: DequeueRequest) => unknown;
 

@@ -5,10 +5,10 @@ import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
 import type { NewMessage, QueueMessage } from "../../../src/client/queue/queue-types.ts";
 import type { LockdClient, Transaction } from "../../../src/client/types.ts";
 import { pause } from "../../../src/platform/pause.ts";
-import { databaseFixture } from "../database/fixture.ts";
+import { founded } from "../../features/islands/client/islands-fixture.ts";
+import { databaseFixture } from "../../features/sql/client/fixture.ts";
+import { advancing } from "../leases/session-fixture.ts";
 import { queueFixture } from "../queue/queue-fixture.ts";
-import { advancing } from "../session-fixture.ts";
-import { founded } from "./islands-fixture.ts";
 
 const texts = (length: number): string[] => Array.from({ length }, (_, at) => `${at}`);
 const numbered = (length: number): NewMessage[] => texts(length).map((payload) => ({ payload }));

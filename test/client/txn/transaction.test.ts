@@ -5,7 +5,7 @@ import type { TransactionKey } from "../../../src/client/txn/txn-types.ts";
 import type { LockdClient, Transaction } from "../../../src/client/types.ts";
 import type { ClientClock } from "../../../src/platform/client-ports.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
-import { advancing, leaseExpired, lostAnswer, sessionFixture } from "../session-fixture.ts";
+import { advancing, leaseExpired, lostAnswer, sessionFixture } from "../leases/session-fixture.ts";
 import { TxnProbe } from "./txn-probe.ts";
 
 function fixture() {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { advancing, sessionFixture } from "../session-fixture.ts";
+import { advancing, sessionFixture } from "../leases/session-fixture.ts";
 
 const txnId = "000000000000000000v0";
 

@@ -2,8 +2,8 @@
 import { describe, test } from "vitest";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import type { ConformanceCase, StoreFixture } from "../../../src/conformance/conformance.ts";
-import type { Clock } from "../../../src/engine/ports/clock.ts";
 import type { ClientClock } from "../../../src/platform/client-ports.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
 import { MemoryBackend, MemoryStore } from "../../../src/storage/memory/memory-store.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { type OpenedLockd, patient } from "../lockd-suite.ts";

@@ -1,11 +1,11 @@
 import type pg from "pg";
+import type { DeciderFixture, FurtherFixture } from "../../../src/conformance/conformance.ts";
+import { overriding } from "../../../src/conformance/program.ts";
 import {
   type PostgresOptions,
   postgresAdapter,
-} from "../../../src/client/database/postgres/adapter.ts";
-import { postgresResourceManager } from "../../../src/client/database/postgres/resource-manager.ts";
-import type { DeciderFixture, FurtherFixture } from "../../../src/conformance/conformance.ts";
-import { overriding } from "../../../src/conformance/program.ts";
+} from "../../../src/features/sql/client/postgres/adapter.ts";
+import { postgresResourceManager } from "../../../src/features/sql/client/postgres/resource-manager.ts";
 import type { PostgresServer } from "../../support/postgres.ts";
 import { until } from "../../support/until.ts";
 

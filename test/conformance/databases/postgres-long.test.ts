@@ -10,7 +10,7 @@ import { Sandbox } from "../../e2e/sandbox.ts";
 import { PostgresServer } from "../../support/postgres.ts";
 import { type SharedStore, sharedStores, storeBelow } from "../../support/shared-stores.ts";
 import { patient } from "../lockd-suite.ts";
-import { openInline, openServer } from "../shared/open-store.ts";
+import { openInline, openServer } from "../shared-log/open-store.ts";
 import { describeCases, restartable, servedStore } from "./fixtures.ts";
 import { memoryFixtures } from "./memory-fixture.ts";
 import { isSlow, postgresFixtures } from "./postgres-fixture.ts";

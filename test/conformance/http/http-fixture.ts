@@ -2,8 +2,8 @@
  * Sends raw HTTP requests, and checks every response against the rules that hold for all of them.
  */
 import { afterAll, beforeAll, describe, expect } from "vitest";
-import type { Store } from "../../../src/engine/ports/store.ts";
-import type { NamespaceIndex } from "../../../src/engine/query/candidates.ts";
+import type { NamespaceIndex } from "../../../src/features/query/engine/candidates.ts";
+import type { Store } from "../../../src/ports/store.ts";
 import { type Call, call, type RawHttpResponse } from "../../server/raw-http.ts";
 import { type RealServer, startRealServer } from "../../support/real-server.ts";
 import { freshKey } from "../lockd-suite.ts";

@@ -2,10 +2,10 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
+import { openIndex } from "../../../src/features/query/storage/open-index.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
-import { openIndex } from "../../../src/storage/index/open-index.ts";
+import { silentTelemetry } from "../../../src/ports/telemetry.ts";
 import { httpDequeueCases, httpEnqueueCases, httpSubscribeCases } from "./delivery-cases.ts";
 import { httpErrorOrderCases } from "./error-order-cases.ts";
 import { describeHttp } from "./http-fixture.ts";

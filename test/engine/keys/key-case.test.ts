@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { restoreBackup } from "../../../src/engine/backup/restore-backup.ts";
 import { oneChunk } from "../../../src/engine/keys/state/body-intake.ts";
+import { restoreBackup } from "../../../src/features/backup/engine/restore-backup.ts";
 import { bytesOf, refusal } from "../../conformance/lockd-suite.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../../support/test-engine.ts";

@@ -3,9 +3,9 @@ import { expect, test } from "vitest";
 import type { AcquireResult } from "../../../src/api/keys.ts";
 import type { ChangesRequest } from "../../../src/api/observation.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
+import { participant, roles } from "../../features/islands/engine/consensus/steps.ts";
 import { Islands } from "../../support/islands.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { participant, roles } from "../consensus/steps.ts";
 
 const namespace = "orders";
 const address = { namespace, key: "orders/7" };

@@ -1,13 +1,13 @@
 /** What the sweep deletes after a namespace's retention, and that no token or version repeats. */
 import { describe, expect, test } from "vitest";
-import { raiseTokensAfterLoss } from "../../../src/engine/backup/raise-tokens.ts";
-import { readRestoreMark, tokenJumpMin } from "../../../src/engine/backup/restore-mark.ts";
 import { floorsCodec } from "../../../src/engine/keys/key-floors.ts";
-import { batchStepsMax, lockOutName, type Store } from "../../../src/engine/ports/store.ts";
+import { readRestoreMark, tokenJumpMin } from "../../../src/engine/records/store-mark.ts";
+import { raiseTokensAfterLoss } from "../../../src/features/backup/engine/raise-tokens.ts";
+import { batchStepsMax, lockOutName, type Store } from "../../../src/ports/store.ts";
+import { backupOf, restored } from "../../features/backup/engine/restored-store.ts";
 import { NaiveIndex } from "../../support/naive-index.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { backupOf, restored } from "../backup/restored-store.ts";
 import {
   lock,
   removeState,

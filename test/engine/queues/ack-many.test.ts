@@ -1,7 +1,7 @@
 /** A batch of acks, and the next messages that it delivers. */
 import { expect, test } from "vitest";
 import type { Delivery, DequeueRequest, EnqueueRequest } from "../../../src/api/queues.ts";
-import type { StoreCapabilities } from "../../../src/engine/ports/store.ts";
+import type { StoreCapabilities } from "../../../src/ports/store.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { loadCron } from "../../../src/engine/queues/cron.ts";
-import { finishes, hugeSize } from "../../lql/not-quadratic.ts";
+import { finishes, hugeSize } from "../../features/query/lql/not-quadratic.ts";
 
 const next = await loadCron();
 

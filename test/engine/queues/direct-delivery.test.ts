@@ -1,7 +1,7 @@
 /** An enqueue delivers to a waiting consumer in its own write, where that keeps the order. */
 import { expect, test } from "vitest";
 import type { Delivery, EnqueueRequest } from "../../../src/api/queues.ts";
-import { StoreFailure } from "../../../src/engine/ports/store.ts";
+import { StoreFailure } from "../../../src/ports/store.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { Instant } from "../../../src/engine/ports/clock.ts";
+import type { Instant } from "../../../src/ports/clock.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { testEngine } from "../../support/test-engine.ts";
 

@@ -1,7 +1,7 @@
 /** Messages that no longer exist, or never did, must not block a group or open a window. */
 import { expect, test } from "vitest";
-import type { ApplyResult, WriteBatch } from "../../../src/engine/ports/store.ts";
-import { StoreFailure } from "../../../src/engine/ports/store.ts";
+import type { ApplyResult, WriteBatch } from "../../../src/ports/store.ts";
+import { StoreFailure } from "../../../src/ports/store.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";

@@ -1,7 +1,7 @@
 /** A consumer with a stale view of a message must not disturb the transaction that holds it. */
 import { expect, test } from "vitest";
 import { Engine } from "../../../src/engine/engine.ts";
-import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
+import { silentTelemetry } from "../../../src/ports/telemetry.ts";
 import { MemoryBackend, MemoryStore } from "../../../src/storage/memory/memory-store.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";

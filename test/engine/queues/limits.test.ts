@@ -1,9 +1,9 @@
 /** How queues handle limits, drains, unknown outcomes and damaged records. */
 
 import { describe, expect, test } from "vitest";
-import { StoreFailure, type VersionTag } from "../../../src/engine/ports/store.ts";
-import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { dedupeKeyGraceMs } from "../../../src/engine/queues/groups-and-dedupe.ts";
+import { StoreFailure, type VersionTag } from "../../../src/ports/store.ts";
+import { silentTelemetry } from "../../../src/ports/telemetry.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { meterTotal } from "../../support/recording-meter.ts";

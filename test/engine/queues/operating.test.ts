@@ -2,14 +2,14 @@
 import { expect, test } from "vitest";
 import { pagesOf } from "../../../src/api/call.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import { pause } from "../../../src/engine/ports/clock.ts";
 import { configMaxAgeMs } from "../../../src/engine/queues/queue-config.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
+import { pause } from "../../../src/ports/clock.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
+import { backupOf, restored } from "../../features/backup/engine/restored-store.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { backupOf, restored } from "../backup/restored-store.ts";
 
 const queue = "jobs";
 const txnId = "00000000000000000tg0";

@@ -5,10 +5,10 @@ import type { Delivery } from "../../../src/api/queues.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
+import { backupOf, restored } from "../../features/backup/engine/restored-store.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { backupOf, restored } from "../backup/restored-store.ts";
 
 const queue = "jobs";
 const payload = Buffer.from("x");

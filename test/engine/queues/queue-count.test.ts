@@ -1,7 +1,7 @@
 /** On a shared store, `queue ls` and `stats` give exact counts or mark them as lower bounds. */
 import { expect, test } from "vitest";
-import type { NamePage, PageOptions } from "../../../src/engine/ports/store.ts";
 import { queueCountScanMax } from "../../../src/engine/queues/inspect.ts";
+import type { NamePage, PageOptions } from "../../../src/ports/store.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";

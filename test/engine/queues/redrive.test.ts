@@ -2,15 +2,11 @@
 import { expect, test } from "vitest";
 import type { Namespace } from "../../../src/api/names.ts";
 import { Engine } from "../../../src/engine/engine.ts";
-import {
-  type ApplyResult,
-  StoreFailure,
-  type WriteBatch,
-} from "../../../src/engine/ports/store.ts";
-import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { LiveQueue } from "../../../src/engine/queues/live-queue.ts";
 import type { Message, QueueName } from "../../../src/engine/queues/message.ts";
 import { queueSettings } from "../../../src/engine/queues/queue-settings.ts";
+import { type ApplyResult, StoreFailure, type WriteBatch } from "../../../src/ports/store.ts";
+import { silentTelemetry } from "../../../src/ports/telemetry.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";

@@ -6,10 +6,10 @@ import { systemRandom } from "../../../src/platform/random.ts";
 import { MemoryBackend, MemoryStore } from "../../../src/storage/memory/memory-store.ts";
 import { refusal } from "../../conformance/lockd-suite.ts";
 import { identityOf, textOf } from "../../conformance/queue-fixture.ts";
+import { backupOf, restored } from "../../features/backup/engine/restored-store.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import type { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { backupOf, restored } from "../backup/restored-store.ts";
 
 const hourMs = 3_600_000;
 const queue = "jobs";

@@ -5,8 +5,8 @@
 import { expect, test } from "vitest";
 import type { EnqueueRequest } from "../../../src/api/queues.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import type { NamedObject } from "../../../src/engine/ports/store.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
+import type { NamedObject } from "../../../src/ports/store.ts";
 import { MemoryBackend, MemoryStore } from "../../../src/storage/memory/memory-store.ts";
 import { bytesOf } from "../../conformance/lockd-suite.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";

@@ -1,8 +1,8 @@
 /** The sweep deletes expired dedupe keys, and no others. */
 import { expect, test } from "vitest";
-import { StoreFailure } from "../../../src/engine/ports/store.ts";
-import { silentTelemetry, type Telemetry } from "../../../src/engine/ports/telemetry.ts";
 import { dedupeKeyGraceMs } from "../../../src/engine/queues/groups-and-dedupe.ts";
+import { StoreFailure } from "../../../src/ports/store.ts";
+import { silentTelemetry, type Telemetry } from "../../../src/ports/telemetry.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom, type TestEngine, testEngine } from "../../support/test-engine.ts";

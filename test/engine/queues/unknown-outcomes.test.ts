@@ -4,12 +4,8 @@
  */
 import { expect, test } from "vitest";
 import type { Engine } from "../../../src/engine/engine.ts";
-import {
-  type ApplyResult,
-  StoreFailure,
-  type WriteBatch,
-} from "../../../src/engine/ports/store.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
+import { type ApplyResult, StoreFailure, type WriteBatch } from "../../../src/ports/store.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";

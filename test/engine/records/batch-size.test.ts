@@ -1,10 +1,10 @@
 /** A write that is too large is refused before the store sees it. */
 import { expect, test } from "vitest";
-import { BulkWriter } from "../../../src/engine/ports/bulk-writer.ts";
-import { batchBytesMax, nameBytesMax, recordBytesMax } from "../../../src/engine/ports/store.ts";
 import { put } from "../../../src/engine/records/decision.ts";
 import { RecordKind } from "../../../src/engine/records/record-kind.ts";
 import { Records } from "../../../src/engine/records/records.ts";
+import { BulkWriter } from "../../../src/ports/bulk-writer.ts";
+import { batchBytesMax, nameBytesMax, recordBytesMax } from "../../../src/ports/store.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom } from "../../support/test-engine.ts";

@@ -1,8 +1,8 @@
 /** Unreferenced objects are deleted after a delay, without busy-looping on the clock. */
 import { expect, test } from "vitest";
-import type { Clock, Instant, Monotonic } from "../../../src/engine/ports/clock.ts";
-import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { GarbageCollector } from "../../../src/engine/records/garbage.ts";
+import type { Clock, Instant, Monotonic } from "../../../src/ports/clock.ts";
+import { silentTelemetry } from "../../../src/ports/telemetry.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 

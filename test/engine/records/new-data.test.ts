@@ -1,7 +1,7 @@
 /** Which calls a store that has only its reserve left refuses, and how a queue reports errors. */
 import { describe, expect, test, vi } from "vitest";
-import { StoreFailure } from "../../../src/engine/ports/store.ts";
-import type { Addition } from "../../../src/engine/ports/store-space.ts";
+import { StoreFailure } from "../../../src/ports/store.ts";
+import type { Addition } from "../../../src/ports/store-space.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 

@@ -1,6 +1,5 @@
 /** `Records` by itself: locks, batches of several records, and unknown outcomes. */
 import { describe, expect, test } from "vitest";
-import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import {
   BatchBuilder,
   create,
@@ -14,6 +13,7 @@ import { decodeJsonRecord, encodeJsonRecord } from "../../../src/engine/records/
 import { RecordKind, type Ref } from "../../../src/engine/records/record-kind.ts";
 import { Records } from "../../../src/engine/records/records.ts";
 import { unlessDamaged } from "../../../src/engine/store-failure.ts";
+import { StoreFailure } from "../../../src/ports/store.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom } from "../../support/test-engine.ts";

@@ -1,8 +1,7 @@
 /** The sweep of a store without a server: its pace, and its races with other processes. */
 import { expect, test } from "vitest";
-import { InlineSweep } from "../../../src/client/transports/in-process/inline-sweep.ts";
+import { InlineSweep } from "../../../src/embedded/inline-sweep.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import { StoreFailure, type VersionTag } from "../../../src/engine/ports/store.ts";
 import { orphanDayMs } from "../../../src/engine/sweep/orphans.ts";
 import {
   passPauseMs,
@@ -10,6 +9,7 @@ import {
   runPauseMs,
   sweepRecordName,
 } from "../../../src/engine/sweep/shared-sweep.ts";
+import { StoreFailure, type VersionTag } from "../../../src/ports/store.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";

@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import { pagesOf } from "../../../src/api/call.ts";
 import type { EnqueueRequest } from "../../../src/api/queues.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
+import { backupOf, type Restored, restored } from "../../features/backup/engine/restored-store.ts";
 import { VirtualMachine } from "../../support/virtual-machine.ts";
-import { backupOf, type Restored, restored } from "../backup/restored-store.ts";
 
 const minute = 60_000;
 const leadMs = 120 * minute;

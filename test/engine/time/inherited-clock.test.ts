@@ -1,7 +1,7 @@
 /** Time goes on when a store with a clock of its own has become a shared log. */
 import { expect, test } from "vitest";
-import type { Clock, Instant } from "../../../src/engine/ports/clock.ts";
 import { inheritedClock } from "../../../src/engine/store-clock/inherited-clock.ts";
+import type { Clock, Instant } from "../../../src/ports/clock.ts";
 import { VirtualMachine } from "../../support/virtual-machine.ts";
 
 const hourMs = 3_600_000;

@@ -3,11 +3,11 @@
  * stores and clients, so a change to the snapshot is a change to the format or to the protocol.
  */
 import { expect, test } from "vitest";
-import type { ClockStep, Instant } from "../../../src/engine/ports/clock.ts";
+import type { ClockStep, Instant } from "../../../src/ports/clock.ts";
+import { backupOf, restored } from "../../features/backup/engine/restored-store.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import type { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { backupOf, restored } from "../backup/restored-store.ts";
 
 interface Case {
   /** How far into a second the first call comes. */

@@ -1,7 +1,7 @@
 /** A transaction is recovered whichever write of its decision the process dies after. */
 import { expect, test } from "vitest";
 import type { LeaseAddress } from "../../../src/api/lockd.ts";
-import { StoreFailure } from "../../../src/engine/ports/store.ts";
+import { StoreFailure } from "../../../src/ports/store.ts";
 import { type Script, ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 

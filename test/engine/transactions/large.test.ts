@@ -1,6 +1,6 @@
 /** Transactions that are too large for one write. */
 import { expect, test } from "vitest";
-import { batchStepsMax } from "../../../src/engine/ports/store.ts";
+import { batchStepsMax } from "../../../src/ports/store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
 const count = batchStepsMax + 44;

@@ -1,12 +1,12 @@
 /** The rules for transactions that a database decides. */
 import { describe, expect, test } from "vitest";
 import type { Engine } from "../../../src/engine/engine.ts";
-import { batchStepsMax } from "../../../src/engine/ports/store.ts";
+import { batchStepsMax } from "../../../src/ports/store.ts";
+import { backupOf, restored } from "../../features/backup/engine/restored-store.ts";
 import { callWith } from "../../support/callers.ts";
 import { meterTotal } from "../../support/recording-meter.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { backupOf, restored } from "../backup/restored-store.ts";
 import {
   available,
   begin,

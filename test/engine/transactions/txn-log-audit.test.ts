@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import type { LeaseAddress } from "../../../src/api/lockd.ts";
-import type { LogFields, Telemetry } from "../../../src/engine/ports/telemetry.ts";
+import type { LogFields, Telemetry } from "../../../src/ports/telemetry.ts";
 import { type TestEngine, testEngine } from "../../support/test-engine.ts";
 
 interface Line {

@@ -1,15 +1,15 @@
 /** Recovery in traffic and in the idle sweep: batch sizes, timing, and abandoned decisions. */
 
 import { expect, test } from "vitest";
-import type { VersionTag } from "../../../src/engine/ports/store.ts";
-import type { Telemetry } from "../../../src/engine/ports/telemetry.ts";
-import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { encodeTxn } from "../../../src/engine/transactions/txn-codec.ts";
 import {
   markerName,
   type TxnRecord,
   txnName,
 } from "../../../src/engine/transactions/txn-record.ts";
+import type { VersionTag } from "../../../src/ports/store.ts";
+import type { Telemetry } from "../../../src/ports/telemetry.ts";
+import { silentTelemetry } from "../../../src/ports/telemetry.ts";
 import { meterTotal } from "../../support/recording-meter.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { type TestEngine, testEngine } from "../../support/test-engine.ts";

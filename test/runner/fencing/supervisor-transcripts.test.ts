@@ -1,7 +1,7 @@
 /** What `lockd run` does over time, as transcripts (test/transcripts/run). */
 
 import path from "node:path";
-import { heldSince } from "../../../src/client/lease-keeper.ts";
+import { heldSince } from "../../../src/client/leases/lease-keeper.ts";
 import { type LeaseTiming, leaseTiming } from "../../../src/runner/fencing/deadlines.ts";
 import {
   mayRenew,

@@ -1,5 +1,5 @@
 import type { AcquireResult, Lockd } from "../../../src/api/lockd.ts";
-import { HeldLease } from "../../../src/client/held-lease.ts";
+import { HeldLease } from "../../../src/client/leases/held-lease.ts";
 import { leaseHost, type RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import type { RunGrant } from "../../../src/runner/run/lease-set.ts";
 

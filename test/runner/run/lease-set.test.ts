@@ -5,7 +5,7 @@ import { apiErrorOf, LockdTransportError } from "../../../src/api/errors.ts";
 import { UsageError } from "../../../src/api/usage-error.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { runKeys, runOptionsOf } from "../../../src/cli/run/run-options.ts";
-import { requestLease } from "../../../src/client/acquire.ts";
+import { requestLease } from "../../../src/client/leases/acquire.ts";
 import { leaseHost, leaseTiming, RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import { acquireKeys, inLockOrder } from "../../../src/runner/run/acquire-keys.ts";
 import { LeaseSet } from "../../../src/runner/run/lease-set.ts";

@@ -5,9 +5,9 @@
 import { createServer, type IncomingHttpHeaders } from "node:http";
 import { type ClientHttp2Session, connect } from "node:http2";
 import type { ServedLockd } from "../../../src/api/lockd.ts";
-import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
+import { silentTelemetry } from "../../../src/ports/telemetry.ts";
 import { http2Server } from "../../../src/server/http/http2-server.ts";
 import { Listener, listen } from "../../../src/server/listener.ts";
 import { Router } from "../../../src/server/router.ts";

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { constants } from "node:http2";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
-import type { Store } from "../../../src/engine/ports/store.ts";
+import type { Store } from "../../../src/ports/store.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { standsStill, until } from "../../support/until.ts";
 import { tlsFixture } from "../tls/tls-fixture.ts";

@@ -1,7 +1,7 @@
 /** Load shedding around an engine, on a manual clock and a made-up machine. */
 import { describe, expect, onTestFinished, test } from "vitest";
-import type { Clock } from "../../../src/engine/ports/clock.ts";
-import type { MachineSample } from "../../../src/engine/ports/metrics.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
+import type { MachineSample } from "../../../src/ports/metrics.ts";
 import { CallsInFlight } from "../../../src/server/protection/calls-in-flight.ts";
 import { LoadShedder } from "../../../src/server/protection/load-shedder.ts";
 import { watchedLockd } from "../../../src/server/protection/watched-calls.ts";

@@ -1,4 +1,4 @@
-import { type LogFields, telemetryOf } from "../../../src/engine/ports/telemetry.ts";
+import { type LogFields, telemetryOf } from "../../../src/ports/telemetry.ts";
 
 /** A logger that keeps its lines. */
 export function logLines() {

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { type ConnectionOptions, TLSSocket } from "node:tls";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import type { Tracing } from "../../../src/engine/ports/tracing.ts";
+import type { Tracing } from "../../../src/ports/tracing.ts";
 import { identityOf, serialOf, usages } from "../../../src/security/certificate.ts";
 import { type CertifiedKey, issueLeaf } from "../../../src/security/issue.ts";
 import { tracedRequests } from "../../../src/server/request-observer.ts";

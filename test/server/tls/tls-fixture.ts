@@ -1,8 +1,8 @@
 /** A server with mutual TLS whose clock the test moves, and its clients. */
 import type { ConnectionOptions } from "node:tls";
 import { expect, onTestFinished } from "vitest";
-import type { Instant } from "../../../src/engine/ports/clock.ts";
-import type { LogFields } from "../../../src/engine/ports/telemetry.ts";
+import type { Instant } from "../../../src/ports/clock.ts";
+import type { LogFields } from "../../../src/ports/telemetry.ts";
 import { ConnectionGuard } from "../../../src/server/protection/connection-guard.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

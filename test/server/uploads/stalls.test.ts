@@ -1,6 +1,6 @@
 /** When a body counts as stalled, on a clock that the test moves. */
 import { describe, expect, onTestFinished, test } from "vitest";
-import type { Store } from "../../../src/engine/ports/store.ts";
+import type { Store } from "../../../src/ports/store.ts";
 import { everyRoute } from "../../../src/server/router.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { nodeOptionsOf } from "../../support/fleet.ts";

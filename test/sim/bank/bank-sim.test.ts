@@ -6,7 +6,7 @@ import { expectSameTraces } from "../same-traces.ts";
 import { txnMutants } from "../txn/mutants.ts";
 import { runBankCampaign } from "./campaign.ts";
 import { bankMutants } from "./mutants.ts";
-import { runBankSeed } from "./world.ts";
+import { runBankSeed } from "./simulation.ts";
 
 const budget = 60;
 const first = 1_000;

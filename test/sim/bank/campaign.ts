@@ -1,6 +1,6 @@
 /** Runs many seeds of the bank and sums up their results. */
 import type { Mutant } from "../mutant.ts";
-import { type BankReport, runBankSeed } from "./world.ts";
+import { type BankReport, runBankSeed } from "./simulation.ts";
 
 export interface BankCampaign {
   readonly seeds: Iterable<number>;

@@ -7,7 +7,7 @@ import {
   showReplayed,
 } from "../seed-selection.ts";
 import { type BankTally, runBankCampaign } from "./campaign.ts";
-import { runBankSeed } from "./world.ts";
+import { runBankSeed } from "./simulation.ts";
 
 export async function bankCampaign(selection: SeedSelection): Promise<boolean> {
   const watch = new Stopwatch(selection);

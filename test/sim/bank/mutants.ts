@@ -2,9 +2,9 @@
 
 import { type KeyRecord, recordPrefix } from "../../../src/engine/keys/key-record.ts";
 import { decodeRecord, encodeRecord } from "../../../src/engine/keys/record-codec.ts";
-import type { BatchStep, Store, WriteBatch } from "../../../src/engine/ports/store.ts";
 import { MessageParticipants } from "../../../src/engine/queues/message-participants.ts";
 import { ParticipantApplier } from "../../../src/engine/transactions/apply/participant-applier.ts";
+import type { BatchStep, Store, WriteBatch } from "../../../src/ports/store.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
 import { withApply } from "../with-apply.ts";

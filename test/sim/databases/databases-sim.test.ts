@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { expectSameTraces } from "../same-traces.ts";
-import { codeOf, hunt } from "./hunt.ts";
 import { databaseMutants } from "./mutants.ts";
-import { runDatabasesSeed } from "./world.ts";
+import { codeOf, hunt } from "./search.ts";
+import { runDatabasesSeed } from "./simulation.ts";
 
 test("the same seed gives the same trace, also in a copy of the source", async () => {
   const code = await codeOf({ patches: [] });

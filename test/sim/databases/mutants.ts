@@ -8,9 +8,12 @@ import type { Troubles } from "./troubles.ts";
 
 export const databaseSources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src"),
-  roots: ["engine/engine", "client/database/database", "client/queue/consumer-group"],
+  roots: ["engine/engine", "features/sql/client/database", "client/queue/consumer-group"],
   isCopied: (file) =>
-    /^(engine\/(engine$|transactions\/)|client\/(database\/|txn\/running-))/.test(file) ||
+    /^(engine\/(engine$|transactions\/)|client\/txn\/running-|features\/sql\/client\/)/.test(
+      file,
+    ) ||
+    file.startsWith("features/islands/engine/commit/") ||
     /^client\/queue\/(consumer-group|consumer-worker|subscription)$/.test(file),
 };
 
@@ -22,9 +25,9 @@ export interface DatabaseMutant {
 }
 
 const [sql, participants, recovery] = [
-  "client/database/sql-transaction",
-  "client/database/participants",
-  "client/database/recovery",
+  "features/sql/client/sql-transaction",
+  "features/sql/client/participants",
+  "features/sql/client/recovery",
 ];
 const running = "client/txn/running-transaction";
 const decide = "engine/transactions/decide/decide-txn";

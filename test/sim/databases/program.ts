@@ -1,7 +1,8 @@
 /** One life of a program: the product's client on a simulated clock, network and pool. */
-import type { ResourceManager } from "../../../src/client/database/ports.ts";
+
 import type { QueueCalls } from "../../../src/client/queue/queue-calls.ts";
 import type { Database, LockdClient } from "../../../src/client/types.ts";
+import type { ResourceManager } from "../../../src/features/sql/client/ports.ts";
 import {
   type Fault,
   type MemoryHandle,

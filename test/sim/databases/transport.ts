@@ -5,7 +5,7 @@
 import { LockdTransportError } from "../../../src/api/errors.ts";
 import type { Lockd, LockdCall } from "../../../src/api/lockd.ts";
 import type { TxnListResult } from "../../../src/api/transactions.ts";
-import { asUnknown } from "../../../src/client/outcome.ts";
+import { asUnknown } from "../../../src/client/calls/outcome.ts";
 import { untilAborted } from "../../../src/platform/pause.ts";
 import type { SimNode } from "../node.ts";
 import type { Reply, Stage, StoreName } from "./stage.ts";

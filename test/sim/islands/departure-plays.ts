@@ -1,5 +1,5 @@
 /** Directed runs in which an island leaves its cluster, or is removed. */
-import type { Play } from "./world.ts";
+import type { Play } from "./simulation.ts";
 
 const three = { joins: { a: "abc", b: "abc", c: "abc" } };
 

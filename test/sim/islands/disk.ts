@@ -1,18 +1,19 @@
 /** The durable content of an island's or a witness's store. Reports every write to the oracle. */
-import type { AcceptorState } from "../../../src/engine/consensus/acceptor-state.ts";
-import {
-  acceptorStateCodec,
-  acceptorStateName,
-  voteCodec,
-  votePrefix,
-} from "../../../src/engine/consensus/vote-records.ts";
-import { type Store, StoreFailure } from "../../../src/engine/ports/store.ts";
+
 import { decodeMarker, decodeTxn } from "../../../src/engine/transactions/txn-codec.ts";
 import {
   markerPrefix,
   type TxnRecord,
   txnPrefix,
 } from "../../../src/engine/transactions/txn-record.ts";
+import type { AcceptorState } from "../../../src/features/islands/engine/consensus/acceptor-state.ts";
+import {
+  acceptorStateCodec,
+  acceptorStateName,
+  voteCodec,
+  votePrefix,
+} from "../../../src/features/islands/engine/consensus/vote-records.ts";
+import { type Store, StoreFailure } from "../../../src/ports/store.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { StoreTruth } from "../store-truth.ts";
 import type { Oracle } from "./oracle.ts";

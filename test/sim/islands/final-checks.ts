@@ -1,10 +1,11 @@
 /**
  * The checks after the faults have ended: everything settles, the sums are right, nothing is left.
  */
-import { votePrefix } from "../../../src/engine/consensus/vote-records.ts";
-import { isAlone } from "../../../src/engine/consensus/voters.ts";
+
 import { messagePrefix } from "../../../src/engine/queues/message.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
+import { votePrefix } from "../../../src/features/islands/engine/consensus/vote-records.ts";
+import { isAlone } from "../../../src/features/islands/engine/consensus/voters.ts";
 import { accounts, type Clients } from "./clients.ts";
 import type { Director } from "./director.ts";
 import type { Operator } from "./operator.ts";

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { expectSameTraces } from "../same-traces.ts";
-import { hunt, patchedIslands } from "./hunt.ts";
 import { outage } from "./leaderless-plays.ts";
 import { islandMutants } from "./mutants.ts";
 import { failureKinds } from "./outages.ts";
 import { plays } from "./plays.ts";
-import { runIslandsSeed } from "./world.ts";
+import { hunt, patchedIslands } from "./search.ts";
+import { runIslandsSeed } from "./simulation.ts";
 
 test("the same seed gives the same trace, also in a copy of the source", async () => {
   const code = await patchedIslands([]);

@@ -1,11 +1,11 @@
 /** Directed runs with one elected leader, which the other islands come to suspect. */
 import type { DecideRequest } from "../../../src/api/transactions.ts";
-import type { FanOutSettings as FanOut } from "../../../src/engine/ports/peers.ts";
+import type { FanOutSettings as FanOut } from "../../../src/features/islands/ports/peers.ts";
 import type { Director } from "./director.ts";
 import { failures, type Outage, survive } from "./outages.ts";
+import type { Play } from "./simulation.ts";
 import type { Transfer } from "./transfer.ts";
 import { fanOuts } from "./troubles.ts";
-import type { Play } from "./world.ts";
 
 type Named = DecideRequest["participants"];
 

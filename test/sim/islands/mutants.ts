@@ -2,12 +2,12 @@
 import path from "node:path";
 import type { Patch, Sources } from "../patched-source.ts";
 import { plays } from "./plays.ts";
-import type { Play } from "./world.ts";
+import type { Play } from "./simulation.ts";
 
 export const islandSources: Sources = {
-  folder: path.join(import.meta.dirname, "../../../src/engine"),
-  roots: ["engine", "transactions/island-code"],
-  isCopied: (file) => /^(engine$|consensus\/|transactions\/)/.test(file),
+  folder: path.join(import.meta.dirname, "../../../src"),
+  roots: ["engine/engine", "features/islands/engine/commit/island-code"],
+  isCopied: (file) => /^engine\/(engine$|transactions\/)|\/(consensus|commit)\//.test(file),
 };
 
 export interface IslandMutant {
@@ -19,20 +19,20 @@ export interface IslandMutant {
 }
 
 const [ballots, acceptor, proposer] = [
-  "consensus/ballots",
-  "consensus/acceptor",
-  "consensus/proposer",
+  "features/islands/engine/consensus/ballots",
+  "features/islands/engine/consensus/acceptor",
+  "features/islands/engine/consensus/proposer",
 ];
 const [state, reconfiguration, admission] = [
-  "consensus/acceptor-state",
-  "consensus/reconfiguration",
-  "consensus/admission",
+  "features/islands/engine/consensus/acceptor-state",
+  "features/islands/engine/consensus/reconfiguration",
+  "features/islands/engine/consensus/admission",
 ];
-const watermarks = "consensus/watermarks";
+const watermarks = "features/islands/engine/consensus/watermarks";
 const [router, leaderCalls, fanOut] = [
-  "transactions/route/distributed-router",
-  "transactions/route/leader-calls",
-  "transactions/apply/fan-out",
+  "features/islands/engine/commit/distributed-router",
+  "features/islands/engine/commit/leader-calls",
+  "features/islands/engine/commit/fan-out",
 ];
 
 export const islandMutants: readonly IslandMutant[] = [
@@ -48,7 +48,7 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.unheardCommit,
     patches: [
       [proposer, 'wanted === "commit"', "true"],
-      ["consensus/checked-votes", 'state !== "rollback" ||', "true ||"],
+      ["features/islands/engine/consensus/checked-votes", 'state !== "rollback" ||', "true ||"],
     ],
   },
   {
@@ -96,11 +96,15 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.lapsedLease,
     patches: [
       [
-        "transactions/route/router",
+        "engine/transactions/route/router",
         "this.#deps.distributed.resolve(request)",
         "this.#deps.distributed.learn(request)",
       ],
-      ["transactions/route/router", "distributed.expire(rollback)", "distributed.learn(rollback)"],
+      [
+        "engine/transactions/route/router",
+        "distributed.expire(rollback)",
+        "distributed.learn(rollback)",
+      ],
     ],
   },
   {
@@ -204,7 +208,11 @@ export const islandMutants: readonly IslandMutant[] = [
     bug: "an island comes over first, and is named afterwards",
     play: plays.slowNaming,
     patches: [
-      ["consensus/membership-reconciler", "[...newcomers, ...returned]", "returned"],
+      [
+        "features/islands/engine/consensus/membership-reconciler",
+        "[...newcomers, ...returned]",
+        "returned",
+      ],
       [state, "!config.islands.includes(", "false && ("],
     ],
   },
@@ -244,7 +252,7 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.unnamedCluster,
     patches: [
       [
-        "transactions/engine-transactions",
+        "engine/transactions/engine-transactions",
         "needsLeader: clusterId === undefined",
         "needsLeader: false",
       ],
@@ -278,7 +286,13 @@ export const islandMutants: readonly IslandMutant[] = [
     name: "detector",
     bug: "a frozen leader is awaited until the call times out",
     play: plays.frozenLeader,
-    patches: [["consensus/failure-detector", "if (isSettled) return call;", "return call;"]],
+    patches: [
+      [
+        "features/islands/engine/consensus/failure-detector",
+        "if (isSettled) return call;",
+        "return call;",
+      ],
+    ],
   },
   {
     name: "fullLeader",
@@ -304,7 +318,7 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.unannouncedCommit,
     patches: [
       [
-        "transactions/in-doubt-resolver",
+        "features/islands/engine/commit/in-doubt-resolver",
         "hasNoLeader = isLeaderless(island)",
         "hasNoLeader = false",
       ],
@@ -320,18 +334,22 @@ export const islandMutants: readonly IslandMutant[] = [
     name: "leftAt",
     bug: "an island that has left decides the transactions of its former cluster",
     play: plays.formerMember,
-    patches: [["consensus/departures", "toSeconds(clock.wallMs()) + 1", "0"]],
+    patches: [
+      ["features/islands/engine/consensus/departures", "toSeconds(clock.wallMs()) + 1", "0"],
+    ],
   },
   {
     name: "handOver",
     bug: "a voter that leaves voids its votes before the new voters have them",
     play: plays.leavingVoter,
-    patches: [["consensus/departures", "if (isNeeded && ", "if (false && "]],
+    patches: [
+      ["features/islands/engine/consensus/departures", "if (isNeeded && ", "if (false && "],
+    ],
   },
   {
     name: "removed",
     bug: "a decision waits for a removed island until its deadline",
     play: plays.lostParticipant,
-    patches: [["transactions/recovery", "removed.includes(backendHash)", "false"]],
+    patches: [["engine/transactions/recovery", "removed.includes(backendHash)", "false"]],
   },
 ];

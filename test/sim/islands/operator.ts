@@ -1,8 +1,8 @@
 /** What people do to islands, well or badly: name voters, replace stores, join, remove, recover. */
 import type { Islands, Voter, VoterConfig } from "../../../src/api/islands.ts";
-import { isOlder } from "../../../src/engine/consensus/txn-ids.ts";
-import { isVoting, majorityOf } from "../../../src/engine/consensus/voters.ts";
-import type { ListedServer } from "../../../src/engine/ports/island-list.ts";
+import { isOlder } from "../../../src/engine/txn-ids.ts";
+import { isVoting, majorityOf } from "../../../src/features/islands/engine/consensus/voters.ts";
+import type { ListedServer } from "../../../src/features/islands/ports/island-list.ts";
 import { Disk } from "./disk.ts";
 import { lateMsMax } from "./peer-network.ts";
 import type { Server } from "./server.ts";

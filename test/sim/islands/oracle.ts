@@ -1,9 +1,9 @@
 /** Sees every response and every durable write, and checks them against each other at once. */
 import type { Outcome, TxnVote, VoterConfig } from "../../../src/api/islands.ts";
-import { isYes } from "../../../src/engine/consensus/ballots.ts";
-import { isOlder } from "../../../src/engine/consensus/txn-ids.ts";
-import { isVoting, majorityOf } from "../../../src/engine/consensus/voters.ts";
 import type { TxnRecord } from "../../../src/engine/transactions/txn-record.ts";
+import { isOlder } from "../../../src/engine/txn-ids.ts";
+import { isYes } from "../../../src/features/islands/engine/consensus/ballots.ts";
+import { isVoting, majorityOf } from "../../../src/features/islands/engine/consensus/voters.ts";
 import type { Violation } from "../violation.ts";
 import type { Disk } from "./disk.ts";
 import type { Stage } from "./stage.ts";

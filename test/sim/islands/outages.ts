@@ -3,7 +3,7 @@
  * voters and all participants are healthy; transfers among the others must commit in time.
  */
 import type { VoterConfig } from "../../../src/api/islands.ts";
-import { majorityOf } from "../../../src/engine/consensus/voters.ts";
+import { majorityOf } from "../../../src/features/islands/engine/consensus/voters.ts";
 import type { Director } from "./director.ts";
 import type { Server } from "./server.ts";
 import type { Stage } from "./stage.ts";

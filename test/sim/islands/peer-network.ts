@@ -4,8 +4,8 @@
  */
 import { failure, LockdApiError, LockdError } from "../../../src/api/errors.ts";
 import type { PlainOperation } from "../../../src/api/operations/operation.ts";
-import type { Clock } from "../../../src/engine/ports/clock.ts";
-import type { PeerCall, Peers } from "../../../src/engine/ports/peers.ts";
+import type { PeerCall, Peers } from "../../../src/features/islands/ports/peers.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
 import { throughJson } from "../../support/island-network.ts";
 import type { Server } from "./server.ts";
 import type { Stage } from "./stage.ts";

@@ -5,7 +5,7 @@
 import type { Outcome } from "../../../src/api/islands.ts";
 import { departurePlays } from "./departure-plays.ts";
 import { leaderlessPlays } from "./leaderless-plays.ts";
-import type { Play } from "./world.ts";
+import type { Play } from "./simulation.ts";
 
 const three = { joins: { a: "abc", b: "abc", c: "abc" } };
 /** The fourth has no vote. */

@@ -1,12 +1,12 @@
 /** An island: one server with the product's engine and membership, and the store under it. */
 
 import type { Engine } from "../../../src/engine/engine.ts";
-import { ServerNode } from "../../../src/engine/membership/server-node.ts";
 import type { EngineOptions } from "../../../src/engine/options.ts";
-import type { Clock } from "../../../src/engine/ports/clock.ts";
-import { memoryIslandList } from "../../../src/engine/ports/island-list.ts";
-import type { ClusterNode, Witness } from "../../../src/engine/ports/peers.ts";
-import { type Telemetry, telemetryOf } from "../../../src/engine/ports/telemetry.ts";
+import { ServerNode } from "../../../src/features/islands/engine/membership/server-node.ts";
+import { memoryIslandList } from "../../../src/features/islands/ports/island-list.ts";
+import type { ClusterNode, Witness } from "../../../src/features/islands/ports/peers.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
+import { type Telemetry, telemetryOf } from "../../../src/ports/telemetry.ts";
 import { SimNode } from "../node.ts";
 import { SimStore } from "../sim-store.ts";
 import type { StoreTruth } from "../store-truth.ts";

@@ -1,8 +1,8 @@
 /** All that one run consists of: servers, witnesses, networks, and the oracle that watches them. */
 import { LockdError } from "../../../src/api/errors.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import type { FanOutSettings } from "../../../src/engine/ports/peers.ts";
-import type { islandCode } from "../../../src/engine/transactions/island-code.ts";
+import type { islandCode } from "../../../src/features/islands/engine/commit/island-code.ts";
+import type { FanOutSettings } from "../../../src/features/islands/ports/peers.ts";
 import { Faults } from "../faults.ts";
 import { CallerGone, Links } from "../links.ts";
 import type { Rng } from "../rng.ts";

@@ -5,7 +5,7 @@ import type {
   Condition,
   Got,
   ListedBlob,
-} from "../../../src/storage/blobs/blobs.ts";
+} from "../../../src/features/shared-log/storage/blobs/blobs.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";

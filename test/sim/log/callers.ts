@@ -1,4 +1,7 @@
 /** What is done with one open store: reads, batches and bodies, each reported to the oracle. */
+
+import type { LogStore } from "../../../src/features/shared-log/storage/log/log-store.ts";
+import type { Replica } from "../../../src/features/shared-log/storage/log/replica.ts";
 import {
   type BatchStep,
   LogOwned,
@@ -7,9 +10,7 @@ import {
   StoreFailure,
   type VersionTag,
   type WriteBatch,
-} from "../../../src/engine/ports/store.ts";
-import type { LogStore } from "../../../src/storage/log/log-store.ts";
-import type { Replica } from "../../../src/storage/log/replica.ts";
+} from "../../../src/ports/store.ts";
 import { wholeBody } from "../response.ts";
 import type { Rng } from "../rng.ts";
 import { shortTimes } from "./log-faults.ts";

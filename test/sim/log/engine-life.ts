@@ -5,13 +5,13 @@
  */
 import { failure } from "../../../src/api/errors.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import type { Clock, MachineClock } from "../../../src/engine/ports/clock.ts";
-import type { Random } from "../../../src/engine/ports/random.ts";
-import { LogOwned, type Store } from "../../../src/engine/ports/store.ts";
 import { callStore } from "../../../src/engine/store-failure.ts";
-import type { LogNode } from "../../../src/storage/log/log-handle.ts";
-import { logTimes } from "../../../src/storage/log/log-ports.ts";
-import type { LogStore } from "../../../src/storage/log/log-store.ts";
+import type { LogNode } from "../../../src/features/shared-log/storage/log/log-handle.ts";
+import { logTimes } from "../../../src/features/shared-log/storage/log/log-ports.ts";
+import type { LogStore } from "../../../src/features/shared-log/storage/log/log-store.ts";
+import type { Clock, MachineClock } from "../../../src/ports/clock.ts";
+import type { Random } from "../../../src/ports/random.ts";
+import { LogOwned, type Store } from "../../../src/ports/store.ts";
 import type { SimNode } from "../node.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";

@@ -2,18 +2,19 @@
  * One run of a process, from its start to its death: a server that takes the log whenever it may,
  * or a series of commands.
  */
-import { LogOwned } from "../../../src/engine/ports/store.ts";
+
+import type { LogPosition } from "../../../src/features/shared-log/storage/log/log-frame.ts";
+import type { LogNode } from "../../../src/features/shared-log/storage/log/log-handle.ts";
+import type { LogStore } from "../../../src/features/shared-log/storage/log/log-store.ts";
+import { LogOwned } from "../../../src/ports/store.ts";
 import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
-import type { LogPosition } from "../../../src/storage/log/log-frame.ts";
-import type { LogNode } from "../../../src/storage/log/log-handle.ts";
-import type { LogStore } from "../../../src/storage/log/log-store.ts";
 import type { Rng } from "../rng.ts";
 import { simRandom } from "../sim-random.ts";
 import { Callers, isExpected } from "./callers.ts";
 import { leaseMs, shortTimes } from "./log-faults.ts";
 import type { Machine } from "./machine.ts";
 import { simPorts } from "./sim-ports.ts";
-import type { LogWorld } from "./world.ts";
+import type { LogWorld } from "./simulation.ts";
 
 /** What a process leaves on its disk. */
 export interface Cache {

@@ -2,11 +2,16 @@
  * Puts the engines of another world on a shared log. The true history is mirrored into that world's
  * `StoreTruth`, so its checks see the records as they would on any other store.
  */
-import type { BatchStep, Store } from "../../../src/engine/ports/store.ts";
-import { partsOfStoredName } from "../../../src/storage/encryption/encrypted-bodies.ts";
-import { ValueCipher } from "../../../src/storage/encryption/value-cipher.ts";
-import { type BodyParts, partCountOf, partName } from "../../../src/storage/log/body-parts.ts";
-import { internalPrefix } from "../../../src/storage/log/log-bodies.ts";
+
+import { partsOfStoredName } from "../../../src/features/encryption/storage/encrypted-bodies.ts";
+import { ValueCipher } from "../../../src/features/encryption/storage/value-cipher.ts";
+import {
+  type BodyParts,
+  partCountOf,
+  partName,
+} from "../../../src/features/shared-log/storage/log/body-parts.ts";
+import { internalPrefix } from "../../../src/features/shared-log/storage/log/log-bodies.ts";
+import type { BatchStep, Store } from "../../../src/ports/store.ts";
 import { decryptedBody, encrypted, storageKeys } from "../encryption.ts";
 import type { Faults } from "../faults.ts";
 import { wholeBody } from "../response.ts";

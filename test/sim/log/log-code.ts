@@ -2,12 +2,15 @@
  * The log's code as the simulator runs it: the product itself, or a copy with a seeded bug. Most of
  * its rules are in private methods, so a copy is made from the source text.
  */
-import { CommandWriter } from "../../../src/storage/log/command-writer.ts";
-import { LogRequests } from "../../../src/storage/log/log-requests.ts";
-import { LogStandby, unwrapOutcomeUnknown } from "../../../src/storage/log/log-standby.ts";
-import { LogStore } from "../../../src/storage/log/log-store.ts";
-import { openHandle } from "../../../src/storage/log/open-handle.ts";
-import { MemoryReplica } from "../../../src/storage/log/replica.ts";
+import { CommandWriter } from "../../../src/features/shared-log/storage/log/command-writer.ts";
+import { LogRequests } from "../../../src/features/shared-log/storage/log/log-requests.ts";
+import {
+  LogStandby,
+  unwrapOutcomeUnknown,
+} from "../../../src/features/shared-log/storage/log/log-standby.ts";
+import { LogStore } from "../../../src/features/shared-log/storage/log/log-store.ts";
+import { openHandle } from "../../../src/features/shared-log/storage/log/open-handle.ts";
+import { MemoryReplica } from "../../../src/features/shared-log/storage/log/replica.ts";
 import { type Patch, patchedCopy } from "../patched-source.ts";
 import { logSources } from "./mutants.ts";
 

@@ -1,5 +1,5 @@
 /** The faults of a shared log's store and machines, and the shortened times that they meet. */
-import type { LogTimes } from "../../../src/storage/log/log-ports.ts";
+import type { LogTimes } from "../../../src/features/shared-log/storage/log/log-ports.ts";
 import { Faults } from "../faults.ts";
 import type { Rng } from "../rng.ts";
 

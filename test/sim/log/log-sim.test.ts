@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { runBankSeed } from "../bank/world.ts";
+import { runBankSeed } from "../bank/simulation.ts";
 import { seedsFrom } from "../campaign.ts";
 import { expectSameTraces } from "../same-traces.ts";
-import { runEnginesSeed } from "./engine-worlds.ts";
-import { hunt } from "./hunt.ts";
+import { runEnginesSeed } from "./engine-simulations.ts";
 import { patched } from "./log-code.ts";
 import { logMutants } from "./mutants.ts";
-import { runLogSeed } from "./world.ts";
+import { hunt } from "./search.ts";
+import { runLogSeed } from "./simulation.ts";
 
 test("the same seed gives the same trace, also in a copy of the source", async () => {
   const code = await patched([]);

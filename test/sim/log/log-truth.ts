@@ -2,12 +2,16 @@
  * The true history of a log: the first frame that each number ever held. It checks all that can be
  * seen in the bucket. Of the product it uses only the decoders.
  */
-import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
+
 import {
   decodeCheckpointBlocks,
   decodeCheckpointHead,
-} from "../../../src/storage/log/checkpoint.ts";
-import { decodeLogFrame, type LogFrame } from "../../../src/storage/log/log-frame.ts";
+} from "../../../src/features/shared-log/storage/log/checkpoint.ts";
+import {
+  decodeLogFrame,
+  type LogFrame,
+} from "../../../src/features/shared-log/storage/log/log-frame.ts";
+import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
 import type { Bucket, BucketObject } from "./bucket.ts";
 
 export type Violate = (property: string, text: string) => void;

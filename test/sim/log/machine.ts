@@ -1,5 +1,5 @@
 /** A machine whose process, steady clock and wall clock can each stand still. */
-import type { Instant, MachineClock, Monotonic } from "../../../src/engine/ports/clock.ts";
+import type { Instant, MachineClock, Monotonic } from "../../../src/ports/clock.ts";
 import { SimProcess } from "../process.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";

@@ -1,12 +1,12 @@
 /** The rules of the shared log, each taken away, and some bugs that are easy to make besides. */
 import path from "node:path";
 import type { Patch, Sources } from "../patched-source.ts";
-import type { Focus, SetupBug } from "./world.ts";
+import type { Focus, SetupBug } from "./simulation.ts";
 
 const roots = ["command-writer", "log-requests", "log-standby", "replica", "log-store"];
 
 export const logSources: Sources = {
-  folder: path.join(import.meta.dirname, "../../../src/storage/log"),
+  folder: path.join(import.meta.dirname, "../../../src/features/shared-log/storage/log"),
   roots: [...roots, "open-handle"],
   isCopied: (file) => !file.includes("/"),
 };

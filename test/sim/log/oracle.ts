@@ -8,7 +8,7 @@ import type {
   StoredObject,
   VersionTag,
   WriteBatch,
-} from "../../../src/engine/ports/store.ts";
+} from "../../../src/ports/store.ts";
 import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
 import type { Bucket, BucketObject } from "./bucket.ts";
 import type { LogTruth, TrueFrame, Violate } from "./log-truth.ts";

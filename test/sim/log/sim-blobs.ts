@@ -1,5 +1,5 @@
 /** The blob port as one run of a process sees it: every fault of a request strikes here. */
-import { StoreFailure } from "../../../src/engine/ports/store.ts";
+
 import type {
   BlobBody,
   BlobPage,
@@ -8,7 +8,8 @@ import type {
   Condition,
   Created,
   Got,
-} from "../../../src/storage/blobs/blobs.ts";
+} from "../../../src/features/shared-log/storage/blobs/blobs.ts";
+import { StoreFailure } from "../../../src/ports/store.ts";
 import type { SimProcess } from "../process.ts";
 import { wholeBody } from "../response.ts";
 import type { Rng } from "../rng.ts";

@@ -1,7 +1,11 @@
-import { type MachineClock, pause } from "../../../src/engine/ports/clock.ts";
-import type { Random } from "../../../src/engine/ports/random.ts";
-import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
-import { type LogPorts, type LogTimes, logTimes } from "../../../src/storage/log/log-ports.ts";
+import {
+  type LogPorts,
+  type LogTimes,
+  logTimes,
+} from "../../../src/features/shared-log/storage/log/log-ports.ts";
+import { type MachineClock, pause } from "../../../src/ports/clock.ts";
+import type { Random } from "../../../src/ports/random.ts";
+import { silentTelemetry } from "../../../src/ports/telemetry.ts";
 import { SimBlobs, type SimBlobsDependencies } from "./sim-blobs.ts";
 
 /** The ports of one run of a process that uses a simulated log. */

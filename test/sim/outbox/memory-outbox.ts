@@ -7,7 +7,7 @@ import {
   claimMs,
   type OutboxGroup,
   type OutboxRow,
-} from "../../../src/client/database/outbox/outbox-table.ts";
+} from "../../../src/features/sql/client/outbox/outbox-table.ts";
 import type { Scheduler } from "../scheduler.ts";
 
 export interface OutboxTransaction {

@@ -4,8 +4,8 @@ import type { Patch, Sources } from "../patched-source.ts";
 
 export const outboxSources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src"),
-  roots: ["client/database/outbox/forwarder"],
-  isCopied: (file) => file.startsWith("client/database/outbox/"),
+  roots: ["features/sql/client/outbox/forwarder"],
+  isCopied: (file) => file.startsWith("features/sql/client/outbox/"),
 };
 
 export interface OutboxMutant {
@@ -16,7 +16,7 @@ export interface OutboxMutant {
 }
 
 const [forwarder, rows] = ["forwarder", "outbox-rows"].map(
-  (file) => `client/database/outbox/${file}`,
+  (file) => `features/sql/client/outbox/${file}`,
 ) as [string, string];
 
 export const outboxMutants: readonly OutboxMutant[] = [

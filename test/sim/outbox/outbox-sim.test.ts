@@ -3,8 +3,8 @@ import { seedsFrom } from "../campaign.ts";
 import { type Patch, patchedCopy } from "../patched-source.ts";
 import { expectSameTraces } from "../same-traces.ts";
 import { outboxMutants, outboxSources } from "./mutants.ts";
+import { runOutboxSeed } from "./simulation.ts";
 import type { OutboxCode } from "./stage.ts";
-import { runOutboxSeed } from "./world.ts";
 
 const budget = 100;
 

@@ -1,10 +1,10 @@
 /** One life of a program: the product's forwarder on a simulated clock, network and database. */
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
 import type { LockdCall, ServedLockd } from "../../../src/api/lockd.ts";
-import type { Forwarder } from "../../../src/client/database/outbox/forwarder.ts";
-import type { OutboxTable } from "../../../src/client/database/outbox/outbox-table.ts";
-import { asUnknown } from "../../../src/client/outcome.ts";
+import { asUnknown } from "../../../src/client/calls/outcome.ts";
 import type { Producer } from "../../../src/client/queue/enqueue-batches.ts";
+import type { Forwarder } from "../../../src/features/sql/client/outbox/forwarder.ts";
+import type { OutboxTable } from "../../../src/features/sql/client/outbox/outbox-table.ts";
 import { untilAborted } from "../../../src/platform/pause.ts";
 import type { Reply, StoreName } from "../databases/stage.ts";
 import { SimProcess } from "../process.ts";

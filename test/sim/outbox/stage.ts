@@ -1,6 +1,6 @@
 /** What the programs of one run share: two stores, the network, the faults and the oracle. */
-import type { Forwarder } from "../../../src/client/database/outbox/forwarder.ts";
-import { claimRowsMax } from "../../../src/client/database/outbox/outbox-table.ts";
+import type { Forwarder } from "../../../src/features/sql/client/outbox/forwarder.ts";
+import { claimRowsMax } from "../../../src/features/sql/client/outbox/outbox-table.ts";
 import { byName, type Reply, type StoreName, storeNames } from "../databases/stage.ts";
 import { drawFaults, Faults } from "../faults.ts";
 import { Links } from "../links.ts";

@@ -1,5 +1,5 @@
 /** The programs of a run, and the transactions that they write. */
-import { rowOf } from "../../../src/client/database/outbox/outbox-rows.ts";
+import { rowOf } from "../../../src/features/sql/client/outbox/outbox-rows.ts";
 import { storeNames } from "../databases/stage.ts";
 import type { MemoryOutbox } from "./memory-outbox.ts";
 import { dedupeWindowMs } from "./oracle.ts";

@@ -2,7 +2,7 @@
 import type { FaultKind } from "../faults.ts";
 import type { Mutant } from "../mutant.ts";
 import { queueScenarioOf } from "./scenario.ts";
-import { type QueueReport, runQueueScenario } from "./world.ts";
+import { type QueueReport, runQueueScenario } from "./simulation.ts";
 
 export interface QueueCampaign {
   readonly seeds: Iterable<number>;

@@ -5,7 +5,6 @@
 
 import type { DeadLetterChange } from "../../../src/api/queues.ts";
 import { recordPrefix } from "../../../src/engine/keys/key-record.ts";
-import type { NamedObject } from "../../../src/engine/ports/store.ts";
 import {
   deadLetterPrefix,
   messagePrefix,
@@ -13,6 +12,7 @@ import {
   stateOwnerOf,
 } from "../../../src/engine/queues/message.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
+import type { NamedObject } from "../../../src/ports/store.ts";
 import type { Cluster } from "../cluster.ts";
 import { leftoversIn } from "../leftovers.ts";
 import type { SimNode } from "../node.ts";

@@ -3,7 +3,6 @@
  * its last content. It depends on no response from any node, so it is exact under every fault.
  */
 
-import type { StoredObject } from "../../../src/engine/ports/store.ts";
 import {
   deadLetterPrefix,
   type Message,
@@ -12,6 +11,7 @@ import {
   ownerOf,
 } from "../../../src/engine/queues/message.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
+import type { StoredObject } from "../../../src/ports/store.ts";
 import type { Scheduler } from "../scheduler.ts";
 import type { StoreTruth } from "../store-truth.ts";
 import { payloadText } from "./delivery.ts";

@@ -8,7 +8,7 @@ import {
 } from "../seed-selection.ts";
 import { runQueueCampaign } from "./campaign.ts";
 import { describeQueueScenario, queueScenarioOf } from "./scenario.ts";
-import { runQueueScenario } from "./world.ts";
+import { runQueueScenario } from "./simulation.ts";
 
 export async function queueCampaign(selection: SeedSelection): Promise<boolean> {
   const watch = new Stopwatch(selection);

@@ -6,7 +6,7 @@ import { expectSameTraces } from "../same-traces.ts";
 import { queueMutants } from "./mutants.ts";
 import { queueScenarioOf } from "./scenario.ts";
 import { scheduleMutants } from "./schedules.ts";
-import { runQueueScenario } from "./world.ts";
+import { runQueueScenario } from "./simulation.ts";
 
 const budget = 400;
 const first = 40_000;

@@ -4,8 +4,8 @@ import { isCancelled } from "../../../src/engine/queues/message.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
 import { enqueueCall } from "../queue/calls.ts";
 import type { QueueCall } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 
 const queue = "q0";
 

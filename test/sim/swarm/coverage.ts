@@ -1,6 +1,6 @@
 /** Counts in how many seeds each feature was on and was exercised, alone and in pairs. */
 import { type FeatureName, featureNames } from "./features.ts";
-import type { SwarmReport } from "./world.ts";
+import type { SwarmReport } from "./simulation.ts";
 
 function pairsOf(names: readonly FeatureName[]): readonly string[] {
   return names.flatMap((one, at) => names.slice(at + 1).map((other) => `${one} + ${other}`));

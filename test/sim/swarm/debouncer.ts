@@ -8,8 +8,8 @@ import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
 import { messageOptions, payloadBytes } from "../queue/clients.ts";
 import type { QueueCall, QueueOutcome } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 import { simRandom } from "../sim-random.ts";
 
 const queue = "q0";

@@ -2,7 +2,7 @@
 import { messagePrefix } from "../../../src/engine/queues/message.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
 import type { QueueVerb } from "../queue/queue-network.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 
 /** The calls that must work on the reserve. */
 const neverRefused: ReadonlySet<QueueVerb> = new Set([

@@ -9,7 +9,7 @@ import type { Enqueued } from "../queue/history.ts";
 import type { KeyAnswer } from "../queue/key-users.ts";
 import type { QueueOperation, QueueVerb } from "../queue/queue-network.ts";
 import type { QueueExtras, QueueScenario } from "../queue/scenario.ts";
-import type { MakeActor } from "../queue/world.ts";
+import type { MakeActor } from "../queue/simulation.ts";
 import type { Rng } from "../rng.ts";
 import { backlogUser } from "./backlog-user.ts";
 import { Debouncer } from "./debouncer.ts";

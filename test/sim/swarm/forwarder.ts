@@ -7,8 +7,8 @@ import type { Evidence, Report } from "../queue/checks.ts";
 import { payloadBytes } from "../queue/clients.ts";
 import type { Enqueued } from "../queue/history.ts";
 import type { QueueCall } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 
 interface Row {
   /** Also its payload. */

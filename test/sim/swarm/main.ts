@@ -1,9 +1,9 @@
 /** Swarm testing as `npm run sim` runs and replays it. */
-import { plainWorld } from "../plain-world.ts";
+import { plainWorld } from "../plain-simulation.ts";
 import { describeQueueScenario } from "../queue/scenario.ts";
 import { type SimWorld, showReplayed } from "../seed-selection.ts";
 import { Coverage } from "./coverage.ts";
-import { runSwarmSeed } from "./world.ts";
+import { runSwarmSeed } from "./simulation.ts";
 
 export const swarmWorld: SimWorld = {
   async campaign(selection) {

@@ -12,8 +12,8 @@ import { decodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import { SimProcess } from "../process.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
 import type { QueueCall, QueueOutcome } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 import { HardwareClock, SimClock } from "../sim-clock.ts";
 
 const key = "modified";

@@ -1,9 +1,9 @@
 /** Seeded bugs that show only where two features meet. */
-import { kindOf } from "../../../src/engine/backup/stored-kinds.ts";
+
 import type { KeyRecord } from "../../../src/engine/keys/key-record.ts";
 import { KeyRepository } from "../../../src/engine/keys/key-repository.ts";
+import { configPrefix } from "../../../src/engine/keys/namespace-settings.ts";
 import { StateReplacer } from "../../../src/engine/keys/state/replace-state.ts";
-import { configPrefix } from "../../../src/engine/query/config-codec.ts";
 import { EngineQueues } from "../../../src/engine/queues/engine-queues.ts";
 import { KeptOutcomes, outcomePrefix } from "../../../src/engine/queues/kept-outcomes.ts";
 import {
@@ -16,7 +16,8 @@ import { QueueRecords } from "../../../src/engine/queues/queue-records.ts";
 import { ReadySet } from "../../../src/engine/queues/ready-set.ts";
 import { Joining } from "../../../src/engine/transactions/joining.ts";
 import { txnPrefix } from "../../../src/engine/transactions/txn-record.ts";
-import { EncryptedBodies } from "../../../src/storage/encryption/encrypted-bodies.ts";
+import { kindOf } from "../../../src/features/backup/engine/stored-kinds.ts";
+import { EncryptedBodies } from "../../../src/features/encryption/storage/encrypted-bodies.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
 import { SimStore } from "../sim-store.ts";

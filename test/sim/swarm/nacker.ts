@@ -6,8 +6,8 @@ import { Caller } from "../caller.ts";
 import { dequeueCall, settleCall } from "../queue/calls.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
 import type { SeenDelivery } from "../queue/delivery.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 import { epochMs } from "../sim-clock.ts";
 
 export class Nacker implements Actor {

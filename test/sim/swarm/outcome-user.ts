@@ -11,8 +11,8 @@ import type { Evidence, Report } from "../queue/checks.ts";
 import { configureCall } from "../queue/controller.ts";
 import type { SeenDelivery } from "../queue/delivery.ts";
 import type { QueueCall } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 
 const queue = "q0";
 

@@ -4,8 +4,8 @@
  */
 import { dequeueCall, settleCall } from "../queue/calls.ts";
 import type { SeenDelivery } from "../queue/delivery.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 
 const workMs = 15_000;
 

@@ -3,8 +3,8 @@ import { LockdError } from "../../../src/api/errors.ts";
 import type { ServedLockd } from "../../../src/api/lockd.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
 import type { QueueCall } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 
 type Read = (lockd: ServedLockd, queue: string) => Promise<unknown>;
 

@@ -3,15 +3,16 @@
  * backup, restores it a little later, and starts them again. So no confirmed call is undone, and
  * the checks hold across the restore.
  */
-import { EngineBackups } from "../../../src/engine/backup/engine-backups.ts";
-import { restoreBackup } from "../../../src/engine/backup/restore-backup.ts";
+
 import { oneChunk } from "../../../src/engine/keys/state/body-intake.ts";
-import type { Store } from "../../../src/engine/ports/store.ts";
+import { EngineBackups } from "../../../src/features/backup/engine/engine-backups.ts";
+import { restoreBackup } from "../../../src/features/backup/engine/restore-backup.ts";
+import type { Store } from "../../../src/ports/store.ts";
 import { encrypted } from "../encryption.ts";
 import { Faults } from "../faults.ts";
 import { SimProcess } from "../process.ts";
 import { backupAgeMsMax } from "../queue/delivery-checks.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { wholeBody } from "../response.ts";
 import { HardwareClock, SimClock } from "../sim-clock.ts";
 import { simRandom } from "../sim-random.ts";

@@ -1,11 +1,12 @@
 /** Seeded bugs of the retention of keys. */
-import { tokenJumpMin } from "../../../src/engine/backup/restore-mark.ts";
+
 import { KeyFloors } from "../../../src/engine/keys/key-floors.ts";
 import { recordPrefix } from "../../../src/engine/keys/key-record.ts";
 import { KeyRetention } from "../../../src/engine/keys/key-retention.ts";
-import { BulkWriter } from "../../../src/engine/ports/bulk-writer.ts";
 import { Change } from "../../../src/engine/records/change.ts";
 import type { View } from "../../../src/engine/records/decision.ts";
+import { tokenJumpMin } from "../../../src/engine/records/store-mark.ts";
+import { BulkWriter } from "../../../src/ports/bulk-writer.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
 import { withApply } from "../with-apply.ts";

@@ -4,7 +4,6 @@
  */
 import type { ServedLockd } from "../../../src/api/lockd.ts";
 import { isQueueKey } from "../../../src/api/names.ts";
-import { tokenJumpMin } from "../../../src/engine/backup/restore-mark.ts";
 import {
   absentRecord,
   type KeyRecord,
@@ -12,10 +11,11 @@ import {
   recordName,
 } from "../../../src/engine/keys/key-record.ts";
 import { decodeRecord } from "../../../src/engine/keys/record-codec.ts";
+import { tokenJumpMin } from "../../../src/engine/records/store-mark.ts";
 import type { SimNode } from "../node.ts";
 import type { QueueCall } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 
 const retentionSeconds = 1;
 const keys = ["order-1", "order-2", "order-3", "order-4"];

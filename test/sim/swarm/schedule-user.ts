@@ -2,8 +2,8 @@
 import type { Schedules } from "../../../src/api/schedules.ts";
 import { Occurrences, withoutOverlap } from "../queue/occurrences.ts";
 import type { QueueCall, QueueOutcome } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 import { epochMs } from "../sim-clock.ts";
 
 const schedule = { name: "minutely", cron: "* * * * *", queue: "q0", maxAttempts: 2 };

@@ -6,7 +6,7 @@ import { Coverage } from "./coverage.ts";
 import { featureNames } from "./features.ts";
 import { repeatUnrecognised, swarmMutants } from "./mutants.ts";
 import { retentionMutants } from "./retention-mutants.ts";
-import { runSwarmSeed, type SwarmOptions } from "./world.ts";
+import { runSwarmSeed, type SwarmOptions } from "./simulation.ts";
 
 const first = 40_000;
 

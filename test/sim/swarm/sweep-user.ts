@@ -1,7 +1,7 @@
 /** Sweeps far more often than nodes do, so that sweeps meet the other clients' calls. */
 import type { QueueCall } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 
 export function sweepUser({ scenario, scheduler, network, nodes, rng }: ActorDependencies): Actor {
   return {

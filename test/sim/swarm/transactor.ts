@@ -11,8 +11,8 @@ import { batchParts, messageOptions, payloadBytes } from "../queue/clients.ts";
 import type { SeenDelivery } from "../queue/delivery.ts";
 import type { Enqueued } from "../queue/history.ts";
 import { isUncertain, type QueueCall, type QueueOutcome } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 import { wholeBody } from "../response.ts";
 import { type Attempt, checkTransactions, marksIn } from "./transaction-checks.ts";
 

@@ -2,8 +2,8 @@
 import type { ServedLockd } from "../../../src/api/lockd.ts";
 import { isHeldUntilDecided, type QueuedMessage } from "../../../src/api/observation.ts";
 import type { QueueCall } from "../queue/queue-network.ts";
+import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
-import type { Actor, ActorDependencies } from "../queue/world.ts";
 
 export interface CountedWorkers {
   /** The owners that held one delivery both before and after the count. */

@@ -1,7 +1,7 @@
 /** Moving messages in transactions passes under faults, and finds the bugs it was made to find. */
 import { workloadTests } from "../txn/workload-tests.ts";
 import { moveMutants } from "./mutants.ts";
-import { runMoveSeed } from "./world.ts";
+import { runMoveSeed } from "./simulation.ts";
 
 workloadTests({
   run: runMoveSeed,

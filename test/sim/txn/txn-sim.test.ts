@@ -1,7 +1,7 @@
 /** The transaction workload is deterministic, passes, and finds the bugs it was made to find. */
 import { txnMutants } from "./mutants.ts";
+import { runTxnSeed } from "./simulation.ts";
 import { workloadTests } from "./workload-tests.ts";
-import { runTxnSeed } from "./world.ts";
 
 workloadTests({
   run: runTxnSeed,

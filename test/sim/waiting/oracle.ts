@@ -1,7 +1,7 @@
 /** Sees every request at its node and every durable write of a key, and checks the turns. */
 import type { KeyRecord, Lease } from "../../../src/engine/keys/key-record.ts";
 import { decodeRecord } from "../../../src/engine/keys/record-codec.ts";
-import type { WriteBatch } from "../../../src/engine/ports/store.ts";
+import type { WriteBatch } from "../../../src/ports/store.ts";
 import type { Cluster } from "../cluster.ts";
 import type { SimNode } from "../node.ts";
 import type { Scheduler } from "../scheduler.ts";

@@ -2,10 +2,10 @@ import { expect, test } from "vitest";
 import { seedsFrom } from "../campaign.ts";
 import { mutantTests } from "../mutant-tests.ts";
 import { expectSameTraces } from "../same-traces.ts";
-import { boardFaults } from "../sim-board.ts";
+import { boardFaults } from "../sim-waiter-registry.ts";
 import { waitingMutants } from "./mutants.ts";
 import { situations } from "./oracle.ts";
-import { runWaitingSeed } from "./world.ts";
+import { runWaitingSeed } from "./simulation.ts";
 
 const first = 90_000;
 const budget = 400;

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import type { BatchStep, Store } from "../../../src/engine/ports/store.ts";
+import type { BatchStep, Store } from "../../../src/ports/store.ts";
 import { CachedRows } from "../../../src/storage/disk/cached-rows.ts";
 import { SqliteRows } from "../../../src/storage/disk/sqlite-rows.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";

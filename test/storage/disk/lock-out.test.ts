@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { expect, onTestFinished, test } from "vitest";
-import { lockOutOlderReleases } from "../../../src/engine/backup/restore-mark.ts";
+import { lockOutOlderReleases } from "../../../src/engine/records/store-mark.ts";
 import { openDiskStore } from "../../../src/storage/disk/open-disk-store.ts";
 
 test.each(["shared", "exclusive"] as const)(

@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, rmSync, truncateSync, unlinkSync } from "node:
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
+import { LocalLockd } from "../../../src/embedded/local-lockd.ts";
 
 let directory: string;
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { Store } from "../../../src/engine/ports/store.ts";
+import type { Store } from "../../../src/ports/store.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 
 let directory: string;

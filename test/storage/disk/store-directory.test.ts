@@ -16,10 +16,10 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { Readable } from "node:stream";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
-import { storeFindings } from "../../../src/cli/doctor/store-findings.ts";
-import { meansLeaseLost } from "../../../src/client/lease-keeper.ts";
-import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
-import { cacheRoot } from "../../../src/storage/log/cache/cache-layout.ts";
+import { meansLeaseLost } from "../../../src/client/leases/lease-keeper.ts";
+import { LocalLockd } from "../../../src/embedded/local-lockd.ts";
+import { storeFindings } from "../../../src/features/diagnostics/cli/doctor/store-findings.ts";
+import { cacheRoot } from "../../../src/features/shared-log/storage/log/cache/cache-layout.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 
 let top: string;

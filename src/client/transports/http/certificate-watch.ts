@@ -1,9 +1,9 @@
 /** Renews a client's certificate in the background when that is due, or warns of its end. */
 import type { Credentials } from "../../../api/credentials.ts";
-import { within } from "../../../engine/ports/clock.ts";
+import type { RenewalOptions } from "../../../features/islands/client/renew-bundle.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
+import { within } from "../../../ports/clock.ts";
 import { enrolledUri, expiryWarningMs, renewalDueMs } from "../../../security/certificate.ts";
-import type { RenewalOptions } from "../../admin/renew-bundle.ts";
 
 /** A client that makes no calls, such as an idle consumer, looks at the date this often. */
 const checkIntervalMs = 60_000;
@@ -70,7 +70,7 @@ export class CertificateWatch {
   }
 
   async #attempt(credentials: Credentials, nowMs: number): Promise<void> {
-    const { renewOrExplain } = await import("../../admin/renew-bundle.ts");
+    const { renewOrExplain } = await import("../../../features/islands/client/renew-bundle.ts");
     const options = { ...this.#deps, nowMs, retryMs, signal: this.#closing.signal };
     const warning = await renewOrExplain(credentials, options);
     this.#deps.reload();

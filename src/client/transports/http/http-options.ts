@@ -11,7 +11,7 @@ import {
   type ResolvedCommonOptions,
   resolveCommonOptions,
   timeLimit,
-} from "../../common-options.ts";
+} from "../../calls/common-options.ts";
 import { type Endpoint, parseEndpoints, socketEndpoint } from "./endpoints.ts";
 
 /** How long a server may be silent on a request when there is only one endpoint. */

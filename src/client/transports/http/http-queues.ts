@@ -18,7 +18,7 @@ import type {
   QueueWatchEvent,
 } from "../../../api/queues.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
-import { anySignal } from "../../call-options.ts";
+import { anySignal } from "../../calls/call-options.ts";
 import { isRepeatable, mayResend } from "../../retry/may-resend.ts";
 import { mintRepeatKey, repeatMsMax, repeatMsOf, withRepeatKey } from "../../retry/repeats.ts";
 import { giveUp, type RetryPolicy, retry, retryAtOnce } from "../../retry/retry.ts";

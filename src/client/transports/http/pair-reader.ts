@@ -1,7 +1,7 @@
 import { chunksOf } from "../../../api/bodies.ts";
 import { LockdProtocolError, LockdTransportError } from "../../../api/errors.ts";
 import type { BodyOut } from "../../../api/lockd.ts";
-import { spoolBody } from "../../../platform/body-spool.ts";
+import { spoolBody } from "../../../platform/files/body-spool.ts";
 import {
   MultipartDecoder,
   type MultipartEvent,

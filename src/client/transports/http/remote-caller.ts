@@ -8,7 +8,7 @@ import type {
 } from "../../../api/operations/operation.ts";
 import { closedError, type TransportCall } from "../../../api/transport-call.ts";
 import { pause } from "../../../platform/pause.ts";
-import { anySignal } from "../../call-options.ts";
+import { anySignal } from "../../calls/call-options.ts";
 import { pollGapMsMin } from "../../retry/long-polls.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream } from "../../retry/retry.ts";
 import type { RetrySettings } from "../../retry/server-call.ts";

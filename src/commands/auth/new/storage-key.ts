@@ -23,7 +23,7 @@ export default class AuthNewStorageKey extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewStorageKey);
     const { writeStorageKey } = await import("../../../security/save-bundle.ts");
-    const { changeBundlesIn } = await import("../../../storage/file-lock.ts");
+    const { changeBundlesIn } = await import("../../../platform/files/file-lock.ts");
     const file = resolveConfigPath(flags.out, "--out", process.env);
     const ids = await changeBundlesIn(path.dirname(file), () =>
       writeStorageKey(file, { rotates: flags.rotate }),

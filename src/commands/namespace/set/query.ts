@@ -1,7 +1,7 @@
 import { UsageError } from "../../../api/usage-error.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, keyFlags, outputFlag } from "../../../cli/flags.ts";
-import { writeNamespaceConfig } from "../../../cli/query.ts";
+import { writeNamespaceConfig } from "../../../features/query/cli/query.ts";
 import { firstGiven } from "../../../platform/values.ts";
 
 export default class NamespaceSetQuery extends BaseCommand {

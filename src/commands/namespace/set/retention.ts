@@ -3,8 +3,8 @@ import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, keyFlags, optionalArg, outputFlag } from "../../../cli/flags.ts";
 import { canAsk, confirm } from "../../../cli/input/prompt.ts";
 import { note } from "../../../cli/output/output.ts";
-import { writeNamespaceConfig } from "../../../cli/query.ts";
 import { secondsInput } from "../../../cli/queue/queue-input.ts";
+import { writeNamespaceConfig } from "../../../features/query/cli/query.ts";
 import { firstGiven } from "../../../platform/values.ts";
 
 const consequence =

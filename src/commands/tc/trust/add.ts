@@ -24,8 +24,10 @@ export default class TcTrustAdd extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustAdd);
-    const { addTrust, anchorsIn } = await import("../../../security/change-trust.ts");
-    const { makeDirectory } = await import("../../../storage/make-directory.ts");
+    const { addTrust, anchorsIn } = await import(
+      "../../../features/islands/security/change-trust.ts"
+    );
+    const { makeDirectory } = await import("../../../platform/files/make-directory.ts");
     const directory = (await loadServerPaths(flags, process.env)).trustDirectory(
       flags["trust-dir"],
     );

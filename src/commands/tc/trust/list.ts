@@ -15,7 +15,7 @@ export default class TcTrustList extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustList);
-    const { listTrust } = await import("../../../security/change-trust.ts");
+    const { listTrust } = await import("../../../features/islands/security/change-trust.ts");
     const paths = await loadServerPaths(flags, process.env);
     const entries = listTrust(paths.trustDirectory(flags["trust-dir"]));
     const lines = entries.map((entry) => {

@@ -22,7 +22,9 @@ export default class TcTrustRemove extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustRemove);
-    const { removeByFile, removeByFingerprint } = await import("../../../security/change-trust.ts");
+    const { removeByFile, removeByFingerprint } = await import(
+      "../../../features/islands/security/change-trust.ts"
+    );
     const provided = flags.fingerprint ?? flags.file;
     if (provided === undefined) throw new UsageError("--fingerprint or --file is required");
     const directory = (await loadServerPaths(flags, process.env)).trustDirectory(

@@ -4,8 +4,8 @@ import { parseDecimal } from "../../../api/decimals.ts";
 import { failure } from "../../../api/errors.ts";
 import type { BodyIn, LeaseAddress, LockdCall } from "../../../api/lockd.ts";
 import { normalizeNamespace } from "../../../api/names.ts";
+import type { EnginePorts } from "../../../ports/engine-ports.ts";
 import { stateOpenAttemptsMax } from "../../limits.ts";
-import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type Discard, writeOrDiscard } from "../../records/garbage.ts";
 import { callStore } from "../../store-failure.ts";
 import {

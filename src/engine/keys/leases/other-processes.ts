@@ -1,11 +1,11 @@
 /** Keeps this process's waiters on the wait board, and answers who waits in the others. */
-import type { Clock, ScheduledCall } from "../../ports/clock.ts";
+import type { Clock, ScheduledCall } from "../../../ports/clock.ts";
 import {
   type PostedWaiter,
   repostMs,
   type WaitBoard,
   type WaitTarget,
-} from "../../ports/wait-board.ts";
+} from "../../../ports/waiter-registry.ts";
 
 /** Changes are collected for this long before a post, so that a busy key does not slow down. */
 const postDelayMs = (waiters: number): number => 5 + waiters / 100;

@@ -6,7 +6,7 @@
 import { failure } from "../../../api/errors.ts";
 import { type SlotRequest, type SlotResult, slotsMax } from "../../../api/keys.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
-import { postValidMs } from "../../ports/wait-board.ts";
+import { postValidMs } from "../../../ports/waiter-registry.ts";
 import { absentRecord, type KeyRecord } from "../key-record.ts";
 import { type AcquireDependencies, checkLikeAcquire } from "./acquire.ts";
 import type { HeldByOther } from "./grant.ts";

@@ -7,10 +7,10 @@
 import { failure, type LockdError } from "../../../api/errors.ts";
 import type { KeyWaiter } from "../../../api/lockd.ts";
 import { RecentMap } from "../../../platform/bytes/recent-map.ts";
+import type { ScheduledCall } from "../../../ports/clock.ts";
+import type { EnginePorts } from "../../../ports/engine-ports.ts";
+import type { OpenWaitBoard, PostedWaiter, WaitTarget } from "../../../ports/waiter-registry.ts";
 import { Pool } from "../../pool.ts";
-import type { ScheduledCall } from "../../ports/clock.ts";
-import type { EnginePorts } from "../../ports/engine-ports.ts";
-import type { OpenWaitBoard, PostedWaiter, WaitTarget } from "../../ports/wait-board.ts";
 import type { KeyRecord } from "../key-record.ts";
 import type { Freeing } from "../transition.ts";
 import type { HeldByOther } from "./grant.ts";

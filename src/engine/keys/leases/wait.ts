@@ -8,8 +8,8 @@
 import { LockdApiError } from "../../../api/errors.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
 import { withDetails } from "../../../api/with-details.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { WaitTarget } from "../../ports/wait-board.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { WaitTarget } from "../../../ports/waiter-registry.ts";
 import type { HeldByOther } from "./grant.ts";
 import type { Ahead, Blocked, Waiter, WaitQueues } from "./wait-queues.ts";
 

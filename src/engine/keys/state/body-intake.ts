@@ -6,11 +6,11 @@
 import { createHash } from "node:crypto";
 import { failure } from "../../../api/errors.ts";
 import type { BodyIn } from "../../../api/lockd.ts";
-import { compactJson, JsonCompactor, JsonSyntaxError } from "../../../lql/json/compact.ts";
 import { ownedBytes } from "../../../platform/bytes/buffers.ts";
 import { hash as hashOnce } from "../../../platform/bytes/checksums.ts";
+import { compactJson, JsonCompactor, JsonSyntaxError } from "../../../platform/json/compact.ts";
+import type { EnginePorts } from "../../../ports/engine-ports.ts";
 import { jsonDepthMax } from "../../limits.ts";
-import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { callStore } from "../../store-failure.ts";
 import type { CheckedKey } from "../checked-requests.ts";
 import { type StoredState, stateObjectName } from "../key-record.ts";

@@ -1,8 +1,8 @@
 /** Reading states: the holder's view, and the committed one. */
 import { failure } from "../../../api/errors.ts";
 import type { GetRequest, StateResult } from "../../../api/lockd.ts";
+import type { EnginePorts } from "../../../ports/engine-ports.ts";
 import { stateOpenAttemptsMax } from "../../limits.ts";
-import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { callStore } from "../../store-failure.ts";
 import { type CheckedRead, checkGet } from "../checked-requests.ts";
 import { absentRecord, type KeyRecord, recordName, type StoredState } from "../key-record.ts";

@@ -2,6 +2,8 @@
  * The last step of a commit or rollback: carries a known outcome out. Nothing in this folder
  * decides anything, or knows how the outcome was reached.
  */
+
+import type { FanOut, FanOutOutcome } from "../../../features/islands/engine/commit/fan-out.ts";
 import type { View, Write } from "../../records/decision.ts";
 import { type TxnServices, timesOf } from "../dependencies.ts";
 import { participantsText, sweepModeOf, type Trigger } from "../txn-meter.ts";
@@ -13,7 +15,6 @@ import {
   type Participant,
   type TxnState,
 } from "../txn-record.ts";
-import type { FanOut, FanOutOutcome } from "./fan-out.ts";
 import type { Finisher } from "./finisher.ts";
 import { isSeparable, type ParticipantApplier } from "./participant-applier.ts";
 

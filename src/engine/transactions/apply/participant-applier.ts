@@ -4,12 +4,12 @@
  */
 
 import { failure, LockdError } from "../../../api/errors.ts";
+import { pause } from "../../../ports/clock.ts";
 import { type KeyRecord, recordName } from "../../keys/key-record.ts";
 import { discarded, runningLease } from "../../keys/leases/lease-rules.ts";
 import { committed } from "../../keys/leases/release.ts";
 import { withStaged } from "../../keys/state/stage.ts";
 import type { Cleaned } from "../../keys/transition.ts";
-import { pause } from "../../ports/clock.ts";
 import type { ParticipantStatus } from "../../queues/message-transactions.ts";
 import {
   BatchBuilder,

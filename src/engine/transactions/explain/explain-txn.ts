@@ -2,11 +2,11 @@
 
 import { deciderName, preparedMsMax, settleAdvice } from "../../../api/deciders.ts";
 import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../../api/transactions.ts";
-import type { RestoreMark } from "../../backup/restore-mark.ts";
-import { birthOf } from "../../consensus/txn-ids.ts";
 import type { KeyRecord } from "../../keys/key-record.ts";
 import type { ParticipantStatus } from "../../queues/message-transactions.ts";
+import type { RestoreMark } from "../../records/store-mark.ts";
 import { toSeconds } from "../../time/seconds.ts";
+import { birthOf } from "../../txn-ids.ts";
 import {
   type DecisionMarker,
   isDecided,

@@ -3,23 +3,27 @@
 import { anyNamespace, type Caller, isAllowed } from "../../../api/access.ts";
 import { awaitedDecider } from "../../../api/deciders.ts";
 import { failure } from "../../../api/errors.ts";
-import { islandProblems, voterIn } from "../../../api/island-health.ts";
 import type { Islands } from "../../../api/islands.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
 import { coordinatorPermissions, decidePermissions } from "../../../api/operations/transactions.ts";
 import type * as api from "../../../api/transactions.ts";
-import { readRestoreMark } from "../../backup/restore-mark.ts";
-import { birthOf, checkTxnId } from "../../consensus/txn-ids.ts";
-import { isAlone } from "../../consensus/voters.ts";
+import { islandProblems, voterIn } from "../../../features/islands/api/island-health.ts";
+import type { DistributedRouter } from "../../../features/islands/engine/commit/distributed-router.ts";
+import {
+  explainDistributed,
+  waitReasonOf,
+} from "../../../features/islands/engine/commit/explain-distributed.ts";
+import type { ServedIsland } from "../../../features/islands/engine/commit/island-code.ts";
+import { isAlone } from "../../../features/islands/engine/consensus/voters.ts";
 import { recordName } from "../../keys/key-record.ts";
 import { txnReplayRecordsMax } from "../../limits.ts";
+import { readRestoreMark } from "../../records/store-mark.ts";
 import { scanPages, unlessDamaged } from "../../store-failure.ts";
 import { toSeconds } from "../../time/seconds.ts";
+import { birthOf, checkTxnId } from "../../txn-ids.ts";
 import type { ParticipantApplier } from "../apply/participant-applier.ts";
 import { checkList } from "../checked-txn.ts";
 import type { TxnServices } from "../dependencies.ts";
-import type { ServedIsland } from "../island-code.ts";
-import type { DistributedRouter } from "../route/distributed-router.ts";
 import { decodeTxn } from "../txn-codec.ts";
 import {
   isDecided,
@@ -30,7 +34,6 @@ import {
   txnPrefix,
 } from "../txn-record.ts";
 import type { LeasedTxns } from "../txn-scope.ts";
-import { explainDistributed, waitReasonOf } from "./explain-distributed.ts";
 import {
   afterRestore,
   describeParticipant,

@@ -9,7 +9,8 @@
  * decided, so a transaction cannot become distributed in between.
  */
 import { failure } from "../../../api/errors.ts";
-import { type Monotonic, pause, within } from "../../ports/clock.ts";
+import type { DistributedRouter } from "../../../features/islands/engine/commit/distributed-router.ts";
+import { type Monotonic, pause, within } from "../../../ports/clock.ts";
 import type { Decision, View, Write } from "../../records/decision.ts";
 import type { DurableDecision, OutcomeApplier, TxnStatus } from "../apply/outcome-applier.ts";
 import { dueOutcome } from "../decide/decide-txn.ts";
@@ -33,7 +34,6 @@ import {
 } from "../txn-record.ts";
 import { requireRights, rightsFor } from "../txn-rights.ts";
 import type { TxnScope } from "../txn-scope.ts";
-import type { DistributedRouter } from "./distributed-router.ts";
 
 /**
  * Milliseconds for which a call that needs a key waits for the outcome of the key's transaction.

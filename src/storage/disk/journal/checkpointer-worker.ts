@@ -17,6 +17,8 @@ function serve(port: MessagePort): void {
     rows ??= SqliteRows.open({ path: databasePath });
     if (request.kind === "move") return checkpointSegment(request.file, rows);
     if (request.kind === "shrink") return rows.shrink(workerLimits);
-    return (await import("../../log/cache/cache-file.ts")).performJob(rows, request.job);
+    return (
+      await import("../../../features/shared-log/storage/log/cache/cache-file.ts")
+    ).performJob(rows, request.job);
   });
 }

@@ -4,11 +4,11 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { StoreFailure } from "../../../engine/ports/store.ts";
+import type { CacheJob } from "../../../features/shared-log/storage/log/cache/cache-file.ts";
+import { storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
+import { StoreFailure } from "../../../ports/store.ts";
 import { findProgram, openThread, programFile, WorkerClient } from "../../common/worker-thread.ts";
-import type { CacheJob } from "../../log/cache/cache-file.ts";
 import type { ShrinkProgress } from "../shrink.ts";
-import { storeFailureOf } from "../sqlite-failure.ts";
 import { type JournalFiles, recycleSegment } from "./segment-file.ts";
 
 /** With this many sealed segments waiting, writers wait too. That bounds the overlay. */

@@ -3,6 +3,8 @@
  * journal. The checkpointer later writes the last version of each record into SQLite; until then
  * reads find it in the overlay. All write batches that arrive during one sync share the next frame.
  */
+
+import { retryWhileBusy } from "../../../platform/files/sqlite-failure.ts";
 import {
   type ApplyResult,
   lockOutName,
@@ -10,13 +12,12 @@ import {
   type StoreCapabilities,
   type StoreFailure,
   type WriteBatch,
-} from "../../../engine/ports/store.ts";
+} from "../../../ports/store.ts";
 import type { PersistentStore } from "../../persistent-store.ts";
 import type { ContentFiles } from "../content-files.ts";
 import { DiskStore, takeSnapshot } from "../disk-store.ts";
 import { blockingLimits } from "../shrink.ts";
 import { SpaceKeeper } from "../space-keeper.ts";
-import { retryWhileBusy } from "../sqlite-failure.ts";
 import { type JournalDependencies, JournalWriter } from "./journal-writer.ts";
 import { OverlaidRows } from "./overlay.ts";
 

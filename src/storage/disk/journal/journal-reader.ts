@@ -4,7 +4,7 @@
  * journal first and SQLite second misses nothing.
  */
 import { statSync } from "node:fs";
-import { StoreFailure } from "../../../engine/ports/store.ts";
+import { StoreFailure } from "../../../ports/store.ts";
 import type { JournalEntry } from "../../common/entry-frame.ts";
 import { Overlay } from "./overlay.ts";
 import { readSegment, segmentsIn } from "./segment-format.ts";

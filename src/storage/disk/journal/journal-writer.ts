@@ -7,13 +7,14 @@
  * the device cannot be trusted.
  */
 import { randomBytes } from "node:crypto";
+import { BusyMap } from "../../../platform/bytes/busy-map.ts";
+import { storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
 import {
   type ApplyResult,
   StoreFailure,
   type VersionTag,
   type WriteBatch,
-} from "../../../engine/ports/store.ts";
-import { BusyMap } from "../../../platform/bytes/busy-map.ts";
+} from "../../../ports/store.ts";
 import {
   bytesOfBatch,
   encodeFrame,
@@ -23,7 +24,6 @@ import {
 } from "../../common/entry-frame.ts";
 import { firstFailingStep } from "../../common/record-store.ts";
 import type { ShrinkProgress } from "../shrink.ts";
-import { storeFailureOf } from "../sqlite-failure.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
 import {
   Checkpointer,

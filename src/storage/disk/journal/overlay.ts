@@ -1,4 +1,7 @@
 /** The writes that SQLite does not have yet, and reads that combine them with SQLite's rows. */
+
+import { byBytes, isAfterInBytes } from "../../../platform/bytes/buffers.ts";
+import { BusyMap } from "../../../platform/bytes/busy-map.ts";
 import {
   type ChangePage,
   changesPrefix,
@@ -9,9 +12,7 @@ import {
   type PageOptions,
   type StoredObject,
   type VersionTag,
-} from "../../../engine/ports/store.ts";
-import { byBytes, isAfterInBytes } from "../../../platform/bytes/buffers.ts";
-import { BusyMap } from "../../../platform/bytes/busy-map.ts";
+} from "../../../ports/store.ts";
 import { type JournalEntry, tagOf } from "../../common/entry-frame.ts";
 import { changePage, scanPage, sequenceOf } from "../../common/record-store.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";

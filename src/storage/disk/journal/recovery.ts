@@ -1,11 +1,11 @@
 /** Replays journal segments into SQLite: after a crash, and for each checkpoint. */
 import { unlinkSync } from "node:fs";
 import path from "node:path";
-import { StoreFailure } from "../../../engine/ports/store.ts";
 import { freeBytes } from "../../../platform/bytes/buffers.ts";
-import { syncDirectory } from "../../../platform/replace-file.ts";
+import { syncDirectory } from "../../../platform/files/replace-file.ts";
+import { codeOf, storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
+import { StoreFailure } from "../../../ports/store.ts";
 import { diskSpaceOf } from "../reserve.ts";
-import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
 import { journalDirectory, readSegment, segmentsIn } from "./segment-format.ts";
 

@@ -3,12 +3,12 @@
 import { constants, readFileSync } from "node:fs";
 import { type FileHandle, open, readdir, rename, rm } from "node:fs/promises";
 import path from "node:path";
-import { syncDirectory } from "../../../platform/replace-file.ts";
+import { inherit } from "../../../platform/files/inherited-access.ts";
+import { makeStorePart } from "../../../platform/files/make-directory.ts";
+import { syncDirectory } from "../../../platform/files/replace-file.ts";
+import { storeFailureOf, unless } from "../../../platform/files/sqlite-failure.ts";
 import { decodeFrame, frameHeaderBytes } from "../../common/entry-frame.ts";
-import { inherit } from "../../inherited-access.ts";
-import { makeStorePart } from "../../make-directory.ts";
 import { diskSpaceOf, releaseReserveAfter, sizeOrZero } from "../reserve.ts";
-import { storeFailureOf, unless } from "../sqlite-failure.ts";
 import {
   encodeSegmentHeader,
   journalDirectory,

@@ -9,10 +9,10 @@
 
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
-import { StoreFailure } from "../../../engine/ports/store.ts";
 import { crc32 } from "../../../platform/bytes/checksums.ts";
+import { codeOf, onFile, storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
+import { StoreFailure } from "../../../ports/store.ts";
 import { decodeFrame, type JournalEntry } from "../../common/entry-frame.ts";
-import { codeOf, onFile, storeFailureOf } from "../sqlite-failure.ts";
 
 export const segmentHeaderBytes = 32;
 const segmentMagic = Buffer.from("LKJOURN1");

@@ -4,9 +4,9 @@ import { describe, expect, test } from "vitest";
 import type { AcquireResult, BodyOut } from "../../../../src/api/lockd.ts";
 import { Engine } from "../../../../src/engine/engine.ts";
 import { payloadUnnamedMsMax } from "../../../../src/engine/keys/attachments/engine-attachments.ts";
-import { type StoredObject, StoreFailure } from "../../../../src/engine/ports/store.ts";
-import { silentTelemetry } from "../../../../src/engine/ports/telemetry.ts";
 import { garbageDelayMs } from "../../../../src/engine/records/garbage.ts";
+import { type StoredObject, StoreFailure } from "../../../../src/ports/store.ts";
+import { silentTelemetry } from "../../../../src/ports/telemetry.ts";
 import { ScriptedStore } from "../../../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../../../support/test-engine.ts";
 

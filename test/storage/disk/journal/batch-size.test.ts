@@ -1,5 +1,5 @@
 import { afterEach, expect, test } from "vitest";
-import { nameBytesMax, recordBytesMax } from "../../../../src/engine/ports/store.ts";
+import { nameBytesMax, recordBytesMax } from "../../../../src/ports/store.ts";
 import { CleanUps, openJournal, put } from "./journal-fixture.ts";
 
 const cleanUps = new CleanUps();

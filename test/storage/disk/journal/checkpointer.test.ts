@@ -7,8 +7,8 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import Database from "better-sqlite3";
 import { afterEach, describe, expect, test } from "vitest";
-import { type Store, StoreFailure } from "../../../../src/engine/ports/store.ts";
 import { byBytes, isAfterInBytes } from "../../../../src/platform/bytes/buffers.ts";
+import { type Store, StoreFailure } from "../../../../src/ports/store.ts";
 import { encodeFrame } from "../../../../src/storage/common/entry-frame.ts";
 import {
   Checkpointer,

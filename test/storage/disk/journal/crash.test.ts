@@ -2,7 +2,7 @@
 import { copyFileSync, readdirSync, rmSync } from "node:fs";
 import path from "node:path";
 import { afterEach, expect, test } from "vitest";
-import type { Store, WriteBatch } from "../../../../src/engine/ports/store.ts";
+import type { Store, WriteBatch } from "../../../../src/ports/store.ts";
 import {
   checkpointSegment,
   recoverJournal,

@@ -3,8 +3,8 @@ import { mkdirSync, readdirSync, readFileSync, readlinkSync, writeFileSync } fro
 import path from "node:path";
 import { crc32 } from "node:zlib";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { type Store, StoreFailure } from "../../../../src/engine/ports/store.ts";
-import { checkStoredData } from "../../../../src/storage/checks/disk-checks.ts";
+import { checkStoredData } from "../../../../src/features/diagnostics/storage/disk-checks.ts";
+import { type Store, StoreFailure } from "../../../../src/ports/store.ts";
 import { encodeFrame } from "../../../../src/storage/common/entry-frame.ts";
 import { recoverJournal, refuseGaps } from "../../../../src/storage/disk/journal/recovery.ts";
 import { systemFiles } from "../../../../src/storage/disk/journal/segment-file.ts";

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import type { ApplyResult, Store, WriteBatch } from "../../../../src/engine/ports/store.ts";
+import type { ApplyResult, Store, WriteBatch } from "../../../../src/ports/store.ts";
 import { ContentFiles } from "../../../../src/storage/disk/content-files.ts";
 import type { SegmentCheckpointer } from "../../../../src/storage/disk/journal/checkpointer.ts";
 import { openExclusiveStore } from "../../../../src/storage/disk/journal/exclusive-store.ts";

@@ -4,7 +4,7 @@ import { type FileHandle, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import type { Store } from "../../../../src/engine/ports/store.ts";
+import type { Store } from "../../../../src/ports/store.ts";
 import {
   decodeFrame,
   encodeFrame,

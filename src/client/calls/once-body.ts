@@ -1,0 +1,113 @@
+import { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import { chunksOf } from "../../api/bodies.ts";
+import type { BodyOut, StateResult } from "../../api/lockd.ts";
+import { utf8Text } from "../../platform/bytes/buffers.ts";
+import { lenientText } from "../../platform/bytes/text-encoding.ts";
+import type { StateSnapshot } from "../leases/lease-types.ts";
+import type { OnceBody } from "./call-types.ts";
+
+export class BodyUsed extends TypeError {}
+
+/** A response body that can be read in any of several forms, but only once. */
+export class ReadOnceBody implements OnceBody {
+  readonly size?: number;
+  readonly #body: BodyOut;
+  #taken = false;
+
+  /** `size` below 0 means unknown. */
+  constructor(body: BodyOut, size: number) {
+    this.#body = body;
+    if (size >= 0) this.size = size;
+  }
+
+  stream(): ReadableStream<Uint8Array> {
+    return ReadableStream.from(this.#take()) as ReadableStream<Uint8Array>;
+  }
+
+  nodeStream(): NodeJS.ReadableStream {
+    return Readable.from(this.#take(), { objectMode: false });
+  }
+
+  async bytes(): Promise<Uint8Array> {
+    return this.#body instanceof Uint8Array ? ownCopy(await this.#whole()) : await this.#whole();
+  }
+
+  async #whole(): Promise<Uint8Array> {
+    if (this.#body instanceof Uint8Array) {
+      this.#markTaken();
+      return this.#body;
+    }
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of this.#take()) chunks.push(chunk);
+    return Buffer.concat(chunks);
+  }
+
+  async text(): Promise<string> {
+    return utf8Text(await this.#whole());
+  }
+
+  async json<T = unknown>(): Promise<T> {
+    return JSON.parse(lenientText(await this.#whole(), "the body")) as T;
+  }
+
+  async pipeTo(dst: WritableStream<Uint8Array> | NodeJS.WritableStream): Promise<number> {
+    let bytes = 0;
+    const counted = async function* (source: AsyncIterable<Uint8Array>) {
+      for await (const chunk of source) {
+        bytes += chunk.byteLength;
+        yield chunk;
+      }
+    };
+    const source = counted(this.#take());
+    if ("getWriter" in dst) {
+      await (ReadableStream.from(source) as ReadableStream<Uint8Array>).pipeTo(dst);
+    } else {
+      await pipeline(source, dst);
+    }
+    return bytes;
+  }
+
+  async close(): Promise<void> {
+    this.#taken = true;
+    if (!(this.#body instanceof Uint8Array)) await this.#body.close();
+  }
+
+  /** Lets a body that arrived whole be read once more. */
+  rewind(): void {
+    if (this.#body instanceof Uint8Array) this.#taken = false;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #markTaken(): void {
+    if (this.#taken) throw new BodyUsed("this body was read or closed already");
+    this.#taken = true;
+  }
+
+  #take(): AsyncIterable<Uint8Array> {
+    this.#markTaken();
+    return chunksOf(this.#body instanceof Uint8Array ? ownCopy(this.#body) : this.#body);
+  }
+}
+
+/** A program may change what it gets, and without a server these bytes may be the store's own. */
+function ownCopy(bytes: Uint8Array): Uint8Array {
+  return Uint8Array.prototype.slice.call(bytes);
+}
+
+/** A state as callers see it. */
+export class Snapshot extends ReadOnceBody implements StateSnapshot {
+  readonly exists: boolean;
+  readonly etag: string;
+  readonly version: number;
+
+  constructor(state: StateResult) {
+    super(state.body, state.size);
+    this.exists = state.exists;
+    this.etag = state.etag;
+    this.version = state.version;
+  }
+}

@@ -1,0 +1,46 @@
+/**
+ * What a failed commit says about its outcome. An error code says nothing by itself: the same code
+ * has several causes, and a repeated request may be refused for what its first attempt did.
+ */
+import {
+  LockdApiError,
+  LockdError,
+  LockdTimeoutError,
+  LockdTransportError,
+} from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
+import { withDetails } from "../../api/with-details.ts";
+
+/** The sentences in which servers up to 0.3.0, and this one, name a recorded decision. */
+const statement =
+  /^transaction \S+ is (?:already decided: (commit|rollback)$|(committed|rolled back), but )/;
+
+/** The decision that the server has recorded, if the error names it. */
+export function statedOutcome(error: unknown): Outcome | undefined {
+  if (!(error instanceof LockdApiError)) return undefined;
+  const [, decided, done] = statement.exec(error.detail) ?? [];
+  const word = decided ?? done;
+  if (word === undefined) return undefined;
+  return word.startsWith("commit") ? "commit" : "rollback";
+}
+
+/** Codes with which a server declines a request before it begins. */
+const declinedCodes: ReadonlySet<string> = new Set(["node_passive", "shutdown_draining"]);
+
+/** True if the response was lost, or the server failed after it may have recorded the commit. */
+export function mayHaveTakenEffect(error: unknown): boolean {
+  if (!(error instanceof LockdError)) return false;
+  if (error.outcomeUnknown || error.code === "txn_pending") return true;
+  return error instanceof LockdApiError && error.status >= 500 && !declinedCodes.has(error.code);
+}
+
+/** Returns the error with `outcomeUnknown` set. Other values, such as an abort's reason, pass. */
+export function asUnknown(error: unknown): unknown {
+  if (!(error instanceof LockdError) || error.outcomeUnknown) return error;
+  if (error instanceof LockdApiError) return withDetails(error, { outcomeUnknown: true });
+  const { code, message } = error;
+  const details = { ...error, outcomeUnknown: true, cause: error };
+  if (error instanceof LockdTimeoutError) return new LockdTimeoutError(code, message, details);
+  if (!(error instanceof LockdTransportError)) return new LockdError(code, message, details);
+  return new LockdTransportError(code === "tls_fatal" ? code : "transport", message, details);
+}

@@ -1,0 +1,296 @@
+/** `client.acquireForUpdate`: runs a handler under a lease, and again after transient failures. */
+
+import { LeaseLostError, LockdError, LockdTransportError } from "../../api/errors.ts";
+import { closedError } from "../../api/transport-call.ts";
+import { callOptions, isTransient, limitedSignal } from "../calls/call-options.ts";
+import { Snapshot } from "../calls/once-body.ts";
+import { asUnknown } from "../calls/outcome.ts";
+import { WorkSignal } from "../calls/work-signal.ts";
+import type { ClientBase } from "../client-base.ts";
+import { backoffPauseMs } from "../retry/backoff.ts";
+import { CallLimit } from "../retry/call-limit.ts";
+import { AttemptFailed, hintMsOf, isPassive } from "../retry/failures.ts";
+import {
+  giveUp,
+  isExhausted,
+  type RetryDecision,
+  type RetryPolicy,
+  retry,
+  retryAfter,
+} from "../retry/retry.ts";
+import type { AcquireRequest, Call, CallOptions, StateSnapshot, UpdateContext } from "../types.ts";
+import { acquireLease } from "./acquire.ts";
+import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
+import { releaseLease, wasCommitted } from "./release.ts";
+import { Session, SessionWithState } from "./session.ts";
+import { StateCalls } from "./state-calls.ts";
+
+/** How an attempt ended; `again`: nothing was committed, and a retry may succeed. */
+export type AttemptOutcome<T> =
+  | { readonly kind: "done"; readonly value: T }
+  | { readonly kind: "failed"; readonly error: unknown; readonly again: boolean };
+
+interface LeaseWithState {
+  readonly lease: HeldLease;
+  readonly state: StateSnapshot;
+}
+
+export async function acquireForUpdate<T>(
+  client: ClientBase,
+  request: AcquireRequest,
+  handler: (context: UpdateContext) => Promise<T>,
+  provided: Call<{ retryHandler?: boolean | undefined }> | undefined,
+): Promise<T> {
+  const { retryHandler = true, timeoutMs, ...rest } = callOptions(provided);
+  // The limit of the whole call ends the handler, too.
+  const limit = limitedSignal(client.options.clock, { ...rest, timeoutMs }, "acquireForUpdate");
+  const call = { ...rest, signal: limit.signal };
+  try {
+    return await new LeaseAttempts(client, request, call).run(async ({ lease, state }, attempt) => {
+      const session = client.adopt(new Session(lease, "handler"));
+      const work = call.signal && new WorkSignal([call.signal, session.signal]);
+      const context = new HandlerContext(session, state, attempt, work);
+      const outcome = await runUnder(session, call.signal, async () => {
+        try {
+          return await handler(context);
+        } finally {
+          work?.end();
+          await state.close();
+        }
+      });
+      if (outcome.kind === "done") return outcome.value;
+      const { error, again } = outcome;
+      // A second run might apply the change twice.
+      if (lease.commitUnknown && lease.dirty) throw asUnknown(error);
+      if (again && lease.keeper?.starved === true) throw tooBusyError(lease, error);
+      throw again && retryHandler ? new AttemptFailed(error) : error;
+    });
+  } finally {
+    limit.done();
+  }
+}
+
+class HandlerContext extends StateCalls implements UpdateContext {
+  readonly session: Session;
+  readonly state: StateSnapshot;
+  readonly attempt: number;
+  readonly keepAlive: UpdateContext["keepAlive"];
+  readonly #work: WorkSignal | undefined;
+
+  constructor(session: Session, state: StateSnapshot, attempt: number, work?: WorkSignal) {
+    super(session.lease);
+    this.session = session;
+    this.state = state;
+    this.attempt = attempt;
+    this.keepAlive = (o) => session.keepAlive(o);
+    this.#work = work;
+  }
+
+  get signal(): AbortSignal {
+    return (this.#work ?? this.session).signal;
+  }
+}
+
+/** acquireForUpdate without a handler: a session that is kept alive, with its initial state. */
+export async function startForUpdate(
+  client: ClientBase,
+  request: AcquireRequest,
+  provided: Call | undefined,
+): Promise<SessionWithState> {
+  const attempts = new LeaseAttempts(client, request, callOptions(provided));
+  const { lease, state } = await attempts.run(async (acquired) => acquired);
+  const session = client.adopt(new SessionWithState(lease, state));
+  session.startKeepAlive();
+  return session;
+}
+
+/** The error for work that blocked the event loop until its lease expired. A retry would too. */
+export function tooBusyError({ info, dirty }: HeldLease, cause: unknown): LeaseLostError {
+  const message =
+    `the lease of "${info.key}" ended while its work kept this process too busy to renew ` +
+    "it; nothing is committed. Take a longer ttlMs, or do such work in a thread or process";
+  return new LeaseLostError("lease_expired", message, { cause, staged: dirty });
+}
+
+/** Runs `work` once while renewing the lease, then commits or rolls back. */
+async function runUnder<T>(
+  session: Session,
+  signal: AbortSignal | undefined,
+  work: () => Promise<T>,
+): Promise<AttemptOutcome<T>> {
+  const { lease } = session;
+  let lost: { readonly error: unknown } | undefined;
+  session.startKeepAlive((error) => {
+    lost = { error };
+  });
+  let result: { readonly value: T } | undefined;
+  let thrown: unknown;
+  try {
+    result = { value: await work() };
+  } catch (error) {
+    thrown = error;
+  }
+  await session.stopKeepAlive();
+  if (result !== undefined && session.isGivenUp) {
+    return { kind: "failed", error: closedError(), again: false };
+  }
+  // The handler has committed already, with updateAndRelease or the like.
+  if (result !== undefined && lease.over) return { kind: "done", value: result.value };
+  if (result !== undefined && signal?.aborted !== true && lost === undefined) {
+    return await commit(session, result.value, signal);
+  }
+  await rollBack(session);
+  if (signal?.aborted === true) return { kind: "failed", error: signal.reason, again: false };
+  // If the handler only reacted to its aborted signal, report the lost lease instead.
+  if (lost !== undefined && (result !== undefined || isCausedBy(thrown, lost.error))) {
+    const again = result !== undefined || isWorthRerun(lost.error);
+    return { kind: "failed", error: lost.error, again };
+  }
+  const again = lease.raisedHere(thrown) && isWorthRerun(thrown);
+  return { kind: "failed", error: thrown, again };
+}
+
+/** Discards staged changes. False if that failed: the lease will expire anyway. */
+async function rollBack(session: Session): Promise<boolean> {
+  const { releaseTimeoutMs: timeoutMs } = session.lease.options;
+  try {
+    await session.release({ rollback: true, timeoutMs });
+    return true;
+  } catch {
+    session.lease.abandon();
+    return false;
+  }
+}
+
+/**
+ * Retries a rollback that reached no server while the next acquire runs, which would otherwise wait
+ * for that lease to expire.
+ */
+async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Promise<void> {
+  const { clock, backoff, random, closeTimeoutMs: timeoutMs } = lease.options;
+  const settled = new AbortController();
+  acquiring.finally(() => settled.abort()).catch(() => {});
+  const request = { ...lease.address(), rollback: true };
+  const call = lease.carrierCall({ timeoutMs, signal: settled.signal });
+  await retry(() => lease.lockd.release(request, call), {
+    clock,
+    signal: settled.signal,
+    policy: (error, failures) =>
+      isTransient(error) ? retryAfter(backoffPauseMs(backoff, failures, random)) : giveUp(error),
+  });
+}
+
+/**
+ * A failed commit is followed by a rollback, so that the next attempt need not wait for the lease
+ * to expire. After a commit of unknown outcome, the handler runs again only if a lookup shows that
+ * nothing was committed: once the lease has ended, the commit has either happened or never will.
+ */
+async function commit<T>(
+  session: Session,
+  value: T,
+  signal?: AbortSignal,
+): Promise<AttemptOutcome<T>> {
+  const { lease } = session;
+  const { clock, closeTimeoutMs, failureRetries, backoff, random } = lease.options;
+  const isUnknown = (error: unknown): boolean => isOutcomeUnknown(error) && lease.dirty;
+  // Repeats the commit, not the handler: committing twice is the same as once.
+  const policy: RetryPolicy = (error, failures) => {
+    const isWorthwhile = isPassive(error) || (isUnknown(error) && isTransient(error));
+    const isOver = isExhausted(failures, failureRetries) || signal?.aborted === true;
+    if (!isWorthwhile || isOver) return giveUp(error);
+    const hintMs = isPassive(error) ? hintMsOf(error) : undefined;
+    return retryAfter(backoffPauseMs(backoff, failures, random, hintMs));
+  };
+  try {
+    await retry(() => session.release(), { clock, policy });
+    return { kind: "done", value };
+  } catch (error) {
+    const isInDoubt = isUnknown(error);
+    const hasEnded = error instanceof LeaseLostError || (await rollBack(session));
+    const limit = new CallLimit(clock, { timeoutMs: closeTimeoutMs });
+    const committed = isInDoubt && (await wasCommitted(lease, limit).catch(() => undefined));
+    lease.end();
+    if (committed === true) return { kind: "done", value };
+    if (isInDoubt) lease.commitUnknown = committed === undefined || !hasEnded;
+    return { kind: "failed", error, again: !isPassive(error) && isWorthRerun(error) };
+  }
+}
+
+function isCausedBy(thrown: unknown, reason: unknown): boolean {
+  if (thrown === reason) return true;
+  if (!(thrown instanceof Error)) return false;
+  return thrown.name === "AbortError" || isCausedBy(thrown.cause, reason);
+}
+
+/** Failures after which a new attempt may succeed. */
+function isWorthRerun(error: unknown): boolean {
+  if (error instanceof LeaseLostError || isOwnConflict(error)) return true;
+  return isTransient(error) && !(error instanceof LockdError && error.code === "acquire_timeout");
+}
+
+/** Whether a failure of the acquire or the first read is worth a retry. */
+function isTransientStart(error: unknown): boolean {
+  // The acquire has already retried failed connections.
+  const acquiring = error instanceof LockdError && error.operation === "acquire";
+  if (acquiring && error instanceof LockdTransportError) return error.code === "truncated";
+  return isWorthRerun(error);
+}
+
+/** The attempts of one call: each acquires the lease anew, after a pause. */
+class LeaseAttempts {
+  readonly #client: ClientBase;
+  readonly #request: AcquireRequest;
+  readonly #call: CallOptions;
+  #previous: HeldLease | undefined;
+
+  constructor(client: ClientBase, request: AcquireRequest, call: CallOptions) {
+    this.#client = client;
+    this.#request = request;
+    this.#call = call;
+  }
+
+  /** Runs `work` with a new lease. It asks for another attempt by throwing `AttemptFailed`. */
+  run<T>(work: (acquired: LeaseWithState, attempt: number) => Promise<T>): Promise<T> {
+    const { signal } = this.#call;
+    const attempt = async (number: number): Promise<T> => {
+      const acquired = await this.#acquire().catch((error: unknown) => {
+        const isWorthRetry = signal?.aborted !== true && isTransientStart(error);
+        throw isWorthRetry ? new AttemptFailed(error) : error;
+      });
+      return await work(acquired, number);
+    };
+    const policy: RetryPolicy = (error, failures) => this.#decide(error, failures);
+    return retry(attempt, { clock: this.#client.options.clock, signal, policy });
+  }
+
+  #decide(thrown: unknown, failures: number): RetryDecision {
+    if (!(thrown instanceof AttemptFailed)) return giveUp(thrown);
+    const { backoff, random, failureRetries } = this.#client.options;
+    const chosen = this.#request.backoff;
+    const error: unknown = thrown.failure;
+    if (isExhausted(failures, chosen?.failureRetries ?? failureRetries)) return giveUp(error);
+    return retryAfter(backoffPauseMs({ ...backoff, ...chosen }, failures, random, hintMsOf(error)));
+  }
+
+  /** Acquire and first read, within forUpdateTimeoutMs. A failed read releases the lease. */
+  async #acquire(): Promise<LeaseWithState> {
+    const { clock, forUpdateTimeoutMs, closeTimeoutMs } = this.#client.options;
+    const { timeoutMs = forUpdateTimeoutMs } = this.#call;
+    const limit = new CallLimit(clock, { ...this.#call, timeoutMs });
+    // The caller's idempotency key would bring back the lease of the attempt before.
+    const request = { ...this.#request, ...(this.#previous && { idempotencyKey: undefined }) };
+    const acquiring = acquireLease(this.#client, request, limit.left, true);
+    if (this.#previous?.abandoned === true)
+      rollBackDuring(acquiring, this.#previous).catch(() => {});
+    const { lease, state } = await acquiring;
+    this.#previous = lease;
+    if (state !== undefined) return { lease, state: new Snapshot(state) };
+    try {
+      return { lease, state: await new StateCalls(lease).get(limit.left) };
+    } catch (error) {
+      const call = lease.carrierCall({ timeoutMs: closeTimeoutMs });
+      await releaseLease(lease, call, { rollback: true }).catch(() => lease.abandon());
+      throw error;
+    }
+  }
+}

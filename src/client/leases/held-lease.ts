@@ -1,0 +1,314 @@
+import assert from "node:assert";
+import type { AttachmentInfo } from "../../api/attachments.ts";
+import { LeaseLostError, LockdError, SessionClosedError } from "../../api/errors.ts";
+import type { KeyAddress, LeaseAddress, ReleaseRequest, ReleaseResult } from "../../api/keys.ts";
+import type { BodyOut, Lockd, StateResult, StatusResult } from "../../api/lockd.ts";
+import { literalKey } from "../../api/names.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
+import { withDetails } from "../../api/with-details.ts";
+import { untilAborted } from "../../platform/pause.ts";
+import { callOptions } from "../calls/call-options.ts";
+import type { Call } from "../calls/call-types.ts";
+import type { ResolvedSessionOptions } from "../client-options.ts";
+import { clockDriftFraction, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
+
+/** The parts of a client that a lease uses. */
+export interface LeaseHost {
+  readonly lockd: Lockd;
+  readonly options: ResolvedSessionOptions;
+}
+
+/** What is known of a lease when this process starts to use it. */
+export interface LeaseInfo {
+  readonly namespace: string;
+  readonly key: string;
+  /** True if the store keeps `key` in lower case. */
+  readonly folded?: boolean | undefined;
+  /** True if `key` is from the response to an acquire, which has dropped any namespace prefix. */
+  readonly isGranted?: boolean;
+  readonly leaseId: string;
+  readonly txnId: string;
+  readonly fencingToken: number;
+  readonly owner?: string;
+  readonly expiresAtUnix?: number;
+  readonly expiresAtMs?: number | undefined;
+  readonly version?: number;
+  readonly stateEtag?: string | undefined;
+  readonly correlationId?: string | undefined;
+  readonly endpoint?: string;
+  /** Lease time for renewals; if absent, the server chooses. */
+  readonly ttlSeconds?: number;
+  /** Renewals ask for whole seconds, and the server rounds the expiry up. Default: exact times. */
+  readonly wholeSeconds?: boolean;
+  /** True when the caller named the transaction, so that a release does not decide it alone. */
+  readonly joined?: boolean;
+}
+
+/** The version and etag that the next change expects, for compare-and-swap. */
+interface ExpectedState {
+  readonly version: number;
+  readonly etag: string;
+}
+
+/** A lease that this process holds: its expiry, its last known state, and what was staged. */
+export class HeldLease {
+  readonly lockd: Lockd;
+  readonly options: ResolvedSessionOptions;
+  readonly info: LeaseInfo;
+  expiresAtUnix: number;
+  /** Absent where the server counts whole seconds. */
+  expiresAtMs: number | undefined;
+  fencingToken: number;
+  /** Absent for a lease that was obtained elsewhere. */
+  hold: Hold | undefined;
+  /** The longest TTL that the server was found to grant. */
+  longestMs = Number.POSITIVE_INFINITY;
+  version: number;
+  etag: string;
+  /** False for a lease obtained elsewhere whose state was neither read nor changed yet. */
+  knowsState: boolean;
+  /** The state that came with the grant, for as long as nobody can have changed it. */
+  grantedState: StateResult | undefined;
+  /** True once a change may have been staged. */
+  dirty = false;
+  /** True after a release or an update-and-commit that may have committed. */
+  commitUnknown = false;
+  /** True if the session ended without a release, so that the server may still hold the lease. */
+  abandoned = false;
+  /** Settles with the last update-and-commit; never rejects. */
+  committing: Promise<unknown> | undefined;
+  /** Version and etag after the last confirmed change: what a commit would publish. */
+  staged: ExpectedState | undefined;
+  /** Staged attachments by name, to check later whether they were committed. */
+  readonly attached = new Map<string, AttachmentInfo>();
+  /** Changes run one at a time in call order. */
+  readonly changes = new SerialQueue();
+  readonly abort = new AbortController();
+  /** Set when the lease is renewed automatically. */
+  keeper: LeaseKeeper | undefined;
+  readonly #atEnd: ((leaseOver: boolean) => void)[] = [];
+  /** Errors thrown by calls under this lease, as opposed to a handler's own errors. */
+  #thrown: WeakSet<object> | undefined;
+  #over = false;
+
+  constructor({ lockd, options }: LeaseHost, info: LeaseInfo) {
+    this.lockd = lockd;
+    this.options = options;
+    this.info = info;
+    this.expiresAtUnix = info.expiresAtUnix ?? 0;
+    this.expiresAtMs = info.expiresAtMs;
+    this.fencingToken = info.fencingToken;
+    this.version = info.version ?? 0;
+    this.etag = info.stateEtag ?? "";
+    this.knowsState = info.version !== undefined;
+  }
+
+  address(): LeaseAddress {
+    const { namespace, key, leaseId, txnId } = this.info;
+    return { namespace, key, leaseId, txnId, fencingToken: this.fencingToken };
+  }
+
+  /** A call's options as the transport takes them. */
+  carrierCall(call?: Call<object>): TransportCall {
+    const { signal, timeoutMs, correlationId = this.info.correlationId } = callOptions(call);
+    return { signal, timeoutMs, correlationId, preferEndpoint: this.info.endpoint };
+  }
+
+  /** Sends one renewal and records the new expiry. Without a TTL, `hold` stays as it is. */
+  async renew(call: TransportCall, ttlSeconds = this.info.ttlSeconds): Promise<void> {
+    const sentAt = this.options.clock.monotonicMs();
+    const exact = this.info.wholeSeconds === true ? undefined : true;
+    const result = await this.lockd.keepAlive({ ...this.address(), ttlSeconds, exact }, call);
+    this.sawToken(result.fencingToken);
+    this.expiresAtUnix = result.expiresAtUnix;
+    this.expiresAtMs = result.expiresAtMs;
+    if (ttlSeconds !== undefined) this.heldFor(sentAt, ttlSeconds * 1_000);
+  }
+
+  /** Sends one release. `releaseLease` also finds out what became of the staged changes. */
+  sendRelease(
+    how: Pick<ReleaseRequest, "rollback" | "decide">,
+    call: TransportCall,
+  ): Promise<ReleaseResult> {
+    return this.lockd.release({ ...this.address(), ...how }, call);
+  }
+
+  /** The key, for a read without the lease. */
+  keyAddress(): KeyAddress {
+    const { namespace, key, isGranted } = this.info;
+    return { namespace, key: isGranted === true ? literalKey(this.info) : key };
+  }
+
+  /** The status of the key, which may have another lease by now. */
+  keyStatus(call: TransportCall): Promise<StatusResult> {
+    return this.lockd.status(this.keyAddress(), call);
+  }
+
+  /** The expiry in Unix milliseconds, by the server's clock. */
+  get expiryMs(): number {
+    return this.expiresAtMs ?? this.expiresAtUnix * 1_000;
+  }
+
+  /** The `hold` of a lease that was granted or renewed in this process. */
+  get knownHold(): Hold {
+    assert(this.hold !== undefined, "the lease was granted or renewed in this process");
+    return this.hold;
+  }
+
+  /** Records a grant or renewal whose request was sent at `sentAt`. */
+  heldFor(sentAt: number, ttlMs: number): Hold {
+    const { clock } = this.options;
+    const hold = heldSince(sentAt, Math.min(ttlMs, this.longestMs));
+    const nowMs = clock.monotonicMs();
+    // `heldSince` sets a second aside for servers that round the expiry. If the response has the
+    // exact expiry, a slow connection gets up to two round trips of that second back. A fast one
+    // keeps it as a margin.
+    const exactUntil = Math.min(
+      hold.sureUntil + 2 * (nowMs - sentAt),
+      sentAt + hold.ttlMs * (1 - clockDriftFraction),
+      nowMs + (this.expiresAtMs ?? 0) - clock.wallMs(),
+    );
+    this.hold = { sentAt, ttlMs: hold.ttlMs, sureUntil: Math.max(hold.sureUntil, exactUntil) };
+    return this.hold;
+  }
+
+  /** Adopts the fencing token of a response; 0 means that the response had none. */
+  sawToken(token: number | undefined): void {
+    if (token !== undefined && token > 0) this.fencingToken = token;
+  }
+
+  /** The state of the grant, once, and only while the lease is surely held. */
+  takeGrantedState(): StateResult | undefined {
+    const state = this.grantedState;
+    this.grantedState = undefined;
+    return state && this.options.clock.monotonicMs() < this.knownHold.sureUntil ? state : undefined;
+  }
+
+  sawState(state: ExpectedState): void {
+    this.knowsState = true;
+    this.version = state.version;
+    this.etag = state.etag;
+  }
+
+  stagedState(state: ExpectedState): void {
+    this.dirty = true;
+    this.staged = state;
+    this.sawState(state);
+  }
+
+  /** An upload or deletion was staged: the commit will change the version, but not the etag. */
+  stagedAttachments(version: number): void {
+    this.dirty = true;
+    this.version = version;
+    this.staged = { version, etag: this.etag };
+  }
+
+  /** True once the lease was released or the session closed. */
+  get over(): boolean {
+    return this.#over;
+  }
+
+  /** Ends the session. `leaseOver` is false when the lease lives on with its holder elsewhere. */
+  end(leaseOver = true): void {
+    if (this.#over) return;
+    this.#over = true;
+    for (const run of this.#atEnd) run(leaseOver);
+  }
+
+  atEnd(run: (leaseOver: boolean) => void): void {
+    this.#atEnd.push(run);
+  }
+
+  /** Runs a call that needs the lease. */
+  async guarded<T>(operation: string, work: () => Promise<T>, stages = false): Promise<T> {
+    try {
+      if (!this.#over) return await work();
+      const { key } = this.info;
+      const message = `the session of "${key}" was released; acquire it again to ${operation}`;
+      throw new SessionClosedError("session_closed", message, { operation });
+    } catch (error) {
+      // The change may have been staged, so losing the lease is no longer harmless.
+      if (stages && isOutcomeUnknown(error)) {
+        this.dirty = true;
+        // It is also no longer known what a commit would publish.
+        this.staged = undefined;
+      }
+      throw this.remember(error);
+    }
+  }
+
+  /** Runs a call that stages a change: one at a time, in call order. */
+  change<T>(operation: string, o: Call<object> | undefined, work: () => Promise<T>): Promise<T> {
+    return this.changes.run(() => this.guarded(operation, work, true), callOptions(o).signal);
+  }
+
+  /**
+   * Records an error of this lease and returns the one to throw. A LeaseLostError is marked if
+   * staged changes were lost, and aborts the session's signal.
+   */
+  remember(error: unknown): unknown {
+    const marked =
+      error instanceof LeaseLostError && this.dirty && !error.staged
+        ? withDetails(error, { staged: true })
+        : error;
+    // A call that was in flight during the release does not mean that the lease was lost.
+    if (marked instanceof LeaseLostError && !this.#over) this.abort.abort(marked);
+    this.#thrown ??= new WeakSet();
+    if (typeof marked === "object" && marked !== null) this.#thrown.add(marked);
+    return marked;
+  }
+
+  /**
+   * Wraps a streamed body so that its errors are recorded too: it may break after the call
+   * returned.
+   */
+  watchBody<Response extends { readonly body: BodyOut }>(response: Response): Response {
+    const { body } = response;
+    if (body instanceof Uint8Array) return response;
+    const iterate = (): AsyncIterator<Uint8Array> => {
+      const chunks = body[Symbol.asyncIterator]();
+      return {
+        next: () => chunks.next().catch((error: unknown) => Promise.reject(this.remember(error))),
+        return: async () => (await chunks.return?.()) ?? { done: true, value: undefined },
+      };
+    };
+    return { ...response, body: { [Symbol.asyncIterator]: iterate, close: () => body.close() } };
+  }
+
+  abandon(): void {
+    this.abandoned = true;
+    this.end();
+  }
+
+  raisedHere(error: unknown): boolean {
+    return typeof error === "object" && error !== null && this.#thrown?.has(error) === true;
+  }
+}
+
+/** True when the request that failed may have taken effect. */
+export function isOutcomeUnknown(error: unknown): boolean {
+  return error instanceof LockdError && error.outcomeUnknown;
+}
+
+/**
+ * True if a change was retried after a lost response, and may conflict with its own first attempt.
+ */
+export function isOwnConflict(error: unknown): boolean {
+  if (!(error instanceof LockdError) || !error.outcomeUnknown) return false;
+  return error.code === "version_conflict" || error.code === "etag_mismatch";
+}
+
+/** Runs pieces of work one after the other, in call order; a failed one does not stop the next. */
+export class SerialQueue {
+  #last: Promise<unknown> = Promise.resolve();
+
+  /** Work is dropped if its signal aborts before it starts. */
+  run<T>(work: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    const result = this.#last.then(() => {
+      signal?.throwIfAborted();
+      return work();
+    });
+    this.#last = result.catch(() => {});
+    return untilAborted(result, signal);
+  }
+}

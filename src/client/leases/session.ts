@@ -1,0 +1,283 @@
+import { ServerDrainingError } from "../../api/errors.ts";
+import { guard } from "../arguments/checked-calls.ts";
+import { sessionSignatures } from "../arguments/signatures.ts";
+import { callOptions, protocolSeconds } from "../calls/call-options.ts";
+import type { Call } from "../calls/call-types.ts";
+import { attachmentStore } from "./attachments.ts";
+import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
+import { type Hold, LeaseKeeper, meansLeaseLost } from "./lease-keeper.ts";
+import type { AttachmentStore, LeaseSession, StateSnapshot, UpdateSession } from "./lease-types.ts";
+import { releaseLease } from "./release.ts";
+import { clearlyShortenedTo, warnOfShort } from "./short-lease.ts";
+import { StateCalls } from "./state-calls.ts";
+
+/** Milliseconds by which a lease may look shorter than it is, as servers may round its end. */
+const roundingMs = 2_000;
+
+/**
+ * Who releases the lease. `session`: the session itself, when it is closed or its server drains.
+ * `handler`: the code that runs a handler, such as `withLease`; a drain then only aborts the
+ * signal. `elsewhere`: whoever acquired the lease outside this client.
+ */
+export type LeaseEnd = "session" | "handler" | "elsewhere";
+
+/** Whoever is given the lease's id can change the state, so the grant's is then dropped. */
+const watchedLeaseId = {
+  enumerable: true,
+  get(this: Session): string {
+    this.lease.grantedState = undefined;
+    return this.lease.info.leaseId;
+  },
+};
+
+/** A held lease, with the calls that read and change its state, renew it and release it. */
+export class Session extends StateCalls implements LeaseSession {
+  readonly namespace: string;
+  readonly key: string;
+  declare readonly leaseId: string;
+  readonly txnId: string;
+  readonly owner: string;
+  readonly endpoint: string;
+  readonly correlationId?: string;
+  rollbackOnDispose = false;
+  readonly #endedBy: LeaseEnd;
+  #attachments: AttachmentStore | undefined;
+  #releasing: Promise<void> | undefined;
+  #isGivenUp = false;
+  #drained = false;
+
+  static {
+    guard(Session.prototype, sessionSignatures);
+  }
+
+  constructor(lease: HeldLease, endedBy: LeaseEnd) {
+    super(lease);
+    const { info } = lease;
+    this.#endedBy = endedBy;
+    this.namespace = info.namespace;
+    this.key = info.key;
+    if (endedBy === "handler") Object.defineProperty(this, "leaseId", watchedLeaseId);
+    else this.leaseId = info.leaseId;
+    this.txnId = info.txnId;
+    this.owner = info.owner ?? "";
+    this.endpoint = info.endpoint ?? "";
+    if (info.correlationId !== undefined) this.correlationId = info.correlationId;
+  }
+
+  get attachments(): AttachmentStore {
+    this.#attachments ??= attachmentStore(this.lease);
+    return this.#attachments;
+  }
+
+  get expiresAt(): Date {
+    return new Date(this.lease.expiryMs);
+  }
+
+  get raw(): { readonly expiresAtUnix: number } {
+    return { expiresAtUnix: this.lease.expiresAtUnix };
+  }
+
+  get version(): number {
+    return this.lease.version;
+  }
+
+  get stateEtag(): string {
+    return this.lease.etag;
+  }
+
+  get fencingToken(): number {
+    return this.lease.fencingToken;
+  }
+
+  get released(): boolean {
+    return this.lease.over;
+  }
+
+  get signal(): AbortSignal {
+    return this.lease.abort.signal;
+  }
+
+  async keepAlive(o?: Call<{ ttlMs?: number | undefined }>): Promise<Date> {
+    const hold = await this.#renew(o);
+    if (hold !== undefined) this.lease.keeper?.renewed(hold);
+    const { options, expiresAtUnix } = this.lease;
+    const requested = (callOptions(o).ttlMs ?? 0) / 1_000;
+    const granted = clearlyShortenedTo(options.clock, expiresAtUnix, requested);
+    warnOfShort(options, this.key, { granted, requested });
+    return this.expiresAt;
+  }
+
+  /** Returns undefined when the lease time is not known to this process. */
+  #renew(o?: Call<{ ttlMs?: number | undefined }>, isAutomatic = false): Promise<Hold | undefined> {
+    const { lease } = this;
+    return lease.guarded("keep it alive", async () => {
+      const { ttlMs } = callOptions(o);
+      const ttlSeconds =
+        ttlMs === undefined ? lease.info.ttlSeconds : protocolSeconds("ttlMs", ttlMs);
+      try {
+        await lease.renew(lease.carrierCall(o), ttlSeconds);
+      } catch (error) {
+        // Our own commit may be what ended the lease: wait for its response.
+        if (isAutomatic && meansLeaseLost(error)) await lease.committing;
+        throw error;
+      }
+      return lease.hold;
+    });
+  }
+
+  /** Starts renewing automatically; `onLost` is called when that fails for good. */
+  startKeepAlive(onLost?: (error: unknown) => void): void {
+    const { lease } = this;
+    const { clock, keepAliveTimeoutMs } = lease.options;
+    const keeper = new LeaseKeeper({
+      clock,
+      hold: lease.knownHold,
+      what: `the lease of "${this.key}"`,
+      renew: async (limitMs) => {
+        await this.#renew({ timeoutMs: Math.min(limitMs, keepAliveTimeoutMs) }, true);
+        return lease.knownHold;
+      },
+      lost: (error) => {
+        const reason = lease.remember(error);
+        onLost?.(reason);
+        lease.abort.abort(reason);
+      },
+    });
+    lease.keeper = keeper;
+    lease.atEnd(() => void keeper.stop());
+    keeper.start();
+    // If the check fails, assume that the full lease time was granted.
+    if (!this.#looksFullyGranted()) this.#measureGrantedTtl().catch(() => {});
+  }
+
+  #looksFullyGranted(): boolean {
+    const { hold, expiryMs, options } = this.lease;
+    const leftMs = expiryMs - options.clock.wallMs();
+    return hold === undefined || leftMs > hold.ttlMs - roundingMs;
+  }
+
+  /**
+   * A server silently caps lease times, and its clock may differ from ours. So if the lease looks
+   * shorter than requested, ask the server how much time is left.
+   */
+  async #measureGrantedTtl(): Promise<void> {
+    const { lease } = this;
+    const { clock, keepAliveTimeoutMs: timeoutMs } = lease.options;
+    // The grant may just have been read late. A renewal rules that out, or finds the lease gone.
+    await this.keepAlive({ timeoutMs }).catch((error: unknown) => {
+      lease.keeper?.renewNow();
+      throw error;
+    });
+    const { hold } = lease;
+    if (hold === undefined || this.#looksFullyGranted()) return;
+    const sentAt = clock.monotonicMs();
+    const status = await lease.keyStatus(lease.carrierCall({ timeoutMs }));
+    if (status.leaseId !== this.leaseId || lease.hold !== hold) return;
+    // For Go servers the status is derived from `describe` and our clock, which proves nothing.
+    if (status.fencingToken === 0) return;
+    const grantedMs = sentAt + (status.remainingMs ?? 0) - hold.sentAt;
+    if (grantedMs > hold.ttlMs - roundingMs) return;
+    lease.longestMs = grantedMs;
+    lease.keeper?.renewed(lease.heldFor(hold.sentAt, hold.ttlMs));
+  }
+
+  /** Forwards an abort of `signal` to the session's signal; the lease is still renewed. */
+  stopWorkWith(signal: AbortSignal): void {
+    const stop = (): void => this.lease.abort.abort(signal.reason);
+    if (signal.aborted) stop();
+    signal.addEventListener("abort", stop, { once: true });
+    this.lease.atEnd(() => signal.removeEventListener("abort", stop));
+  }
+
+  stopKeepAlive(): Promise<void> {
+    return this.lease.keeper?.stop() ?? Promise.resolve();
+  }
+
+  release(o?: Call<{ rollback?: boolean | undefined }>): Promise<void> {
+    if (this.lease.over) return Promise.resolve();
+    this.#releasing ??= this.#release(o).finally(() => {
+      this.#releasing = undefined;
+    });
+    return this.#releasing;
+  }
+
+  async close(): Promise<void> {
+    await this.#close(false);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#close(this.rollbackOnDispose);
+  }
+
+  /** The server is shutting down: aborts the signal, and releases a lease that no handler owns. */
+  async drain(): Promise<void> {
+    if (this.#drained || this.lease.over) return;
+    this.#drained = true;
+    const message = `the server ${this.endpoint} is shutting down`;
+    this.lease.abort.abort(new ServerDrainingError("server_draining", message));
+    if (this.#endedBy === "session") await this.#close(false);
+  }
+
+  /** The client is closing and releases its leases. A handler's unfinished work is discarded. */
+  async giveUp(): Promise<void> {
+    const { lease } = this;
+    // Wait for a commit in flight, whose result must not be mistaken for that of this rollback.
+    await Promise.allSettled([lease.committing, this.#releasing]);
+    this.#isGivenUp = !lease.over;
+    await this.#close(this.#endedBy === "handler");
+  }
+
+  /** True if the closing client has released the lease, and not its holder. */
+  get isGivenUp(): boolean {
+    return this.#isGivenUp;
+  }
+
+  /** The client is closing: no more renewals, the lease stays as it is. */
+  async abandon(reason: unknown): Promise<void> {
+    this.lease.abort.abort(reason);
+    await this.stopKeepAlive();
+  }
+
+  async #close(rollback: boolean): Promise<void> {
+    if (this.#endedBy !== "elsewhere") {
+      await this.release({ rollback, timeoutMs: this.lease.options.releaseTimeoutMs });
+      return;
+    }
+    await this.stopKeepAlive();
+    this.lease.end(false);
+  }
+
+  async #release(o: Call<{ rollback?: boolean | undefined }> | undefined): Promise<void> {
+    const { lease } = this;
+    const { rollback = false, signal } = callOptions(o);
+    void lease.keeper?.stop();
+    try {
+      const call = lease.carrierCall(o);
+      await lease.changes.run(async () => {
+        if (lease.over) return;
+        await releaseLease(lease, call, { rollback, triedBefore: lease.commitUnknown });
+      }, signal);
+    } catch (error) {
+      if (!rollback) lease.commitUnknown = isOutcomeUnknown(error) || signal?.aborted === true;
+      if (!lease.over) lease.keeper?.letEnd();
+      throw lease.remember(error);
+    }
+    await this.stopKeepAlive();
+  }
+}
+
+/** A session together with the state seen when its lease was granted. */
+export class SessionWithState extends Session implements UpdateSession {
+  readonly state: StateSnapshot;
+
+  constructor(lease: HeldLease, state: StateSnapshot) {
+    super(lease, "session");
+    this.state = state;
+  }
+
+  override async release(o?: Call<{ rollback?: boolean | undefined }>): Promise<void> {
+    // An unread state body must not hold up the release.
+    await this.state.close().catch(() => {});
+    await super.release(o);
+  }
+}

@@ -1,0 +1,285 @@
+import { LockdConfigError, StateNotFoundError } from "../../api/errors.ts";
+import type {
+  BodyIn,
+  CasConditions,
+  StateResult,
+  UpdateResult as Updated,
+  UpdateRequest,
+} from "../../api/lockd.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
+import {
+  mutateLocal,
+  mutationInput,
+  openLocalFile,
+  withAbsoluteFiles,
+} from "../../features/query/client/mutate-local.ts";
+import { guard } from "../arguments/checked-calls.ts";
+import { copyOfBody } from "../arguments/copies.ts";
+import { stateSignatures } from "../arguments/signatures.ts";
+import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "../calls/body-input.ts";
+import { callOptions } from "../calls/call-options.ts";
+import type { BodyInput, Call } from "../calls/call-types.ts";
+import { Snapshot } from "../calls/once-body.ts";
+import { asUnknown, mayHaveTakenEffect } from "../calls/outcome.ts";
+import { type HeldLease, isOwnConflict } from "./held-lease.ts";
+import type {
+  CasOptions,
+  MutateLocalOptions,
+  MutateOptions,
+  StateAccess,
+  StateSnapshot,
+  UpdateOptions,
+  UpdateResult,
+} from "./lease-types.ts";
+import { releaseLease } from "./release.ts";
+
+/** Reads and changes the state under a lease. Changes are conditional on the last seen state. */
+export class StateCalls implements StateAccess {
+  readonly lease: HeldLease;
+
+  static {
+    guard(StateCalls.prototype, stateSignatures);
+  }
+
+  constructor(lease: HeldLease) {
+    this.lease = lease;
+  }
+
+  get(o?: Call): Promise<StateSnapshot> {
+    const { lease } = this;
+    return lease.guarded("get", async () => {
+      const call = lease.carrierCall(o);
+      const granted = call.signal?.aborted === true ? undefined : lease.takeGrantedState();
+      const state = granted ?? (await lease.lockd.get(lease.address(), call));
+      lease.sawToken(state.fencingToken);
+      if (state.exists) lease.sawState(state);
+      return new Snapshot(lease.watchBody(state));
+    });
+  }
+
+  async getBytes(o?: Call): Promise<Uint8Array | null> {
+    const state = await this.get(o);
+    return state.exists ? await state.bytes() : null;
+  }
+
+  async load<T = unknown>(o?: Call): Promise<T> {
+    return await documentOf<T>(await this.get(o), this.lease.info.key);
+  }
+
+  async loadOr<T>(fallback: T, o?: Call): Promise<T> {
+    const state = await this.get(o);
+    return state.exists ? await state.json<T>() : fallback;
+  }
+
+  async update(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return await withReplayableBody(body, o, (replayable) => this.#send(replayable, o));
+  }
+
+  updateBytes(body: BodyIn, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.#send(copyOfBody(body), o);
+  }
+
+  #send(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
+    const { lease } = this;
+    return lease.change("update", o, async () => {
+      const [request, call] = [this.#request(o), lease.carrierCall(o)];
+      try {
+        return recordStaged(lease, await lease.lockd.update(request, body, call));
+      } catch (error) {
+        const own = isOwnConflict(error) && (await this.#recoverLostUpdate(request, body, call));
+        if (!own) throw error;
+        return recordStaged(lease, own);
+      }
+    });
+  }
+
+  /**
+   * Finds out whether a retried update conflicts with its own first attempt, whose response was
+   * lost. If the staged state is exactly these bytes, returns what that response would have been.
+   */
+  async #recoverLostUpdate(request: UpdateRequest, body: BodyIn, call: TransportCall) {
+    const { lease } = this;
+    const { ifVersion, ifStateEtag, queryHidden } = request;
+    // If the caller set its own conditions, the first attempt may have failed on them too.
+    const wasMet = ifVersion === lease.version && ifStateEtag === (lease.etag || undefined);
+    if (!wasMet || queryHidden !== undefined || !(body instanceof Uint8Array)) return undefined;
+    const state = await lease.lockd.get(lease.address(), call).catch(() => undefined);
+    if (state === undefined) return undefined;
+    if (!(state.body instanceof Uint8Array)) await state.body.close();
+    const etag = process.getBuiltinModule("node:crypto").hash("sha256", body);
+    if (state.etag !== etag) return undefined;
+    const recovered = { newVersion: state.version, newStateEtag: etag, bytes: state.size };
+    return { ...recovered, metadata: {}, fencingToken: lease.fencingToken, released: false };
+  }
+
+  async updateStream(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return await this.#send(await oneShotBody(body), o);
+  }
+
+  save(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.#send(jsonBody(value), o);
+  }
+
+  async updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return await withReplayableBody(body, o, (replayable) => this.#sendAndRelease(replayable, o));
+  }
+
+  saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.#sendAndRelease(jsonBody(value), o);
+  }
+
+  async mutate(lql: string | readonly string[], o?: Call<MutateOptions>): Promise<UpdateResult> {
+    const { lease } = this;
+    const { expressions: mutations } = mutationInput(lql, "refuse");
+    return await lease.change("mutate", o, async () => {
+      const { queryHidden, ...cas } = callOptions(o);
+      const request = { ...lease.address(), ...conditions(cas, lease), mutations, queryHidden };
+      return recordStaged(lease, await lease.lockd.mutate(request, lease.carrierCall(o)));
+    });
+  }
+
+  async mutateLocal(
+    lql: string | readonly string[],
+    o?: Call<MutateLocalOptions>,
+  ): Promise<UpdateResult> {
+    const { lease } = this;
+    const { baseDir, openFile, useFetchedCas = true, queryHidden, ...cas } = callOptions(o);
+    const parsed = mutationInput(lql, "allow").mutations;
+    const mutations = openFile === undefined ? withAbsoluteFiles(parsed, baseDir) : parsed;
+    return await lease.change("mutate", o, async () => {
+      const local = {
+        lease: lease.address(),
+        mutations,
+        queryHidden,
+        openFile: openFile ?? openLocalFile,
+        conditions: (fetched: StateResult) => {
+          lease.sawToken(fetched.fencingToken);
+          if (fetched.exists) lease.sawState(fetched);
+          return conditions(cas, useFetchedCas ? fetched : {});
+        },
+      };
+      return recordStaged(lease, await mutateLocal(lease.lockd, local, lease.carrierCall(o)));
+    });
+  }
+
+  updateMetadata(
+    m: { queryHidden: boolean },
+    o?: Call<{ ifVersion?: number | null | undefined }>,
+  ): Promise<{ version: number; queryHidden?: boolean }> {
+    const { lease } = this;
+    return lease.change("metadata", o, async () => {
+      if (typeof m.queryHidden !== "boolean") {
+        throw new LockdConfigError("invalid_option", "set queryHidden to true or false");
+      }
+      const { ifVersion } = conditions(callOptions(o), lease);
+      const request = { ...lease.address(), ...m, ifVersion };
+      const result = await lease.lockd.updateMetadata(request, lease.carrierCall(o));
+      lease.sawToken(result.fencingToken);
+      lease.dirty = true;
+      lease.version = result.version;
+      return { version: result.version, ...result.metadata };
+    });
+  }
+
+  remove(o?: Call<CasOptions>): Promise<{ removed: boolean; newVersion?: number }> {
+    const { lease } = this;
+    return lease.change("remove", o, async () => {
+      const request = { ...lease.address(), ...conditions(callOptions(o), lease) };
+      const result = await lease.lockd.remove(request, lease.carrierCall(o));
+      const { removed, newVersion } = result;
+      lease.sawToken(result.fencingToken);
+      const removedState = { version: newVersion > 0 ? newVersion : lease.version, etag: "" };
+      if (removed) lease.stagedState(removedState);
+      else lease.sawState(removedState);
+      return { removed, ...(newVersion > 0 ? { newVersion } : {}) };
+    });
+  }
+
+  /**
+   * Updates and commits in one durable write if the server supports that, and otherwise in two
+   * calls. The combined call is safe to retry, because the engine remembers a key's last commit.
+   */
+  #sendAndRelease(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
+    const { lease } = this;
+    const call = lease.carrierCall(o);
+    const committing = lease.change("update", o, async () => {
+      const request = this.#request(o, "commit");
+      try {
+        const result = await lease.lockd.update(request, body, call);
+        const response = recordStaged(lease, result);
+        if (result.released) lease.end();
+        else await releaseLease(lease, call);
+        return response;
+      } catch (error) {
+        lease.commitUnknown ||= mayHaveTakenEffect(error) || call.signal?.aborted === true;
+        lease.dirty ||= lease.commitUnknown;
+        throw lease.commitUnknown ? asUnknown(error) : error;
+      }
+    });
+    // The upload may be long, so renewals go on during it. After a failure they stop.
+    lease.committing = committing.catch(() => lease.over || lease.keeper?.letEnd());
+    return committing;
+  }
+
+  #request(o: Call<UpdateOptions> | undefined, release?: "commit"): UpdateRequest {
+    const options = callOptions(o);
+    const { expectedSha256, expectedBytes, queryHidden } = options;
+    const { ifVersion, ifStateEtag } = conditions(options, this.lease);
+    const { namespace, key, leaseId, txnId, fencingToken } = this.lease.address();
+    return {
+      namespace,
+      key,
+      leaseId,
+      txnId,
+      fencingToken,
+      ifVersion,
+      ifStateEtag,
+      expectedSha256,
+      expectedBytes,
+      queryHidden,
+      release,
+    };
+  }
+}
+
+/** @throws StateNotFoundError when there is no state */
+export async function documentOf<T>(state: StateSnapshot, key: string): Promise<T> {
+  if (state.exists) return await state.json<T>();
+  const message = `"${key}" has no state; save one first or use loadOr`;
+  throw new StateNotFoundError("state_not_found", message, { operation: "load" });
+}
+
+async function withReplayableBody<T>(
+  body: BodyInput,
+  o: Call<UpdateOptions> | undefined,
+  send: (replayable: BodyIn) => Promise<T>,
+): Promise<T> {
+  const replayable = await replayableBody(body);
+  try {
+    // An expected size or hash describes the caller's bytes, so those must not be converted.
+    const { expectedBytes, expectedSha256 } = callOptions(o);
+    const isAnnounced = expectedBytes !== undefined || expectedSha256 !== undefined;
+    const bytes = replayable.body;
+    return await send(bytes instanceof Uint8Array && !isAnnounced ? plainJsonBytes(bytes) : bytes);
+  } finally {
+    await replayable.dispose();
+  }
+}
+
+/** Explicit conditions win over the known version and etag; null means no condition. */
+function conditions(
+  { ifVersion, ifEtag }: CasOptions,
+  { version, etag }: { readonly version?: number; readonly etag?: string },
+): CasConditions {
+  return {
+    ifVersion: ifVersion === undefined ? version || undefined : (ifVersion ?? undefined),
+    ifStateEtag: ifEtag === undefined ? etag || undefined : (ifEtag ?? undefined),
+  };
+}
+
+function recordStaged(lease: HeldLease, result: Updated): UpdateResult {
+  const { newVersion, newStateEtag, bytes, metadata } = result;
+  lease.sawToken(result.fencingToken);
+  lease.stagedState({ version: newVersion, etag: newStateEtag });
+  return { newVersion, newStateEtag, bytes, ...metadata };
+}

@@ -1,0 +1,238 @@
+/**
+ * The library's shortcuts for leases: acquire by key alone, hold around a function, and try once.
+ */
+
+import { LockdError } from "../../api/errors.ts";
+import { acquiredKey, normalizeKey } from "../../api/names.ts";
+import { closedError } from "../../api/transport-call.ts";
+import { withinGrace } from "../../platform/pause.ts";
+import { checkOptions, invalidOption, isObject, mismatch } from "../arguments/argument-checks.ts";
+import { leaseOptions } from "../arguments/signatures.ts";
+import { callOptions, defaultOwner, ttlMsDefault } from "../calls/call-options.ts";
+import type { CallOptions } from "../calls/call-types.ts";
+import { isBusy, isLeaseLost } from "../calls/error-tests.ts";
+import type { ClientBase } from "../client-base.ts";
+import { giveUp, type RetryDecision, retry, retryAtOnce } from "../retry/retry.ts";
+import type { LockdClient } from "../types.ts";
+import { acquireLease } from "./acquire.ts";
+import type { AcquireRequest, Busy, Holder, LeaseOptions, LeaseSession } from "./lease-types.ts";
+import { Session } from "./session.ts";
+
+/** Attempts for a key that is busy at each acquire, but free again when its holder is looked up. */
+const attemptsMax = 3;
+
+const leaseOptionNames = Object.keys(leaseOptions) as (keyof LeaseArguments)[];
+
+/** The arguments of a call that takes a lease, whichever way they were written. */
+export interface LeaseCall<Work = never> {
+  readonly request: AcquireRequest;
+  readonly options: CallOptions & { readonly retryHandler?: boolean | undefined };
+  readonly work: Work | undefined;
+}
+
+/**
+ * Reads a key or a request, followed by options and a function in either order. An option counts in
+ * the request as well as in the options. @throws LockdConfigError
+ */
+export function leaseCall<Work>(
+  client: { readonly namespace: string; readonly defaultOwner?: string },
+  method: string,
+  args: readonly unknown[],
+): LeaseCall<Work> {
+  const [first, second, third] = args;
+  const isSecond = typeof second === "function";
+  const work = (isSecond ? second : typeof third === "function" ? third : undefined) as Work;
+  const last = (isSecond ? third : second) || undefined;
+  const needsWork = method === "withLease" || method === "tryWithLease";
+  const usage = (): string => `${method}(key, ${needsWork ? "work, " : ""}options?)`;
+  if (typeof first !== "string" && !isObject(first)) throw mismatch(usage(), "key", "text", first);
+  if (needsWork && work === undefined) throw mismatch(usage(), "work", "function", second);
+  if (work !== undefined && !needsWork && method !== "acquireForUpdate") {
+    throw invalidOption(`${usage()} runs no function; withLease does`);
+  }
+  if (last !== undefined && !isObject(last)) throw mismatch(usage(), "options", {}, last);
+  const own: LeaseArguments = callOptions(last);
+  const named: LeaseArguments = typeof first === "string" ? { key: first } : first;
+  const all = last === undefined ? named : mergeOptions(own, named);
+  const isRequest = named.owner !== undefined && named.ttlMs !== undefined;
+  checkOptions(method, leaseOptions, all as Record<string, unknown>, {
+    isStrict: !isRequest || all.key === undefined,
+  });
+  if (isRequest) checkNamespace(method, named.namespace ?? client.namespace, all.namespace);
+  const { key, namespace = client.namespace } = all;
+  if (key?.trim()) normalizeKey(acquiredKey({ namespace, key }));
+  const { signal = all.signal, timeoutMs = all.timeoutMs, correlationId = all.correlationId } = own;
+  const options = { signal, timeoutMs, correlationId, retryHandler: all.retryHandler };
+  // The request of an acquire is complete by contract, and without a key it gets a new one.
+  if (named === first && method.startsWith("acquire")) {
+    return { request: all as AcquireRequest, options, work };
+  }
+  if (!key?.trim() && ("key" in all || !isRequest)) {
+    throw invalidOption(`${usage()}: the key is missing or empty`);
+  }
+  const { owner = client.defaultOwner ?? defaultOwner(), ttlMs = ttlMsDefault } = all;
+  return { request: { ...all, owner, ttlMs }, options, work };
+}
+
+type LeaseArguments = LeaseOptions & {
+  key?: string | undefined;
+  retryHandler?: boolean | undefined;
+};
+
+/** Merges two sets of options. A field of `named` wins, even an inherited one. */
+function mergeOptions(own: LeaseArguments, named: LeaseArguments): LeaseArguments {
+  const all: Record<string, unknown> = { ...own, ...named };
+  for (const name of leaseOptionNames) {
+    const value = named[name] ?? own[name];
+    if (value !== undefined) all[name] = value;
+  }
+  return all;
+}
+
+/**
+ * Refuses a namespace in the options beside a complete request. A program that passes both keeps
+ * its state in the request's namespace, so obeying the option would silently give it another key.
+ */
+export function checkNamespace(method: string, used: string, requested: string | undefined): void {
+  if (requested === undefined || requested === used) return;
+  throw invalidOption(`${method}: "namespace" belongs in the first argument, beside the key`);
+}
+
+export async function openSession(
+  client: ClientBase,
+  { request, options, work }: LeaseCall<unknown>,
+): Promise<Session> {
+  // With the caller's idempotency key, the grant may be of a lease that has staged changes.
+  const wantsState = work !== undefined && request.idempotencyKey === undefined;
+  const { lease, state } = await acquireLease(client, request, options, wantsState || undefined);
+  const session = client.adopt(new Session(lease, work === undefined ? "session" : "handler"));
+  if (work !== undefined || request.autoKeepAlive === true) session.startKeepAlive();
+  if (wantsState) lease.grantedState = state;
+  return session;
+}
+
+/**
+ * As {@link openSession}, but it waits only with `waitMs`, and returns `Busy` instead of throwing.
+ */
+export async function trySession(
+  client: ClientBase,
+  call: LeaseCall<unknown>,
+): Promise<{ acquired: true; lease: Session } | Busy> {
+  const { waitMs = "none" } = call.request;
+  let holder: Holder = {};
+  const attempt = (number: number): Promise<Session> => {
+    const request = { ...call.request, waitMs: number === 1 ? waitMs : "none" } as const;
+    return openSession(client, { ...call, request });
+  };
+  const policy = async (error: unknown, failures: number): Promise<RetryDecision> => {
+    if (!isBusy(error)) return giveUp(error);
+    holder = await holderOf(client, call);
+    return holder.owner === undefined && failures < attemptsMax ? retryAtOnce : giveUp(error);
+  };
+  try {
+    return { acquired: true, lease: await retry(attempt, { clock: client.options.clock, policy }) };
+  } catch (error) {
+    if (!isBusy(error)) throw error;
+    return { acquired: false, holder };
+  }
+}
+
+/** With slots, the holder of the first. A caller that may not read the key learns nothing. */
+async function holderOf(
+  client: ClientBase,
+  { request, options }: LeaseCall<unknown>,
+): Promise<Holder> {
+  const { namespace = client.namespace, slots } = request;
+  const { key: named = "" } = request;
+  const key = acquiredKey({ namespace, key: slots === undefined ? named : `${named}/1` });
+  try {
+    const status = await client.lockd.status({ namespace, key }, client.carrierCall(options));
+    const { held, owner, remainingMs = 0 } = status;
+    return held ? { owner, expiresAt: new Date(client.options.clock.wallMs() + remainingMs) } : {};
+  } catch (error) {
+    if (error instanceof LockdError && options.signal?.aborted !== true) return {};
+    throw error;
+  }
+}
+
+type WorkCall<T> = LeaseCall<(lease: LeaseSession) => T | Promise<T>>;
+
+export async function withLease<T>(client: ClientBase, call: WorkCall<T>): Promise<T> {
+  return await runHeld(client, await openSession(client, call), call);
+}
+
+export async function tryWithLease<T>(
+  client: ClientBase,
+  call: WorkCall<T>,
+): Promise<{ acquired: true; value: T } | Busy> {
+  const result = await trySession(client, call);
+  return result.acquired
+    ? { acquired: true, value: await runHeld(client, result.lease, call) }
+    : result;
+}
+
+/**
+ * `withLease` for a client that lacks it: a test double, or one from release 0.1.0 of this library.
+ */
+export async function withAcquired<T>(client: LockdClient, call: WorkCall<T>): Promise<T> {
+  const session = await client.acquire({ ...call.request, autoKeepAlive: true }, call.options);
+  return await runOnce(session, call);
+}
+
+/** Runs the work. If the client closes meanwhile, it aborts the work and waits for the rollback. */
+function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Promise<T> {
+  const { lease } = session;
+  let isClosing = false;
+  const forget = client.atClose(async () => {
+    isClosing = true;
+    lease.abort.abort(closedError());
+    const { clock, closeTimeoutMs } = client.options;
+    const ended = running.catch(() => {});
+    await withinGrace(clock, ended, session.signal, closeTimeoutMs);
+  });
+  lease.atEnd(forget);
+  const running = runOnce(session, call, () => {
+    if (isClosing) throw closedError();
+    return assertStillHeld(session);
+  });
+  // The work has reached its first `await`. A later read must also find out if the lease is lost.
+  lease.grantedState = undefined;
+  return running;
+}
+
+/** Runs `work` once while the lease is renewed; commits if it returns, else rolls back. */
+async function runOnce<T>(
+  session: LeaseSession,
+  { options: { signal }, work }: WorkCall<T>,
+  check?: () => Promise<void>,
+): Promise<T> {
+  // No `instanceof`: the session may come from another copy of this library.
+  if (signal !== undefined && "stopWorkWith" in session) (session as Session).stopWorkWith(signal);
+  let value: T;
+  try {
+    value = await (work?.(session) as T | Promise<T>);
+    signal?.throwIfAborted();
+    await check?.();
+  } catch (error) {
+    // If the rollback fails the lease expires anyway; the error of `work` matters more.
+    await session.release({ rollback: true }).catch(() => {});
+    throw error;
+  }
+  await session.release({ signal });
+  return value;
+}
+
+/**
+ * Checks the lease before the commit. Work whose signal reported a lost lease may have stopped
+ * half-way, even if the server would still commit. And the release of a lost lease succeeds if
+ * nothing is staged, although the work may have overlapped with another holder's.
+ * @throws LeaseLostError
+ */
+async function assertStillHeld(session: Session): Promise<void> {
+  const { hold, dirty, options } = session.lease;
+  if (session.released) return;
+  if (isLeaseLost(session.signal.reason)) throw session.signal.reason;
+  // Only the server knows whether a lease that was not renewed in time is really gone.
+  const isSure = hold === undefined || options.clock.monotonicMs() < hold.sureUntil;
+  if (!dirty && !isSure) await session.keepAlive();
+}

@@ -1,0 +1,99 @@
+/**
+ * Sends the acks of a consumer's workers in batches. The response brings each worker its next
+ * message, if one is ready. Whatever goes wrong with a batch, each worker then acks by itself.
+ */
+import { LockdApiError } from "../../api/errors.ts";
+import { ackBatchMax } from "../../api/message-batch.ts";
+import type { AckManyResult, Delivery } from "../../api/queues.ts";
+import { untilAborted } from "../../platform/pause.ts";
+import { limitedSignal } from "../calls/call-options.ts";
+import type { ClientBase } from "../client-base.ts";
+import { type Gathered, Gatherer } from "./batcher.ts";
+import { giveBack } from "./deliveries.ts";
+import { unsupportedMs } from "./enqueue-batches.ts";
+import type { Message } from "./message.ts";
+
+/** Milliseconds for which a response is awaited after the workers have given it up. */
+const lateResponseMs = 30_000;
+
+type Member = Gathered<Message, Delivery | undefined>;
+
+export class GatheredAcks {
+  readonly #client: ClientBase;
+  readonly #stopped: AbortSignal;
+  readonly #gatherer: Gatherer<Message, Delivery | undefined>;
+  #unsupportedUntilMs: number | undefined;
+
+  /** For the messages of one queue. Once `stopped` has aborted, no next ones are asked for. */
+  constructor(client: ClientBase, stopped: AbortSignal) {
+    this.#client = client;
+    this.#stopped = stopped;
+    this.#gatherer = new Gatherer(client.options.clock, (group) => {
+      client.shared.gatheredEnqueues.preceding.delete(this.#gatherer);
+      for (const members of Map.groupBy(group, ({ request }) => request.endpoint).values()) {
+        while (members.length > 0) void this.#send(members.splice(0, ackBatchMax));
+      }
+    });
+  }
+
+  /** False if an ack must be sent alone. A batch can belong to one trace only. */
+  get isAvailable(): boolean {
+    const { lockd, options } = this.#client;
+    if (lockd.queues.ackMany === undefined || options.isTraced()) return false;
+    const untilMs = this.#unsupportedUntilMs;
+    return untilMs === undefined || options.clock.monotonicMs() >= untilMs;
+  }
+
+  /** Resolves with the next delivery of the message's subscription, if any. */
+  readonly ack = (message: Message): Promise<Delivery | undefined> => {
+    // The server then knows that these workers are free when it stores this turn's messages.
+    this.#client.shared.gatheredEnqueues.preceding.add(this.#gatherer);
+    return this.#gatherer.add(message);
+  };
+
+  async #send(members: readonly Member[]): Promise<void> {
+    const { clock, closeTimeoutMs: timeoutMs } = this.#client.options;
+    const limit = limitedSignal(clock, { timeoutMs }, "ack", true);
+    const response = this.#call(members.map(({ request }) => request));
+    try {
+      const deliveries: Delivery[] = [];
+      for (const { index, delivery } of await untilAborted(response, limit.signal)) {
+        deliveries[index] = delivery;
+      }
+      const isRemote = members[0]?.request.endpoint !== "";
+      for (const [at, { resolve }] of members.entries()) {
+        // The first half's acks leave early, so that the server works while the second half does.
+        if (isRemote && at === ackBatchMax / 2) await this.#gatherer.afterNextGroup();
+        resolve(deliveries[at]);
+      }
+    } catch (error) {
+      if (error instanceof LockdApiError && error.status === 404) {
+        this.#unsupportedUntilMs = clock.monotonicMs() + unsupportedMs;
+      }
+      for (const { reject } of members) reject(error);
+      await this.#giveBack(await response.catch(() => []));
+    } finally {
+      limit.done();
+    }
+  }
+
+  async #call(held: readonly Message[]): Promise<AckManyResult["next"]> {
+    const client = this.#client;
+    const [{ namespace, queue, endpoint, correlationId }] = held as [Message];
+    const next = !this.#stopped.aborted;
+    const messages = held.map(({ messageId, leaseId, fencingToken, result }) => {
+      return { messageId, leaseId, fencingToken, next, result: result?.json };
+    });
+    const isShared = held.every((message) => message.correlationId === correlationId);
+    const timeoutMs = client.options.closeTimeoutMs + lateResponseMs;
+    const own = client.carrierCall({ timeoutMs, ...(isShared && { correlationId }) });
+    const call = { ...own, preferEndpoint: endpoint };
+    return (await client.lockd.queues.ackMany?.({ namespace, queue, messages }, call))?.next ?? [];
+  }
+
+  async #giveBack(late: AckManyResult["next"]): Promise<void> {
+    const { lockd, options } = this.#client;
+    const warn = (error: string) => options.logger.warn("client.queue.nack_failed", { error });
+    await Promise.all(late.map(({ delivery }) => giveBack(lockd.queues, delivery, warn)));
+  }
+}

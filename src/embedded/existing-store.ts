@@ -1,0 +1,35 @@
+/** A store that a maintenance task opens directly, and must not create by opening it. */
+import { statSync } from "node:fs";
+import path from "node:path";
+import { failure } from "../api/errors.ts";
+import { orUndefined } from "../api/or-undefined.ts";
+import type { EncryptionOptions } from "../features/encryption/storage/encryption-options.ts";
+import type { LogOptions } from "../storage/persistent-store.ts";
+
+export interface StoreTarget {
+  /** Store URL. */
+  readonly store: string;
+  readonly encryption: EncryptionOptions;
+  readonly log?: LogOptions | undefined;
+}
+
+/** For commands that must not create the store by opening it. @throws not_found, store errors */
+export async function requireStore(store: string, log: LogOptions | undefined): Promise<void> {
+  const { storeExists } = await import("../storage/open.ts");
+  if (await storeExists(store, log)) return;
+  const { parseStoreUrl, storeLabel } = await import("../storage/store-url.ts");
+  const url = parseStoreUrl(store);
+  // A directory that this user cannot search may hold a store; opening it reports the real cause.
+  if (url.kind === "disk" && !canSearch(url.directory)) return;
+  const problem =
+    url.kind === "memory"
+      ? "the store exists only in its server's memory; name that server with --server"
+      : "there is no store yet; name an existing one with --store";
+  throw failure("not_found", `${storeLabel(store)}: ${problem}`);
+}
+
+function canSearch(directory: string): boolean {
+  const statDatabase = () =>
+    statSync(path.join(directory, "lockd.db"), { throwIfNoEntry: false }) ?? true;
+  return orUndefined(statDatabase) !== undefined;
+}

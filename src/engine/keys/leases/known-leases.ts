@@ -1,0 +1,201 @@
+/**
+ * All held keys, for overviews and change streams. The sole writer of a store keeps them in memory,
+ * after loading those held before it started; on a shared store each visit scans the records.
+ */
+
+import { walkRecords } from "../../../features/watch/engine/change-filter.ts";
+import { BusyMap } from "../../../platform/bytes/busy-map.ts";
+import { pause, within } from "../../../ports/clock.ts";
+import type { EnginePorts } from "../../../ports/engine-ports.ts";
+import { ceilToSecond } from "../../time/seconds.ts";
+import { type KeyRecord, type Lease, recordPrefix } from "../key-record.ts";
+
+/** Held keys visited before yielding to the event loop; about a millisecond. */
+const overviewSliceEntries = 5_000;
+
+/** Max records that one overview reads from a shared store. */
+const overviewScanRecordsMax = 200_000;
+
+/** How long the first overview waits for the held keys to be loaded. */
+const overviewLoadWaitMs = 1_000;
+
+const everything = { name: recordPrefix, isPrefix: true };
+
+/** What is remembered of a held key: small, the lease itself is shared with the record. */
+export interface HeldKey {
+  readonly name: string;
+  readonly lease: Lease;
+  /**
+   * The lease's end, rounded up to a second like the overview's cursor. It is copied so that a pass
+   * over all keys need not load each lease.
+   */
+  readonly expiresAtMs: number;
+  readonly version: number;
+  readonly staged: boolean;
+  /** TTL of the last grant or renewal; undefined if the record does not reveal it. */
+  readonly ttlMs: number | undefined;
+  /** Granted or renewed through this object, so that a drain waits for it. */
+  readonly own: boolean;
+}
+
+type LeaseListener = (name: string, record: KeyRecord) => void;
+
+export class KnownLeases {
+  readonly #ports: Pick<EnginePorts, "store" | "clock">;
+  readonly #onLease: LeaseListener | undefined;
+  /**
+   * By record name, unordered: leases change far more often than they are listed. May include
+   * leases that have expired.
+   */
+  readonly #held = new BusyMap<string, HeldKey>();
+  #loading: Promise<void> | undefined;
+  #firstLoad: Promise<void> | undefined;
+  /** True once loading has finished: a lease that is not in the map has ended. */
+  isComplete = false;
+  #isStopped = false;
+  /** Names written while a page is being read; the page may be stale for them. */
+  #written: Set<string> | undefined;
+
+  /** `onLease` is given each record from before startup that has a lease. */
+  constructor(ports: Pick<EnginePorts, "store" | "clock">, onLease?: LeaseListener) {
+    this.#ports = ports;
+    this.#onLease = onLease;
+  }
+
+  get(name: string): HeldKey | undefined {
+    return this.#held.get(name);
+  }
+
+  /** Called after this process wrote a record. */
+  note(name: string, record: KeyRecord): void {
+    this.#written?.add(name);
+    this.#set(name, record, true);
+  }
+
+  erased(name: string): void {
+    this.#written?.add(name);
+    this.#held.delete(name);
+  }
+
+  /** Counts the unexpired leases that this process granted or renewed. */
+  countOwn(nowMs: number): number {
+    let count = 0;
+    for (const key of this.#held.values()) if (key.own && key.expiresAtMs > nowMs) count += 1;
+    return count;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  /** Calls `offer` for each held key; false if some may be missing. @throws store errors */
+  async visit(offer: (key: HeldKey) => void): Promise<boolean> {
+    if (!this.#ports.store.capabilities.exclusive) return this.#visitStore(offer);
+    await this.load();
+    await this.#forEach(offer);
+    return this.isComplete;
+  }
+
+  /** Removes and returns the expired leases. */
+  async takeExpired(nowMs: number): Promise<readonly HeldKey[]> {
+    const expired: HeldKey[] = [];
+    await this.#forEach((key) => {
+      if (key.expiresAtMs > nowMs || this.#held.get(key.name) !== key) return;
+      this.#held.delete(key.name);
+      expired.push(key);
+    });
+    return expired;
+  }
+
+  /**
+   * Starts loading the leases from before startup, once, and waits a limited time; a slow load
+   * continues in the background. @throws store errors
+   */
+  async load(): Promise<void> {
+    if (this.isComplete) return;
+    this.#loading ??= this.#load().catch((error) => {
+      this.#loading = undefined;
+      throw error;
+    });
+    await within(this.#ports.clock, overviewLoadWaitMs, this.#loading);
+  }
+
+  /** As `load`, but all callers share one wait. Nothing is loaded where others write too. */
+  firstLoad(): Promise<void> | undefined {
+    if (!this.#ports.store.capabilities.exclusive) return undefined;
+    this.#firstLoad ??= this.load().catch((error: unknown) => {
+      this.#firstLoad = undefined;
+      throw error;
+    });
+    return this.#firstLoad;
+  }
+
+  async #load(): Promise<void> {
+    this.#written = new Set();
+    try {
+      for await (const page of walkRecords(this.#ports, everything)) {
+        if (this.#isStopped) return;
+        for (const { name, record } of page) {
+          if (this.#written.has(name)) continue;
+          this.#set(name, record, this.#held.get(name)?.own ?? false);
+          if (record.lease !== undefined) this.#onLease?.(name, record);
+        }
+        this.#written = new Set();
+      }
+      this.isComplete = true;
+    } finally {
+      this.#written = undefined;
+    }
+  }
+
+  /** Yields to the event loop between slices, so keys may be added or removed meanwhile. */
+  async #forEach(visit: (key: HeldKey) => void): Promise<void> {
+    let count = 0;
+    for (const key of this.#held.values()) {
+      visit(key);
+      count += 1;
+      if (count % overviewSliceEntries === 0) await pause(this.#ports.clock, 0);
+    }
+  }
+
+  async #visitStore(offer: (key: HeldKey) => void): Promise<boolean> {
+    let scanned = 0;
+    for await (const page of walkRecords(this.#ports, everything)) {
+      for (const { name, record } of page) {
+        const key = heldKey(name, record, false);
+        if (key !== undefined) offer(key);
+      }
+      scanned += page.length;
+      if (scanned >= overviewScanRecordsMax) return false;
+    }
+    return true;
+  }
+
+  #set(name: string, record: KeyRecord, own: boolean): void {
+    const key = heldKey(name, record, own, this.#held.get(name));
+    if (key === undefined) this.#held.delete(name);
+    else this.#held.set(name, key);
+  }
+}
+
+/** Undefined when the key has no lease; `known` is its previous entry. */
+function heldKey(
+  name: string,
+  record: KeyRecord,
+  own: boolean,
+  known?: HeldKey,
+): HeldKey | undefined {
+  const { lease, version, updatedAtMs } = record;
+  if (lease === undefined) return undefined;
+  const staged = record.staged !== undefined;
+  const expiresAtMs = ceilToSecond(lease.expiresAtMs);
+  const isSame = known?.lease.id === lease.id && known.expiresAtMs === expiresAtMs;
+  let ttlMs: number | undefined;
+  // A write that does not move the expiry says nothing about the TTL.
+  if (isSame) ttlMs = known.ttlMs;
+  // On first sight of a record with staged changes, `updatedAtMs` is not the grant's time.
+  else if (known !== undefined || !staged) {
+    ttlMs = Math.max(0, expiresAtMs - updatedAtMs);
+  }
+  return { name, lease, expiresAtMs, version, staged, ttlMs, own };
+}

@@ -1,0 +1,187 @@
+/**
+ * The mark that a restore leaves in a store: whether it finished, and where fencing tokens start.
+ * Tokens were issued after the backup too, even for keys that the backup lacks. A store that has
+ * lost its newest writes gets the same mark.
+ *
+ * Every release reads this record when it opens a store, and again for each acquire unless it owns
+ * the store. So its format is also what keeps releases away that would fold the keys of an exact
+ * namespace, or repeat the tokens of a deleted key.
+ */
+import { failure } from "../../api/errors.ts";
+import type { ServedLockd } from "../../api/lockd.ts";
+import {
+  lockOutName,
+  type Precondition,
+  refuseUnreadable,
+  type Store,
+  StoreFailure,
+  type WriteBatch,
+} from "../../ports/store.ts";
+import { callStore } from "../store-failure.ts";
+
+const markName = ".lockd/restored";
+
+/** Oldest first. */
+const markFormats = ["plain", "exact", "retention"] as const;
+export type MarkFormat = (typeof markFormats)[number];
+
+/** A release prints the version that it refuses, so the version names the cause. */
+const versions = {
+  plain: 1,
+  exact: "2 (with exact namespaces)",
+  retention: "3 (with a retention of keys, which needs lockd 0.4.0)",
+} satisfies Record<MarkFormat, unknown>;
+
+/** Tokens a key may have issued since the backup: at least this many, more for an old backup. */
+export const tokenJumpMin = 1_000_000;
+export const tokensPerSecondMax = 10_000;
+
+export interface RestoreMark {
+  /** False until all records of the backup are written. */
+  readonly isWhole: boolean;
+  /** Every new token of a key is above this. */
+  readonly tokenFloor: number;
+  /** When the backup was taken, and when it was restored; 0 if there was none. */
+  readonly createdAtMs: number;
+  readonly restoredAtMs: number;
+}
+
+/** @throws store errors */
+async function readStoredMark(store: Pick<Store, "get">) {
+  const stored = await callStore(async () => {
+    const found = await store.get(markName);
+    if (found !== undefined) refuseUnreadable(found.bytes);
+    return found;
+  });
+  if (stored === undefined) return undefined;
+  const { v, ...fields } = JSON.parse(Buffer.from(stored.bytes).toString()) as { v: unknown };
+  const format = markFormats.find((one) => versions[one] === v);
+  if (format === undefined) {
+    throw new StoreFailure("corrupt", `${markName}: format ${v} is unknown to this lockd`);
+  }
+  const mark = "isWhole" in fields ? (fields as RestoreMark) : undefined;
+  return { mark, format, tag: stored.tag };
+}
+
+/** Undefined for a store that was never restored. @throws store errors */
+export async function readRestoreMark(store: Pick<Store, "get">): Promise<RestoreMark | undefined> {
+  return (await readStoredMark(store))?.mark;
+}
+
+export function markSteps(
+  mark: RestoreMark | undefined,
+  format: MarkFormat = "plain",
+  when: Precondition = { kind: "any" },
+): WriteBatch {
+  const bytes = Buffer.from(JSON.stringify({ v: versions[format], ...mark }));
+  const step = { kind: "put", name: markName, bytes, when } as const;
+  if (format !== "retention") return [step];
+  return [
+    step,
+    { kind: "put", name: lockOutName, bytes: new Uint8Array(1), when: { kind: "any" } },
+  ];
+}
+
+export function laterFormat(one: MarkFormat, other: MarkFormat): MarkFormat {
+  return markFormats.indexOf(one) > markFormats.indexOf(other) ? one : other;
+}
+
+/** The mark never returns to an earlier format. @throws store errors */
+async function changeMark(
+  store: Store,
+  formatMin: MarkFormat,
+  change: (mark: RestoreMark | undefined) => RestoreMark | undefined,
+): Promise<void> {
+  for (;;) {
+    const stored = await readStoredMark(store);
+    const format = laterFormat(stored?.format ?? "plain", formatMin);
+    const when: Precondition = stored ? { kind: "tag", tag: stored.tag } : { kind: "absent" };
+    const result = await store.apply(markSteps(change(stored?.mark), format, when));
+    if (result.kind === "applied") return;
+  }
+}
+
+/** Raises the floor by `jump` above itself and `highestToken`. @throws store errors */
+export function raiseTokenFloor(store: Store, highestToken: number, jump: number): Promise<void> {
+  return changeMark(store, "plain", (mark = neverRestored) => ({
+    ...mark,
+    tokenFloor: Math.max(mark.tokenFloor, highestToken) + jump,
+  }));
+}
+
+const neverRestored: RestoreMark = {
+  isWhole: true,
+  tokenFloor: 0,
+  createdAtMs: 0,
+  restoredAtMs: 0,
+};
+
+/** Makes the releases that do not know `format` refuse the store. @throws store errors */
+export function lockOutOlderReleases(store: Store, format: MarkFormat): Promise<void> {
+  return callStore(() => changeMark(store, format, (mark) => mark));
+}
+
+/** The error for a store that holds only part of its backup. */
+export function unfinished(label: string, { restoredAtMs }: RestoreMark): Error {
+  const began = new Date(restoredAtMs).toISOString();
+  return failure(
+    "restore_unfinished",
+    `${label}: the restore that began at ${began} was not finished, so data is missing`,
+  );
+}
+
+/** The fencing token above which new tokens start: 0 unless the store was restored or set back. */
+export class TokenFloor {
+  readonly #store: Pick<Store, "get" | "capabilities" | "log">;
+  /** The cached floor; set only if no other process can change it. */
+  known: number | undefined;
+  /** What `read` has found last; undefined before that. */
+  last: number | undefined;
+  /**
+   * The floor for deliveries; undefined until `read` has found it. A restore raises the token of
+   * each message, so only a log needs one, and its engine is replaced when the floor rises.
+   */
+  ofDeliveries: number | undefined;
+
+  constructor(store: Pick<Store, "get" | "capabilities" | "log">) {
+    this.#store = store;
+    if (store.log === undefined) this.ofDeliveries = 0;
+  }
+
+  /** @throws store errors */
+  async read(): Promise<number> {
+    const floor = (await readStoredMark(this.#store))?.mark?.tokenFloor ?? 0;
+    if (this.#store.capabilities.exclusive) this.known = floor;
+    this.last = floor;
+    this.ofDeliveries ??= floor;
+    return floor;
+  }
+}
+
+/** Properties that stay usable during an unfinished restore. */
+const allowed: ReadonlySet<PropertyKey> = new Set([
+  "backups",
+  "beginDrain",
+  "liveLeases",
+  "close",
+  // `await` reads this property of any object.
+  "then",
+]);
+
+/**
+ * Wraps a lockd so that, while `reason` returns an error, everything but restoring the store throws
+ * that error: a partly restored backup must not be mistaken for a complete one.
+ */
+export function onlyRestorable<Target extends ServedLockd>(
+  lockd: Target,
+  reason: () => Error | undefined,
+): Target {
+  return new Proxy(lockd, {
+    get(target, name) {
+      const refusal = allowed.has(name) ? undefined : reason();
+      if (refusal !== undefined) throw refusal;
+      const value: unknown = Reflect.get(target, name, target);
+      return typeof value === "function" ? value.bind(target) : value;
+    },
+  });
+}

@@ -1,0 +1,57 @@
+/** The report of `lockd doctor`: one line per check, and a fix for each problem. */
+
+import { asLines, columns } from "../../../../cli/output/plain-text.ts";
+import { plural, withoutSecrets } from "../../../../platform/text.ts";
+
+export type Level = "ok" | "warn" | "fail";
+
+export interface Finding {
+  readonly name: string;
+  readonly level: Level;
+  readonly text: string;
+  /** The remedy, as a command where possible. */
+  readonly fix?: string | undefined;
+  /** In a check of a version: what the server reports, if anything. */
+  readonly version?: string | undefined;
+}
+
+export const okFinding = (name: string, text: string): Finding => ({ name, level: "ok", text });
+
+export function warnFinding(name: string, text: string, fix: string): Finding {
+  return { name, level: "warn", text, fix };
+}
+
+export function failFinding(name: string, text: string, fix: string): Finding {
+  return { name, level: "fail", text, fix };
+}
+
+export interface Diagnosis {
+  readonly findings: readonly Finding[];
+  readonly failures: number;
+  readonly warnings: number;
+}
+
+export function diagnosisOf(found: readonly Finding[]): Diagnosis {
+  // A store and each of its servers report the same transactions, and servers the same islands.
+  const isRepeated = ({ name, text }: Finding, at: number): boolean =>
+    (name === "transactions" || name === "island version") &&
+    found.findIndex((other) => other.text === text) < at;
+  const findings = found
+    .filter((one, at) => !isRepeated(one, at))
+    .map((one) => ({ ...one, text: withoutSecrets(one.text) }));
+  const count = (level: Level): number => findings.filter((one) => one.level === level).length;
+  return { findings, failures: count("fail"), warnings: count("warn") };
+}
+
+export function diagnosisText({ findings, failures, warnings }: Diagnosis): string {
+  const rows = findings.flatMap(({ name, level, text, fix }) => [
+    [level.padEnd(4), name, text],
+    ...(fix === undefined ? [] : [["", "", `fix: ${fix}`]]),
+  ]);
+  const verdict = `${plural(failures, "failure")}, ${plural(warnings, "warning")}`;
+  return columns(rows) + asLines(verdict);
+}
+
+export function diagnosisJson({ findings, failures, warnings }: Diagnosis) {
+  return { passed: failures === 0, failures, warnings, checks: findings };
+}

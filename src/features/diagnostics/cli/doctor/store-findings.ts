@@ -1,0 +1,227 @@
+/** Checks the store directory: file system, permissions, integrity and speed. */
+
+import { accessSync, constants } from "node:fs";
+import path from "node:path";
+import { reasonOf } from "../../../../api/usage-error.ts";
+import { lostPayloadLines } from "../../../../cli/queue/queue-output.ts";
+import { clockAdvice, storeClockProblem } from "../../../../cli/store/store-clock.ts";
+import { checkedQueues } from "../../../../client/queue/bulk-calls.ts";
+import type { StoreTarget } from "../../../../embedded/existing-store.ts";
+import type { FileSystem } from "../../../../platform/files/file-systems.ts";
+import { shellWord, withoutSecrets } from "../../../../platform/text.ts";
+import type { StoreSpace } from "../../../../ports/store-space.ts";
+import type { EncryptionOptions } from "../../../encryption/storage/encryption-options.ts";
+import { verifyStoreAndTransactions } from "../../embedded/verify-store.ts";
+import type { StoreCheck } from "../../storage/verify.ts";
+import { namesIn, statOf } from "./config-findings.ts";
+import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
+import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
+import { deniedFinding, permissionFindings } from "./permission-findings.ts";
+import { preparedFindings } from "./server-findings.ts";
+import { sweepFindings } from "./sweep-findings.ts";
+
+/** Fewer free inodes than this trigger a warning. */
+const freeFilesWarn = 10_000;
+
+/** Highest acceptable median time of a synced write; every acquire waits for one. */
+export const syncMsWarn = 20;
+
+/** Number of synced writes to measure, and the time limit for all of them. */
+const syncWrites = 25;
+const syncMsMax = 2_000;
+const syncBytes = 512;
+
+/** A probe file older than this cannot belong to a running check. */
+const probeAgeMs = 10 * 60_000;
+
+/** Checks a store that is not a shared log. */
+export async function storeFindings(
+  storeUrl: string,
+  encryption: EncryptionOptions = {},
+): Promise<Finding[]> {
+  const { parseStoreUrl } = await import("../../../../storage/store-url.ts");
+  let directory: string;
+  try {
+    const parsed = parseStoreUrl(storeUrl);
+    if (parsed.kind !== "disk") {
+      return [
+        warnFinding("store", "mem:// forgets everything when its process ends", "use disk:///path"),
+      ];
+    }
+    directory = parsed.directory;
+  } catch (error) {
+    return [failFinding("store", reasonOf(error), "see lockd verify store --help")];
+  }
+  const found = statOf(directory);
+  if (found === undefined) return [await missingDirectoryFinding(directory)];
+  if (!found.isDirectory()) {
+    return [failFinding("store", `${directory} is not a directory`, "name another --store")];
+  }
+  const { fileSystemOf } = await import("../../../../platform/files/file-systems.ts");
+  const system = await fileSystemOf(directory);
+  const ofDisk = [fileSystemFinding(directory, system), await measuredSpace(directory, system)];
+  const denied = await deniedFinding(directory);
+  // Every other check would only repeat it.
+  if (denied !== undefined) return [...ofDisk, denied];
+  const keys = await encryptionFindings(storeUrl, encryption);
+  // Without its keys, every check of what is stored would only repeat that.
+  const opens = !keys.some(isLockedOut);
+  const target = { store: storeUrl, encryption };
+  return [
+    ...ofDisk,
+    ...(await permissionFindings(directory, found)),
+    ...keys,
+    ...(opens ? checkFindings(storeUrl, (await verifyStoreAndTransactions(target)).checks) : []),
+    ...(opens ? await payloadFindings(target) : []),
+    ...(await speedFindings(directory)),
+    ...leftoverProbes(directory),
+  ];
+}
+
+/** Checks the directory that holds a shared log, but not the log itself. */
+export async function logDirectoryFindings(directory: string): Promise<Finding[]> {
+  const { fileSystemOf } = await import("../../../../platform/files/file-systems.ts");
+  const system = await fileSystemOf(directory);
+  return [
+    system.trait === "network"
+      ? okFinding("file system", `${system.name}, shared`)
+      : fileSystemFinding(directory, system),
+    await measuredSpace(directory, system),
+    ...[await deniedFinding(directory)].filter((finding) => finding !== undefined),
+    ...leftoverProbes(directory),
+  ];
+}
+
+export async function missingDirectoryFinding(directory: string): Promise<Finding> {
+  const { existingAbove } = await import("../../../../platform/files/make-directory.ts");
+  const { mistakeInName } = await import("../../../../storage/disk/store-directory.ts");
+  const mistake = mistakeInName(directory);
+  if (mistake !== undefined)
+    return failFinding("store", `${directory}: ${mistake}`, "write the real path");
+  const parent = existingAbove(directory);
+  try {
+    accessSync(parent, constants.W_OK | constants.X_OK);
+    return okFinding("store", `${directory} is not there yet; the first command makes it`);
+  } catch {
+    const text = `${directory} is not there, and ${parent} cannot be written`;
+    const fix = `sudo install -d -o "$USER" -m 700 ${shellWord(directory)}`;
+    return failFinding("store", text, fix);
+  }
+}
+
+export function fileSystemFinding(directory: string, { name, trait }: FileSystem): Finding {
+  const what = "file system";
+  if (trait === "network") {
+    const text = `${directory} is on ${name}, whose locks cannot carry a database`;
+    return failFinding(what, text, "start lockd serve on it once, which makes it a shared log");
+  }
+  if (trait === "memory") {
+    const text = `${directory} is on ${name}: gone with the next restart, and tokens start anew`;
+    return warnFinding(what, text, "move the store to a disk");
+  }
+  if (trait === "container") {
+    const text = `${directory} is on ${name}: gone with the container`;
+    return warnFinding(what, text, "mount a volume there");
+  }
+  if (trait === "fuse") {
+    const text = `${directory} is on ${name}: what it promises is up to the program behind it`;
+    return warnFinding(what, text, "move the store to a local disk unless you know that it syncs");
+  }
+  return okFinding(what, `${name}, local`);
+}
+
+async function measuredSpace(directory: string, system: FileSystem): Promise<Finding> {
+  const { diskSpaceOf } = await import("../../../../storage/disk/reserve.ts");
+  return spaceFinding(directory, system, diskSpaceOf(directory));
+}
+
+export function spaceFinding(
+  directory: string,
+  { freeBytes, freeFiles }: FileSystem,
+  { leftBytes, warningBytes }: StoreSpace,
+): Finding {
+  const free = `${(freeBytes / 1024 ** 2).toFixed(0)} MiB free`;
+  const fix = `make room: du -xh ${shellWord(directory)} | sort -h | tail`;
+  if (leftBytes <= 0) {
+    const purge = `${fix}; lockd queue ls; lockd queue purge QUEUE`;
+    return failFinding("disk space", `${free}: writes of new data will fail`, purge);
+  }
+  if (freeFiles === 0) return failFinding("disk space", "no file can be made any more", fix);
+  if (leftBytes < warningBytes) return warnFinding("disk space", free, fix);
+  if (freeFiles !== undefined && freeFiles < freeFilesWarn) {
+    return warnFinding("disk space", `only ${freeFiles} files can still be made`, fix);
+  }
+  return okFinding("disk space", free);
+}
+
+/** The checks of `verify store`, as one line when all pass. */
+export function checkFindings(storeUrl: string, checks: readonly StoreCheck[]): Finding[] {
+  const what = "verify store";
+  const again = `lockd verify store --store ${shellWord(withoutSecrets(storeUrl))}`;
+  const problems = checks.flatMap(({ name, error, warning, fix = again }) => {
+    if (warning !== undefined) return [warnFinding(what, `${name}: ${warning}`, fix)];
+    const isNew = error !== undefined && !error.startsWith("not tried, ");
+    return isNew ? [failFinding(what, `${name}: ${error}`, fix)] : [];
+  });
+  const passed = checks.every(({ ok }) => ok)
+    ? [okFinding(what, `${checks.length} checks passed`)]
+    : [];
+  return [...passed, ...problems];
+}
+
+/** Looks for a wrong clock, lost payloads, prepared transactions, and a failed sweep. */
+export async function payloadFindings({ store, encryption, log }: StoreTarget): Promise<Finding[]> {
+  const { storeExists } = await import("../../../../storage/open.ts");
+  if (!(await storeExists(store, log).catch(() => false))) return [];
+  const { LocalLockd } = await import("../../../../embedded/local-lockd.ts");
+  const lockd = new LocalLockd({ store, encryption, log });
+  try {
+    const fix = "restore them from a backup, or lockd queue dlq purge";
+    const lost = lostPayloadLines(await checkedQueues(lockd.queues, {}));
+    const { transactions } = await lockd.transactions.list({ inDoubt: true });
+    const clock = await storeClockProblem(lockd);
+    return [
+      ...(clock === undefined ? [] : [warnFinding("store clock", clock, clockAdvice)]),
+      ...lost.map((line) => failFinding("payloads", line, fix)),
+      ...preparedFindings(transactions),
+      ...(await sweepFindings({ store, encryption, log }).catch(() => [])),
+    ];
+  } catch {
+    // An unreadable store is reported by `checkFindings`.
+    return [];
+  } finally {
+    await lockd.close();
+  }
+}
+
+async function speedFindings(directory: string): Promise<Finding[]> {
+  const { syncedWrites } = await import("../../../../storage/disk/synced-writes.ts");
+  try {
+    const options = { directory, bytes: syncBytes, writesMax: syncWrites, msMax: syncMsMax };
+    return [speedFinding(await syncedWrites(options))];
+  } catch (error) {
+    return [failFinding("sync", reasonOf(error), "see the failing checks of lockd verify store")];
+  }
+}
+
+export function speedFinding(times: readonly number[]): Finding {
+  const sorted = [...times].sort((a, b) => a - b);
+  const median = sorted[Math.floor(sorted.length / 2)] ?? Number.POSITIVE_INFINITY;
+  const text = `a synced write takes ${median.toFixed(1)} ms (median of ${times.length})`;
+  if (median <= syncMsWarn) return okFinding("sync", text);
+  const slow = `${text}, above ${syncMsWarn} ms: every acquire waits for one`;
+  return warnFinding("sync", slow, "use a faster disk; see lockd bench for what it means");
+}
+
+/** Finds probe files and directories left by killed checks. */
+function leftoverProbes(directory: string): Finding[] {
+  // A directory that cannot be listed has already failed verification.
+  const names = (namesIn(directory) ?? []).filter((name) => /^\.lockd-(verify|sync)-/.test(name));
+  const old = names.filter((name) => {
+    const found = statOf(path.join(directory, name));
+    return found !== undefined && Date.now() - found.mtimeMs > probeAgeMs;
+  });
+  if (old.length === 0) return [];
+  const files = old.map((name) => shellWord(path.join(directory, name))).join(" ");
+  return [warnFinding("leftovers", `${old.length} of checks that were killed`, `rm -r ${files}`)];
+}

@@ -1,0 +1,105 @@
+/** The checks of `verify store` for a directory that holds a shared log, or is going to. */
+
+import { randomUUID } from "node:crypto";
+import { readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
+import path from "node:path";
+import { orUndefined } from "../../../api/or-undefined.ts";
+import { FileBlobs } from "../../shared-log/storage/blobs/file-blobs.ts";
+import { leftoverMs, StoreProbe } from "../../shared-log/storage/log/create-once.ts";
+import { LogRequests } from "../../shared-log/storage/log/log-requests.ts";
+import type { LogCheckContext, LogCheckReport } from "../../shared-log/storage/log/stored-log.ts";
+import { removeProbe, rootExists, rootWritable } from "./disk-checks.ts";
+import { type CheckWarning, runChecks, StoreUnfitError } from "./report.ts";
+
+const probeStart = ".lockd-verify-";
+
+const asyncExport =
+  "lockd cannot see whether the NFS export is async, which loses acknowledged writes in a crash " +
+  "of the file server, so that fencing tokens repeat";
+
+/** Mount options of NFS and SMB. On SMB, `soft` is the default and is left alone. */
+const unsafeOptions = [
+  ["soft", "a request that times out fails, although it may have been carried out"],
+  ["softerr", "a request that times out fails, although it may have been carried out"],
+  ["softreval", "cached answers are used while the file server is away"],
+  ["nostrictsync", "a sync does not reach the file server's disk"],
+  ["cache=loose", "reads may miss what other machines have written"],
+] as const;
+
+export async function directoryChecks(
+  directory: string,
+  run: LogCheckContext,
+): Promise<LogCheckReport> {
+  const { requests, stored, leaseMs, signal } = run;
+  // The probes lie beside the log, because the first blob inside it would make the directory a
+  // shared log.
+  const root = path.join(directory, probeStart + randomUUID());
+  const blobs = new FileBlobs({ label: `disk://${directory}`, root, makeRoot: async () => {} });
+  const probe = new StoreProbe(new LogRequests({ ...requests.ports, blobs }), { signal });
+  const mounts = orUndefined(() => readFileSync("/proc/self/mountinfo", "utf8")) ?? "";
+  const writing = ["ConditionalPut", "ClockSkew"];
+  const checks = await runChecks(
+    [
+      ["RootExists", () => rootExists(directory)],
+      ["RootWritable", () => rootWritable(root)],
+      ["ConditionalPut", () => probe.createOnce()],
+      ["ClockSkew", async () => probe.clockSkew(leaseMs)],
+      ["MountOptions", async () => mountOptions(mounts, realpathSync(directory))],
+      ["StoredData", () => stored.check(signal)],
+      ["Cleanup", () => removeProbes(root)],
+    ],
+    (name, failed) =>
+      failed === "RootWritable"
+        ? writing.includes(name)
+        : failed === "RootExists" && name !== "Cleanup",
+  );
+  return { checks };
+}
+
+/** Also removes the old probes of killed checks, except those that belong to another user. */
+async function removeProbes(own: string): Promise<undefined> {
+  await removeProbe(own);
+  const directory = path.dirname(own);
+  const names = orUndefined(() => readdirSync(directory)) ?? [];
+  for (const name of names.filter((one) => one.startsWith(probeStart))) {
+    const probe = path.join(directory, name);
+    const ageMs = orUndefined(() => Date.now() - statSync(probe).mtimeMs) ?? 0;
+    if (ageMs > leftoverMs) await removeProbe(probe).catch(() => {});
+  }
+}
+
+/**
+ * Judges the mount of a directory by the text of `/proc/self/mountinfo`. NFS remembers that a name
+ * was missing; the adapter gets past that by opening the directory, unless `nocto` is set.
+ * @throws StoreUnfitError
+ */
+export function mountOptions(mounts: string, directory: string): string | CheckWarning {
+  const above = mounts.split("\n").flatMap((line) => {
+    const [own = "", ofSystem = ""] = line.split(" - ");
+    const [type = "", , options = ""] = ofSystem.split(" ");
+    const point = own
+      .split(" ")[4]
+      ?.replace(/\\(\d{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
+    const holds = point !== undefined && `${directory}/`.startsWith(path.join(point, "/"));
+    return holds ? [{ point, type, options: options.split(",") }] : [];
+  });
+  // The deepest mount, and of two at one mount point the later.
+  const mount = above.sort((a, b) => a.point.length - b.point.length).at(-1);
+  if (mount === undefined) return "not known here; NFS wants a sync export, lookupcache=positive";
+  const { point, type, options } = mount;
+  const isNfs = /^nfs4?$/.test(type);
+  const cachesAbsence = isNfs && !options.some((one) => /^lookupcache=(pos|none)/.test(one));
+  const mountWith = `mount ${point} with lookupcache=positive, on every machine`;
+  if (cachesAbsence && options.includes("nocto")) {
+    const text = "with nocto, NFS hides what other machines write for up to a minute";
+    throw new StoreUnfitError(text, mountWith);
+  }
+  const found = unsafeOptions
+    .filter(([option]) => options.includes(option) && (isNfs || option !== "soft"))
+    .map(([option, why]) => [`with ${option}, ${why}`, `mount ${point} without ${option}`]);
+  if (cachesAbsence) found.unshift(["NFS caches that a name is missing", mountWith]);
+  if (isNfs) found.push([asyncExport, "make sure that the file server exports it with sync"]);
+  if (found.length === 0) return `${type}, not NFS`;
+  const [warning = "", fix = ""] = [0, 1].map((at) => found.map((one) => one[at]).join("; "));
+  return { warning, fix };
+}

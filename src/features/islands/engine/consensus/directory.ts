@@ -1,0 +1,362 @@
+/** The known islands and witnesses: what each last reported of itself, and how to call it. */
+import { failure, LockdApiError } from "../../../../api/errors.ts";
+import type {
+  Islands,
+  StoreStanding,
+  Voter,
+  VoterConfig,
+  VotingStore,
+} from "../../../../api/islands.ts";
+import { islandCalls } from "../../../../api/operations/islands.ts";
+import { methodsOf, type PlainOperation } from "../../../../api/operations/operation.ts";
+import { voterIn } from "../../api/island-health.ts";
+import type { ListedServer } from "../../ports/island-list.ts";
+import type { IslandServices, PolledIsland } from "./dependencies.ts";
+import { isAmong } from "./voters.ts";
+import { type WitnessDependencies, Witnesses } from "./witnesses.ts";
+
+export interface PeerStatus<Report extends StoreStanding = StoreStanding> {
+  readonly report: Report;
+  readonly seenAtMs: number;
+  /** False if the last attempt failed. */
+  readonly isReachable: boolean;
+  /** The endpoints at which the last poll found other stores with the same backend hash. */
+  readonly copies?: readonly string[] | undefined;
+}
+
+export interface Poll {
+  /** The islands that responded, this one included, in the order of their endpoints. */
+  readonly islands: readonly PolledIsland[];
+  /**
+   * The endpoints of these islands, standbys included. A passive server that names no owner is not
+   * among them: it may be one more island, about to start.
+   */
+  readonly responded: ReadonlySet<string>;
+  /** The servers that responded, standbys included. */
+  readonly servers: readonly ListedServer[];
+}
+
+type RemoteIsland = Pick<Islands, "vote" | "book" | "standing" | "admit" | "close">;
+
+type Dependencies = Pick<
+  IslandServices,
+  "node" | "peers" | "backendHash" | "acceptorState" | "log"
+> &
+  WitnessDependencies;
+
+export class Directory {
+  readonly witnesses: Witnesses;
+  /** URLs of the witnesses that failed the last poll, whether or not they have ever responded. */
+  readonly #unreachableWitnesses = new Set<string>();
+  /** The servers of `--join` that did not respond to the last poll. */
+  awaited: readonly string[] = [];
+  /** The servers that refused this server's certificate in the last poll. */
+  refusing: readonly string[] = [];
+  /** The servers that presented an expired certificate in the last poll. */
+  expired: readonly string[] = [];
+  readonly #deps: Dependencies;
+  readonly #own: RemoteIsland;
+  /** By backend hash. */
+  readonly #islands = new Map<string, PeerStatus<PolledIsland>>();
+  /** By URL. */
+  readonly #witnesses = new Map<string, PeerStatus>();
+  /** Of the servers of `--join`: the endpoints that have responded, and their backend hashes. */
+  readonly #responded = new Set<string>();
+  readonly #listed = new Set<string>();
+  /** By endpoint, standbys included: the backend hash of the island that last responded there. */
+  readonly #hashes = new Map<string, string>();
+
+  constructor(deps: Dependencies, own: RemoteIsland) {
+    this.#deps = deps;
+    this.#own = own;
+    this.witnesses = new Witnesses(deps);
+  }
+
+  get islands(): ReadonlyMap<string, PeerStatus<PolledIsland>> {
+    return this.#islands;
+  }
+
+  /** The servers of `--join` that have not responded since this server started. */
+  get neverResponded(): readonly string[] {
+    return this.#deps.node.join.filter((endpoint) => !this.#responded.has(endpoint));
+  }
+
+  /** The witnesses that are voters, and did not respond to the last poll. */
+  get silentWitnesses(): readonly string[] {
+    const voters = this.#deps.acceptorState().config?.voters ?? [];
+    return [...this.#unreachableWitnesses].filter((url) =>
+      voters.some(({ store }) => store === url),
+    );
+  }
+
+  /** The islands that were last seen in this cluster. */
+  membersOf({ clusterId }: VoterConfig): readonly string[] {
+    const isIn = ({ report }: PeerStatus): boolean => report.config?.clusterId === clusterId;
+    return [...this.#islands].filter(([, seen]) => isIn(seen)).map(([hash]) => hash);
+  }
+
+  /**
+   * True for a cluster of one island that `--join` does not name. That island is to join the listed
+   * ones, and not the other way round.
+   */
+  isUnlistedSingle(config: VoterConfig): boolean {
+    const members = this.membersOf(config);
+    return members.length <= 1 && !members.some((hash) => this.#listed.has(hash));
+  }
+
+  /** True if this island, or one that `--join` names, is in that cluster or has a vote there. */
+  isListed(config: VoterConfig): boolean {
+    const voters = config.voters.flatMap(({ backendHash }) => backendHash ?? []);
+    return [...this.membersOf(config), ...voters].some(
+      (hash) => hash === this.#deps.backendHash || this.#listed.has(hash),
+    );
+  }
+
+  /**
+   * True if no island of `--join` has a cluster, and this is the one that would bootstrap theirs.
+   */
+  get isBootstrapper(): boolean {
+    const listed = [...this.#listed].flatMap((hash) => this.#islands.get(hash)?.report ?? []);
+    return listed.every(({ config, endpoint }) => !config && endpoint >= this.#deps.node.self);
+  }
+
+  statusOf({ backendHash = "", store }: Omit<Voter, "storeId">): PeerStatus | undefined {
+    return store === undefined ? this.#islands.get(backendHash) : this.#witnesses.get(store);
+  }
+
+  /** The voter's last report, if it responded to the last poll and still has the same store id. */
+  liveReport(voter: Voter): StoreStanding | undefined {
+    const seen = this.statusOf(voter);
+    return seen?.isReachable && seen.report.storeId === voter.storeId ? seen.report : undefined;
+  }
+
+  /** True for an island that is known to belong to another cluster, or to none yet. */
+  isOutsideCluster(backendHash: string): boolean {
+    const seen = this.#islands.get(backendHash);
+    const own = this.#deps.acceptorState().config?.clusterId;
+    if (seen === undefined || backendHash === this.#deps.backendHash) return false;
+    return seen.report.config?.clusterId !== own;
+  }
+
+  /**
+   * As `isOutsideCluster`. Such a server cannot ask this cluster's voters, even if it is the
+   * leader.
+   */
+  isOutsideClusterAt(endpoint: string): boolean {
+    const seen = [...this.#islands.values()].find(({ report }) => report.endpoint === endpoint);
+    return seen !== undefined && this.isOutsideCluster(seen.report.backendHash);
+  }
+
+  /** An island's endpoints: first the one at which it last responded, then the registered ones. */
+  endpointsOf(backendHash: string): readonly string[] {
+    const seen = this.#islands.get(backendHash)?.report.endpoint;
+    const registered = this.#deps.node.backends().get(backendHash) ?? [];
+    const known = [...new Set([...(seen === undefined ? [] : [seen]), ...registered])];
+    if (known.length > 0) return known;
+    const { former = [] } = this.#deps.node.islandList?.current ?? {};
+    return former.flatMap((one) => (one.backendHash === backendHash ? one.endpoint : []));
+  }
+
+  /** As `endpointsOf`, with the standbys, and without endpoints that another island has taken. */
+  serversOf(backendHash: string): readonly string[] {
+    const listed = this.#listedAs(backendHash).map(({ endpoint }) => endpoint);
+    const all = new Set([...this.endpointsOf(backendHash), ...listed]);
+    for (const [endpoint, hash] of this.#hashes) {
+      if (hash === backendHash) all.add(endpoint);
+      else all.delete(endpoint);
+    }
+    // An island that has replaced one with the same hash does not inherit that one's addresses.
+    const { former = [] } = this.#deps.node.islandList?.current ?? {};
+    for (const { endpoint } of listed.length > 0 ? former : []) {
+      if (!listed.includes(endpoint)) all.delete(endpoint);
+    }
+    return [...all];
+  }
+
+  /**
+   * The name that an island last reported, or else the one in this server's list. A store loses its
+   * name to the one that has replaced it at its address, as after a restore.
+   */
+  islandName(backendHash: string): string | undefined {
+    if (backendHash === this.#deps.backendHash) return this.#deps.node.islandName;
+    const { name, endpoint = "" } = this.#islands.get(backendHash)?.report ?? {};
+    const successor = this.#hashes.get(endpoint) ?? backendHash;
+    const isReplaced =
+      successor !== backendHash && this.#islands.get(successor)?.report.name === name;
+    return isReplaced ? undefined : (name ?? this.#listedAs(backendHash)[0]?.name);
+  }
+
+  /** An island or witness in messages. A name that several islands have would say too little. */
+  readonly nameOf = (voter: Omit<Voter, "storeId">): string => {
+    const { backendHash = "" } = voter;
+    const known = [backendHash, ...(this.#deps.acceptorState().config?.islands ?? [])];
+    const islands = [...new Set(known)].map((hash) => {
+      return { backendHash: hash, name: this.islandName(hash) };
+    });
+    return voterIn({ islands }, voter);
+  };
+
+  #listedAs(backendHash: string): readonly ListedServer[] {
+    const { servers = [] } = this.#deps.node.islandList?.current ?? {};
+    return servers.filter((one) => one.backendHash === backendHash);
+  }
+
+  /** For each unreachable island: the island of `present` that responds at its last endpoint. */
+  successorsAmong(present: readonly PolledIsland[]): ReadonlyMap<string, string> {
+    const { islands = [] } = this.#deps.acceptorState().config ?? {};
+    const absent = islands.filter((hash) => this.#islands.get(hash)?.isReachable !== true);
+    return new Map(
+      absent.flatMap((hash) => {
+        const other = present.find(({ endpoint }) => endpoint === this.endpointsOf(hash)[0]);
+        return other === undefined ? [] : [[hash, other.backendHash]];
+      }),
+    );
+  }
+
+  /** Asks every known server for the acceptor state of its store. Never rejects. */
+  async pollIslands(): Promise<Poll> {
+    const { node, backendHash, acceptorState } = this.#deps;
+    const others = (acceptorState().config?.islands ?? []).filter((hash) => hash !== backendHash);
+    const known = others.flatMap((hash) => this.endpointsOf(hash));
+    const endpoints = [
+      ...new Set([node.self, ...node.liveMembers(), ...node.join, ...known]),
+    ].sort();
+    const responded = new Set<string>();
+    const owners = new Map<string, string>();
+    const refusing: string[] = [];
+    const expired: string[] = [];
+    const ask = async (endpoint: string): Promise<readonly PolledIsland[]> => {
+      try {
+        const found = await (endpoint === node.self
+          ? this.#own.standing({})
+          : this.callAt(endpoint, islandCalls.standing, {}));
+        responded.add(endpoint);
+        return [this.noteIsland({ ...found, backendHash: found.backendHash ?? "", endpoint })];
+      } catch (error) {
+        const { cause } = error as { cause?: { by?: string; isExpired?: boolean } };
+        if (cause?.by === "them") refusing.push(endpoint);
+        if (cause?.isExpired === true) expired.push(endpoint);
+        const isPassive = error instanceof LockdApiError && error.code === "node_passive";
+        if (isPassive && error.leaderEndpoint) owners.set(endpoint, error.leaderEndpoint);
+        else this.#deps.log("debug", "tc.island.silent", { endpoint, error: String(error) });
+        return [];
+      }
+    };
+    const found = (await Promise.all(endpoints.map(ask))).flat();
+    for (const [standby, owner] of owners) if (responded.has(owner)) responded.add(standby);
+    const servers = [...responded].flatMap((endpoint) => {
+      const owner = found.find((one) => one.endpoint === (owners.get(endpoint) ?? endpoint));
+      return owner ? { endpoint, name: owner.name, backendHash: owner.backendHash } : [];
+    });
+    for (const { endpoint, backendHash: hash } of servers) {
+      this.#hashes.set(endpoint, hash);
+      // The list keeps retired servers. Nothing waits for one once its island has responded.
+      for (const other of this.#listedAs(hash)) responded.add(other.endpoint);
+    }
+    for (const endpoint of node.join) if (responded.has(endpoint)) this.#responded.add(endpoint);
+    const listed = node.join.map((endpoint) => owners.get(endpoint) ?? endpoint);
+    for (const one of found) if (listed.includes(one.endpoint)) this.#listed.add(one.backendHash);
+    const byHash = Map.groupBy(found, (island) => island.backendHash);
+    const islands = [...byHash.values()].flatMap((same) => this.#original(same));
+    for (const [hash, seen] of this.#islands) {
+      if (!byHash.has(hash)) this.#islands.set(hash, { ...seen, isReachable: false });
+    }
+    this.refusing = refusing;
+    this.expired = expired;
+    this.awaited = node.join.filter((endpoint) => !responded.has(endpoint));
+    return { islands, responded, servers };
+  }
+
+  noteIsland(island: PolledIsland, copies?: readonly string[]): PolledIsland {
+    const seen = { report: island, seenAtMs: this.#deps.clock.wallMs(), isReachable: true };
+    this.#islands.set(island.backendHash, { ...seen, copies });
+    return island;
+  }
+
+  /**
+   * Picks the original among servers with one backend hash. A copy of a store has the hash of its
+   * original, and must not receive the calls that are meant for the original.
+   */
+  #original(same: readonly PolledIsland[]): readonly PolledIsland[] {
+    const voters = this.#deps.acceptorState().config?.voters ?? [];
+    const own = same.find(({ endpoint }) => endpoint === this.#deps.node.self);
+    const voter = same.find((island) => isAmong(voters, island));
+    const one = own ?? voter ?? same.find(({ config }) => config !== undefined) ?? same[0];
+    if (one === undefined || same.length === 1) return same;
+    const copies = same.flatMap(({ storeId, endpoint }) =>
+      storeId === one.storeId ? [] : endpoint,
+    );
+    if (copies.length > 0) {
+      const endpoints = same.map(({ endpoint }) => endpoint).join(" ");
+      const advice = "a store and its copy are both served; stop one";
+      this.#deps.log("error", "tc.island.twice", { endpoints, advice });
+    }
+    return [this.noteIsland(one, copies.length > 0 ? copies : undefined)];
+  }
+
+  /** Reads a witness's acceptor state; undefined if it does not respond. */
+  async pollWitness(url: string): Promise<StoreStanding | undefined> {
+    const before = this.#witnesses.get(url);
+    try {
+      const report = await this.witnesses.at(url).standing({});
+      this.#unreachableWitnesses.delete(url);
+      this.#witnesses.set(url, {
+        report,
+        seenAtMs: this.#deps.clock.wallMs(),
+        isReachable: true,
+      });
+      return report;
+    } catch (error) {
+      // A server that stops has aborted the call itself.
+      if (this.#deps.ended.aborted) return undefined;
+      if (before !== undefined) this.#witnesses.set(url, { ...before, isReachable: false });
+      const level = this.#unreachableWitnesses.has(url) ? "debug" : "warn";
+      this.#unreachableWitnesses.add(url);
+      this.#deps.log(level, "tc.witness.silent", { store: url, error: String(error) });
+      return undefined;
+    }
+  }
+
+  storeOf({ backendHash = "", store }: Omit<Voter, "storeId">): VotingStore {
+    return store === undefined ? this.island(backendHash) : this.witnesses.at(store);
+  }
+
+  island(backendHash: string): RemoteIsland {
+    if (backendHash === this.#deps.backendHash) return this.#own;
+    return methodsOf(islandCalls, (operation, request) =>
+      this.callIsland(backendHash, operation, request),
+    );
+  }
+
+  /**
+   * Tries the island's endpoints one after another, until a server responds that is not a standby.
+   */
+  async callIsland<Request, Result>(
+    backendHash: string,
+    operation: PlainOperation<Request, Result>,
+    request: Request,
+  ): Promise<Result> {
+    let last: unknown = failure(
+      "tc_unavailable",
+      `no endpoint of ${this.nameOf({ backendHash })} is known`,
+    );
+    for (const endpoint of this.endpointsOf(backendHash)) {
+      try {
+        return await this.callAt(endpoint, operation, request);
+      } catch (error) {
+        if (error instanceof LockdApiError && error.status < 500) throw error;
+        last = error;
+      }
+    }
+    throw last;
+  }
+
+  callAt<Request, Result>(
+    endpoint: string,
+    operation: PlainOperation<Request, Result>,
+    request: Request,
+  ): Promise<Result> {
+    const { peers, fanOut, ended } = this.#deps;
+    return peers.call(endpoint, operation, request, { timeoutMs: fanOut.timeoutMs, signal: ended });
+  }
+}

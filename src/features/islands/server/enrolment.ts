@@ -1,0 +1,72 @@
+/** A server's part in enrolment. The code that issues certificates is loaded only when needed. */
+import type { X509Certificate } from "node:crypto";
+import path from "node:path";
+import type { EnrolRequest } from "../../../api/enrolment.ts";
+import { reasonOf } from "../../../api/usage-error.ts";
+import { pause } from "../../../ports/clock.ts";
+import type { ClientBundle } from "../../../security/bundle.ts";
+import { readServer } from "../../../security/bundle-file.ts";
+import { identityOf, isEnrolled, renewalDueMs } from "../../../security/certificate.ts";
+import type { ServerCertificates } from "../../../server/node/certificates.ts";
+import type { NodeContext } from "../../../server/node/served-engine.ts";
+import type { IslandListStore } from "../ports/island-list.ts";
+import { deleteExpiredInvitations, hasInvitations } from "../security/invitations.ts";
+import type { IssuerDependencies } from "./issuer.ts";
+
+/** The time between two checks for expired invitations and for a renewal that is due. */
+const checkIntervalMs = 10 * 60_000;
+
+const sys = "server.enrolment";
+
+/** Undefined without TLS. */
+export function servedEnrolment(
+  context: NodeContext & { readonly certificates?: ServerCertificates | undefined },
+  list: IslandListStore | undefined,
+  shared: IssuerDependencies["shared"] | undefined,
+) {
+  const { options, certificates, clock, observers } = context;
+  if (certificates === undefined || shared === undefined || options.tls === undefined)
+    return undefined;
+  const { islandName: name, self = "" } = options.island ?? {};
+  const island = list && name !== undefined ? { name, self, list } : undefined;
+  const directory = path.dirname(options.tls.bundlePath);
+  const deps = { directory, certificates, island, shared, clock, telemetry: observers.telemetry };
+  return {
+    enrol: async (request: EnrolRequest, leaf: X509Certificate) =>
+      (await import("./issuer.ts")).issueFor(request, leaf, deps),
+    maintain: (ended: AbortSignal) => maintain(deps, ended),
+  };
+}
+
+/** Deletes expired invitations and renews the server's certificates, until `ended`. */
+async function maintain(deps: IssuerDependencies, ended: AbortSignal) {
+  const { directory, certificates, clock, telemetry } = deps;
+  const isDue = ({ leaf }: ClientBundle) =>
+    isEnrolled(leaf) && clock.wallMs() >= renewalDueMs(leaf);
+  let save: (() => Promise<void>) | undefined;
+  const renew = async (): Promise<void> => {
+    const { bundle } = certificates.material;
+    if (!isDue(bundle)) return;
+    // Another process may have replaced the file already.
+    if (isDue(readServer(bundle.source))) {
+      save ??= await (await import("./renewal.ts")).requestRenewal(deps, ended);
+      await save();
+    }
+    save = undefined;
+    certificates.reload(true);
+    const certificate = identityOf(certificates.material.bundle.leaf);
+    telemetry.info(sys, "certificate.renewed", { certificate });
+  };
+  const deleteExpired = async (): Promise<void> => {
+    if (!hasInvitations(directory)) return;
+    const { withFileLock } = await import("../../../platform/files/file-lock.ts");
+    await withFileLock(directory, async () => deleteExpiredInvitations(directory, clock.wallMs()));
+  };
+  const warn = (event: string) => (error: unknown) => {
+    if (!ended.aborted) telemetry.warn(sys, event, { error: reasonOf(error) });
+  };
+  for (; !ended.aborted; await pause(clock, checkIntervalMs, ended)) {
+    await deleteExpired().catch(warn("invitations.cleanup.failed"));
+    await renew().catch(warn("certificate.renewal.failed"));
+  }
+}

@@ -1,0 +1,174 @@
+/** The client's methods for queries, the index and the configuration of namespaces. */
+
+import { pagesOf } from "../../../api/call.ts";
+import { LockdConfigError } from "../../../api/errors.ts";
+import type {
+  NamespaceConfig as ConfigResult,
+  QueryRequest as ProtocolRequest,
+  QueryDocuments,
+  QueryKeys,
+} from "../../../api/queries.ts";
+import { copyOfTree } from "../../../client/arguments/copies.ts";
+import { callOptions } from "../../../client/calls/call-options.ts";
+import type { Call } from "../../../client/calls/call-types.ts";
+import { ReadOnceBody } from "../../../client/calls/once-body.ts";
+import { secondsOrNone } from "../../../client/queue/queue-admin.ts";
+import { QueueCalls } from "../../../client/queue/queue-calls.ts";
+import { withoutEmpty } from "../../../client/results.ts";
+import { parseSelector } from "../lql/selector/parse-selector.ts";
+import type {
+  DocumentRows,
+  KeysResult,
+  QueryMethods,
+  QueryRequest,
+  QueryRow,
+} from "./query-types.ts";
+
+/** Default page size of `queryAll`, which is also the largest that a server allows. */
+const queryAllPageDefault = 1_000;
+
+type QueryWithReturn = QueryRequest & { return?: "keys" | "documents" | undefined };
+
+export class QueryCalls extends QueueCalls implements QueryMethods {
+  query(r: QueryRequest & { return: "documents" }, o?: Call): Promise<DocumentRows>;
+  query(r?: QueryRequest & { return?: "keys" | undefined }, o?: Call): Promise<KeysResult>;
+  async query(r: QueryWithReturn = {}, o?: Call): Promise<DocumentRows | KeysResult> {
+    const { queries } = this.lockd;
+    const call = this.carrierCall(o);
+    const request = this.#request(r);
+    if (r.return !== "documents") return keysResult(await queries.keys(request, call));
+    return new DocumentRowStream(await queries.documents(request, call), request.namespace ?? "");
+  }
+
+  async *queryAll(
+    r: QueryRequest & { pageSize?: number | undefined },
+    o?: Call,
+  ): AsyncGenerator<string> {
+    const { pageSize = queryAllPageDefault, ...rest } = r;
+    const request = this.#request({ ...rest, limit: pageSize });
+    const read = (cursor = request.cursor) =>
+      this.lockd.queries.keys({ ...request, cursor }, this.carrierCall(o));
+    for await (const page of pagesOf(read)) yield* page.keys;
+  }
+
+  readonly flushIndex: QueryMethods["flushIndex"] = async (namespace = this.namespace, o) => {
+    const { mode = "async" } = callOptions(o);
+    const result = await this.lockd.queries.flushIndex({ namespace, mode }, this.carrierCall(o));
+    const { indexSeq, flushId, ...rest } = result;
+    return { ...rest, ...withoutEmpty({ indexSeq, flushId }) };
+  };
+
+  readonly getNamespaceConfig: QueryMethods["getNamespaceConfig"] = async (ns, o) => {
+    const namespace = ns ?? this.namespace;
+    const call = this.carrierCall(o);
+    return configState(await this.lockd.queries.namespaceConfig({ namespace }, call));
+  };
+
+  readonly updateNamespaceConfig: QueryMethods["updateNamespaceConfig"] = async (config, o) => {
+    const { preferredEngine, fallbackEngine, keys, retentionMs } = config;
+    const { namespace = this.namespace, ifMatch } = callOptions(o);
+    const hasEngine = (preferredEngine ?? fallbackEngine) !== undefined;
+    const needsQuery = hasEngine || (keys ?? retentionMs) === undefined;
+    const query = needsQuery ? { preferredEngine, fallbackEngine } : undefined;
+    const retentionSeconds =
+      retentionMs === undefined
+        ? undefined
+        : secondsOrNone(retentionMs, "updateNamespaceConfig: retentionMs");
+    const request = { namespace, query, keys, retentionSeconds, ifMatch };
+    const call = this.carrierCall(o);
+    return configState(await this.lockd.queries.setNamespaceConfig(request, call));
+  };
+
+  #request(r: QueryRequest): ProtocolRequest {
+    const { lql, selector, namespace = this.namespace, limit, cursor, engine, refresh, fields } = r;
+    if (lql !== undefined && selector !== undefined) {
+      throw new LockdConfigError("invalid_option", "give lql or selector, not both");
+    }
+    const parsed = lql === undefined ? copyOfTree(selector) : parseSelector(lql);
+    return {
+      namespace,
+      selector: parsed,
+      limit,
+      cursor,
+      engine,
+      refresh,
+      fields: copyOfTree(fields),
+    };
+  }
+}
+
+function keysResult({ namespace, keys, cursor, indexSeq, metadata }: QueryKeys): KeysResult {
+  return {
+    namespace,
+    keys,
+    cursor,
+    indexSeq,
+    metadata,
+    [Symbol.iterator]: () => keys[Symbol.iterator](),
+    forEach: async (visit) => {
+      for (const key of keys) await visit(key);
+    },
+  };
+}
+
+function configState(result: ConfigResult) {
+  const { preferredEngine, fallbackEngine, keys, retentionSeconds, etag } = result;
+  const retention = retentionSeconds === undefined ? {} : { retentionMs: retentionSeconds * 1000 };
+  return {
+    config: { preferredEngine, fallbackEngine, ...(keys && { keys }), ...retention },
+    ...withoutEmpty({ etag }),
+  };
+}
+
+class DocumentRowStream implements DocumentRows {
+  readonly namespace: string;
+  readonly #documents: QueryDocuments;
+
+  constructor(documents: QueryDocuments, namespace: string) {
+    this.#documents = documents;
+    this.namespace = namespace;
+  }
+
+  get cursor(): string | undefined {
+    return this.#documents.end?.cursor;
+  }
+
+  get indexSeq(): number | undefined {
+    return this.#documents.end?.indexSeq;
+  }
+
+  get metadata(): Readonly<Record<string, string>> {
+    return this.#documents.end?.metadata ?? {};
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<QueryRow> {
+    try {
+      for await (const { namespace, key, version, doc } of this.#documents) {
+        const body = new ReadOnceBody(doc, doc instanceof Uint8Array ? doc.length : -1);
+        yield { namespace, key, ...(version === 0 ? {} : { version }), doc: body };
+        // A caller that kept the document now gets an error instead of the next row's bytes.
+        await body.close();
+      }
+    } finally {
+      await this.close();
+    }
+  }
+
+  async keys(): Promise<string[]> {
+    const keys: string[] = [];
+    for await (const { key } of this) keys.push(key);
+    return keys;
+  }
+
+  async forEach(visit: (row: QueryRow) => void | Promise<void>): Promise<void> {
+    for await (const row of this) await visit(row);
+  }
+
+  close(): Promise<void> {
+    return this.#documents.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

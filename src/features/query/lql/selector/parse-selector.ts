@@ -1,0 +1,174 @@
+import type { LqlSyntaxError } from "../../../../api/errors.ts";
+import { canonicalNumber } from "../../../../platform/json/decimal.ts";
+import { parseTemporal } from "../temporal.ts";
+import { checkClause } from "./check-selector.ts";
+import {
+  boundJson,
+  type Expression,
+  type Literal,
+  literalOf,
+  literalText,
+  quoteEnd,
+  readClauseBody,
+  splitExpressions,
+  syntaxError,
+  type TermText,
+} from "./clause-text.ts";
+import {
+  type AddressedClause,
+  type ClauseAddress,
+  combineClauses,
+  readAddress,
+} from "./node-draft.ts";
+import {
+  type OrderOperator,
+  type Selector,
+  SelectorFault,
+  selectorClausesMax,
+  selectorTextLengthMax,
+  shown,
+  startsAddress,
+} from "./selector.ts";
+
+export interface ParseOptions {
+  /** How to join expressions that have no `and.` or `or.` prefix. Default: `and`. */
+  readonly mode?: "and" | "or";
+}
+
+const matchAll = new Set(["{}", ".", "/"]);
+const noMembers: TermText["memberAt"] = new Map();
+
+/**
+ * Parses selector text into its JSON form; `{}` matches everything.
+ *
+ * @throws LqlSyntaxError with the position of the error and the expected syntax
+ * @example parseSelector("/status=open, /n>=10")
+ */
+export function parseSelector(text: string, options: ParseOptions = {}): Selector {
+  if (text.length > selectorTextLengthMax) {
+    throw syntaxError(`a selector has at most ${selectorTextLengthMax} characters`, 0);
+  }
+  const clauses = splitExpressions(text)
+    .filter((expression) => !matchAll.has(expression.text))
+    .map(readExpression);
+  if (clauses.length > selectorClausesMax) {
+    throw syntaxError(`a selector has at most ${selectorClausesMax} clauses`, 0);
+  }
+  return combineClauses(clauses, options.mode ?? "and", (fault, { at }) => {
+    throw asSyntaxError(fault, at);
+  });
+}
+
+function asSyntaxError(fault: unknown, at: number): LqlSyntaxError {
+  if (fault instanceof SelectorFault) return syntaxError(fault.message, at);
+  throw fault;
+}
+
+function readExpression(expression: Expression): AddressedClause {
+  const { text, at } = expression;
+  if (text.startsWith("/")) return checked(readShorthand(text, at), noMembers);
+  const address = readHead(expression);
+  const bodyAt = at + expression.open + 1;
+  const body = text.slice(expression.open + 1, expression.close);
+  const { json, memberAt } = readClauseBody(address.term, body, bodyAt);
+  return checked({ address, json, at }, memberAt);
+}
+
+function readHead({ text, at, open, close }: Expression): ClauseAddress {
+  if (open === -1) throw noClause(text, at);
+  if (close !== text.length - 1) {
+    throw syntaxError('a comma or a newline must follow "}"', at + close + 1);
+  }
+  try {
+    return readAddress(text.slice(0, open).trimEnd());
+  } catch (error) {
+    throw asSyntaxError(error, at);
+  }
+}
+
+function noClause(text: string, at: number): LqlSyntaxError {
+  const first = (text.split(".")[0] ?? "").toLowerCase();
+  if (startsAddress(first)) {
+    return syntaxError(`${shown(text)} has no body in braces: eq{field=/a,value=b}`, at);
+  }
+  const form = /[=<>]/.test(text) ? `/${text}` : "/path=value or eq{field=/path,value=...}";
+  return syntaxError(`${shown(text)} is not a clause; paths begin with "/": ${form}`, at);
+}
+
+/** Validates a clause as for the JSON form, but reports errors by position in the text. */
+function checked(clause: AddressedClause, memberAt: TermText["memberAt"]): AddressedClause {
+  try {
+    checkClause(clause.address.term, clause.json);
+    return clause;
+  } catch (error) {
+    const member = error instanceof SelectorFault ? error.member : undefined;
+    const at = member === undefined ? undefined : memberAt.get(member);
+    throw asSyntaxError(error, at ?? clause.at);
+  }
+}
+
+const orders: Readonly<Record<string, OrderOperator>> = {
+  ">": "gt",
+  ">=": "gte",
+  "<": "lt",
+  "<=": "lte",
+};
+
+/**
+ * Parses a shorthand such as `/n>=10` that begins at offset `at`.
+ * @throws LqlSyntaxError
+ */
+function readShorthand(text: string, at: number): AddressedClause {
+  const { operatorAt, operator } = findOperator(text, at);
+  const field = text.slice(0, operatorAt).trim();
+  if (/["'{}]/.test(field)) {
+    const form = 'eq{field="/a b",value=1}';
+    throw syntaxError(`a path with quotes or braces needs the brace form: ${form}`, at);
+  }
+  const rest = text.slice(operatorAt + operator.length);
+  const written = rest.trim();
+  const valueAt = at + operatorAt + operator.length + rest.length - rest.trimStart().length;
+  if (written === "") {
+    const form = `${field}${operator}""`;
+    throw syntaxError(`${shown(text)} has no value; the empty text is ${form}`, valueAt);
+  }
+  const literal = literalOf(written);
+  if (literal === undefined) {
+    const behind = valueAt + quoteEnd(written, 0) + 1;
+    throw syntaxError("nothing may follow a quoted value but a comma or a newline", behind);
+  }
+  const order = orders[operator];
+  if (order === undefined) {
+    const links: ClauseAddress["links"] = operator === "!=" ? [{ kind: "not" }] : [];
+    return { address: { links, term: "eq" }, json: { field, value: literalText(literal) }, at };
+  }
+  const json = { field, [order]: readBound(literal, operator, valueAt) };
+  return { address: { links: [], term: "range" }, json, at };
+}
+
+/** The first operator outside quotes; a lone `!` is an ordinary character. */
+function findOperator(text: string, at: number): { operatorAt: number; operator: string } {
+  for (let i = 0; i < text.length; i += 1) {
+    const char = text[i];
+    const paired = text[i + 1] === "=";
+    if (char === "\\") i += 1;
+    else if (char === '"' || char === "'") i = quoteEnd(text, i);
+    else if (char === "=") return { operatorAt: i, operator: paired ? "==" : "=" };
+    else if (char === "!" && paired) return { operatorAt: i, operator: "!=" };
+    else if (char === ">" || char === "<") {
+      return { operatorAt: i, operator: paired ? `${char}=` : char };
+    }
+  }
+  const form = `${text}=value or exists{${text}}`;
+  throw syntaxError(`${shown(text)} asks nothing of the path: ${form}`, at);
+}
+
+function readBound({ text, quoted }: Literal, operator: string, at: number): number | string {
+  if (!quoted && canonicalNumber(text) !== undefined) return boundJson(text);
+  if (parseTemporal(text) !== undefined) return text;
+  throw syntaxError(
+    `${operator} compares with an unquoted number or a time such as 2025-03-01T10:00:00Z, ` +
+      `not ${shown(text)}`,
+    at,
+  );
+}

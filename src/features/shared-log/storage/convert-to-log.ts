@@ -1,0 +1,179 @@
+/**
+ * Converts a directory's SQLite store to a shared log. Bytes are copied as they are, so encrypted
+ * values stay encrypted.
+ *
+ * The log is written below `converting`. The commit point is one SQLite transaction that retires
+ * the database and names that log. Before it, the database is the store and the copy is garbage.
+ * After it, nobody can use the database, and the next process to open the directory moves the log
+ * into place.
+ */
+
+import { randomUUID } from "node:crypto";
+import { existsSync } from "node:fs";
+import { rename, rm, rmdir } from "node:fs/promises";
+import path from "node:path";
+import Database from "better-sqlite3";
+import { entriesOf } from "../../../platform/files/atomic-file.ts";
+import { writeNewFile } from "../../../platform/files/inherited-access.ts";
+import { makeStorePart } from "../../../platform/files/make-directory.ts";
+import { syncDirectory } from "../../../platform/files/replace-file.ts";
+import { codeOf, retryWhileBusy, storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
+import { BulkWriter } from "../../../ports/bulk-writer.ts";
+import { listLimitMax, type Store, StoreFailure } from "../../../ports/store.ts";
+import { ContentFiles } from "../../../storage/disk/content-files.ts";
+import { convertingDirectoryOf, logDirectoryOf } from "../../../storage/disk/directory-layout.ts";
+import { withOwnership } from "../../../storage/disk/open-disk-store.ts";
+import { reserveFileName } from "../../../storage/disk/reserve.ts";
+import { retiredDatabase, successorIn, successorKey } from "../../../storage/disk/rows-schema.ts";
+import type { SqliteRows } from "../../../storage/disk/sqlite-rows.ts";
+import type { PersistentStoreOptions } from "../../../storage/persistent-store.ts";
+import { FileBlobs } from "./blobs/file-blobs.ts";
+import { openError, openLogStore } from "./log/open-log.ts";
+
+/** The files that only the SQLite store used. */
+const leftovers = [
+  "lockd.db-wal",
+  "lockd.db-shm",
+  "lockd.sock",
+  "journal",
+  "content",
+  "index",
+  reserveFileName,
+];
+
+type ConvertOptions = Pick<PersistentStoreOptions, "log" | "onNotice">;
+
+/** @throws store_owned, store_unusable, store_version_unknown, store errors */
+export async function convertToLog(directory: string, options: ConvertOptions): Promise<void> {
+  await withOwnership(directory, async (rows) => {
+    const name = randomUUID();
+    // From here on an earlier converter cannot retire the database, so its copy may go.
+    await retryWhileBusy(() => rows.setSuccessor(name));
+    options.onNotice?.("storage.disk.converting", { directory });
+    const converting = convertingDirectoryOf(directory);
+    const remove = (one: string) =>
+      rm(path.join(converting, one), { recursive: true, force: true });
+    for (const earlier of await entriesOf(converting)) await remove(earlier);
+    const seq = rows.lastSeq();
+    const encryptionMetadata = rows.encryptionMetadata();
+    const counts = await writeLog({ directory, name, rows }, options).catch(async (error) => {
+      await remove(name)
+        .then(() => rmdir(converting))
+        .catch(() => {});
+      throw error;
+    });
+    await retryWhileBusy(() =>
+      rows.retire(() => {
+        const isOurs =
+          rows.getMeta(successorKey) === name && rows.encryptionMetadata() === encryptionMetadata;
+        if (isOurs && rows.lastSeq() === seq) return;
+        const detail = "another machine used it during its conversion; stop all that use it";
+        throw new StoreFailure("failed", detail);
+      }),
+    );
+    options.onNotice?.("storage.disk.converted", { directory, ...counts });
+  });
+  await finishConversion(directory);
+}
+
+async function writeLog(
+  { directory, name, rows }: { directory: string; name: string; rows: SqliteRows },
+  options: ConvertOptions,
+) {
+  const root = path.join(convertingDirectoryOf(directory), name);
+  async function makeRoot(): Promise<void> {
+    makeStorePart(root);
+    await syncDirectory(path.dirname(root));
+    await syncDirectory(directory);
+  }
+  const blobs = new FileBlobs({ label: `disk://${directory}`, root, makeRoot });
+  const store = await openLogStore(
+    { kind: "disk", directory },
+    {
+      accessMode: "shared",
+      initialMetadata: async () => rows.encryptionMetadata(),
+      log: { ...options.log, catchesUp: true, ports: { ...options.log?.ports, blobs } },
+    },
+  );
+  try {
+    return await copy(rows, new ContentFiles(directory), store);
+  } finally {
+    await store.close();
+  }
+}
+
+async function copy(rows: SqliteRows, content: ContentFiles, store: Store) {
+  const writer = new BulkWriter(store);
+  const counts = { records: 0, bodies: 0 };
+  try {
+    for (let after: string | undefined, more = true; more; ) {
+      const page = await retryWhileBusy(() => rows.scan("", after, listLimitMax));
+      for (const { name, bytes } of page.objects) {
+        await writer.add({ kind: "put", name, bytes, when: { kind: "any" } });
+      }
+      counts.records += page.objects.length;
+      after = page.objects.at(-1)?.name;
+      more = page.more;
+    }
+    for (let after: string | undefined, more = true; more; more = after !== undefined) {
+      const page = await content.list("", { after, limit: listLimitMax });
+      for (const name of page.names) {
+        const found = await content.read(name);
+        if (found === undefined) continue;
+        await writer.addBody(name, found.size, found.body).finally(() => found.body.close());
+        counts.bodies += 1;
+      }
+      after = page.next;
+    }
+    await writer.flush();
+    // Forces a frame with the records of the last bodies. Closing would too, but reports no
+    // failure.
+    await store.listStreams("", { limit: 1 });
+    return counts;
+  } finally {
+    await writer.idle();
+  }
+}
+
+/**
+ * Moves the log into place and deletes the old files if the database is retired, else does nothing.
+ * Any number of processes may do this at once.
+ * @throws store_unusable if the log cannot be moved into place
+ */
+export async function finishConversion(directory: string): Promise<void> {
+  const converting = convertingDirectoryOf(directory);
+  const root = logDirectoryOf(directory);
+  const file = path.join(directory, "lockd.db");
+  try {
+    if (!existsSync(root)) {
+      const name = await retryWhileBusy(() => readSuccessor(file));
+      if (name === undefined) return;
+      await rename(path.join(converting, name), root);
+    }
+    await syncDirectory(directory);
+    // A new file, since a process on another machine may not notice a change within the old one.
+    const fresh = path.join(converting, randomUUID());
+    await writeNewFile(fresh, retiredDatabase());
+    await rename(fresh, file);
+    for (const target of [...leftovers.map((name) => path.join(directory, name)), converting]) {
+      await rm(target, { recursive: true, force: true });
+    }
+  } catch (error) {
+    // With the log in place, the rest only frees space, and the next process tries again.
+    if (!existsSync(root)) throw openError(storeFailureOf(error, directory));
+  }
+}
+
+function readSuccessor(file: string): string | undefined {
+  let db: Database.Database | undefined;
+  try {
+    db = new Database(file, { fileMustExist: true, timeout: 0 });
+    return successorIn(db);
+  } catch (error) {
+    if (codeOf(error).startsWith("SQLITE_BUSY")) throw storeFailureOf(error, file);
+    // Opening the store reports what is wrong with its database.
+    return undefined;
+  } finally {
+    db?.close();
+  }
+}

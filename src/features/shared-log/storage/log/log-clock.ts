@@ -1,0 +1,75 @@
+/**
+ * The clock of a shared log. It advances with the machine's uptime and is corrected by the times in
+ * the store's responses, so that machines agree to within a second however their own clocks are
+ * set. A machine whose wall clock agrees with those responses keeps its exact time.
+ */
+import type { Clock, Instant, MachineClock, Monotonic } from "../../../../ports/clock.ts";
+
+/** Stores report whole seconds. */
+const resolutionMs = 1_000;
+
+/**
+ * The largest backward correction: a fixed part, plus a share of the time since the last response.
+ */
+const backMsMax = 2_000;
+const driftMax = 0.15;
+
+/** A clock that is further ahead runs slower by this share, until the store's has caught up. */
+const slewShare = 0.01;
+
+export class LogClock implements Clock {
+  readonly #machine: MachineClock;
+  /** The log's time minus the machine's uptime. */
+  #baseMs: number;
+  #lastMs = 0;
+  #observedUpMs: number | undefined;
+
+  constructor(machine: MachineClock) {
+    this.#machine = machine;
+    const { upMs, wallMs } = machine.read();
+    this.#baseMs = wallMs - upMs;
+  }
+
+  wallMs(): Instant {
+    this.#lastMs = Math.max(this.#lastMs, Math.floor(this.upMs() + this.#baseMs));
+    return this.#lastMs as Instant;
+  }
+
+  monotonicMs(): Monotonic {
+    return this.#machine.monotonicMs();
+  }
+
+  schedule(delayMs: number, run: () => void): ReturnType<Clock["schedule"]> {
+    return this.#machine.schedule(delayMs, run);
+  }
+
+  upMs(): number {
+    return this.#machine.read().upMs;
+  }
+
+  /** The store's clock showed `at` at some moment between `sentUpMs` and now. */
+  observeStoreTime(at: number, sentUpMs: number): void {
+    const upMs = this.upMs();
+    const [least, most] = [at - upMs, at + resolutionMs - sentUpMs];
+    const lastUpMs = this.#observedUpMs;
+    this.#observedUpMs = upMs;
+    if (lastUpMs === undefined) {
+      if (this.#baseMs < least || this.#baseMs > most) this.#baseMs = least + resolutionMs / 2;
+    } else if (this.#baseMs < least) this.#baseMs = least;
+    else if (this.#baseMs > most) {
+      const sinceMs = upMs - lastUpMs;
+      // A large step means that the store's clock was set back. Following would stop all leases.
+      const isSmall = this.#baseMs - most <= backMsMax + driftMax * sinceMs;
+      this.#baseMs = isSmall ? most : this.#baseMs - slewShare * sinceMs;
+    }
+  }
+
+  /** Moves the clock past a frame that was dated `frameTime` and has been stored for `ageMs`. */
+  advancePast(frameTime: number, ageMs: number): void {
+    const atLeastMs = frameTime + Math.max(0, ageMs - resolutionMs);
+    // A time that this clock has shown itself must not undo a correction made since.
+    if (atLeastMs <= this.#lastMs) return;
+    this.#baseMs = Math.max(this.#baseMs, atLeastMs - this.upMs());
+    this.#lastMs = Math.max(this.#lastMs, frameTime);
+  }
+}

@@ -1,0 +1,46 @@
+/** What the shared log needs from outside, and the times that its rules rest on. */
+import type { MachineClock } from "../../../../ports/clock.ts";
+import type { Random } from "../../../../ports/random.ts";
+import type { Telemetry } from "../../../../ports/telemetry.ts";
+import type { RetryPolicy } from "../blobs/blob-settings.ts";
+import type { Blobs } from "../blobs/blobs.ts";
+
+export interface LogTimes {
+  /**
+   * A handle is stale this long after it last saw the tail of the log. Well below `keepMs`, to
+   * allow for listings that lag and uploads that take minutes.
+   */
+  readonly trustMs: number;
+  /** The retention time: how long garbage collection spares what a node might still read. */
+  readonly keepMs: number;
+  readonly cleanUpEveryMs: number;
+  /** How often all parts of bodies are listed, to find uploads that were never finished. */
+  readonly contentSweepEveryMs: number;
+}
+
+const minuteMs = 60_000;
+
+/** All users of a store must use the same times; only tests shorten them. */
+export const logTimes: LogTimes = {
+  trustMs: 30 * minuteMs,
+  keepMs: 60 * minuteMs,
+  cleanUpEveryMs: 10 * minuteMs,
+  contentSweepEveryMs: 24 * 60 * minuteMs,
+};
+
+export interface LogPorts {
+  readonly blobs: Blobs;
+  readonly machine: MachineClock;
+  readonly random: Random;
+  readonly telemetry: Telemetry;
+  /** Keeps the process alive, unlike the clock's timers. Rejects when the signal aborts. */
+  pause(delayMs: number, signal?: AbortSignal): Promise<void>;
+  readonly times: LogTimes;
+  readonly retry: RetryPolicy;
+  /** Memory for the parts of all uploads; beyond it they go through temporary files. */
+  readonly bufferBytesMax?: number | undefined;
+  /** How many times less often an owner writes checkpoints than commands do; for tests. */
+  readonly ownerCheckpointFactor?: number | undefined;
+  /** Called for each retry of a request, with its verb. */
+  readonly onRetry?: ((verb: string) => void) | undefined;
+}

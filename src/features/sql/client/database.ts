@@ -1,0 +1,130 @@
+import { isDecider } from "../../../api/deciders.ts";
+import { closedError } from "../../../api/transport-call.ts";
+import { invalidOption } from "../../../client/arguments/argument-checks.ts";
+import { guard } from "../../../client/arguments/checked-calls.ts";
+import { databaseSignatures } from "../../../client/arguments/signatures.ts";
+import { warnOfPooler } from "../../../client/client-options.ts";
+import type { QueueCalls } from "../../../client/queue/queue-calls.ts";
+import { runTransaction } from "../../../client/txn/run-transaction.ts";
+import type { RunOptions } from "../../../client/txn/running-transaction.ts";
+import type { ClientLogger, Database } from "../../../client/types.ts";
+import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
+import { MessageTransactions } from "./message-transactions.ts";
+import { Forwarder } from "./outbox/forwarder.ts";
+import { outboxWarnings } from "./outbox/outbox-advice.ts";
+import { rowOf } from "./outbox/outbox-rows.ts";
+import type { OutboxTable, WithOutbox } from "./outbox/outbox-table.ts";
+import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
+import { isPool, type PostgresPool } from "./postgres/driver.ts";
+import { Recovery } from "./recovery.ts";
+
+/** Opens a database for a client, and settles what waits for it. */
+export async function openDatabase<Handle>(
+  client: QueueCalls,
+  adapter: DatabaseAdapter<Handle>,
+): Promise<Database<Handle>> {
+  if (!isDecider(adapter?.decider) || typeof adapter.outcome !== "function") {
+    throw invalidOption("database takes a DatabaseAdapter; for a pool of pg, use postgres");
+  }
+  if (client.shared.closed !== undefined) throw closedError();
+  const database = new ClientDatabase(client, adapter);
+  await Promise.all([database.recovery.start(), database.forwarder?.start()]);
+  return database;
+}
+
+class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle> {
+  readonly decider: string;
+  readonly client: QueueCalls;
+  readonly recovery: Recovery<Handle>;
+  /** Undefined for an adapter without an outbox. */
+  readonly forwarder: Forwarder | undefined;
+  readonly managers = new Set<object>();
+  readonly #unregister: () => void;
+
+  constructor(client: QueueCalls, adapter: DatabaseAdapter<Handle>) {
+    const { clock, logger } = client.options;
+    const { transactions } = client.lockd;
+    this.decider = adapter.decider;
+    this.client = client;
+    this.recovery = new Recovery({ transactions, clock, logger }, adapter);
+    const { outbox }: Partial<WithOutbox> = Object(adapter);
+    this.forwarder = outbox && forwarderOf(client, outbox);
+    this.#unregister = client.atClose(() => this.close());
+    guard<Database<Handle>>(this, databaseSignatures);
+  }
+
+  readonly enqueue: Database<Handle>["enqueue"] = async (db, queue, payload, o) => {
+    const { client, forwarder } = this;
+    if (this.recovery.isClosed) throw invalidOption("this database was closed");
+    if (forwarder === undefined) throw invalidOption("enqueue needs a database of lockd.postgres");
+    const { namespace = client.namespace, correlationId = client.correlationId } = o ?? {};
+    const row = rowOf(queue, payload, { ...o, namespace, correlationId });
+    await forwarder.write(db, row instanceof Promise ? await row : row);
+  };
+
+  readonly transaction: Database<Handle>["transaction"] = (work, o) =>
+    runTransaction(
+      this.client,
+      work,
+      o,
+      (options: RunOptions) => new RunningDatabaseTransaction(this, options),
+    );
+
+  /** For one worker of a consumer. */
+  messageTransactions(): MessageTransactions<Handle> {
+    return new MessageTransactions(this);
+  }
+
+  async with<Other>(source: object): Promise<ResourceManager<Other>> {
+    const manager = (await resourceManagerOf(source)) as ResourceManager<Other>;
+    if (!isDecider(manager.name) || manager.name === this.decider) {
+      throw invalidOption("with takes another database than the deciding one, with a valid name");
+    }
+    if (isPool(source)) {
+      const { furtherPoolerWarning, isBehindPooler } = await import("./postgres/pooler.ts");
+      if (await isBehindPooler(source)) warnOfPooler(this.client.options, furtherPoolerWarning);
+    }
+    this.managers.add(manager);
+    await this.recovery.add(manager);
+    return manager;
+  }
+
+  async settle(): Promise<SettleResult> {
+    const [result, outbox] = await Promise.all([
+      this.recovery.settle(),
+      this.forwarder?.forwardAll(),
+    ]);
+    for (const error of outbox?.failures ?? []) throw error;
+    return result;
+  }
+
+  async close(): Promise<void> {
+    this.#unregister();
+    await Promise.all([this.recovery.close(), this.forwarder?.close()]);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+function forwarderOf({ lockd, options }: QueueCalls, table: OutboxTable): Forwarder {
+  const { clock } = options;
+  const announced = new Set<string>();
+  // The default logger prints nothing, and these messages would otherwise wait unnoticed.
+  const warn: ClientLogger["warn"] = (event, fields) => {
+    options.logger.warn(event, fields);
+    const text = announced.has(event) ? undefined : outboxWarnings[event];
+    announced.add(event);
+    if (text === undefined) return;
+    const detail = fields?.error as string | undefined;
+    process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_OUTBOX", detail });
+  };
+  return new Forwarder({ lockd, place: options.place?.(), clock, logger: { warn } }, table);
+}
+
+async function resourceManagerOf(source: object): Promise<ResourceManager<unknown>> {
+  if ("prepared" in Object(source)) return source as ResourceManager<unknown>;
+  const { postgresResourceManager } = await import("./postgres/resource-manager.ts");
+  return await postgresResourceManager(source as PostgresPool);
+}

@@ -1,0 +1,329 @@
+/**
+ * Writes messages into the outbox, and forwards the committed ones to their store: it claims the
+ * oldest rows, enqueues them, and deletes them.
+ *
+ * Any number of programs may do that at once, and may die at any step. Each sends the rows of a
+ * queue from the oldest on and stops at a failure, which keeps their order; the store recognises a
+ * row that it has seen. A claim only saves the others from doing the same work.
+ */
+import { LockdApiError } from "../../../../api/errors.ts";
+import type { Lockd } from "../../../../api/lockd.ts";
+import type { TransportCall } from "../../../../api/transport-call.ts";
+import type { StorePlace } from "../../../../client/client-options.ts";
+import { EnqueueBatches, type Producer } from "../../../../client/queue/enqueue-batches.ts";
+import { CallLimit } from "../../../../client/retry/call-limit.ts";
+import { mintTxnId } from "../../../../client/txn/own-txn.ts";
+import type { ClientLogger } from "../../../../client/types.ts";
+import type { ClientClock } from "../../../../platform/client-ports.ts";
+import { keepAwake, withinGrace } from "../../../../platform/pause.ts";
+import { describeFailure } from "../../../../platform/text.ts";
+import { pause } from "../../../../ports/clock.ts";
+import { messageOf, type NewRow } from "./outbox-rows.ts";
+import type { ClaimedRow, ClaimOutcome, ClaimRequest, OutboxTable } from "./outbox-table.ts";
+import { addressesOf } from "./store-addresses.ts";
+
+/** Milliseconds between searches for rows that other programs have left, or that have failed. */
+const searchIntervalMs = 5_000;
+
+/**
+ * No driver says when the application commits. So the forwarder asks while a transaction with a row
+ * of its own is open, less often as that one gets older.
+ */
+const pollMsMax = 500;
+const pollsPerAge = 50;
+
+/** Milliseconds from the start of one round to the next, in which rows form a batch. */
+const roundMsMin = 20;
+
+/** Milliseconds that a transaction is given to commit before the first question. */
+const commitMs = 3;
+
+/** Transactions that are older, or beyond this many, are left to the search. */
+const watchedMsMax = 60_000;
+const watchedMax = 1_000;
+
+/** Milliseconds for which a store's id is trusted: too few to start another server in its place. */
+const identifiedMsMax = 200;
+
+/** Milliseconds before the next attempt when the store or the database is down. */
+const retryMs = 1_000;
+
+/** Milliseconds that starting and closing wait for a store or database that does not respond. */
+const waitMsMax = 5_000;
+
+export interface ForwarderDependencies {
+  readonly lockd: Pick<Lockd, "storeId"> & Producer;
+  readonly place: StorePlace | undefined;
+  readonly clock: ClientClock;
+  readonly logger: Pick<ClientLogger, "warn">;
+}
+
+/** What one batch has done. */
+interface Round extends ClaimOutcome {
+  /** True if another round would find more rows at once. */
+  readonly canGoOn: boolean;
+  /** Why rows were returned, unless this program merely lacks the right to their namespace. */
+  readonly failures: unknown[];
+}
+
+export class Forwarder {
+  readonly table: OutboxTable;
+  readonly #deps: ForwarderDependencies;
+  readonly #enqueues: EnqueueBatches;
+  readonly #addresses: readonly string[];
+  readonly #name: string;
+  #written = 0;
+  #storeId: string | undefined;
+  #identifiedMs = Number.NEGATIVE_INFINITY;
+  /** Servers before 0.4.0 know neither store ids nor source ids. */
+  #isOldServer = false;
+  /**
+   * The stores that this program has written rows for. If its address leads to a new store one day,
+   * its own rows go there like its other calls, but those of other programs do not.
+   */
+  readonly #usedStores = new Set<string>();
+  /** The transactions whose rows are awaited, with the time of their last row, oldest first. */
+  readonly #watched = new Map<string, number>();
+  /** The queues that have failed since the last search, and must not hold up the others. */
+  readonly #skipped = new Set<string>();
+  readonly #logged = new Set<string>();
+  #wake = new AbortController();
+  readonly #closing = new AbortController();
+  /** Ends the calls that are still running after `close`. */
+  readonly #closed = new AbortController();
+  #loop: Promise<void> | undefined;
+
+  constructor(deps: ForwarderDependencies, table: OutboxTable) {
+    this.table = table;
+    this.#deps = deps;
+    this.#enqueues = new EnqueueBatches(deps.lockd, deps.clock);
+    this.#addresses = addressesOf(deps.place);
+    this.#name = mintTxnId(deps.clock.wallMs());
+  }
+
+  /** The names under which rows wait for this program's store; the best one is first. */
+  get stores(): readonly string[] {
+    return this.#storeId === undefined ? this.#addresses : [this.#storeId, ...this.#addresses];
+  }
+
+  /** Learns the store's id if it can, and goes on in the background. Never rejects. */
+  async start(): Promise<void> {
+    await this.#briefly(this.#identify().catch(() => {}));
+    this.#loop = this.#run();
+  }
+
+  /** Writes a row in the application's transaction `db`, and forwards it when that commits. */
+  async write(db: unknown, row: NewRow): Promise<void> {
+    const [store = this.#name] = this.stores;
+    this.#usedStores.add(store);
+    this.#written += 1;
+    const id = `${this.#name}-${this.#written}`;
+    const transaction = await this.table.insert(db, { ...row, id, store });
+    this.#watched.delete(transaction);
+    this.#watched.set(transaction, this.#deps.clock.monotonicMs());
+    const [oldest = ""] = this.#watched.keys();
+    if (this.#watched.size > watchedMax) this.#watched.delete(oldest);
+    if (!this.#wake.signal.aborted) this.#wake.abort();
+  }
+
+  /**
+   * Forwards all that it can, now, without waiting for the claims of others to end.
+   * @throws if the store or the database cannot be used
+   */
+  async forwardAll(): Promise<{ readonly forwarded: number } & Pick<Round, "failures">> {
+    await this.#beginSearch();
+    const failures: unknown[] = [];
+    let forwarded = 0;
+    for (let canGoOn = true; canGoOn && !this.#closed.signal.aborted; ) {
+      const round = await this.#round({ ignoresClaims: true });
+      forwarded += round.forwarded.length;
+      failures.push(...round.failures);
+      ({ canGoOn } = round);
+    }
+    return { forwarded, failures };
+  }
+
+  /** Lets this database forward the rows for this store that a dump has restored. */
+  async takeOver(): Promise<void> {
+    await this.#identify();
+    await this.table.takeOver(this.stores);
+  }
+
+  /** Stops, after a short attempt to forward what this program has written. Never rejects. */
+  async close(): Promise<void> {
+    this.#closing.abort();
+    this.#wake.abort();
+    const last = async (): Promise<void> => {
+      await this.#loop;
+      if (this.#mayHaveOwnRows) for (const error of (await this.forwardAll()).failures) throw error;
+    };
+    await this.#briefly(last().catch((error: unknown) => this.#warn(error)));
+    this.#closed.abort();
+  }
+
+  get #mayHaveOwnRows(): boolean {
+    return this.#watched.size > 0 || (this.#written > 0 && this.#skipped.size > 0);
+  }
+
+  async #run(): Promise<void> {
+    const { clock } = this.#deps;
+    const { signal } = this.#closing;
+    let searchAtMs = clock.monotonicMs();
+    let isReachable = false;
+    while (!signal.aborted) {
+      const startMs = clock.monotonicMs();
+      const isSearch = startMs >= searchAtMs;
+      try {
+        if (isSearch) await this.#beginSearch();
+        // A database that was away may have come back as a copy of itself.
+        if (!isReachable) await this.#reportCopiedRows();
+        isReachable = true;
+        const { failures, canGoOn } = await this.#round({ ignoresClaims: false });
+        if (failures.length > 0) this.#warn(failures[0]);
+        else if (isSearch) this.#logged.clear();
+        if (isSearch) searchAtMs = clock.monotonicMs() + searchIntervalMs;
+        if (!canGoOn) await this.#waitForWork(startMs, searchAtMs);
+      } catch (error) {
+        if (!signal.aborted) this.#warn(error);
+        [isReachable, searchAtMs] = [false, startMs];
+        await pause(clock, retryMs, signal);
+      }
+    }
+  }
+
+  /** Keeps the process alive while it awaits rows of its own. */
+  async #waitForWork(lastRoundMs: number, searchAtMs: number): Promise<void> {
+    const { clock } = this.#deps;
+    const nowMs = clock.monotonicMs();
+    const newestMs = [...this.#watched.values()].at(-1);
+    if (this.#closing.signal.aborted) return;
+    this.#wake = new AbortController();
+    if (newestMs === undefined)
+      await pause(clock, Math.max(0, searchAtMs - nowMs), this.#wake.signal);
+    const awake = this.#watched.size > 0 ? keepAwake(clock) : undefined;
+    const pollMs = Math.min((nowMs - (newestMs ?? nowMs)) / pollsPerAge, pollMsMax);
+    if (pollMs > roundMsMin) await pause(clock, pollMs, this.#wake.signal);
+    const restMs = lastRoundMs + roundMsMin - clock.monotonicMs();
+    await pause(clock, Math.max(commitMs, restMs), this.#closing.signal);
+    clearInterval(awake);
+  }
+
+  async #beginSearch(): Promise<void> {
+    await this.#identify();
+    this.#skipped.clear();
+  }
+
+  /** Asks which store the client's address leads to now. @throws if it cannot be reached */
+  async #identify(): Promise<void> {
+    const call: TransportCall = { signal: this.#closed.signal, timeoutMs: waitMsMax };
+    try {
+      ({ storeId: this.#storeId } = await this.#deps.lockd.storeId({}, call));
+      this.#isOldServer = false;
+    } catch (error) {
+      if (!(error instanceof LockdApiError && error.status === 404)) throw error;
+      this.#isOldServer = true;
+    }
+    this.#identifiedMs = this.#deps.clock.monotonicMs();
+  }
+
+  /** Forwards one claim. @throws if the store or the database cannot be used */
+  async #round({ ignoresClaims }: Pick<ClaimRequest, "ignoresClaims">): Promise<Round> {
+    const { stores } = this;
+    const storeId = this.#storeId;
+    const watched = new Map(this.#watched);
+    const { rows, hasMore, ended } = await this.table.claim({
+      forwarder: this.#name,
+      stores,
+      formerStores: [...this.#usedStores].filter((store) => !stores.includes(store)),
+      skipped: [...this.#skipped],
+      ignoresClaims,
+      transactions: [...watched.keys()],
+    });
+    const canGoOn = hasMore && rows.length > 0;
+    const round: Round = { forwarded: [], refused: [], returned: [], failures: [], canGoOn };
+    if (rows.length > 0) {
+      try {
+        const isFresh = this.#deps.clock.monotonicMs() - this.#identifiedMs < identifiedMsMax;
+        if (!isFresh) await this.#identify();
+        if (this.#storeId !== storeId) throw new Error("the address leads to another store now");
+      } catch (error) {
+        await this.table.finish(this.#name, { ...round, returned: [...rows] });
+        throw error;
+      }
+      const queues = Map.groupBy(rows, ({ namespace, queue }) => `${namespace}/${queue}`);
+      await Promise.all([...queues].map(([queue, ofQueue]) => this.#send(queue, ofQueue, round)));
+      await this.table.finish(this.#name, round);
+    }
+    for (const { id, namespace, queue, error } of round.refused) {
+      this.#deps.logger.warn("client.outbox.refused", { id, namespace, queue, error });
+    }
+    const oldestMs = this.#deps.clock.monotonicMs() - watchedMsMax;
+    for (const [name, sinceMs] of watched) if (sinceMs < oldestMs) this.#watched.delete(name);
+    if (!hasMore) for (const name of ended) this.#watched.delete(name);
+    return round;
+  }
+
+  /** Sends the rows of one queue in their order, up to the first failure that may pass. */
+  async #send(queue: string, rows: readonly ClaimedRow[], round: Round): Promise<void> {
+    const { clock } = this.#deps;
+    const enqueues = this.#enqueues;
+    const left = new Set(rows);
+    const done = (row: ClaimedRow, refusal?: unknown): void => {
+      left.delete(row);
+      if (refusal === undefined) round.forwarded.push(row);
+      else round.refused.push({ ...row, error: describeFailure(refusal).detail });
+    };
+    try {
+      const messages = rows.flatMap((row) => {
+        const message = messageOf(row, { knowsSourceIds: !this.#isOldServer });
+        if ("request" in message) return [{ ...message, row }];
+        done(row, message.refusal);
+        return [];
+      });
+      const limit = new CallLimit(clock, { signal: this.#closed.signal });
+      for (const batch of enqueues.split(messages)) {
+        for await (const sent of enqueues.inOrder(batch, limit)) {
+          const refusal = "error" in sent ? sent.error : undefined;
+          if ("error" in sent && !isBadMessage(refusal)) throw refusal;
+          for (const { row } of sent.messages) done(row, refusal);
+        }
+      }
+    } catch (error) {
+      this.#skipped.add(queue);
+      // Another program may have the right that this one lacks, but not for this one's own rows.
+      const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
+      if (!isForbidden) round.failures.push(error);
+      for (const row of left) {
+        if (isForbidden && row.id.startsWith(this.#name)) done(row, error);
+        else round.returned.push(row);
+      }
+    }
+  }
+
+  async #reportCopiedRows(): Promise<void> {
+    for (const { store, state, count } of await this.table.groups()) {
+      if (state !== "copied" || !this.stores.includes(store)) continue;
+      this.#deps.logger.warn("client.outbox.copied_rows", { count });
+    }
+  }
+
+  async #briefly(work: Promise<unknown>): Promise<void> {
+    await withinGrace(this.#deps.clock, work, AbortSignal.abort(), waitMsMax);
+  }
+
+  /** Logs each event once in an outage. */
+  #warn(error: unknown): void {
+    const events = ["client.outbox.forwarding_failed"];
+    if (this.#mayHaveOwnRows) events.push("client.outbox.delayed");
+    for (const event of events.filter((one) => !this.#logged.has(one))) {
+      this.#logged.add(event);
+      this.#deps.logger.warn(event, { error: String(error) });
+    }
+  }
+}
+
+/** True if the store will never take the message as it is. */
+function isBadMessage(error: unknown): boolean {
+  if (!(error instanceof LockdApiError) || error.outcomeUnknown) return false;
+  return error.status === 400 || error.status === 413;
+}

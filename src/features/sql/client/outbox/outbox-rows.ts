@@ -1,0 +1,100 @@
+/** Turns an enqueue into a row of the outbox, and the row back into an enqueue. */
+import { failure } from "../../../../api/errors.ts";
+import { callerCorrelationId } from "../../../../api/header-value.ts";
+import { sourceWindowMs } from "../../../../api/message-batch.ts";
+import { orUndefined } from "../../../../api/or-undefined.ts";
+import { invalidOption, isObject } from "../../../../client/arguments/argument-checks.ts";
+import { outboxEnqueue } from "../../../../client/arguments/signatures.ts";
+import type { OutgoingMessage } from "../../../../client/queue/enqueue-batches.ts";
+import { outgoingMessage } from "../../../../client/queue/queue-calls.ts";
+import type { EnqueueOptions, Payload } from "../../../../client/queue/queue-types.ts";
+import { checkEnqueue } from "../../../../engine/queues/requests.ts";
+import { readAll } from "../../../../platform/bytes/chunks.ts";
+import { type ClaimedRow, type OutboxRow, outboxBytesMax } from "./outbox-table.ts";
+
+/** Rows keep the options under the library's names, which no release changes. */
+type StoredOptions = EnqueueOptions & { readonly correlationId?: string | undefined };
+
+export type NewRow = Omit<OutboxRow, "id" | "store">;
+
+/**
+ * Makes every check that needs no server. Only a stream gives a promise, so that calls which the
+ * program does not await one by one keep their order.
+ * @throws as an enqueue
+ */
+export function rowOf(
+  name: string,
+  given: Payload,
+  options: StoredOptions & { readonly namespace: string },
+): NewRow | Promise<NewRow> {
+  if (options.txnId !== undefined) {
+    throw invalidOption("enqueue: the message commits with the database, so it takes no txnId");
+  }
+  const from = { namespace: options.namespace, call: {} };
+  const { request, payload } = outgoingMessage(name, given, options, from);
+  const { target, dedupe, contentType } = checkEnqueue(request, options.namespace);
+  const stored: StoredOptions = {
+    ...options,
+    contentType,
+    namespace: undefined,
+    dedupeKey: dedupe?.key,
+    replace: request.replace,
+    correlationId: callerCorrelationId(options.correlationId),
+  };
+  const known = Object.entries(stored).filter(([option]) => option in outboxEnqueue);
+  const row = { ...target, options: JSON.stringify(Object.fromEntries(known)) };
+  if (!(payload instanceof Uint8Array)) {
+    return readAll(limited(payload)).then((bytes) => ({ ...row, payload: bytes }));
+  }
+  checkSize(payload.length);
+  return { ...row, payload };
+}
+
+function checkSize(bytes: number): void {
+  if (bytes <= outboxBytesMax) return;
+  const limit = `a payload in the outbox has at most ${outboxBytesMax / 1024 / 1024} MiB`;
+  throw failure("invalid_body", `${limit}; send a larger one by tx.enqueue`);
+}
+
+async function* limited(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let bytes = 0;
+  for await (const chunk of source) {
+    bytes += chunk.length;
+    checkSize(bytes);
+    yield chunk;
+  }
+}
+
+/**
+ * The enqueue that forwards a row, and that adds nothing when it is repeated. Its delay and TTL
+ * have been running since the row was written. There is none for a row that lockd did not write,
+ * which has a `refusal`, and for one whose TTL is over.
+ * @throws for a row that only a later release can forward
+ */
+export function messageOf(
+  row: ClaimedRow,
+  { knowsSourceIds }: { readonly knowsSourceIds: boolean },
+): OutgoingMessage | { readonly refusal?: unknown } {
+  const options = orUndefined(() => JSON.parse(row.options) as StoredOptions);
+  if (!isObject(options)) return { refusal: invalidOption("its options are not a JSON object") };
+  const unknown = Object.keys(options).find((option) => !(option in outboxEnqueue));
+  if (unknown !== undefined) throw new Error(`a row's option ${unknown} needs a newer lockd`);
+  const { delayMs = 0, ttlMs, dedupeKey, correlationId }: StoredOptions = options;
+  if (ttlMs && ttlMs <= row.ageMs) return {};
+  const key = `outbox-${row.id}`;
+  const now: EnqueueOptions = {
+    ...options,
+    delayMs: Math.max(0, delayMs - row.ageMs),
+    ttlMs: ttlMs && ttlMs - row.ageMs,
+    // Unlike a source id, a dedupe key works with every release of the server.
+    ...(dedupeKey ? {} : { dedupeKey: key, dedupeWindowMs: sourceWindowMs }),
+  };
+  try {
+    const from = { namespace: row.namespace, call: { correlationId } };
+    const { request, payload, call } = outgoingMessage(row.queue, row.payload, now, from);
+    const sourceId = dedupeKey && knowsSourceIds ? key : undefined;
+    return { request: { ...request, sourceId }, payload, call, isKeyed: false };
+  } catch (refusal) {
+    return { refusal };
+  }
+}

@@ -1,0 +1,298 @@
+/** `lockd top`: an overview as a plain table, drawn in place on a terminal. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { LockdError } from "../../../api/errors.ts";
+import { printJson } from "../../../api/json-text.ts";
+import type { StatusResult } from "../../../api/keys.ts";
+import type { Overview, OverviewLease } from "../../../api/observation.ts";
+import { writeFields } from "../../../api/operations/fields.ts";
+import { observationCalls } from "../../../api/operations/observation.ts";
+import { healthOf } from "../../../api/server-health.ts";
+import { appliedText } from "../../../api/transactions.ts";
+import { cellWidth, clean, cut, fitText, wrapText } from "../../../cli/output/cells.ts";
+import { jsonText, note, writeOut } from "../../../cli/output/output.ts";
+import { asLines } from "../../../cli/output/plain-text.ts";
+import { isRefusal } from "../../../client/queue/reconnect.ts";
+import { plainText, spanText } from "../../../platform/text.ts";
+import { islandsSummary } from "../../islands/api/island-health.ts";
+
+/** Each screen overwrites the last and erases the remainder; clearing first would flicker. */
+const home = "\u001b[H";
+const clearBelow = "\u001b[J";
+const clearLine = "\u001b[K\n";
+
+/** Line wrapping is off while drawing: a wrapped line would scroll the first one out of view. */
+const wrapOff = "\u001b[?7l";
+const wrapOn = "\u001b[?7h";
+
+export interface TopOptions {
+  readonly poll: () => Promise<Overview>;
+  /** Undefined: print once. */
+  readonly refreshMs: number | undefined;
+  readonly asJson: boolean;
+  readonly signal: AbortSignal;
+}
+
+const jsonOf = (overview: Overview) => writeFields(observationCalls.overview.response, overview);
+
+/** Prints later errors and keeps polling. @throws the first poll's error, refusals, Interrupted */
+export async function topLoop(options: TopOptions): Promise<void> {
+  const { poll, refreshMs, asJson, signal } = options;
+  if (refreshMs === undefined) {
+    const overview = await poll();
+    const { columns } = process.stdout;
+    await writeOut(asJson ? jsonText(jsonOf(overview)) : overviewText(overview, columns));
+    return;
+  }
+  const screen = process.stdout.isTTY === true && !asJson ? new TableScreen() : undefined;
+  let begun = false;
+  try {
+    while (!signal.aborted) {
+      try {
+        const overview = await poll();
+        begun = true;
+        if (screen !== undefined) await screen.show(overview);
+        else if (asJson) await writeOut(asLines(printJson(jsonOf(overview))));
+        else await writeOut(overviewText(overview) + asLines(""));
+      } catch (error) {
+        if (signal.aborted) break;
+        if (!begun || !(error instanceof LockdError) || isRefusal(error)) throw error;
+        const text = `cannot refresh: ${error.message}`;
+        if (screen === undefined) note(text);
+        else await screen.fail(text);
+      }
+      await sleep(refreshMs, undefined, { signal }).catch(() => {});
+    }
+  } finally {
+    screen?.close();
+  }
+  throw signal.reason;
+}
+
+/** Draws the latest table in place, and redraws it after a resize or SIGCONT. */
+class TableScreen {
+  #shown: Overview | undefined;
+  #failure: string | undefined;
+
+  constructor() {
+    process.stdout.on("resize", this.#draw);
+    process.on("SIGCONT", this.#draw);
+  }
+
+  async show(overview: Overview): Promise<void> {
+    this.#shown = overview;
+    this.#failure = undefined;
+    await this.#draw();
+  }
+
+  /** Shows an error above the last table. Below it, each error would scroll the window. */
+  async fail(text: string): Promise<void> {
+    this.#failure = text;
+    await this.#draw();
+  }
+
+  close(): void {
+    process.stdout.off("resize", this.#draw);
+    process.off("SIGCONT", this.#draw);
+  }
+
+  readonly #draw = async (): Promise<void> => {
+    // The last column stays empty: clearing the rest of a full line erases its last character.
+    const [columns, rows] = [(process.stdout.columns || 80) - 1, process.stdout.rows || 24];
+    if (this.#shown === undefined) return;
+    const failure =
+      this.#failure === undefined ? [] : wrapText(`! ${this.#failure}`, Math.max(1, columns));
+    const text = overviewText(this.#shown, columns, rows - 1 - failure.length);
+    // Written as bytes, so that the escape sequences are not escaped.
+    await writeOut(Buffer.from(tableScreen(asLines(failure) + text, rows)));
+  };
+}
+
+/** Fits the text to a window of `rows`, leaving the last row for the cursor. */
+export function tableScreen(text: string, rows: number): string {
+  const lines = text.trimEnd().split("\n");
+  const room = Math.max(1, rows - 1);
+  const hidden = lines.length - room;
+  const shown = hidden > 0 ? lines.slice(0, room - 1) : lines;
+  if (hidden > 0) shown.push(`... ${hidden + 1} more lines in a taller window`);
+  return `${home}${wrapOff}${shown.join(clearLine)}${clearLine}${clearBelow}${wrapOn}`;
+}
+
+interface Column<Row> {
+  readonly title: string;
+  readonly right?: true;
+  /** The column never shrinks below this width. */
+  readonly widthMin?: number;
+  readonly cell: (row: Row) => string | number;
+  /** Longer cells are shortened in the middle. */
+  readonly widthMax: number;
+  /** Columns with this set are dropped from a narrow window, the highest number first. */
+  readonly spare?: number;
+}
+
+function awaitedColumns(nowMs: number): readonly Column<StatusResult>[] {
+  const longest = ({ waiting: [first] = [] }: StatusResult): string =>
+    first === undefined ? "-" : spanText(nowMs - first.sinceUnixMs);
+  const who = ({ waiters = 0, waiting: [first] = [] }: StatusResult): string =>
+    `${first?.owner ?? "-"}${waiters > 1 ? ` and ${waiters - 1} more` : ""}`;
+  return [
+    { title: "WAITED FOR", widthMax: 44, cell: ({ namespace, key }) => `${namespace}/${key}` },
+    { title: "OWNER", widthMax: 28, cell: ({ held, owner = "" }) => (held ? owner : "-") },
+    { title: "SINCE", right: true, widthMax: 8, cell: longest },
+    { title: "WAITERS", widthMax: 44, widthMin: 24, cell: who, spare: 1 },
+  ];
+}
+
+const leaseColumns: readonly Column<OverviewLease>[] = [
+  { title: "KEY", widthMax: 44, cell: ({ namespace, key }) => `${namespace}/${key}` },
+  { title: "OWNER", widthMax: 28, cell: ({ owner }) => owner },
+  { title: "TOKEN", right: true, widthMax: 12, cell: (lease) => lease.fencingToken, spare: 2 },
+  { title: "LEFT", right: true, widthMax: 8, cell: ({ remainingMs }) => spanText(remainingMs) },
+  { title: "WAIT", right: true, widthMax: 6, cell: ({ waiters }) => waiters ?? "?", spare: 1 },
+  { title: "VER", right: true, widthMax: 9, cell: ({ version }) => version, spare: 3 },
+  { title: "", widthMax: 6, cell: ({ staged }) => (staged ? "staged" : ""), spare: 4 },
+];
+
+const queueColumns: readonly Column<Overview["queues"][number]>[] = [
+  { title: "QUEUE", widthMax: 44, cell: ({ namespace, queue }) => `${namespace}/${queue}` },
+  { title: "READY", right: true, widthMax: 9, cell: ({ ready }) => ready },
+  { title: "DELAYED", right: true, widthMax: 9, cell: ({ delayed }) => delayed, spare: 3 },
+  { title: "IN FLIGHT", right: true, widthMax: 9, cell: ({ inFlight }) => inFlight, spare: 2 },
+  { title: "DEAD", right: true, widthMax: 9, cell: ({ dead }) => dead },
+  {
+    title: "OLDEST",
+    right: true,
+    widthMax: 9,
+    cell: ({ oldestAgeSeconds: age }) => (age === undefined ? "-" : spanText(age * 1000)),
+  },
+];
+
+const txnColumns: readonly Column<Overview["transactions"][number]>[] = [
+  { title: "TRANSACTION", widthMax: 20, widthMin: 20, cell: ({ txnId }) => txnId },
+  { title: "STATE", widthMax: 9, cell: ({ state }) => state, spare: 1 },
+  { title: "APPLIED", right: true, widthMax: 9, cell: appliedText, spare: 2 },
+  { title: "", widthMax: 9, cell: ({ inDoubt }) => (inDoubt ? "IN DOUBT" : "") },
+];
+
+/** At most `width` columns, and `height` lines if the headings allow; the tables share them. */
+export function overviewText(overview: Overview, width = Infinity, height = Infinity): string {
+  const { leases, queues, transactions, counts, trouble, awaited = [] } = overview;
+  const wrap = (text: string) => (width === Infinity ? [text] : wrapText(text, width));
+  const head = [
+    cutTo(plainText(headline(overview)), width),
+    ...[countLine(overview), ...islandLine(overview)].flatMap(wrap),
+  ];
+  const notes = [
+    ...healthOf({ ...overview, draining: false }).problems.map(
+      ({ text, fix }) => `the server ${text}; ${fix}`,
+    ),
+    ...trouble.map(({ part, code, detail }) => `${part}: ${code}: ${detail}`),
+  ].flatMap((text) => wrap(plainText(`! ${text}`)));
+  const unseen = overview.cursor === undefined ? 0 : counts.keysMatching - leases.length;
+  const doubtFirst = transactions.toSorted((a, b) => Number(b.inDoubt) - Number(a.inDoubt));
+  const tables = [
+    { lines: table(awaitedColumns(overview.nowUnixMs), awaited, width), unseen: 0 },
+    {
+      lines:
+        leases.length === 0 && unseen === 0
+          ? ["no key is held"]
+          : table(leaseColumns, leases, width),
+      unseen,
+    },
+    { lines: table(queueColumns, queues, width), unseen: 0 },
+    { lines: table(txnColumns, doubtFirst, width), unseen: 0 },
+  ].filter((one) => one.lines.length + one.unseen > 0);
+  // A short window has no room for empty lines.
+  const space = height < 16 ? [] : [""];
+  const room = height - head.length - notes.length - tables.length * space.length;
+  const shares = fairShares(
+    tables.map((one) => one.lines.length + Math.sign(one.unseen)),
+    room,
+  );
+  const parts = tables.flatMap(({ lines, unseen }, at) => {
+    const share = shares[at] ?? 0;
+    const shown =
+      lines.length + Math.sign(unseen) <= share ? lines : lines.slice(0, Math.max(2, share - 1));
+    const more = unseen + lines.length - shown.length;
+    return [
+      ...space,
+      ...(at === 0 ? notes : []),
+      ...shown,
+      ...(more > 0 && share > shown.length ? [`... and ${more} more`] : []),
+    ];
+  });
+  return asLines([...head, ...parts]);
+}
+
+/** Equal shares of `room`; what one does not need goes to the others. */
+function fairShares(wanted: readonly number[], room: number): readonly number[] {
+  const shares = [...wanted];
+  for (let over = wanted.reduce((sum, one) => sum + one, -room); over > 0; over -= 1) {
+    const largest = shares.lastIndexOf(Math.max(...shares));
+    shares[largest] = (shares[largest] ?? 0) - 1;
+  }
+  return shares;
+}
+
+function headline({ version, mode, store, uptimeMs, draining }: Overview): string {
+  const program = version === undefined ? "lockd" : `lockd ${version}`;
+  const state = draining ? "DRAINING" : mode === "inline" ? "inline" : `up ${spanText(uptimeMs)}`;
+  return `${program}  ${store}  ${state}`;
+}
+
+function countLine({ counts, complete }: Overview): string {
+  const { keysHeld, staged, waiters } = counts;
+  const held = `${keysHeld} held${complete ? "" : " at least"}`;
+  const waiting = waiters === undefined ? "waiting known to a server only" : `${waiters} waiting`;
+  return `${held}, ${staged} staged, ${waiting}`;
+}
+
+function islandLine({ islands }: Overview): readonly string[] {
+  return islands === undefined ? [] : [plainText(islandsSummary(islands))];
+}
+
+const gap = "  ";
+
+/** Keys and owners are still recognizable at this width. */
+const textWidthMin = 12;
+
+function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room: number): string[] {
+  if (rows.length === 0) return [];
+  const texts = [
+    columns.map(({ title }) => title),
+    ...rows.map((row) => columns.map(({ cell }) => clean(plainText(String(cell(row)))))),
+  ];
+  const widths = columns.map(({ widthMax }, at) =>
+    Math.min(widthMax, Math.max(...texts.map((row) => cellWidth(row[at] ?? "")))),
+  );
+  let over = widths.reduce((sum, width) => sum + width + gap.length, -gap.length) - room;
+  // Shrink only text columns, from the right: a truncated number would mislead.
+  for (let at = columns.length - 1; at >= 0; at -= 1) {
+    const { right, widthMin = right ? Infinity : textWidthMin } = columns[at] ?? {};
+    const provided = Math.max(0, Math.min(over, (widths[at] ?? 0) - widthMin));
+    widths[at] = (widths[at] ?? 0) - provided;
+    over -= provided;
+  }
+  const spare = Math.max(...columns.map((column) => column.spare ?? 0));
+  if (over > 0 && spare > 0) {
+    return table(
+      columns.filter((column) => column.spare !== spare),
+      rows,
+      room,
+    );
+  }
+  const lines = texts.map((row) =>
+    row
+      .map((text, at) => {
+        const align = columns[at]?.right === true ? "right" : "left";
+        return fitText(cutTo(text, widths[at] ?? 0), widths[at] ?? 0, { align });
+      })
+      .join(gap)
+      .trimEnd(),
+  );
+  return lines.map((line) => cutTo(line, room));
+}
+
+/** Cuts the middle, as names differ most at their ends; `~` displays on every terminal. */
+function cutTo(text: string, width: number): string {
+  return cellWidth(text) <= width ? text : cut(text, width, "middle").replace("…", "~");
+}

@@ -1,0 +1,115 @@
+import { errorEntry } from "../../../api/error-registry.ts";
+import { LockdApiError } from "../../../api/errors.ts";
+import type { ChangeEvent, ChangesRequest, Observation } from "../../../api/observation.ts";
+import { closedError } from "../../../api/transport-call.ts";
+import { anySignal, callOptions, isTransient } from "../../../client/calls/call-options.ts";
+import type { ClientBase } from "../../../client/client-base.ts";
+import { doublingPauses } from "../../../client/retry/backoff.ts";
+import {
+  giveUp,
+  type RetryPolicy,
+  retryAfter,
+  retryStream,
+  StreamEnded,
+} from "../../../client/retry/retry.ts";
+import type { ClientClock } from "../../../platform/client-ports.ts";
+import type { ObservationApi } from "./observation-types.ts";
+
+/** Milliseconds before a stream of changes is opened again. */
+const followPauseMs = doublingPauses(100, 5_000);
+
+/** Keys whose last reported version is remembered; beyond that, duplicates are possible. */
+const followedVersionsMax = 100_000;
+
+interface FollowOptions {
+  readonly clock: ClientClock;
+  /** Ends the stream; aborting is no error. */
+  readonly signal: AbortSignal;
+  readonly correlationId?: string | undefined;
+  /** Called before each reconnect, with the error, or `undefined` if the stream just ended. */
+  readonly onInterruption?: ((error: unknown) => void) | undefined;
+}
+
+/**
+ * Follows changes until the signal aborts: resumes a broken stream where it broke, and reports no
+ * version of a key twice. With a key or a prefix, no commit is lost however often it breaks.
+ * Rejects when the first stream cannot be opened, or on an error that is not transient.
+ */
+export function followChanges(
+  observation: Observation,
+  request: ChangesRequest,
+  options: FollowOptions,
+): AsyncGenerator<ChangeEvent> {
+  const { signal, clock, correlationId, onInterruption } = options;
+  const isNew = duplicateFilter();
+  let { after } = request;
+  let wasOpen = false;
+  /** Interruptions since a stream was last ready. */
+  let interruptions = 0;
+  async function* followOnce(): AsyncGenerator<ChangeEvent> {
+    signal.throwIfAborted();
+    const stream = await observation.changes({ ...request, after }, { signal, correlationId });
+    wasOpen = true;
+    try {
+      for await (const event of stream) {
+        after = event.id;
+        if (event.kind === "ready") interruptions = 0;
+        if (isNew(event)) yield event;
+      }
+    } finally {
+      await stream.close();
+    }
+  }
+  const policy: RetryPolicy = (error) => {
+    const hasEnded = error instanceof StreamEnded;
+    const isRetryable = error instanceof LockdApiError && errorEntry(error.code)?.retryable;
+    const isWorthwhile = wasOpen && (hasEnded || isRetryable || isTransient(error));
+    if (signal.aborted || !isWorthwhile) return giveUp(error);
+    onInterruption?.(hasEnded ? undefined : error);
+    interruptions += 1;
+    return retryAfter(followPauseMs(interruptions));
+  };
+  const endsQuietly = () => signal.aborted;
+  return retryStream(followOnce, { clock, signal, policy, endless: true, endsQuietly });
+}
+
+/** Filters out versions that were already reported before a reconnect. */
+function duplicateFilter(): (event: ChangeEvent) => boolean {
+  const versions = new Map<string, number>();
+  return ({ kind, namespace, key, version }) => {
+    const isVersion = kind === "state_committed" || kind === "state_removed";
+    if (!isVersion || version === undefined) return true;
+    const name = `${namespace}/${key}`;
+    const known = versions.get(name);
+    if (known !== undefined && known >= version) return false;
+    if (known !== undefined || versions.size < followedVersionsMax) versions.set(name, version);
+    return true;
+  };
+}
+
+export function observationOf(client: ClientBase): ObservationApi {
+  return {
+    overview: async (r = {}, o) =>
+      await client.lockd.observation.overview(r, client.carrierCall(o)),
+
+    async *events(r = {}, o) {
+      const { signal, correlationId } = client.carrierCall(o);
+      const { onInterruption } = callOptions(o);
+      // A key, prefix or queue is in the client's namespace unless it says otherwise.
+      const isAddress = (r.key ?? r.prefix ?? r.queue) !== undefined;
+      const request = isAddress ? { ...r, namespace: r.namespace ?? client.namespace } : r;
+      const closing = new AbortController();
+      const forget = client.atClose(async () => closing.abort(closedError()));
+      try {
+        yield* followChanges(client.lockd.observation, request, {
+          clock: client.options.clock,
+          signal: anySignal(signal, closing.signal),
+          correlationId,
+          onInterruption,
+        });
+      } finally {
+        forget();
+      }
+    },
+  };
+}

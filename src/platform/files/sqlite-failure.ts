@@ -1,0 +1,112 @@
+/**
+ * Translates SQLite and file system errors into store failures, and retries while SQLite is busy.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { StoreFailure, type StoreFailureKind } from "../../ports/store.ts";
+import { heldByText } from "./lock-holder.ts";
+
+/** How SQLite's result codes and Node's errno codes begin, by kind. All others are "failed". */
+const kinds: readonly (readonly [RegExp, StoreFailureKind])[] = [
+  [/^SQLITE_(BUSY|LOCKED)/, "unavailable"],
+  // SQLite reports a shared memory file that cannot grow as an I/O error.
+  [/^SQLITE_IOERR_SHM(OPEN|SIZE)/, "full"],
+  [/^(SQLITE_FULL|ENOSPC|EDQUOT|EMFILE|ENFILE)/, "full"],
+  [/^(SQLITE_(READONLY|PERM|CANTOPEN)|EROFS|EACCES|EPERM)/, "read_only"],
+  [/^SQLITE_(CORRUPT|NOTADB)/, "corrupt"],
+];
+
+/** The error's code text, empty when it has none. */
+export function codeOf(error: unknown): string {
+  const code = (error as { code?: unknown } | undefined)?.code;
+  return typeof code === "string" ? code : "";
+}
+
+/** Another connection holds a lock of the database `file`. */
+class DatabaseLocked extends StoreFailure {
+  readonly file: string;
+
+  constructor(file: string, message: string, cause: unknown) {
+    super("unavailable", message, { cause });
+    this.file = file;
+  }
+}
+
+/** Converts an SQLite or file system error to a `StoreFailure`; `what` names the file or store. */
+export function storeFailureOf(error: unknown, what: string): StoreFailure {
+  if (error instanceof StoreFailure) return error;
+  const code = codeOf(error);
+  const kind = kinds.find(([codes]) => codes.test(code))?.[1] ?? "failed";
+  const reason = error instanceof Error ? error.message : String(error);
+  // better-sqlite3 loads its native code with the first database, and a bundled copy cannot find
+  // it.
+  const isBundled = code === "MODULE_NOT_FOUND";
+  const message = isBundled ? `${bundledAdvice} (${reason.split("\n")[0]})` : `${what}: ${reason}`;
+  if (kind === "unavailable") return new DatabaseLocked(what, message, error);
+  return new StoreFailure(kind, message, { cause: error });
+}
+
+/** Runs synchronous `work` on the file `what`. @throws StoreFailure for all its errors */
+export function onFile<T>(what: string, work: () => T): T {
+  try {
+    return work();
+  } catch (error) {
+    throw storeFailureOf(error, what);
+  }
+}
+
+/** For `catch`: rethrows an error of the file `what` as a `StoreFailure`. */
+export function failureOfFile(what: string): (error: unknown) => never {
+  return (error) => {
+    throw storeFailureOf(error, what);
+  };
+}
+
+/** For `catch`: turns errors with these codes into undefined. */
+export function unless(...codes: readonly string[]): (error: unknown) => undefined {
+  return (error) => {
+    if (!codes.includes(codeOf(error))) throw error;
+  };
+}
+
+const bundledAdvice =
+  "better-sqlite3 cannot be loaded; install it beside the program, and let a bundler leave it out";
+
+/** How long a call is retried while the database is busy. */
+export const busyMsMax = 10_000;
+
+/** Bounds of the backoff between those retries, before jitter. */
+const busyPauseMsMin = 1;
+const busyPauseMsMax = 40;
+
+/**
+ * Retries `run` while the database is busy. SQLite's own busy timeout would block the event loop,
+ * and does not cover some locks (the switch to WAL, the last close).
+ *
+ * `shouldRetry` decides whether other failures are retried, given the time since the first attempt.
+ */
+export async function retryWhileBusy<T>(
+  run: () => T | Promise<T>,
+  shouldRetry: (failure: StoreFailure, elapsedMs: number) => boolean | Promise<boolean> = () =>
+    false,
+): Promise<T> {
+  const startedAt = performance.now();
+  for (let pauseMs = busyPauseMsMin; ; pauseMs = Math.min(pauseMs * 2, busyPauseMsMax)) {
+    try {
+      return await run();
+    } catch (error) {
+      if (!(error instanceof StoreFailure)) throw error;
+      const elapsedMs = performance.now() - startedAt;
+      const busy = error.kind === "unavailable" && elapsedMs < busyMsMax;
+      if (!busy && !(await shouldRetry(error, elapsedMs))) throw withHolder(error);
+    }
+    await sleep(pauseMs * (0.5 + Math.random() / 2));
+  }
+}
+
+/** Only for the last attempt: reading the system's list of locks can take milliseconds. */
+function withHolder(error: StoreFailure): StoreFailure {
+  if (!(error instanceof DatabaseLocked)) return error;
+  return new StoreFailure(error.kind, error.message + heldByText(error.file), {
+    cause: error.cause,
+  });
+}

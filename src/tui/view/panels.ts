@@ -1,0 +1,371 @@
+/** The content of the detail and help pages. Long lines are wrapped, never truncated. */
+
+import { awaitedDecider, deciderName } from "../../api/deciders.ts";
+import { plainJson, printJson } from "../../api/json-text.ts";
+import { causeText, reasonText } from "../../api/last-error.ts";
+import type { StatusResult } from "../../api/lockd.ts";
+import type { QueuedMessage } from "../../api/observation.ts";
+import { isHeldUntilDecided } from "../../api/observation.ts";
+import type { DeadLetter } from "../../api/queues.ts";
+import { cellWidth } from "../../cli/output/cells.ts";
+import { payloadStartText } from "../../cli/queue/payload-start.ts";
+import { deliveryText, workersPhrase } from "../../cli/queue/queue-output.ts";
+import { shortHash } from "../../features/islands/api/island-health.ts";
+import { storedKeysPerPage } from "../limits.ts";
+import type { Detail, StoreEvent, Subject } from "../source/dashboard-source.ts";
+import { type BrowsingPage, isBrowsing, searchText } from "../view-model/browsing.ts";
+import { queueId } from "../view-model/polls.ts";
+import { keyId, subjectOfEvent } from "../view-model/row.ts";
+import {
+  type DashboardState,
+  focused,
+  type Page,
+  type SheetOverlay,
+  serverNowMs,
+} from "../view-model/state.ts";
+import { eventDetails, toneOf } from "./lists.ts";
+import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
+import { type Field, type SheetLine, SheetWriter } from "./panel-writer.ts";
+
+export interface Sheet {
+  readonly title: string;
+  readonly lines: readonly SheetLine[];
+  /** Set if the links are one page of a longer list: how many precede them, and if more follow. */
+  readonly paging?: { readonly before: number; readonly more: boolean };
+}
+
+/** Events on a page; the state or the payload below them should stay in view. */
+const shownEventsMax = 5;
+
+const payloadWidthMin = 30;
+
+export function sheetOf(
+  state: DashboardState,
+  overlay: SheetOverlay,
+  isScreenReader = false,
+): Sheet {
+  const out = new SheetWriter(state.size.columns - 4, serverNowMs(state), isScreenReader);
+  const titled = (title: string): Sheet => ({ title, lines: out.lines });
+  if (overlay.kind === "help") {
+    out.fields(helpRows(state));
+    return titled("keys and commands");
+  }
+  if (overlay.kind === "text") {
+    out.text(overlay.text);
+    return titled("in full");
+  }
+  if (overlay.kind === "event") {
+    const subject = subjectOfEvent(overlay.event);
+    if (subject !== undefined) out.link(subject, [titleOf(subject)]).gap();
+    const { atUnixMs, expiresAtUnix, ...rest } = overlay.event;
+    const ends: Field = expiresAtUnix !== undefined && ["ends", out.time(expiresAtUnix)];
+    out.fields([["time", out.time(atUnixMs / 1000)], ends]).gap();
+    out.text(JSON.stringify(rest, undefined, 2));
+    return titled(overlay.event.kind.replaceAll("_", " "));
+  }
+  const { subject, detail, failure } = overlay;
+  if (failure !== undefined) out.text(`${failure.code}: ${failure.detail}`, "bad").gap();
+  else if (detail === undefined) out.text("loading ...", "faint");
+  if (subject.kind === "transaction" && failure?.code === "namespace_forbidden") {
+    out.text("next: start the dashboard with --bundle tc-client.pem, or a bundle with --read-all");
+  }
+  if (detail?.kind === "key") keyPage(out, detail, overlay);
+  if (detail?.kind === "queue") queuePage(out, detail, state);
+  if (detail?.kind === "message") messagePage(out, detail, overlay);
+  if (detail?.kind === "transaction") transactionPage(out, detail, state);
+  if (isBrowsing(overlay)) return searchPage(out, overlay);
+  const isDead = detail?.kind === "message" && "diedAtUnix" in (detail.message ?? {});
+  if (isDead) return titled(`dead letter in ${queueId(detail.summary)}`);
+  return titled(detail?.kind === "key" ? `key ${keyId(detail.status)}` : titleOf(subject));
+}
+
+/** The links of a sheet with their first and last lines, and which of them is selected. */
+export function linksOf({ lines }: Sheet, { link: chosen }: SheetOverlay) {
+  const links: { subject: Subject; id: string; first: number; last: number }[] = [];
+  lines.forEach(({ link: subject }, at) => {
+    const before = links.at(-1);
+    if (subject === undefined) return;
+    if (before?.subject === subject) before.last = at;
+    else links.push({ subject, id: JSON.stringify(subject), first: at, last: at });
+  });
+  const found = links.findIndex(({ id }) => id === chosen?.id);
+  return { links, index: found === -1 ? Math.min(chosen?.index ?? 0, links.length - 1) : found };
+}
+
+function titleOf(subject: Subject): string {
+  switch (subject.kind) {
+    case "stored":
+      return "stored keys";
+    case "key":
+      return `key ${subject.namespace === "" ? subject.key : keyId(subject)}`;
+    case "queue":
+      return `queue ${queueId(subject)}`;
+    case "message":
+      return `message in ${queueId(subject)}`;
+    case "transaction":
+      return `transaction ${subject.txnId}`;
+  }
+}
+
+type DetailOf<Kind extends Detail["kind"]> = Extract<Detail, { readonly kind: Kind }>;
+
+function searchPage(out: SheetWriter, page: BrowsingPage): Sheet {
+  const { subject, detail, failure } = page;
+  const { lines } = out;
+  if (detail?.kind === "namespaces") {
+    for (const name of detail.names) out.link({ ...subject, namespaces: [name] }, [name]);
+    return { title: "stored keys: choose a namespace", lines, paging: { before: 0, ...detail } };
+  }
+  const title = `stored keys ${searchText(page)}`.trim();
+  const before = subject.cursors.length * storedKeysPerPage;
+  if (failure !== undefined) out.text(searchHelp, "faint");
+  else if (page.seeksEnd) out.text(`${grouped(before)} keys so far; an arrow key stops`, "faint");
+  if (detail?.kind !== "stored") return { title, lines };
+  const { namespace, keys, cursor } = detail;
+  for (const key of keys) out.link({ kind: "key", namespace, key }, [key]);
+  if (keys.length > 0) return { title, lines, paging: { before, more: cursor !== undefined } };
+  out
+    .text(`no ${before > 0 ? "further " : ""}key was found`)
+    .gap()
+    .text(searchHelp, "faint");
+  return { title, lines };
+}
+
+const searchHelp =
+  "/ changes the search: [NAMESPACE:][PREFIX] [QUERY]\n" +
+  "for example: shop:orders/ /status=open, /total>=100";
+
+function keyPage(out: SheetWriter, { status, state }: DetailOf<"key">, page: Page): void {
+  const { held, owner = "somebody", fencingToken, leaseId = "-", txnId = "-", version } = status;
+  const token = fencingToken === 0 ? "" : `, ${held ? "" : "last "}token ${fencingToken}`;
+  const end: Field = status.inDoubt
+    ? ["held until", "its transaction is no longer in doubt", "bad"]
+    : ["ends", out.time(status.expiresAtUnix)];
+  const changed = version === 0 ? "" : `, last written ${out.time(status.updatedAtUnix)}`;
+  out.fields([
+    ["held by", `${held ? owner : "nobody"}${token}`, held ? "strong" : "plain"],
+    held && ["since", out.time(status.acquiredAtUnix)],
+    held && end,
+    status.decider !== undefined && ["waits for", deciderName(status.decider), "bad"],
+    ...waiterFields(out, status),
+    held && ["lease", leaseId],
+    held && ["transaction", txnId],
+    ["version", `${version || "none"}${status.staged ? ", more is staged" : held ? "" : changed}`],
+  ]);
+  eventLines(out, withGrant(page.events ?? [], status));
+  if (state === undefined) out.heading("no committed state");
+  else out.content("committed state", state);
+}
+
+function waiterFields(out: SheetWriter, { waiters, waiting = [] }: StatusResult): readonly Field[] {
+  if (waiters === undefined) return [["waiting", "known to a server only", "faint"]];
+  if (waiting.length === 0) return [["waiting", waiters === 0 ? "nobody" : grouped(waiters)]];
+  const unnamed = waiters - waiting.length;
+  return [
+    ...waiting.map(({ owner, sinceUnixMs }, at): Field => {
+      const label = at === 0 ? `${grouped(waiters)} waiting` : "";
+      return [label, `${owner}, since ${out.time(sinceUnixMs / 1000)}`, "caution"];
+    }),
+    unnamed > 0 && ["", `and ${grouped(unnamed)} more`, "caution"],
+  ];
+}
+
+/**
+ * Adds the grant of the current lease, which is missing from the events if it preceded the
+ * dashboard.
+ */
+function withGrant(events: readonly StoreEvent[], status: StatusResult): readonly StoreEvent[] {
+  const { held, leaseId, acquiredAtUnix, owner, fencingToken } = status;
+  const isKnown = events.some((one) => one.kind === "lease_granted" && one.leaseId === leaseId);
+  if (!held || isKnown || !acquiredAtUnix) return events;
+  const atUnixMs = acquiredAtUnix * 1000;
+  const grant = { id: "", kind: "lease_granted", atUnixMs, owner, fencingToken };
+  const at = events.findLastIndex(
+    (one) => one.leaseId !== leaseId && one.atUnixMs < atUnixMs + 1000,
+  );
+  return events.toSpliced(at + 1, 0, grant);
+}
+
+function eventLines(out: SheetWriter, events: readonly StoreEvent[]): void {
+  if (events.length === 0) return;
+  out.heading("latest events");
+  for (const event of events.slice(-shownEventsMax).toReversed()) {
+    const what = event.kind.replace(/^(lease|state|queue)_/, "").replaceAll("_", " ");
+    const how = eventDetails({ ...event, messageId: undefined }).join("  ");
+    out.entry([out.moment(event.atUnixMs), what.padEnd(9), how], toneOf(event.kind));
+  }
+}
+
+function queuePage(out: SheetWriter, detail: DetailOf<"queue">, state: DashboardState): void {
+  const { summary, stats, dead, live } = detail;
+  const { namespace, queue, ready, delayed, inFlight, oldestAgeSeconds: age } = summary;
+  const more = isAtLeast(summary, "messages") ? "at least " : "";
+  const counts = `${grouped(ready)} ready, ${grouped(delayed)} delayed`;
+  out.fields([
+    ["messages", `${more}${counts}, ${grouped(inFlight)} in flight`],
+    deliveryText(summary) !== "" && ["delivery", deliveryText(summary), "caution"],
+    age !== undefined && !out.isScreenReader && ["oldest", `ready for ${ageText(age * 1000)}`],
+    ["served by", workersPhrase(stats)],
+    focused(state).snapshot?.mode === "server" && [
+      "consumers",
+      `${grouped(stats.waitingConsumers)} waiting`,
+    ],
+  ]);
+  const link = ({ messageId }: Pick<DeadLetter, "messageId">): Subject => {
+    return { kind: "message", namespace, queue, messageId };
+  };
+  // Ids differ at their ends.
+  const id = (whole: string): string => (state.size.columns >= 110 ? whole : `…${whole.slice(-8)}`);
+  const oldest = dead.cursor === undefined ? "" : `, the oldest ${dead.letters.length}`;
+  const total = `${isAtLeast(summary, "dead") ? "at least " : ""}${grouped(summary.dead)}`;
+  out.heading(summary.dead === 0 ? "no dead letters" : `dead letters: ${total}${oldest}`);
+  for (const { detail } of dead.damaged) out.text(`damaged: ${detail}`, "bad");
+  for (const letter of dead.letters) {
+    out.link(link(letter), [
+      id(letter.messageId),
+      out.ago(letter.diedAtUnix),
+      causeText(letter.lastError),
+    ]);
+  }
+  if (live === undefined) out.heading("this server is too old to show the other messages");
+  else if (live.messages.length > 0) {
+    out.heading(`messages${live.more ? `: the oldest ${live.messages.length}` : ""}`);
+  }
+  for (const message of live?.messages ?? []) {
+    const { messageId, enqueuedAtUnix, startedAtUnix, payloadBytes, payloadStartBase64 } = message;
+    const since = startedAtUnix === undefined ? "" : ` since ${out.time(startedAtUnix)}`;
+    const cells = [id(messageId), out.ago(enqueuedAtUnix)];
+    const how = `${stateText(message)}${since}, ${counted(payloadBytes, "byte")}`;
+    // The payload fills the line, or else takes one more.
+    const room = state.size.columns - 6 - cellWidth([...cells, how].join("  "));
+    const start = payloadStartBase64
+      ? `: ${payloadStartText(message, Math.max(room, payloadWidthMin))}`
+      : "";
+    out.link(link(message), [...cells, how + start]);
+  }
+}
+
+function stateText({ state, owner }: QueuedMessage): string {
+  return state === "in_flight" ? `in flight at ${owner ?? "a consumer"}` : state;
+}
+
+function messagePage(out: SheetWriter, { message, payload }: DetailOf<"message">, page: Page) {
+  if (message === undefined) {
+    out.text("It has left the queue: acknowledged, expired, deleted, or put back under a new id.");
+    eventLines(out, page.events ?? []);
+    return;
+  }
+  const { lastError, attempts, failureAttempts, maxAttempts, attributes } = message;
+  const isDead = "diedAtUnix" in message;
+  const failures = `${failureAttempts} of ${maxAttempts} failures`;
+  const until = isDead || message.state === "ready" ? undefined : message.notVisibleUntilUnix;
+  const isPrepared = !isDead && isHeldUntilDecided(message);
+  out.fields([
+    lastError !== undefined && [isDead ? "cause" : "last error", causeText(lastError), "bad"],
+    isDead ? ["died", out.time(message.diedAtUnix)] : ["state", stateText(message), "strong"],
+    !isDead && message.startedAtUnix !== undefined && ["since", out.time(message.startedAtUnix)],
+    until !== undefined && ["until", isPrepared ? "its transaction is decided" : out.time(until)],
+    ["enqueued", out.time(message.enqueuedAtUnix)],
+    ["tried", `${counted(attempts, "delivery", "deliveries")}, ${failures}`],
+    ["id", message.messageId],
+    ["type", message.payloadContentType],
+    Object.keys(attributes).length > 0 && ["attributes", printJson(attributes)],
+  ]);
+  if (payload === undefined) out.heading("its payload is gone");
+  else out.content("payload", payload);
+  if (lastError !== undefined)
+    out.heading("error as stored").text(errorLines(plainJson(lastError)).join("\n"));
+  eventLines(out, page.events ?? []);
+}
+
+/** One line per field, so that the reason is not buried among the others. */
+function errorLines(error: unknown): readonly string[] {
+  if (typeof error === "string") return error.split(/\r?\n/);
+  if (typeof error !== "object" || error === null) return [reasonText(error)];
+  return Object.entries(error).flatMap(([name, value]) => {
+    const lines = errorLines(value);
+    if (lines.length === 1) return [`${name}: ${lines[0]}`];
+    return [`${name}:`, ...lines.map((text) => `  ${text}`)];
+  });
+}
+
+const isoTimes = /(?<![\w/-])\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z/g;
+
+function transactionPage(
+  out: SheetWriter,
+  { txn }: DetailOf<"transaction">,
+  state: DashboardState,
+) {
+  out.fields([
+    ["state", `${txn.state}, ${txn.record}`, "strong"],
+    txn.waitsFor !== undefined && ["waits for", txn.waitsFor, "bad"],
+    ["created", out.time(txn.createdAtUnix)],
+    ["decided", out.time(txn.decidedAtUnix)],
+    awaitedDecider(txn) === undefined && [
+      txn.state === "pending" ? "deadline" : "remembered",
+      out.time(txn.expiresAtUnix),
+    ],
+    ["term", String(txn.tcTerm)],
+  ]);
+  // The server writes its times in UTC; the rest of the page is in local time.
+  const inLocalTime = (text: string): string => out.moment(Date.parse(text));
+  out.heading("story").text(txn.story.join("\n").replace(isoTimes, inLocalTime));
+  if (txn.participants.length > 0) out.heading("participants");
+  const { backendHash: here, islands = [] } = focused(state).snapshot?.islands ?? {};
+  for (const { namespace, key, applied, now, owner, backendHash } of txn.participants) {
+    const island = islands.find((one) => one.backendHash === backendHash)?.name;
+    const at = txn.islands === undefined ? "" : `@${island ?? shortHash(backendHash)}`;
+    const by = owner === undefined ? "" : `, held by ${owner}`;
+    const text = `${namespace}/${key}${at}  ${applied ? "applied" : "not applied"}  ${now}${by}`;
+    const isHere = txn.islands === undefined || backendHash === here;
+    if (isHere && !key.startsWith("q/")) out.link({ kind: "key", namespace, key }, [text]);
+    else out.text(text);
+  }
+}
+
+type Rows = readonly (readonly [keys: string, meaning: string])[];
+
+const always: Rows = [
+  ["1 - 7, left, right", "overview, keys, queues, txns, cluster, events, schedules"],
+  ["up, down, k, j", "move; page up and down, home and end, g and G too"],
+  ["Enter, Esc", "open the row's live page; go back"],
+  ["y", "copy the name of the key, queue, message or transaction"],
+  ["Y", "copy the lease id, cause, next step, state or payload"],
+  ["/", "filter the list while typing; Enter keeps, Esc clears"],
+  ["s", "browse the stored keys, held or not; / narrows them"],
+  ["o", "order keys by the end of their lease, or by name"],
+  ["p, r", "pause and resume; refresh now"],
+  ["Tab, Shift-Tab", "next and previous island or server"],
+  ["Ctrl-L, Ctrl-Z", "redraw; back to the shell until fg"],
+  ["q, Ctrl-C", "quit; on a page q goes back"],
+];
+
+const writing: Rows = [
+  ["R, :release", "take a lease away and throw away what it staged"],
+  ["d, x", "put back, or delete, this dead letter"],
+  ["D, :redrive", "put back all dead letters of the queue"],
+  ["X, :purge", "delete all dead letters of the queue"],
+  ["P", "pause or resume the deliveries of the queue"],
+  ["c", "cancel this message, even if it is in flight"],
+  ["C", "purge the queue: delete its ready and delayed messages"],
+];
+
+const controlling: Rows = [["K, S", "kill the selected island with SIGKILL; restart it"]];
+
+const readOnly: Rows = [["read-only", "start with --write to change keys and queues"]];
+
+const commands: Rows = [
+  [":key [NS:]NAME", "the page of any key, held or not"],
+  [":browse TEXT", "stored keys that fit [NS:][PREFIX] [QUERY]"],
+  [":filter TEXT", "as /"],
+  [":ns NAME ...", "only these namespaces; without a name all"],
+  [":island NAME", "that island's keys, queues, transactions and events"],
+  [":server N", "the Nth server"],
+  [":order name|expiry", "as o"],
+  [":keys, :queues, ...", "a screen by its name; the beginning is enough"],
+];
+
+export function helpRows({ writable, controlsIslands }: DashboardState): Rows {
+  const changing = writable ? [...(controlsIslands ? controlling : []), ...writing] : readOnly;
+  return [...always, ["", ""], ...changing, ["", ""], ...commands];
+}

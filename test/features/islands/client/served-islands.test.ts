@@ -1,0 +1,32 @@
+/** The library against real servers that let only TC client certificates coordinate. */
+import { expect, test } from "vitest";
+import { createClient } from "../../../../src/index.ts";
+import { IslandSites } from "../../../support/served-islands.ts";
+import { until } from "../../../support/until.ts";
+
+test("an ordinary certificate commits keys and messages over two islands", async (context) => {
+  const sites = await IslandSites.make(context, { count: 2, ownCas: true });
+  await sites.startAll({ "tc-require-spiffe": "true" });
+  const clientAt = (index: number) => {
+    const { url, clientBundle } = sites.site(index);
+    // On a busy machine a rollback may have to wait for an election.
+    const patient = { closeTimeoutMs: 60_000 };
+    const client = createClient({ endpoints: url, bundlePath: clientBundle, ...patient });
+    context.onTestFinished(() => client.close());
+    return client;
+  };
+  const [east, west] = [clientAt(0), clientAt(1)];
+  await expect(east.tc.leader()).rejects.toMatchObject({ code: "tc_forbidden" });
+  await west.enqueue("orders", "5");
+  await east.transaction(
+    async (tx) => {
+      const order = await tx.on(west).dequeue("orders");
+      await (await tx.acquire("account")).save({ cents: Number(await order?.payload.text()) });
+      await tx.on(west).enqueue("receipts", "paid");
+    },
+    { islands: true, ttlMs: 300_000, retries: 50 },
+  );
+  await until(async () => expect(await east.load("account")).toEqual({ cents: 5 }));
+  expect(await (await west.dequeue("receipts", { owner: "w" }))?.payload.text()).toBe("paid");
+  expect(await west.dequeue("orders", { owner: "w", waitMs: "none" })).toBeNull();
+});

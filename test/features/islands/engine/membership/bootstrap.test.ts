@@ -1,0 +1,20 @@
+/** Islands that start together become one cluster, and decide together. */
+import { expect, test } from "vitest";
+import { Islands } from "../../../../support/islands.ts";
+import { staged, three, versions } from "./cluster-helpers.ts";
+
+test.each([
+  { servers: three, witness: false, participants: ["b1", "c1"] },
+  { servers: ["a1", "a2", "b1"], witness: true, participants: ["b1", "a1"] },
+])(
+  "$servers bootstrap, elect, and commit over $participants",
+  async ({ servers, witness, participants }) => {
+    const rig = await Islands.bootstrapped({ servers, witness });
+    expect((await rig.engine("b1").islands.status({})).config?.voters).toHaveLength(3);
+    const { commitOn } = await staged(rig, participants);
+    expect(await versions(rig, participants)).toEqual([0, 0]);
+    expect(await commitOn("b1")).toMatchObject({ state: "commit" });
+    expect(await versions(rig, participants)).toEqual([1, 1]);
+    expect(rig.logs.filter(({ level }) => level === "error")).toEqual([]);
+  },
+);

@@ -1,0 +1,48 @@
+/** What a command tells callers whose calls overlap. */
+import { expect, test } from "vitest";
+import { StoreFailure, type WriteBatch } from "../../../../../src/ports/store.ts";
+import { TimedLog } from "./timed-log.ts";
+
+const create: WriteBatch = [
+  { kind: "put", name: "a", bytes: Buffer.of(1), when: { kind: "absent" } },
+];
+
+test("a batch is not refused on a poll that began before it", async () => {
+  const log = new TimedLog();
+  await log.run(async () => {
+    const [one, other] = [await log.command(0, false), await log.command()];
+    await one.apply(create);
+    const [asked, answer] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const get = log.blobs.get.bind(log.blobs);
+    log.blobs.get = async (name, range) => {
+      log.blobs.get = get;
+      const got = await get(name, range);
+      asked.resolve();
+      await answer.promise;
+      return got;
+    };
+    const reading = one.get("a");
+    await asked.promise;
+    await other.apply([{ kind: "delete", name: "a", when: { kind: "any" } }]);
+    const creating = one.apply(create);
+    answer.resolve();
+    await reading;
+    expect(await creating).toMatchObject({ kind: "applied" });
+  });
+});
+
+test("a read that waits behind a frame of unknown outcome gets a store failure", async () => {
+  const log = new TimedLog();
+  await log.run(async () => {
+    const store = await log.command();
+    const sent = Promise.withResolvers<void>();
+    log.blobs.create = async () => {
+      sent.resolve();
+      return { made: false, why: "no answer" };
+    };
+    const creating = store.apply(create);
+    await sent.promise;
+    await expect(store.log.catchUp()).rejects.toBeInstanceOf(StoreFailure);
+    expect(await creating).toMatchObject({ kind: "unknown" });
+  });
+});

@@ -1,0 +1,163 @@
+/** Consumers whose handlers run in a transaction with a database. */
+import { expect, test } from "vitest";
+import { startConsumers } from "../../../../src/client/queue/consumer-group.ts";
+import { sessionFixture } from "../../../client/leases/session-fixture.ts";
+import { databaseFixture } from "./fixture.ts";
+
+test("each message gives one row, count and mail, and leaves no outcome row", async () => {
+  const { shop, client, server, clock, waiting, warnings } = await databaseFixture();
+  for (const order of ["1", "2", "3"]) await client.enqueue("orders", order);
+  startConsumers(client, [
+    { queue: "other", handler: ({ message }) => message.ack() },
+    {
+      queue: "orders",
+      workers: 2,
+      database: shop,
+      handler: async ({ message, tx }) => {
+        const count = await tx.acquire("count");
+        await count.save((await count.loadOr(0)) + 1);
+        const order = await message.payload.text();
+        await tx.sql((db) => db.insert("orders", order));
+        await tx.enqueue("mails", order);
+      },
+    },
+  ]);
+  await clock.advance(1_000);
+  expect(server.table("orders").sort()).toEqual(["1", "2", "3"]);
+  expect([await client.load("count"), await waiting("mails"), await waiting("orders")]).toEqual([
+    3, 3, 0,
+  ]);
+  await client.close();
+  expect([server.outcomeRows(), warnings]).toEqual([[], []]);
+});
+
+test.for(["throws", "swallows an error of its SQL"])(
+  "a handler that %s commits nothing, frees its keys, and its message counts a failure",
+  async (how) => {
+    const { shop, client, server, clock, waiting } = await databaseFixture();
+    await client.enqueue("orders", "1", { maxAttempts: 2 });
+    const failures: number[] = [];
+    await using _group = startConsumers(client, [
+      {
+        queue: "orders",
+        // A waiting worker must not get the message before its failure is counted.
+        workers: 3,
+        database: shop,
+        handler: async ({ message, tx }) => {
+          failures.push(message.failureAttempts);
+          await tx.acquire("lock");
+          await tx.enqueue("mails", "hello");
+          await tx.sql((db) => db.insert("orders", "1"));
+          await tx
+            .sql((db) => db.fail())
+            .catch((error: unknown) => {
+              if (how === "throws") throw error;
+            });
+        },
+      },
+    ]);
+    await clock.advance(5_000);
+    expect(failures).toEqual([0]);
+    expect((await client.describe("lock")).leaseId).toBeUndefined();
+    await clock.advance(120_000);
+    expect(failures).toEqual([0, 1]);
+    expect([server.table("orders"), server.openTransactions]).toEqual([[], 0]);
+    expect([await waiting("mails"), await waiting("orders")]).toEqual([0, 0]);
+  },
+);
+
+test("an outage of the database costs a message one delivery and no failure", async () => {
+  const { shop, client, server, clock } = await databaseFixture();
+  await client.enqueue("orders", "1");
+  server.crash();
+  const deliveries: number[][] = [];
+  const errors = new Set<unknown>();
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      restart: { maxMs: 1_000 },
+      onError: ({ error }) => void errors.add(Object(error).code),
+      handler: async ({ message, tx }) => {
+        deliveries.push([message.attempts, message.failureAttempts]);
+        await tx.sql((db) => db.insert("orders", "1"));
+      },
+    },
+  ]);
+  await clock.advance(60_000);
+  server.restart();
+  await clock.advance(2_000);
+  expect(deliveries).toEqual([
+    [1, 0],
+    [2, 0],
+  ]);
+  expect([server.table("orders"), [...errors]]).toEqual([["1"], ["database_unavailable"]]);
+});
+
+test("serialization failures count against neither message nor worker", async () => {
+  const { shop, client, server, clock } = await databaseFixture();
+  await client.enqueue("orders", "1");
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      restart: { maxFailures: 1 },
+      handler: ({ tx, attempt }) =>
+        tx.sql((db) => (attempt < 10 ? db.fail("40001") : db.insert("orders", "1"))),
+    },
+  ]);
+  await clock.advance(100);
+  expect(server.table("orders")).toEqual(["1"]);
+});
+
+test("a handler with state keeps its message beyond the visibility timeout", async () => {
+  const { shop, client, server, clock, waiting } = await databaseFixture();
+  await client.enqueue("orders", "1");
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      withState: true,
+      database: shop,
+      subscribe: { visibilityMs: 3_000 },
+      handler: async ({ state, tx, attempt }) => {
+        await state?.save({ step: 1 });
+        await tx.sql((db) => db.insert("orders", `attempt ${attempt}`));
+        await new Promise<void>((resolve) => clock.schedule(100_000, resolve));
+      },
+    },
+  ]);
+  for (let second = 0; second < 110; second += 1) await clock.advance(1_000);
+  expect([server.table("orders"), await waiting("orders")]).toEqual([["attempt 1"], 0]);
+});
+
+test("a consumer refuses the database of another client, and manual settling", async () => {
+  const { shop, client } = await databaseFixture();
+  const config = { queue: "orders", database: shop, handler() {} };
+  expect(() => startConsumers(sessionFixture().client, [config])).toThrow("client.postgres(pool)");
+  const manual = { ...config, settle: "manual" as const };
+  expect(() => startConsumers(client, [manual])).toThrow("settles by its database's commit");
+});
+
+test("a handler that hangs in its SQL past its limit commits nothing, and has failed", async () => {
+  const { shop, client, server, clock, waiting } = await databaseFixture();
+  await client.enqueue("orders", "1", { maxAttempts: 1 });
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      limitMs: 1_000,
+      handler: async ({ tx }) => {
+        await tx.acquire("lock");
+        await tx.enqueue("mails", "hello");
+        await tx.sql(async (db) => {
+          await db.insert("orders", "1");
+          await new Promise(() => {});
+        });
+      },
+    },
+  ]);
+  await clock.advance(7_000);
+  expect((await client.describe("lock")).leaseId).toBeUndefined();
+  expect([server.table("orders"), await waiting("mails")]).toEqual([[], 0]);
+  expect(await client.queues.purge("orders", { all: true })).toBe(1);
+});

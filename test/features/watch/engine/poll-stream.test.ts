@@ -1,0 +1,74 @@
+/** What a stream on a shared store makes of leases that it never saw while they ran. */
+import { expect, onTestFinished, test } from "vitest";
+import type { ChangeEvent } from "../../../../src/api/observation.ts";
+import { removeState, save, sweepAfterRetention } from "../../../engine/keys/retention-steps.ts";
+import { ScriptedStore } from "../../../support/scripted-store.ts";
+import { testEngine } from "../../../support/test-engine.ts";
+import { until } from "../../../support/until.ts";
+
+const taking = { key: "k", owner: "w", ttlSeconds: 600 };
+
+/** The stream polls only while `eventsUpTo` asks it. */
+async function watched(before: (engine: Engine) => Promise<unknown> = async () => {}) {
+  const { engine, clock } = testEngine({ store: new ScriptedStore({ exclusive: false }) });
+  onTestFinished(() => engine.close());
+  await before(engine);
+  const stream = (await engine.observation.changes({}))[Symbol.asyncIterator]();
+  expect((await stream.next()).value).toMatchObject({ kind: "ready" });
+  /** The events of key `k`, up to a grant of a later key. */
+  const eventsUpTo = async (key: string): Promise<ChangeEvent[]> => {
+    await engine.acquire({ ...taking, key });
+    const events: ChangeEvent[] = [];
+    while (events.at(-1)?.key !== key) {
+      const { length } = events;
+      void stream.next().then(({ value }) => events.push(value));
+      await until(() => clock.advance(200).then(() => events.length > length));
+    }
+    return events.slice(0, -1);
+  };
+  return { engine, clock, eventsUpTo };
+}
+
+type Engine = ReturnType<typeof testEngine>["engine"];
+
+const cycle = async (engine: Engine) => await engine.release(await engine.acquire(taking));
+
+test("leases between two polls show once, as the release of the last", async () => {
+  const { engine, eventsUpTo } = await watched();
+  await cycle(engine);
+  await cycle(engine);
+  const released = { kind: "lease_released", key: "k", fencingToken: 2, coalesced: true };
+  expect(await eventsUpTo("x")).toMatchObject([released]);
+  expect(await eventsUpTo("y")).toEqual([]);
+});
+
+test("a lease that has expired by the poll shows once, with its owner", async () => {
+  const { engine, clock, eventsUpTo } = await watched();
+  await engine.acquire({ ...taking, ttlSeconds: 1 });
+  await clock.advance(3_000);
+  expect(await eventsUpTo("x")).toMatchObject([{ kind: "lease_expired", owner: "w" }]);
+  expect(await eventsUpTo("y")).toEqual([]);
+});
+
+test("leases before the stream began do not show, and one that was seen ends once", async () => {
+  const { engine, eventsUpTo } = await watched(cycle);
+  expect(await eventsUpTo("x")).toEqual([]);
+  const lease = await engine.acquire(taking);
+  expect(await eventsUpTo("y")).toMatchObject([{ kind: "lease_granted" }]);
+  await engine.release(lease);
+  expect(await eventsUpTo("z")).toMatchObject([{ kind: "lease_released", owner: "w" }]);
+});
+
+test("a key that is deleted and taken again between two polls shows no version 0", async () => {
+  const { engine, clock, eventsUpTo } = await watched(async (first) => {
+    await first.queries.setNamespaceConfig({ retentionSeconds: 1 });
+    await save(first, "k");
+    await removeState(first, "k");
+  });
+  await sweepAfterRetention({ engine, clock });
+  const lease = await engine.acquire(taking);
+  expect(await eventsUpTo("x")).toMatchObject([{ kind: "lease_granted", fencingToken: 3 }]);
+  await engine.update(lease, Buffer.from("1"));
+  await engine.release(lease);
+  expect((await eventsUpTo("y"))[0]).toMatchObject({ kind: "state_committed", version: 3 });
+});

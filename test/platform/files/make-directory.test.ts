@@ -1,0 +1,38 @@
+/** Creating a directory with its parents, and failing promptly where that is impossible. */
+import { mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { makeDirectory } from "../../../src/platform/files/make-directory.ts";
+
+let root: string;
+beforeEach(() => {
+  root = mkdtempSync(path.join(tmpdir(), "lockd-directory-"));
+});
+afterEach(() => rmSync(root, { recursive: true, force: true }));
+
+test("creates missing directories and leaves existing ones alone", () => {
+  const deep = path.join(root, "a", "b", "c");
+  makeDirectory(deep, 0o700);
+  makeDirectory(deep, 0o755);
+  expect(statSync(deep).mode & 0o777).toBe(0o700);
+  expect(statSync(path.dirname(deep)).mode & 0o777).toBe(0o700);
+  makeDirectory("/", 0o700);
+});
+
+test("accepts a link to a directory, but not a file or a dangling link", () => {
+  symlinkSync(root, path.join(root, "link"));
+  makeDirectory(path.join(root, "link", "a"), 0o700);
+  expect(statSync(path.join(root, "a")).isDirectory()).toBe(true);
+  writeFileSync(path.join(root, "file"), "");
+  expect(() => makeDirectory(path.join(root, "file"), 0o700)).toThrow(/^not a directory$/);
+  expect(() => makeDirectory(path.join(root, "file", "a"), 0o700)).toThrow("ENOTDIR");
+  symlinkSync("nothing", path.join(root, "dangling"));
+  expect(() => makeDirectory(path.join(root, "dangling", "a"), 0o700)).toThrow("EEXIST");
+});
+
+test("fails instead of looping where nothing can be created", ({ skip }) => {
+  skip(process.platform !== "linux", "needs Linux");
+  // Node's own recursive mkdir loops forever here.
+  expect(() => makeDirectory("/proc/lockd/store", 0o700)).toThrow(/ENOENT|EACCES/);
+});
