@@ -16,7 +16,7 @@ test.each([
   ["the shared log", logSources, logMutants],
   ["databases", databaseSources, named],
   ["the outbox", outboxSources, outboxMutants],
-])("each seeded bug of %s finds its text exactly once", (_world, sources, mutants) => {
+])("each seeded bug of %s finds its text exactly once", (_simulation, sources, mutants) => {
   for (const { name, patches = [] } of mutants) {
     for (const [file] of patches) {
       expect.soft(sources.isCopied(file), `${name}: ${file} is copied`).toBe(true);

@@ -86,7 +86,7 @@ test("every test file runs in exactly one tier, or in the rotation", () => {
   expect(filesInCi.toSorted()).toEqual(allFiles);
 });
 
-test("CI runs every suite, chaos test, scenario, simulated world and transcript", () => {
+test("CI runs every suite, chaos test, scenario, simulation and transcript", () => {
   const patterns = [
     "test/**/{main,simulation,*-cases,*-chaos,*-suite}.ts",
     "test/failover/scenarios/*.ts",

@@ -210,7 +210,7 @@ export function canShareProcess(file: string): boolean {
 }
 
 /**
- * A tier's part of a simulated world's seeds: the first tenth is fast, the full tier goes on to a
+ * A tier's part of a simulation's seeds: the first tenth is fast, the full tier goes on to a
  * third, and the rotation has the rest. No tier: all of them.
  */
 export function seedRange(

@@ -4,7 +4,7 @@
  * (docs/decisions/0029-votes.md).
  *
  * The names here are released. `told` is a learned outcome, a `book` is a voter's stored votes, its
- * `standing` is its acceptor state, `marks` are watermarks, and a `sighting` is a peer's status.
+ * `standing` is its acceptor state, `marks` are watermarks, and `isApart` means standalone.
  */
 import type { LockdCall, NoRequest } from "./call.ts";
 
@@ -128,7 +128,7 @@ export interface BookPage extends Marks {
   readonly votedEpoch: number;
 }
 
-export interface StandingRequest {
+export interface AcceptorReportRequest {
   /** Also list the store's undecided transactions, in `held`. */
   readonly withHeld?: boolean | undefined;
 }
@@ -141,7 +141,7 @@ export interface Departure {
 }
 
 /** A store's acceptor state, as the store itself reports it. */
-export interface StoreStanding extends Marks {
+export interface AcceptorReport extends Marks {
   /** Undefined for a witness. */
   readonly backendHash: string | undefined;
   /** The `--island-name` of the store's server, if it has one. */
@@ -188,7 +188,7 @@ export interface AdmitRequest {
  */
 export type IslandRole = "voter" | "catching up" | "member" | "joining" | "foreign";
 
-export interface VoterSighting {
+export interface VoterPeerStatus {
   readonly role: IslandRole;
   /** False if the last attempt to reach it failed. */
   readonly reachable: boolean;
@@ -198,7 +198,9 @@ export interface VoterSighting {
   readonly epoch: number;
 }
 
-export interface IslandSighting extends VoterSighting, Pick<StoreStanding, "open" | "inDoubt"> {
+export interface IslandPeerStatus
+  extends VoterPeerStatus,
+    Pick<AcceptorReport, "open" | "inDoubt"> {
   readonly backendHash: string;
   /** The island's `--island-name`, if it has one. */
   readonly name?: string | undefined;
@@ -222,7 +224,7 @@ export interface IslandSighting extends VoterSighting, Pick<StoreStanding, "open
   readonly expired?: true | undefined;
 }
 
-export interface WitnessSighting extends VoterSighting {
+export interface WitnessPeerStatus extends VoterPeerStatus {
   readonly store: string;
   /** The backend hashes of other islands that report that they cannot reach this witness. */
   readonly silentTo?: readonly string[] | undefined;
@@ -252,8 +254,8 @@ export interface IslandsStatus {
   readonly awaited?: readonly string[] | undefined;
   /** The minimum time for which votes are retained. */
   readonly retentionSeconds?: number | undefined;
-  readonly islands: readonly IslandSighting[];
-  readonly witnesses: readonly WitnessSighting[];
+  readonly islands: readonly IslandPeerStatus[];
+  readonly witnesses: readonly WitnessPeerStatus[];
 }
 
 export interface VotersRequest {
@@ -337,7 +339,7 @@ export interface VotingStore {
   /** Reads a page of the store's votes, or transfers votes to it. @throws tc_voters_changed */
   book(request: BookRequest, call?: LockdCall): Promise<BookPage>;
   /** Returns the store's acceptor state: its configuration, epoch and watermarks. */
-  standing(request: StandingRequest, call?: LockdCall): Promise<StoreStanding>;
+  standing(request: AcceptorReportRequest, call?: LockdCall): Promise<AcceptorReport>;
 }
 
 /** Served by the store's owner. On a server without `--self` only `status` succeeds. */
@@ -358,7 +360,22 @@ export interface Islands extends VotingStore {
   /** Between islands: records that an island, perhaps this one, is leaving. */
   recordDeparture(request: DepartureRequest, call?: LockdCall): Promise<DepartureResult>;
   /** Between islands: admits this island to a cluster. @throws txn_pending while it is not ready */
-  admit(request: AdmitRequest, call?: LockdCall): Promise<StoreStanding>;
+  admit(request: AdmitRequest, call?: LockdCall): Promise<AcceptorReport>;
   /** Between islands: raises `joinsFrom`, and counts the older transactions that are undecided. */
   close(request: { joinsFrom?: number | undefined }, call?: LockdCall): Promise<{ open: number }>;
 }
+
+/** @deprecated The name of {@link AcceptorReportRequest} in 0.2.0 and 0.3.0. */
+export type StandingRequest = AcceptorReportRequest;
+
+/** @deprecated The name of {@link AcceptorReport} in 0.2.0 and 0.3.0. */
+export type StoreStanding = AcceptorReport;
+
+/** @deprecated The name of {@link VoterPeerStatus} in 0.2.0 and 0.3.0. */
+export type VoterSighting = VoterPeerStatus;
+
+/** @deprecated The name of {@link IslandPeerStatus} in 0.2.0 and 0.3.0. */
+export type IslandSighting = IslandPeerStatus;
+
+/** @deprecated The name of {@link WitnessPeerStatus} in 0.2.0 and 0.3.0. */
+export type WitnessSighting = WitnessPeerStatus;

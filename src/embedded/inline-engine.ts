@@ -183,7 +183,11 @@ async function createEngine(
     defaultTtlSeconds: options.defaultTtlSeconds ?? limits.leaseTtlSecondsDefault,
     maxTtlSeconds: options.maxTtlSeconds ?? limits.leaseTtlSecondsMaxDefault,
     acquireBlockSeconds: limits.acquireBlockSecondsDefault,
-    waitBoard: await boardOf(code.urls.parseStoreUrl(store), { store: opened, clock, random }),
+    waiterRegistry: await waiterRegistryOf(code.urls.parseStoreUrl(store), {
+      store: opened,
+      clock,
+      random,
+    }),
     async restore(source, call) {
       const { restoreInline } = await import("../features/backup/embedded/restore-inline.ts");
       try {
@@ -205,13 +209,13 @@ async function createEngine(
 }
 
 /**
- * The wait board, by which processes take turns. Only a directory has one: in a bucket each post
- * would cost a request.
+ * The waiter registry, by which processes take turns. Only a directory has one: in a bucket each
+ * entry would cost a request.
  */
-async function boardOf(
+async function waiterRegistryOf(
   url: StoreUrl,
   { store, clock, random }: Pick<EngineOptions, "store" | "clock" | "random">,
-): Promise<EngineOptions["waitBoard"]> {
+): Promise<EngineOptions["waiterRegistry"]> {
   if (url.kind !== "disk") return undefined;
   const { WaitFiles } = await import("../storage/disk/wait-files.ts");
   const hidesOwners = store.encryption !== undefined;

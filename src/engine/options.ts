@@ -4,7 +4,7 @@ import type { IslandOptions } from "../features/islands/ports/peers.ts";
 import type { NamespaceIndex } from "../features/query/engine/candidates.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { Meter } from "../ports/metrics.ts";
-import type { OpenWaitBoard } from "../ports/waiter-registry.ts";
+import type { OpenWaiterRegistry } from "../ports/waiter-registry.ts";
 import type { QueueSettings } from "./queues/queue-settings.ts";
 import type { RevokingServer } from "./revocations/revoked-serials.ts";
 import type { TxnOptions } from "./transactions/dependencies.ts";
@@ -37,7 +37,7 @@ export interface EngineOptions extends EnginePorts {
    * Opens the file in which processes list their waiters; called once. Without it, the waiters of
    * other processes are unknown.
    */
-  readonly waitBoard?: OpenWaitBoard | undefined;
+  readonly waiterRegistry?: OpenWaiterRegistry | undefined;
   /** Replaces the store's content from a backup; absent if restoring is not possible here. */
   readonly restore?: RestoreStore | undefined;
   /** Learns of each revocation; absent if no server checks certificates. */

@@ -6,32 +6,32 @@ export interface WaitTarget {
   readonly slots?: number | undefined;
 }
 
-export interface PostedWaiter extends WaitTarget {
+export interface ListedWaiter extends WaitTarget {
   readonly owner: string;
   readonly sinceUnixMs: number;
 }
 
-/** A process posts its waiters at least this often. */
-export const repostMs = 1_000;
+/** A process publishes its waiters at least this often. */
+export const republishMs = 1_000;
 
-/** An older post is ignored: its process is dead or frozen. */
-export const postValidMs = 2_500;
+/** An older entry is ignored: its process is dead or frozen. */
+export const entryValidMs = 2_500;
 
 /**
  * Where the processes that share a store list their waiters, so that they can be shown, and served
  * in order. Exclusion never depends on the list, so no method throws, and nothing is durable.
  */
-export interface WaitBoard {
+export interface WaiterRegistry {
   /** Replaces this process's list; an empty one removes it. */
-  post(waiters: readonly PostedWaiter[]): void;
+  publish(waiters: readonly ListedWaiter[]): void;
   /**
    * The waiters of the other living processes by record name; undefined if they cannot be read.
    * Every acquire asks, so the answer may be a few milliseconds old.
    */
-  others(): ReadonlyMap<string, readonly PostedWaiter[]> | undefined;
+  others(): ReadonlyMap<string, readonly ListedWaiter[]> | undefined;
   /** Wakes the process of a waiter that `others` has returned. Only a hint. */
-  wake(waiter: PostedWaiter): void;
+  wake(waiter: ListedWaiter): void;
 }
 
-/** Opens a board, which calls `woken` when another process wakes this one. */
-export type OpenWaitBoard = (woken: () => void) => WaitBoard;
+/** Opens a registry, which calls `woken` when another process wakes this one. */
+export type OpenWaiterRegistry = (woken: () => void) => WaiterRegistry;

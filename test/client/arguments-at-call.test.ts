@@ -66,7 +66,7 @@ test("enqueues in a transaction", async () => {
 });
 
 test.each(["client", "name"])("enqueues on another island, by its %s", async (how) => {
-  const { rig, here, there, other } = await founded();
+  const { fixture, here, there, other } = await founded();
   const islands = { reach: async () => there.client, close: async () => [] };
   internalsOf(here.client, "test").shared.islands = islands as never;
   const work = (tx: Transaction) => {
@@ -74,7 +74,7 @@ test.each(["client", "name"])("enqueues on another island, by its %s", async (ho
     return sendReusing((payload, options) => far.enqueue("q", payload, options));
   };
   await here.client.transaction(work, { islands: true });
-  await expectAsSent(clientOver(() => rig.engine(other), { clock: rig.clock }));
+  await expectAsSent(clientOver(() => fixture.engine(other), { clock: fixture.clock }));
 });
 
 test.each(["update", "updateBytes", "updateStream", "updateAndRelease"] as const)(

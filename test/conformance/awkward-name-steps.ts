@@ -1,4 +1,4 @@
-/** What each call must do with an awkward name. The steps run in order, and share one scene. */
+/** What each call must do with an awkward name. The steps run in order, and share one scenario. */
 import type { ExpectStatic } from "vitest";
 import type { KeyAddress, LeaseAddress, Lockd } from "../../src/api/lockd.ts";
 import type { ChangeEvent, ChangesRequest } from "../../src/api/observation.ts";
@@ -13,7 +13,7 @@ import type { Delivery, DequeueRequest } from "../../src/api/queues.ts";
 import { mintTxnId } from "../../src/client/txn/own-txn.ts";
 import { addressOf, bytesOf, json } from "./lockd-suite.ts";
 
-export interface Scene {
+export interface Scenario {
   readonly lockd: Lockd;
   readonly expect: ExpectStatic;
   readonly namespace: string;
@@ -27,40 +27,40 @@ export interface Scene {
   lease: LeaseAddress;
 }
 
-type Step = readonly [operation: AnyOperation, run: (scene: Scene) => Promise<void>];
+type Step = readonly [operation: AnyOperation, run: (scenario: Scenario) => Promise<void>];
 
 /** Sorts after every awkward key, so that one of those ends a page. */
 const lastKey = "\u{1f9ff}";
 
 const held = { ttlSeconds: 600, blockSeconds: -1 };
 
-function address({ namespace, key }: Scene): KeyAddress {
+function address({ namespace, key }: Scenario): KeyAddress {
   return { namespace, key };
 }
 
-async function acquire(scene: Scene): Promise<string> {
-  const { lockd, namespace, key, owner, expect } = scene;
+async function acquire(scenario: Scenario): Promise<string> {
+  const { lockd, namespace, key, owner, expect } = scenario;
   const txnId = mintTxnId(Date.now());
   const grant = await lockd.acquire({ namespace, key, owner, txnId, ...held });
   expect(grant.owner).toBe(owner);
   // The key of the response reaches the lease too.
   await lockd.keepAlive({ ...addressOf(grant), ttlSeconds: 600 });
-  scene.lease = { ...addressOf(grant), key };
+  scenario.lease = { ...addressOf(grant), key };
   return txnId;
 }
 
-async function expectFree(scene: Scene): Promise<void> {
-  const { lockd, namespace, storedKey, expect } = scene;
-  const { fencingToken } = scene.lease;
+async function expectFree(scenario: Scenario): Promise<void> {
+  const { lockd, namespace, storedKey, expect } = scenario;
+  const { fencingToken } = scenario.lease;
   const status = await lockd.status({ namespace, key: `/${storedKey}` });
   expect(status).toMatchObject({ held: false, fencingToken });
 }
 
 async function firstChange(
-  scene: Scene,
+  scenario: Scenario,
   request: ChangesRequest,
 ): Promise<ChangeEvent | undefined> {
-  const { lockd, namespace } = scene;
+  const { lockd, namespace } = scenario;
   for await (const event of await lockd.observation.changes({ namespace, ...request })) {
     return event;
   }
@@ -70,10 +70,10 @@ async function firstChange(
 const leaseSteps: readonly Step[] = [
   [
     keyCalls.acquire,
-    async (scene) => {
-      const { lockd, namespace, storedKey, owner, expect } = scene;
-      await acquire(scene);
-      await expect(lockd.acquire({ ...address(scene), owner, ...held })).rejects.toMatchObject({
+    async (scenario) => {
+      const { lockd, namespace, storedKey, owner, expect } = scenario;
+      await acquire(scenario);
+      await expect(lockd.acquire({ ...address(scenario), owner, ...held })).rejects.toMatchObject({
         code: "waiting",
         detail: expect.stringContaining(`${namespace}/${storedKey} is held by ${owner}`),
       });
@@ -165,18 +165,22 @@ const leaseSteps: readonly Step[] = [
   ],
   [
     keyCalls.release,
-    async (scene) => {
-      await scene.lockd.release(scene.lease);
-      await expectFree(scene);
+    async (scenario) => {
+      await scenario.lockd.release(scenario.lease);
+      await expectFree(scenario);
     },
   ],
   [
     keyCalls.abandon,
-    async (scene) => {
-      const request = { ...address(scene), owner: scene.owner, idempotencyKey: "0".repeat(16) };
-      scene.lease = addressOf(await scene.lockd.acquire({ ...request, ...held }));
-      await scene.lockd.abandon(request);
-      await expectFree(scene);
+    async (scenario) => {
+      const request = {
+        ...address(scenario),
+        owner: scenario.owner,
+        idempotencyKey: "0".repeat(16),
+      };
+      scenario.lease = addressOf(await scenario.lockd.acquire({ ...request, ...held }));
+      await scenario.lockd.abandon(request);
+      await expectFree(scenario);
     },
   ],
 ];
@@ -236,12 +240,12 @@ const readSteps: readonly Step[] = [
   ],
   [
     observationCalls.changes,
-    async (scene) => {
-      const { key, storedKey, owner, expect } = scene;
+    async (scenario) => {
+      const { key, storedKey, owner, expect } = scenario;
       const committed = { kind: "state_committed", key: storedKey };
-      expect(await firstChange(scene, { key, fromVersion: 0 })).toMatchObject(committed);
+      expect(await firstChange(scenario, { key, fromVersion: 0 })).toMatchObject(committed);
       const byPrefix = { prefix: key, slotWaiter: owner, fromVersion: 0 };
-      expect(await firstChange(scene, byPrefix)).toMatchObject(committed);
+      expect(await firstChange(scenario, byPrefix)).toMatchObject(committed);
     },
   ],
 ];
@@ -250,24 +254,24 @@ const readSteps: readonly Step[] = [
 const decisionSteps: readonly Step[] = [
   [
     txnCalls.decide,
-    async (scene) => {
-      const { transactions } = scene.lockd;
-      const participants = [address(scene)];
-      await transactions.decide({ txnId: await acquire(scene), state: "commit", participants });
-      await expectFree(scene);
-      const prepared = { txnId: await acquire(scene), participants, decider: "a-database" };
+    async (scenario) => {
+      const { transactions } = scenario.lockd;
+      const participants = [address(scenario)];
+      await transactions.decide({ txnId: await acquire(scenario), state: "commit", participants });
+      await expectFree(scenario);
+      const prepared = { txnId: await acquire(scenario), participants, decider: "a-database" };
       await transactions.decide({ ...prepared, state: "pending" });
       await transactions.decide({ ...prepared, state: "rollback" });
-      await expectFree(scene);
+      await expectFree(scenario);
     },
   ],
   ...(["commit", "rollback"] as const).map(
     (state): Step => [
       txnCalls[state],
-      async (scene) => {
-        const request = { txnId: await acquire(scene), participants: [address(scene)] };
-        await scene.lockd.transactions.apply(state, request);
-        await expectFree(scene);
+      async (scenario) => {
+        const request = { txnId: await acquire(scenario), participants: [address(scenario)] };
+        await scenario.lockd.transactions.apply(state, request);
+        await expectFree(scenario);
       },
     ],
   ),
@@ -285,7 +289,7 @@ function deliveryStep(operation: AnyOperation, streams: boolean, withState: bool
     }
     return undefined;
   };
-  const run = async ({ lockd, namespace, owner, group, expect }: Scene): Promise<void> => {
+  const run = async ({ lockd, namespace, owner, group, expect }: Scenario): Promise<void> => {
     await lockd.queues.enqueue({ namespace, queue, group }, json(1));
     const request = { namespace, queue, owner, withState, visibilityTimeoutSeconds: 600 };
     const { payload: _, state, ...delivery } = (await take(lockd, request)) ?? expect.fail("none");

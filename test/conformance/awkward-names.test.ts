@@ -5,7 +5,7 @@ import { type AnyFields, rowsOf } from "../../src/api/operations/fields.ts";
 import { ownerLengthMax } from "../../src/engine/limits.ts";
 import { everyRoute } from "../../src/server/router.ts";
 import { awkwardKeys, awkwardNames } from "../support/awkward-names.ts";
-import { type Scene, steps } from "./awkward-name-steps.ts";
+import { type Scenario, steps } from "./awkward-name-steps.ts";
 import type { OpenedLockd } from "./lockd-suite.ts";
 import { setUps } from "./set-ups.ts";
 
@@ -66,7 +66,7 @@ describe.each([
       if (isExact) await lockd.queries.setNamespaceConfig({ namespace, keys: "exact" });
       const key = make(namespace, keyBytesMax);
       const other = (bytesMax: number): string => awkwardNames[title]?.(namespace, bytesMax) ?? "a";
-      const scene: Scene = {
+      const scenario: Scenario = {
         lockd,
         expect,
         namespace,
@@ -78,7 +78,7 @@ describe.each([
         lease: {},
       };
       for (const [{ verb, name }, run] of steps) {
-        await run(scene).catch((cause: unknown) => {
+        await run(scenario).catch((cause: unknown) => {
           throw new Error(`${verb ?? name}: ${String(cause)}`, { cause });
         });
       }

@@ -225,11 +225,11 @@ test("an empty backup gets a warning when it is saved and when it is restored", 
 });
 
 test("backup and restore name a transaction that other islands may commit", async () => {
-  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
-  const txnId = rig.txnId();
-  await stage(rig, "b1", txnId);
+  const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
+  const txnId = fixture.txnId();
+  await stage(fixture, "b1", txnId);
   const store = await openStore(sandbox.storeUrl, { accessMode: "shared" });
-  for (const [name, { bytes }] of rig.store("b1").objects) {
+  for (const [name, { bytes }] of fixture.store("b1").objects) {
     await store.apply([{ kind: "put", name, bytes, when: { kind: "any" } }]);
   }
   await store.close();

@@ -1,8 +1,8 @@
-/** Waiters take turns: between engines with a wait board, and for the slots of a semaphore. */
+/** Waiters take turns: between engines with a waiter registry, and for the slots of a semaphore. */
 import { describe, expect, test } from "vitest";
 import type { SlotRequest } from "../../src/api/keys.ts";
 import type { Engine } from "../../src/engine/engine.ts";
-import type { OpenWaitBoard, PostedWaiter } from "../../src/ports/waiter-registry.ts";
+import type { ListedWaiter, OpenWaiterRegistry } from "../../src/ports/waiter-registry.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { ScriptedStore } from "../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../support/test-engine.ts";
@@ -16,42 +16,45 @@ import {
   waitFor,
 } from "./waiting-steps.ts";
 
-/** Two engines on one store, and a board whose posts never expire. */
+/** Two engines on one store, and a registry whose entries never expire. */
 function twoEngines() {
   const store = new ScriptedStore({ exclusive: false });
   const [clock, random] = [new ManualClock(), countingRandom()];
-  const posts = new Map<() => void, readonly PostedWaiter[]>();
-  const waitBoard: OpenWaitBoard = (woken) => ({
-    post: (waiters) => void posts.set(woken, waiters),
+  const entries = new Map<() => void, readonly ListedWaiter[]>();
+  const waiterRegistry: OpenWaiterRegistry = (woken) => ({
+    publish: (waiters) => void entries.set(woken, waiters),
     others: () => {
-      const others = [...posts].flatMap(([poster, waiters]) => (poster === woken ? [] : waiters));
+      const others = [...entries].flatMap(([publisher, waiters]) =>
+        publisher === woken ? [] : waiters,
+      );
       return Map.groupBy(others, ({ name }) => name);
     },
     wake: (waiter) => {
-      for (const [poster, waiters] of posts) if (waiters.includes(waiter)) queueMicrotask(poster);
+      for (const [publisher, waiters] of entries)
+        if (waiters.includes(waiter)) queueMicrotask(publisher);
     },
   });
-  const open = () => testEngine({ store, clock, random, waitBoard }).engine;
-  /** Lets enough time pass for a new waiter to be posted. */
-  const posted = async <T>(waiting: Promise<T>): Promise<T> => {
+  const open = () => testEngine({ store, clock, random, waiterRegistry }).engine;
+  /** Lets enough time pass for a new waiter to be published. */
+  const published = async <T>(waiting: Promise<T>): Promise<T> => {
     await waiting;
     await clock.advance(10);
     return waiting;
   };
-  /** Posts a waiter of a process that never takes its turn. */
-  const postStuck = (): void => {
-    posts.set(() => {}, [{ name: "k/default/k", owner: "stuck", sinceUnixMs: 0 }]);
+  /** Publishes a waiter of a process that never takes its turn. */
+  const publishStuck = (): void => {
+    entries.set(() => {}, [{ name: "k/default/k", owner: "stuck", sinceUnixMs: 0 }]);
   };
-  return { one: open(), two: open(), store, clock, posts, posted, postStuck };
+  return { one: open(), two: open(), store, clock, entries, published, publishStuck };
 }
 
-describe("two engines with a wait board", () => {
+describe("two engines with a waiter registry", () => {
   test("serve their waiters in the order of arrival, without waiting for a poll", async () => {
-    const { one, two, store, clock, posts, posted } = twoEngines();
+    const { one, two, store, clock, entries, published } = twoEngines();
     const holder = await hold(one);
     const waiters = [];
     for (const [at, engine] of [two, one, one, two, one].entries()) {
-      waiters.push({ engine, pending: await posted(waitFor(engine, `w${at}`)) });
+      waiters.push({ engine, pending: await published(waitFor(engine, `w${at}`)) });
     }
     await one.release(holder);
     await settled();
@@ -60,14 +63,14 @@ describe("two engines with a wait board", () => {
       await finish(engine, pending);
     }
     await clock.advance(10);
-    expect([...posts.values()].flat()).toEqual([]);
+    expect([...entries.values()].flat()).toEqual([]);
     expect(clock.scheduled).toBe(0);
   });
 
   test("a holder that comes back at once waits behind the other's waiter", async () => {
-    const { one, two, store, posted } = twoEngines();
+    const { one, two, store, published } = twoEngines();
     const holder = await hold(one);
-    const waiter = await posted(waitFor(two, "waiter"));
+    const waiter = await published(waitFor(two, "waiter"));
     const [, again] = await Promise.all([one.release(holder), waitFor(one, "holder")]);
     expect(storedOwner(store)).toBe("waiter");
     await finish(two, waiter);
@@ -75,8 +78,8 @@ describe("two engines with a wait board", () => {
   });
 
   test("a waiter that never takes its turn delays the next by less than 3 s", async () => {
-    const { one, clock, postStuck } = twoEngines();
-    postStuck();
+    const { one, clock, publishStuck } = twoEngines();
+    publishStuck();
     const waiter = await waitFor(one, "waiter");
     await clock.advance(2_700);
     expect(waiter.result).toBeUndefined();
@@ -85,8 +88,8 @@ describe("two engines with a wait board", () => {
   });
 
   test("a caller that does not wait, or whose time is over, takes a free key", async () => {
-    const { one, clock, postStuck } = twoEngines();
-    postStuck();
+    const { one, clock, publishStuck } = twoEngines();
+    publishStuck();
     await one.release(await hold(one));
     const waiter = await waitFor(one, "waiter", { blockSeconds: 1 });
     // Also past a waiter of its own engine that yields.
@@ -98,10 +101,10 @@ describe("two engines with a wait board", () => {
   });
 
   test("a free slot goes to the older waiter, and a second one to the younger", async () => {
-    const { one, two, clock, posted } = twoEngines();
+    const { one, two, clock, published } = twoEngines();
     const [first, second] = [await hold(one, { key: "s/1" }), await hold(one, { key: "s/2" })];
-    const older = await posted(awaitSlot(two, "older"));
-    const younger = await posted(awaitSlot(one, "younger"));
+    const older = await published(awaitSlot(two, "older"));
+    const younger = await published(awaitSlot(one, "younger"));
     await one.release(second);
     await settled();
     expect([older.result, younger.result]).toEqual([{ slot: 2 }, undefined]);

@@ -25,40 +25,40 @@ interface Invitation extends Marks {
 
 export function* invite(poll: Poll, config: VoterConfig, newcomer: AcceptorState): Steps {
   const { home } = poll;
-  const { world } = home;
+  const { simulation } = home;
   const { storeId } = newcomer;
-  const voter = world
+  const voter = simulation
     .shuffled(config.voters)
     .flatMap((one) => present(poll, one) ?? [])
     .filter((one) => one.config?.clusterId === config.clusterId)
     .find((one) => isVoting(one) && one.votedEpoch === config.epoch);
   if (voter === undefined) return;
-  if (world.keeps("joinWatermarks")) yield* forget(home, config, newcomer.votesFrom);
+  if (simulation.keeps("joinWatermarks")) yield* forget(home, config, newcomer.votesFrom);
   const { votesFrom } = home.acceptorState;
   const joinsFrom = Math.max(voter.joinsFrom, home.acceptorState.joinsFrom);
   const epoch = newcomer.config?.epoch ?? 0;
   let pass: number | undefined;
   for (let scan = 0; scan < scansMax; scan += 1) {
     const from = pass;
-    const page = yield* world.call(home, newcomer, "scan", (store) =>
+    const page = yield* simulation.call(home, newcomer, "scan", (store) =>
       store.read(storeId, undefined, from),
     );
     if (page === undefined) return;
-    for (const { txnId, told, accepted } of world.keeps("outcomes") ? page.votes : []) {
+    for (const { txnId, told, accepted } of simulation.keeps("outcomes") ? page.votes : []) {
       const state = told ?? accepted?.state;
       if (state === undefined || isOlder(txnId, votesFrom)) continue;
       if ((yield* decide(home, txnId, state)) === undefined) return;
     }
     pass = page.pass;
     const invitation = { config, joinsFrom, votesFrom, storeId, epoch, since: pass };
-    yield* world.call(home, newcomer, "invitation", (store) => {
-      world.start(`${store.name} joins`, store, join(store, invitation));
+    yield* simulation.call(home, newcomer, "invitation", (store) => {
+      simulation.start(`${store.name} joins`, store, join(store, invitation));
     });
   }
 }
 
 function* join(store: Store, invitation: Invitation): Steps {
-  const { world } = store;
+  const { simulation } = store;
   const { storeId, joinsFrom, since, epoch, config } = invitation;
   const change = (next: (now: AcceptorState) => AcceptorState): AcceptorState | undefined =>
     unlessRefused(() => store.change(storeId, next));
@@ -67,17 +67,20 @@ function* join(store: Store, invitation: Invitation): Steps {
   );
   if (before === undefined) return;
   yield;
-  if (world.keeps("joinWatermarks") && [...store.held].some((txnId) => isOlder(txnId, joinsFrom)))
+  if (
+    simulation.keeps("joinWatermarks") &&
+    [...store.held].some((txnId) => isOlder(txnId, joinsFrom))
+  )
     return;
-  const pause = Number(world.keeps("pause"));
+  const pause = Number(simulation.keeps("pause"));
   store.pauses += pause;
-  if (world.keeps("barrier")) store.settle();
+  if (simulation.keeps("barrier")) store.settle();
   yield;
   const hasDecided = [...store.votes.values()].some(
     ({ pass, told, accepted }) => pass >= Math.max(since, before.voidBefore) && (told ?? accepted),
   );
-  if (!hasDecided || !world.keeps("readAgain")) {
-    yield world.faults.slowKind === "invitation";
+  if (!hasDecided || !simulation.keeps("readAgain")) {
+    yield simulation.faults.slowKind === "invitation";
     const from = store.clusterId;
     const arrive = (now: AcceptorState): AcceptorState => {
       const next = joinedState(store, now, invitation);
@@ -86,7 +89,7 @@ function* join(store: Store, invitation: Invitation): Steps {
       return next;
     };
     if (change(arrive)) {
-      world.judge.joined(from, store.acceptorState);
+      simulation.judge.joined(from, store.acceptorState);
     }
   }
   store.pauses -= pause;
@@ -94,19 +97,19 @@ function* join(store: Store, invitation: Invitation): Steps {
 
 /** The product's transition. A rule is removed by hiding the input that it would object to. */
 function joinedState(
-  { world, name }: Store,
+  { simulation, name }: Store,
   now: AcceptorState,
   invitation: Invitation,
 ): AcceptorState {
   const { config } = invitation;
   const shown: AcceptorState = {
     ...now,
-    config: world.keeps("alone") ? now.config : undefined,
-    votesFrom: world.keeps("joinWatermarks") ? now.votesFrom : 0,
+    config: simulation.keeps("alone") ? now.config : undefined,
+    votesFrom: simulation.keeps("joinWatermarks") ? now.votesFrom : 0,
   };
-  const islands = world.keeps("named") ? config.islands : [name];
-  const newId = world.keeps("newId") ? world.newId(name) : now.storeId;
-  const isChecked = world.keeps("sameEpoch") && world.keeps("alone");
+  const islands = simulation.keeps("named") ? config.islands : [name];
+  const newId = simulation.keeps("newId") ? simulation.newId(name) : now.storeId;
+  const isChecked = simulation.keeps("sameEpoch") && simulation.keeps("alone");
   const epoch = isChecked ? invitation.epoch : (shown.config?.epoch ?? 0);
   const edited = { ...invitation, config: { ...config, islands }, epoch, newId };
   return { ...joinCluster(shown, edited), config };

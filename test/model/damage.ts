@@ -8,7 +8,7 @@ import {
   majorityOf,
   recoveryConfig,
 } from "../../src/features/islands/engine/consensus/voters.ts";
-import type { World } from "./simulation.ts";
+import type { Simulation } from "./simulation.ts";
 import { Store } from "./store.ts";
 
 export interface Backup {
@@ -18,9 +18,9 @@ export interface Backup {
 }
 
 /** The other islands of its cluster. */
-export function clusterPeersOf({ world, name, clusterId }: Store): readonly Store[] {
+export function clusterPeersOf({ simulation, name, clusterId }: Store): readonly Store[] {
   if (clusterId === undefined) return [];
-  return world.islands.filter((one) => one.name !== name && one.clusterId === clusterId);
+  return simulation.islands.filter((one) => one.name !== name && one.clusterId === clusterId);
 }
 
 /**
@@ -28,25 +28,25 @@ export function clusterPeersOf({ world, name, clusterId }: Store): readonly Stor
  * bootstrap a new cluster.
  */
 function mayBeDamaged(store: Store): boolean {
-  const { stores, recoveries } = store.world;
+  const { stores, recoveries } = store.simulation;
   const isSound = (peer: Store): boolean =>
     !peer.isAway && stores.every((one) => one === peer || one.name !== peer.name);
   return recoveries === 0 && clusterPeersOf(store).some(isSound);
 }
 
 function damage(store: Store, what: string): void {
-  const { world, name } = store;
+  const { simulation, name } = store;
   store.crash();
-  world.damages += 1;
-  for (const one of world.stores) if (one.name === name) one.isExcused = true;
-  world.note(() => `${name} ${what}`);
+  simulation.damages += 1;
+  for (const one of simulation.stores) if (one.name === name) one.isExcused = true;
+  simulation.note(() => `${name} ${what}`);
 }
 
 export function empty(store: Store): void {
   if (!mayBeDamaged(store)) return;
   damage(store, "is emptied");
   [store.votes, store.held] = [new Map(), new Set()];
-  if (store.world.keeps("storeId")) store.change(undefined, () => store.openIn(undefined));
+  if (store.simulation.keeps("storeId")) store.change(undefined, () => store.openIn(undefined));
 }
 
 /**
@@ -60,22 +60,22 @@ export function backUp(store: Store): Backup | undefined {
     !(acceptorState.config && isAlone(acceptorState.config))
   )
     return undefined;
-  store.world.note(() => `${store.name} is backed up`);
+  store.simulation.note(() => `${store.name} is backed up`);
   return { acceptorState, votes: new Map(votes), held: new Set(held) };
 }
 
 /** Replaces the store by its backup or, with `isBeside`, serves both. */
 export function restore(original: Store, backup: Backup, isBeside: boolean): void {
-  const { world, name, address } = original;
+  const { simulation, name, address } = original;
   if (!mayBeDamaged(original)) return;
-  const store = isBeside && address.store === undefined ? new Store(world, name) : original;
-  if (store !== original) world.stores.push(store);
+  const store = isBeside && address.store === undefined ? new Store(simulation, name) : original;
+  if (store !== original) simulation.stores.push(store);
   damage(store, store === original ? "is set back to its backup" : "is served from its backup too");
   [store.votes, store.held] = [new Map(backup.votes), new Set(backup.held)];
   const { acceptorState } = backup;
-  const isOnly = !world.keeps("oldCopy") && address.store === undefined;
+  const isOnly = !simulation.keeps("oldCopy") && address.store === undefined;
   store.change(undefined, () =>
-    world.keeps("location") ? store.openIn(acceptorState, isOnly) : acceptorState,
+    simulation.keeps("location") ? store.openIn(acceptorState, isOnly) : acceptorState,
   );
 }
 
@@ -89,13 +89,13 @@ export function lose(store: Store): void {
 export function bringBack(store: Store): void {
   if (!store.isAway) return;
   store.isAway = false;
-  store.world.note(() => `${store.name} is back`);
+  store.simulation.note(() => `${store.name} is back`);
 }
 
 /** The newest configuration that a store of the cluster knows. */
-function newestConfig({ world, acceptorState }: Store): VoterConfig | undefined {
+function newestConfig({ simulation, acceptorState }: Store): VoterConfig | undefined {
   let newest = acceptorState.config;
-  for (const { isAway, acceptorState: other } of world.stores) {
+  for (const { isAway, acceptorState: other } of simulation.stores) {
     const { config } = other;
     if (isAway || !newest || config?.clusterId !== newest.clusterId) continue;
     if (config.epoch > newest.epoch) newest = config;
@@ -105,12 +105,14 @@ function newestConfig({ world, acceptorState }: Store): VoterConfig | undefined 
 
 /** The acceptor states of those voters that still exist. */
 export function intact(
-  world: World,
+  simulation: Simulation,
   config: VoterConfig,
   voters: readonly Voter[],
 ): AcceptorState[] {
   return voters.flatMap(({ storeId }) => {
-    const store = world.stores.find((one) => one.acceptorState.storeId === storeId && !one.isAway);
+    const store = simulation.stores.find(
+      (one) => one.acceptorState.storeId === storeId && !one.isAway,
+    );
     return store && (store.clusterId ?? config.clusterId) === config.clusterId
       ? store.acceptorState
       : [];
@@ -118,13 +120,13 @@ export function intact(
 }
 
 /** True if the protocol does not promise that these voters will ever decide again. */
-function isHopeless(world: World, config: VoterConfig): boolean {
+function isHopeless(simulation: Simulation, config: VoterConfig): boolean {
   const { epoch, previous } = config;
-  const voters = intact(world, config, config.voters);
+  const voters = intact(simulation, config, config.voters);
   if (voters.length < majorityOf(config.voters)) return true;
   // A bootstrap that cannot complete is abandoned without an operator.
   if (epoch === 1 || voters.some(({ votedEpoch }) => votedEpoch >= epoch)) return false;
-  const sources = intact(world, config, previous);
+  const sources = intact(simulation, config, previous);
   return sources.length < (config.recoveredAt === epoch ? previous.length : majorityOf(previous));
 }
 
@@ -133,10 +135,10 @@ function isHopeless(world: World, config: VoterConfig): boolean {
  * loss, so of all requests in flight only votes and pages of votes may still arrive.
  */
 export function recover(home: Store): void {
-  const { world, clusterId } = home;
+  const { simulation, clusterId } = home;
   const config = newestConfig(home);
-  if (config === undefined || home.isOverruled || !isHopeless(world, config)) return;
-  const stores = world.stores.filter((one) => one.clusterId === clusterId);
+  if (config === undefined || home.isOverruled || !isHopeless(simulation, config)) return;
+  const stores = simulation.stores.filter((one) => one.clusterId === clusterId);
   const named = [
     ...config.islands,
     ...[...config.voters, ...config.previous].map((one) => one.store),
@@ -146,19 +148,19 @@ export function recover(home: Store): void {
   );
   if (!survivors.includes(home) || new Set(stores.map(({ name }) => name)).size < stores.length)
     return;
-  world.kill(({ title }) => !["", "late vote", "late page"].includes(title));
-  for (const store of world.stores) store.crash();
+  simulation.kill(({ title }) => !["", "late vote", "late page"].includes(title));
+  for (const store of simulation.stores) store.crash();
   for (const store of stores.filter((one) => !survivors.includes(one))) {
     [store.isOverruled, store.isExcused] = [true, true];
   }
-  world.recoveries += 1;
-  world.note(() => `an operator recovers from ${survivors.map(({ name }) => name).join(" ")}`);
-  world.judge.recovered(config.clusterId, survivors);
+  simulation.recoveries += 1;
+  simulation.note(() => `an operator recovers from ${survivors.map(({ name }) => name).join(" ")}`);
+  simulation.judge.recovered(config.clusterId, survivors);
   for (const txnId of new Set(survivors.flatMap(({ held }) => [...held]))) {
     if (home.hasForgotten(txnId)) continue;
     const votes = survivors.map((store) => store.voteOn(txnId));
     const state = votes.find(({ told }) => told)?.told ?? highest(votes).accepted?.state;
-    const chosen = state ?? world.rng.pick(["commit", "rollback"] as const);
+    const chosen = state ?? simulation.rng.pick(["commit", "rollback"] as const);
     for (const store of survivors) store.follow(txnId, chosen);
   }
   const next = recoveryConfig(

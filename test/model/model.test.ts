@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { isRule, type Rule, rules } from "./rules.ts";
-import { type SceneName, scenes } from "./scenarios.ts";
+import { type ScenarioName, scenarios } from "./scenarios.ts";
 import { search } from "./search.ts";
 
 /**
@@ -51,8 +51,8 @@ const firstFailures: Record<Rule, number> = {
 };
 
 describe("with all rules, nothing goes wrong", () => {
-  it.each(Object.keys(scenes) as SceneName[])("in the scene %s", (scene) => {
-    const { shortest, runs } = search({ scene, seed: 1, runs: 300, failuresMax: 1 });
+  it.each(Object.keys(scenarios) as ScenarioName[])("in the scenario %s", (scenario) => {
+    const { shortest, runs } = search({ scenario, seed: 1, runs: 300, failuresMax: 1 });
     expect(shortest?.trace).toBeUndefined();
     expect(runs).toBe(300);
   });
@@ -60,12 +60,12 @@ describe("with all rules, nothing goes wrong", () => {
 
 describe("the search finds a failure", () => {
   it.each(Object.keys(rules).filter(isRule))("without the rule %s", (without) => {
-    const { scene } = rules[without];
+    const { scenario } = rules[without];
     const seed = firstFailures[without];
-    const { shortest } = search({ scene, without, seed, runs: 50_000, failuresMax: 1 });
+    const { shortest } = search({ scenario, without, seed, runs: 50_000, failuresMax: 1 });
     expect(shortest).toBeDefined();
     // The missing rule is to blame: with it, the same seed passes.
-    const again = search({ scene, seed: shortest?.seed ?? seed, runs: 1, failuresMax: 1 });
+    const again = search({ scenario, seed: shortest?.seed ?? seed, runs: 1, failuresMax: 1 });
     expect(again.shortest?.trace).toBeUndefined();
   });
 });
@@ -73,7 +73,7 @@ describe("the search finds a failure", () => {
 it("reports the shortest of the failures that it has found", () => {
   const lines = (failuresMax: number): readonly string[] => {
     const { shortest } = search({
-      scene: "contest",
+      scenario: "contest",
       without: "ask",
       seed: 1,
       runs: 999,

@@ -35,21 +35,21 @@ function* round<State>(
   config: api.VoterConfig,
   proposal: api.Proposal<State>,
 ) {
-  const { world } = home;
-  const needed = world.keeps("majority") ? majorityOf(config.voters) : 1;
+  const { simulation } = home;
+  const needed = simulation.keeps("majority") ? majorityOf(config.voters) : 1;
   const votes: Exclude<Result<State>, "forgotten">[] = [];
   const yes = (): typeof votes => votes.filter((vote) => isYes(vote, proposal.ballot));
-  for (const voter of world.shuffled(config.voters)) {
+  for (const voter of simulation.shuffled(config.voters)) {
     const asking = instance.ask(config, voter, proposal);
     if (yes().length >= needed) {
-      if (world.rng.chance(0.3)) world.start(`${home.name} proposes`, home, asking);
+      if (simulation.rng.chance(0.3)) simulation.start(`${home.name} proposes`, home, asking);
       continue;
     }
     const response = yield* asking;
     if (response === "forgotten") return undefined;
     if (response !== undefined) votes.push(response);
     const isOutcome = typeof proposal.state === "string";
-    if (isOutcome && world.rng.chance(world.faults.quit)) return undefined;
+    if (isOutcome && simulation.rng.chance(simulation.faults.quit)) return undefined;
   }
   const told = votes.find((vote) => vote.told !== undefined)?.told;
   return { votes, told, yes: yes(), isWon: yes().length >= needed };
@@ -57,8 +57,8 @@ function* round<State>(
 
 /** Undefined if the instance stays undecided, or is below a watermark. */
 function* decided<State>(home: Store, instance: Instance<State>): Steps<State | undefined> {
-  const { world } = home;
-  const fraction = (): number => (world.keeps("ownBallot") ? world.rng.fraction() : 0);
+  const { simulation } = home;
+  const fraction = (): number => (simulation.keeps("ownBallot") ? simulation.rng.fraction() : 0);
   let ballot = instance.isFirst ? firstBallot : ballotAbove(firstBallot, fraction);
   for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
     const config = instance.config();
@@ -66,7 +66,7 @@ function* decided<State>(home: Store, instance: Instance<State>): Steps<State | 
     let state = instance.wanted;
     let last = ballot === firstBallot ? null : yield* round(home, instance, config, { ballot });
     if (last === null || (last?.isWon === true && last.told === undefined)) {
-      if (world.keeps("takeUp")) state = highest(last?.yes ?? []).accepted?.state ?? state;
+      if (simulation.keeps("takeUp")) state = highest(last?.yes ?? []).accepted?.state ?? state;
       last = yield* round(home, instance, config, { ballot, state });
     }
     if (last === undefined) return undefined;
@@ -78,9 +78,9 @@ function* decided<State>(home: Store, instance: Instance<State>): Steps<State | 
 
 /** Writes a vote now or, sometimes, in a later step. */
 function written(store: Store, write: PendingWrite): { store: Store; write: PendingWrite } {
-  const { world } = store;
-  if (!world.rng.chance(world.faults.slowWrite)) store.land(write);
-  else world.later("slow write", () => store.land(write));
+  const { simulation } = store;
+  if (!simulation.rng.chance(simulation.faults.slowWrite)) store.land(write);
+  else simulation.later("slow write", () => store.land(write));
   return { store, write };
 }
 
@@ -89,14 +89,14 @@ export function decide(
   txnId: string,
   wanted: api.Outcome,
 ): Steps<api.Outcome | undefined> {
-  const { world } = home;
+  const { simulation } = home;
   return decided<api.Outcome>(home, {
     wanted,
-    isFirst: wanted === "commit" || !world.keeps("firstBallot"),
+    isFirst: wanted === "commit" || !simulation.keeps("firstBallot"),
     config: () => home.acceptorState.config,
     *ask(config, voter, proposal) {
       const sentFrom = home.clusterId;
-      const response = yield* world.call(home, voter, "vote", (store) => {
+      const response = yield* simulation.call(home, voter, "vote", (store) => {
         // A batch names its sender's cluster when it leaves, which for its own store is now.
         const clusterId = (store === home ? home.clusterId : sentFrom) ?? "";
         store.refuseOthers(voter.storeId, { clusterId, epoch: config.epoch });
@@ -119,26 +119,26 @@ export function* decideNext(
   config: api.VoterConfig,
   wanted: api.VoterConfig,
 ): Steps<api.VoterConfig | undefined> {
-  const { world } = home;
+  const { simulation } = home;
   const next = yield* decided<api.VoterConfig>(home, {
     wanted,
-    isFirst: !world.keeps("nextBallot"),
+    isFirst: !simulation.keeps("nextBallot"),
     config: () => config,
     ask: (_, voter, proposal) =>
-      world.call(home, voter, "vote", (store) => {
+      simulation.call(home, voter, "vote", (store) => {
         store.refuseOthers(voter.storeId, config);
         return store.change(undefined, (now) => ({ ...now, next: castVote(now.next, proposal) }))
           .next;
       }),
   });
-  if (next !== undefined) world.judge.successor(next);
+  if (next !== undefined) simulation.judge.successor(next);
   return next;
 }
 
 /** Stages a change, if the transaction is new or of this island's cluster, and still open here. */
 export function stage(home: Store, txnId: string): void {
-  const { world, clusterId } = home;
-  const { homes } = world.judge;
+  const { simulation, clusterId } = home;
+  const { homes } = simulation.judge;
   if (clusterId === undefined || (homes.get(txnId) ?? clusterId) !== clusterId) return;
   home.settle(txnId);
   const isClosed =
@@ -146,28 +146,28 @@ export function stage(home: Store, txnId: string): void {
   if (isClosed || home.held.has(txnId)) return;
   homes.set(txnId, clusterId);
   home.held.add(txnId);
-  world.note(() => `${home.name} stages its part of ${txnName(txnId)}`);
-  world.judge.checkWatermarks(world.stores);
+  simulation.note(() => `${home.name} stages its part of ${txnName(txnId)}`);
+  simulation.judge.checkWatermarks(simulation.stores);
 }
 
 /** A client, or the island itself, requests an outcome. Any island may believe that it leads. */
 export function* settle(home: Store, txnId: string, wanted: api.Outcome): Steps {
-  const { world } = home;
-  const { rng, faults } = world;
+  const { simulation } = home;
+  const { rng, faults } = simulation;
   if (home.hasForgotten(txnId)) return;
   const { told } = home.voteOn(txnId);
   if (told !== undefined) return home.follow(txnId, told);
-  if (!world.keeps("ask") && wanted === "rollback" && home.held.has(txnId)) {
+  if (!simulation.keeps("ask") && wanted === "rollback" && home.held.has(txnId)) {
     return home.apply(txnId, wanted);
   }
   // A sole voter uses ballots too, when it inquires or was paused a moment ago.
   const write = rng.chance(0.6) ? home.prepareSoleVote(txnId, wanted) : undefined;
   if (write !== undefined) return void written(home, write);
-  const leader = world.keeps("ownVoters") ? home : rng.pick(world.islands);
+  const leader = simulation.keeps("ownVoters") ? home : rng.pick(simulation.islands);
   const state = yield* decide(leader, txnId, wanted);
   if (state === undefined) return;
-  world.note(() => `${leader.name} learns that ${txnName(txnId)} is ${state}`);
-  world.judge.outcome(txnId, state);
+  simulation.note(() => `${leader.name} learns that ${txnName(txnId)} is ${state}`);
+  simulation.judge.outcome(txnId, state);
   if (rng.chance(faults.silence)) return;
   yield;
   home.follow(txnId, state);
@@ -175,10 +175,10 @@ export function* settle(home: Store, txnId: string, wanted: api.Outcome): Steps 
 }
 
 function* broadcast(home: Store, txnId: string, state: api.Outcome): Steps {
-  const { clusterId, world } = home;
+  const { clusterId, simulation } = home;
   for (const backendHash of home.acceptorState.config?.islands ?? []) {
-    if (backendHash === home.name || world.rng.chance(world.faults.silence)) continue;
-    yield* world.call(home, { backendHash }, "outcome", (store) => {
+    if (backendHash === home.name || simulation.rng.chance(simulation.faults.silence)) continue;
+    yield* simulation.call(home, { backendHash }, "outcome", (store) => {
       if (store.clusterId === clusterId && !store.isOverruled) store.follow(txnId, state);
     });
   }

@@ -41,15 +41,15 @@ export function forgetting(watermark: number): Task {
 
 /** An operator names an odd number of the stores that respond. */
 export function* nameVoters(poll: Poll, config: VoterConfig): Steps {
-  const { world } = poll.home;
+  const { simulation } = poll.home;
   const stores = [...poll.seen].filter(([name, { backendHash, config: theirs }]) =>
     backendHash === undefined
       ? (theirs ?? config).clusterId === config.clusterId
       : theirs?.clusterId === config.clusterId && config.islands.includes(name),
   );
   if (stores.filter(([, { backendHash }]) => backendHash !== undefined).length < 2) return;
-  const count = stores.length < 3 || world.rng.chance(0.3) ? 1 : 3;
-  const voters = world.shuffled(stores).slice(0, count).map(voterOf);
+  const count = stores.length < 3 || simulation.rng.chance(0.3) ? 1 : 3;
+  const voters = simulation.shuffled(stores).slice(0, count).map(voterOf);
   yield* changeVoters(poll, config, { voters, named: true });
 }
 
@@ -58,10 +58,15 @@ function voterOf([name, { storeId, backendHash }]: readonly [string, AcceptorSta
 }
 
 function* pollStores(home: Store): Steps<Poll> {
-  const { world } = home;
+  const { simulation } = home;
   const seen = new Map<string, AcceptorState>();
-  for (const { name, address } of [...world.stores]) {
-    const acceptorState = yield* world.call(home, address, "poll", (store) => store.acceptorState);
+  for (const { name, address } of [...simulation.stores]) {
+    const acceptorState = yield* simulation.call(
+      home,
+      address,
+      "poll",
+      (store) => store.acceptorState,
+    );
     if (acceptorState !== undefined) seen.set(name, acceptorState);
   }
   yield;
@@ -77,11 +82,12 @@ function* pollStores(home: Store): Steps<Poll> {
 }
 
 function* bootstrap({ home, seen }: Poll): Steps {
-  const { world } = home;
-  if (world.islands.some(({ name }) => !seen.has(name))) return;
+  const { simulation } = home;
+  if (simulation.islands.some(({ name }) => !seen.has(name))) return;
   const active = [...seen].filter(
     ([name, { backendHash }]) =>
-      backendHash !== undefined && (name === home.name || !world.rng.chance(world.faults.standby)),
+      backendHash !== undefined &&
+      (name === home.name || !simulation.rng.chance(simulation.faults.standby)),
   );
   if (active[0]?.[0] !== home.name || active.some(([, { config }]) => config)) return;
   const config = bootstrapConfig(active.map(voterOf));
@@ -90,7 +96,7 @@ function* bootstrap({ home, seen }: Poll): Steps {
 }
 
 function* abandonLostBootstrap({ home, seen }: Poll, config: VoterConfig): Steps<boolean> {
-  const { world } = home;
+  const { simulation } = home;
   const isRival = (voter: Voter): boolean =>
     (present({ home, seen }, voter)?.config ?? config).clusterId !== config.clusterId;
   const mayJudge = isAmong(config.voters, home.acceptorState) || config.voters.some(isRival);
@@ -101,10 +107,10 @@ function* abandonLostBootstrap({ home, seen }: Poll, config: VoterConfig): Steps
   });
   const isDead =
     progress.includes("lost") && progress.every((one) => one === "lost" || one === "waiting");
-  if (!isDead || !world.keeps("giveUp")) return false;
+  if (!isDead || !simulation.keeps("giveUp")) return false;
   yield;
   return (
-    home.change(undefined, (now) => abandonBootstrap(now, world.newId(home.name))).config ===
+    home.change(undefined, (now) => abandonBootstrap(now, simulation.newId(home.name))).config ===
     undefined
   );
 }
@@ -117,7 +123,7 @@ function* reconcile(poll: Poll, config: VoterConfig): Steps {
   if (config.voters.some(waits)) {
     yield* startVoters(poll, config);
     // A voter that cannot start must not block the rest of the round.
-    if (home.world.rng.chance(0.5)) return;
+    if (home.simulation.rng.chance(0.5)) return;
   }
   if (yield* admit(poll, config)) return;
   const peers = [...seen].filter(
@@ -131,23 +137,23 @@ function* reconcile(poll: Poll, config: VoterConfig): Steps {
 /** Adds missing islands to the configuration, or else invites them. True if it has reconfigured. */
 function* admit(poll: Poll, config: VoterConfig): Steps<boolean> {
   const { home, seen } = poll;
-  const { world } = home;
+  const { simulation } = home;
   const all = [...seen.values()].filter(({ backendHash }) => backendHash !== undefined);
   const others = all.filter((one) => one.config?.clusterId !== config.clusterId);
   const foreign = others.filter(
-    (one) => one.config && !isAlone(one.config) && world.keeps("alone"),
+    (one) => one.config && !isAlone(one.config) && simulation.keeps("alone"),
   );
   const isSenior = (one: AcceptorState): boolean =>
     foreign.includes(one) || (one.config !== undefined && nameOf(one) < home.name);
   // Servers are ordered by endpoint, and a standby that takes over changes the order.
-  const yields = world.isFaultFree || world.rng.chance(0.6);
+  const yields = simulation.isFaultFree || simulation.rng.chance(0.6);
   if (isAlone(config) && yields && others.some(isSenior)) return false;
   const newcomers = others.filter((one) => !foreign.includes(one));
   const isGone = (name: string): boolean =>
-    world.keeps("unName") &&
+    simulation.keeps("unName") &&
     foreign.some((one) => nameOf(one) === name) &&
     !config.voters.some(({ backendHash }) => backendHash === name);
-  const named = all.filter((one) => !(world.keeps("named") ? foreign : others).includes(one));
+  const named = all.filter((one) => !(simulation.keeps("named") ? foreign : others).includes(one));
   const islands = [
     ...new Set([...config.islands.filter((one) => !isGone(one)), ...named.map(nameOf)]),
   ];

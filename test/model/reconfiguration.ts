@@ -28,7 +28,7 @@ export function present({ seen }: Poll, voter: Voter): AcceptorState | undefined
 }
 
 function reachable(poll: Poll, voters: readonly Voter[]): Voter[] {
-  return poll.home.world.shuffled(voters.filter((voter) => present(poll, voter)));
+  return poll.home.simulation.shuffled(voters.filter((voter) => present(poll, voter)));
 }
 
 export function* changeVoters(poll: Poll, config: VoterConfig, change: ConfigChange): Steps {
@@ -53,7 +53,7 @@ export function* changeVoters(poll: Poll, config: VoterConfig, change: ConfigCha
 /** Starts the voters that respond and have not started yet. */
 export function* startVoters(poll: Poll, config: VoterConfig, copied?: CopyProgress): Steps {
   const { home } = poll;
-  const { world } = home;
+  const { simulation } = home;
   const voters = reachable(poll, config.voters);
   const started = voters.filter((one) => (present(poll, one)?.votedEpoch ?? 0) >= config.epoch);
   const targets = new Set(voters.filter((one) => !started.includes(one)));
@@ -65,14 +65,16 @@ export function* startVoters(poll: Poll, config: VoterConfig, copied?: CopyProgr
       : yield* inheritVotes(home, config, { sources, copied }, targets);
   if (!isReady) return;
   for (const target of targets) {
-    yield* world.call(home, target, "last page", (store) => store.begin(target.storeId, config));
+    yield* simulation.call(home, target, "last page", (store) =>
+      store.begin(target.storeId, config),
+    );
   }
 }
 
 function* bootstrap(home: Store, config: VoterConfig): Steps<boolean> {
   const voters = new Set(config.voters);
   yield* sendPage(home, config, {}, voters);
-  return voters.size === config.voters.length || !home.world.keeps("bootstrap");
+  return voters.size === config.voters.length || !home.simulation.keeps("bootstrap");
 }
 
 function* inheritVotes(
@@ -84,23 +86,25 @@ function* inheritVotes(
   }: { readonly sources: readonly Voter[]; readonly copied: CopyProgress | undefined },
   targets: Set<Voter>,
 ): Steps<boolean> {
-  const { world } = home;
+  const { simulation } = home;
   const isRecovery = config.recoveredAt === config.epoch;
   let needed = isRecovery ? config.previous.length : majorityOf(config.previous);
-  if (!world.keeps(isRecovery ? "allSurvivors" : "copyMajority")) needed = 1;
+  if (!simulation.keeps(isRecovery ? "allSurvivors" : "copyMajority")) needed = 1;
   const hasCopies =
-    !world.keeps("sameTargets") || [...targets].every((one) => isAmong(copied?.targets ?? [], one));
+    !simulation.keeps("sameTargets") ||
+    [...targets].every((one) => isAmong(copied?.targets ?? [], one));
   const read = new Set<string>();
   let hasEarlier = false;
   for (const source of sources) {
     let since = hasCopies ? copied?.passes.get(source.storeId) : undefined;
-    if (since !== undefined && !world.keeps("difference")) since += 1;
+    if (since !== undefined && !simulation.keeps("difference")) since += 1;
     const page = yield* copy(home, config, { source, since }, targets);
     if (page === undefined) continue;
     if (page.votedEpoch >= config.epoch) return true;
-    if (!world.keeps("startedSource") && isAmong(config.voters, source)) return true;
+    if (!simulation.keeps("startedSource") && isAmong(config.voters, source)) return true;
     const hasVoted = isRecovery || page.votedEpoch === config.epoch - 1;
-    if (!isAmong(config.previous, source) || !(hasVoted || world.keeps("idleSource"))) continue;
+    if (!isAmong(config.previous, source) || !(hasVoted || simulation.keeps("idleSource")))
+      continue;
     read.add(source.storeId);
     hasEarlier ||= hasVoted;
     if (read.size >= needed && hasEarlier) return true;
@@ -114,7 +118,7 @@ function* copy(
   { source, since }: { readonly source: Voter; readonly since: number | undefined },
   targets: Set<Voter>,
 ): Steps<Page | undefined> {
-  const page = yield* home.world.call(home, source, "scan", (store) =>
+  const page = yield* home.simulation.call(home, source, "scan", (store) =>
     store.read(source.storeId, config, since),
   );
   if (page !== undefined) yield* sendPage(home, config, { ...page, source }, targets);
@@ -130,7 +134,7 @@ function* sendPage(
 ): Steps {
   for (const target of [...targets]) {
     if (target.storeId === page.source?.storeId) continue;
-    const isTaken = yield* home.world.call(home, target, "page", (store) =>
+    const isTaken = yield* home.simulation.call(home, target, "page", (store) =>
       store.take(target.storeId, config, page),
     );
     if (isTaken === undefined) targets.delete(target);

@@ -1,13 +1,13 @@
 /** The rules of the protocol. The search can take each away alone, and must then find a failure. */
-import type { SceneName } from "./scenarios.ts";
+import type { ScenarioName } from "./scenarios.ts";
 
 interface RuleEntry {
   readonly says: string;
   /** Where its absence shows soonest. */
-  readonly scene: SceneName;
+  readonly scenario: ScenarioName;
 }
 
-const rule = (scene: SceneName, says: string): RuleEntry => ({ scene, says });
+const rule = (scenario: ScenarioName, says: string): RuleEntry => ({ scenario, says });
 
 export const rules = {
   majority: rule("contest", "a value is decided only when a majority has accepted it"),

@@ -1,6 +1,6 @@
 /**
- * How runs begin, and what may happen in them. Most scenes crowd a few kinds of event into a short
- * time, so that they overlap; the last has nearly all of them.
+ * How runs begin, and what may happen in them. Most scenarios crowd a few kinds of event into a
+ * short time, so that they overlap; the last has nearly all of them.
  */
 import type { EventName } from "./events.ts";
 import type { FaultRates, RequestKind } from "./simulation.ts";
@@ -13,7 +13,7 @@ export interface ScheduledEvents {
   readonly at: string | undefined;
 }
 
-export interface Scene {
+export interface Scenario {
   /**
    * One is drawn. Each word is a cluster, `islands/voters`; a word without a slash is stores that
    * belong to none. Names from W on are witnesses.
@@ -47,7 +47,7 @@ const quiet = { loss: 0, late: 0, stall: 0.01, silence: 1 };
 
 const outages = [some("crash", 2), some("cut", 2)];
 
-export const scenes = {
+export const scenarios = {
   contest: {
     casts: ["ABC/ABC", "AB/ABW", "AB/A", "ABCDE/ABCDE"],
     events: [some("stage", 3, early), some("ask", 6), ...outages],
@@ -228,6 +228,6 @@ export const scenes = {
     txns: 4,
     span: 250,
   },
-} as const satisfies Record<string, Scene>;
+} as const satisfies Record<string, Scenario>;
 
-export type SceneName = keyof typeof scenes;
+export type ScenarioName = keyof typeof scenarios;

@@ -1,14 +1,14 @@
-/** Plays random schedules. A scene, a seed and the rule that is taken away determine a run. */
+/** Plays random schedules. A scenario, a seed and the rule that is taken away determine a run. */
 import { Rng } from "../sim/rng.ts";
 import { playToTheEnd } from "./ending.ts";
 import { setUp } from "./events.ts";
 import { Violation } from "./judge.ts";
 import type { Rule } from "./rules.ts";
-import { type Scene, type SceneName, scenes } from "./scenarios.ts";
-import { type FaultRates, World } from "./simulation.ts";
+import { type Scenario, type ScenarioName, scenarios } from "./scenarios.ts";
+import { type FaultRates, Simulation } from "./simulation.ts";
 
 export interface Search {
-  readonly scene: SceneName;
+  readonly scenario: ScenarioName;
   readonly without?: Rule | undefined;
   /** The first seed, and how many are tried at most. */
   readonly seed: number;
@@ -32,38 +32,43 @@ export interface Findings {
   readonly shortest: Failure | undefined;
 }
 
-export function search({ scene, without, seed: first, runs, failuresMax }: Search): Findings {
+export function search({ scenario, without, seed: first, runs, failuresMax }: Search): Findings {
   const found = { runs: 0, steps: 0, failures: 0, recovered: 0 };
   let best = { seed: first, length: Number.POSITIVE_INFINITY };
   for (let seed = first; found.runs < runs && found.failures < failuresMax; seed += 1) {
-    const { world, violation } = play(scene, seed, without, false);
+    const { simulation, violation } = play(scenario, seed, without, false);
     found.runs += 1;
-    found.steps += world.steps;
-    found.recovered += Math.sign(world.recoveries);
+    found.steps += simulation.steps;
+    found.recovered += Math.sign(simulation.recoveries);
     if (violation === undefined) continue;
     found.failures += 1;
-    if (world.length < best.length) best = { seed, length: world.length };
+    if (simulation.length < best.length) best = { seed, length: simulation.length };
   }
-  const { world, violation } = play(scene, best.seed, without, true);
+  const { simulation, violation } = play(scenario, best.seed, without, true);
   if (violation === undefined) return { ...found, shortest: undefined };
-  const title = `${scene}, seed ${best.seed}${without ? `, without ${without}` : ""}`;
-  const trace = [title, ...(world.trace ?? []), violation.message].join("\n  ");
+  const title = `${scenario}, seed ${best.seed}${without ? `, without ${without}` : ""}`;
+  const trace = [title, ...(simulation.trace ?? []), violation.message].join("\n  ");
   return { ...found, shortest: { seed: best.seed, violation, trace } };
 }
 
-function play(scene: SceneName, seed: number, without: Rule | undefined, isTraced: boolean) {
-  const rng = new Rng(seed, scene);
-  const world = new World(rng, drawFaultRates(rng, scenes[scene]), without, isTraced);
+function play(scenario: ScenarioName, seed: number, without: Rule | undefined, isTraced: boolean) {
+  const rng = new Rng(seed, scenario);
+  const simulation = new Simulation(
+    rng,
+    drawFaultRates(rng, scenarios[scenario]),
+    without,
+    isTraced,
+  );
   // Refusals are thrown by the million, and their stacks would take most of the time.
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;
   try {
-    setUp(world, scenes[scene]);
-    world.run();
-    playToTheEnd(world);
-    return { world, violation: undefined };
+    setUp(simulation, scenarios[scenario]);
+    simulation.run();
+    playToTheEnd(simulation);
+    return { simulation, violation: undefined };
   } catch (error) {
-    if (error instanceof Violation) return { world, violation: error };
+    if (error instanceof Violation) return { simulation, violation: error };
     throw error;
   } finally {
     Error.stackTraceLimit = stackTraceLimit;
@@ -71,7 +76,7 @@ function play(scene: SceneName, seed: number, without: Rule | undefined, isTrace
 }
 
 /** A run has few kinds of fault or many: with all at once, little gets far enough to go wrong. */
-function drawFaultRates(rng: Rng, { slowKinds, faults }: Scene): FaultRates {
+function drawFaultRates(rng: Rng, { slowKinds, faults }: Scenario): FaultRates {
   return {
     loss: rng.pick([0, 0.03, 0.15]),
     late: rng.pick([0, 0.03, 0.15]),

@@ -66,7 +66,7 @@ interface Process {
   dueAt: number;
 }
 
-export class World {
+export class Simulation {
   readonly rng: Rng;
   readonly judge = new Judge();
   readonly stores: Store[] = [];

@@ -19,7 +19,7 @@ import {
 } from "../../src/features/islands/engine/consensus/ballots.ts";
 import type { StoredVote } from "../../src/features/islands/engine/consensus/vote-records.ts";
 import { isVoting } from "../../src/features/islands/engine/consensus/voters.ts";
-import type { StoreAddress, World } from "./simulation.ts";
+import type { Simulation, StoreAddress } from "./simulation.ts";
 import { changeText, txnName, voteText } from "./trace-text.ts";
 
 /** A vote that was checked against the acceptor state, and may not be written yet. */
@@ -35,7 +35,7 @@ export interface Page extends api.Marks {
 }
 
 export class Store {
-  readonly world: World;
+  readonly simulation: Simulation;
   readonly name: string;
   readonly address: StoreAddress;
   acceptorState: AcceptorState;
@@ -59,8 +59,8 @@ export class Store {
   invitedTo: api.VoterConfig | undefined;
 
   /** Names from W on are witnesses. */
-  constructor(world: World, name: string) {
-    this.world = world;
+  constructor(simulation: Simulation, name: string) {
+    this.simulation = simulation;
     this.name = name;
     this.address = name >= "W" ? { store: name } : { backendHash: name };
     this.acceptorState = this.openIn(undefined);
@@ -76,15 +76,15 @@ export class Store {
 
   /** The acceptor state with which a server starts on `stored`, in a new location. */
   openIn(stored: AcceptorState | undefined, isOnly = false): AcceptorState {
-    const newId = this.world.newId(this.name);
+    const newId = this.simulation.newId(this.name);
     const { backendHash } = this.address;
     return openState(stored, { place: newId, backendHash, isRestored: false, isOnly, newId });
   }
 
   /** Its processes die. What it was writing is written or not. */
   crash(): void {
-    this.world.kill(({ home }) => home === this);
-    this.pendingWrites = this.pendingWrites.filter(() => this.world.rng.chance(0.5));
+    this.simulation.kill(({ home }) => home === this);
+    this.pendingWrites = this.pendingWrites.filter(() => this.simulation.rng.chance(0.5));
     this.settle();
     this.life += 1;
     this.pauses = 0;
@@ -93,19 +93,19 @@ export class Store {
 
   /** With `storeId`, only if that is still this store's. */
   change(storeId: string | undefined, next: (now: AcceptorState) => AcceptorState): AcceptorState {
-    const { world, acceptorState: before } = this;
+    const { simulation, acceptorState: before } = this;
     if ((storeId ?? before.storeId) !== before.storeId)
       throw votersChanged(before, "is another store");
     const after = next(before);
     this.acceptorState = after;
     if (after !== before) this.#changed(before, after);
-    if (world.keeps("barrier")) this.settle();
+    if (simulation.keeps("barrier")) this.settle();
     return after;
   }
 
   adoptConfig(now: AcceptorState, config: api.VoterConfig): AcceptorState {
     const next = applyConfig(now, config);
-    if (next === now || this.world.keeps("voidLost")) return next;
+    if (next === now || this.simulation.keeps("voidLost")) return next;
     return { ...next, voidBefore: now.voidBefore };
   }
 
@@ -129,14 +129,14 @@ export class Store {
   }
 
   hasForgotten(txnId: string): boolean {
-    return this.world.keeps("watermark") && isOlder(txnId, this.acceptorState.votesFrom);
+    return this.simulation.keeps("watermark") && isOlder(txnId, this.acceptorState.votesFrom);
   }
 
   /** @throws unless this store votes in that epoch and cluster, under that id */
   refuseOthers(storeId: string, config: Pick<api.VoterConfig, "clusterId" | "epoch">): void {
     const { acceptorState } = this;
     const { clusterId } = config;
-    const { epoch } = (this.world.keeps("oneConfig") ? config : acceptorState.config) ?? {};
+    const { epoch } = (this.simulation.keeps("oneConfig") ? config : acceptorState.config) ?? {};
     const error =
       this.pauses > 0
         ? votersChanged(acceptorState, "is paused")
@@ -146,18 +146,18 @@ export class Store {
 
   /** Prepares the vote on a proposal that was not refused. */
   prepareVote(storeId: string, config: api.VoterConfig, proposal: api.TxnProposal): PendingWrite {
-    const { world } = this;
+    const { simulation } = this;
     const { txnId, ballot, state } = proposal;
-    if (world.keeps("atomicVote")) this.settle(txnId);
+    if (simulation.keeps("atomicVote")) this.settle(txnId);
     const own = this.voteOn(txnId);
     if (own.told !== undefined) return this.#prepare(own);
-    const isCareless = state !== undefined && !world.keeps("keepPromise");
+    const isCareless = state !== undefined && !simulation.keeps("keepPromise");
     const vote = { ...own, ...castVote(isCareless ? { ...own, promised: ballot } : own, proposal) };
     if (state === undefined || !isYes(vote, ballot) || vote.accepted?.state !== state) {
       return this.#prepare(vote);
     }
     return this.#prepare(vote, () => {
-      world.judge.accepted(storeId, config, { txnId, ballot, state });
+      simulation.judge.accepted(storeId, config, { txnId, ballot, state });
     });
   }
 
@@ -182,16 +182,16 @@ export class Store {
 
   apply(txnId: string, state: api.Outcome): void {
     if (this.held.delete(txnId)) {
-      this.world.note(() => `${this.name} applies ${state} to its part of ${txnName(txnId)}`);
+      this.simulation.note(() => `${this.name} applies ${state} to its part of ${txnName(txnId)}`);
     }
-    this.world.judge.outcome(txnId, state);
+    this.simulation.judge.outcome(txnId, state);
   }
 
   /** Begins a new pass. With `config`, the store first stops voting in earlier epochs. */
   read(storeId: string, config: api.VoterConfig | undefined, since = 0): Page {
     const { joinsFrom, votesFrom, pass, votedEpoch, voidBefore } = this.change(storeId, (now) => {
       const closed =
-        config && this.world.keeps("stopOldVoters") ? this.adoptConfig(now, config) : now;
+        config && this.simulation.keeps("stopOldVoters") ? this.adoptConfig(now, config) : now;
       return { ...closed, pass: closed.pass + 1 };
     });
     const votes = [...this.votes.values()].filter((one) => one.pass >= Math.max(since, voidBefore));
@@ -199,16 +199,18 @@ export class Store {
   }
 
   take(storeId: string, config: api.VoterConfig, page: Partial<Page>): true {
-    const { world } = this;
-    const watermarks = world.keeps("copyWatermarks") ? page : {};
+    const { simulation } = this;
+    const watermarks = simulation.keeps("copyWatermarks") ? page : {};
     this.change(storeId, (now) => raiseWatermarks(this.adoptConfig(now, config), watermarks));
     for (const imported of page.votes ?? []) {
-      if (world.keeps("latePage") && isBeforeRecovery(config, this.acceptorState.config)) {
+      if (simulation.keeps("latePage") && isBeforeRecovery(config, this.acceptorState.config)) {
         throw votersChanged(this.acceptorState, "has been recovered since");
       }
       if (this.hasForgotten(imported.txnId)) continue;
       this.settle(imported.txnId);
-      const promised = world.keeps("copyPromises") ? imported.promised : imported.accepted?.ballot;
+      const promised = simulation.keeps("copyPromises")
+        ? imported.promised
+        : imported.accepted?.ballot;
       const own = this.voteOn(imported.txnId);
       this.#write(mergeVotes(own, { ...imported, promised: promised ?? noVote.promised }));
     }
@@ -219,7 +221,7 @@ export class Store {
     const { votedEpoch } = this.change(storeId, (now) =>
       startVoting(this.adoptConfig(now, config), config),
     );
-    if (config.epoch === 1 && votedEpoch === 1) this.world.judge.bootstrapped(config);
+    if (config.epoch === 1 && votedEpoch === 1) this.simulation.judge.bootstrapped(config);
   }
 
   #prepare(vote: api.TxnVote, written?: () => void): PendingWrite {
@@ -233,20 +235,20 @@ export class Store {
     const own = this.voteOn(txnId);
     if (isYes(own, promised) && accepted === own.accepted && told === own.told) return;
     this.votes.set(txnId, { txnId, promised, accepted, told, pass });
-    this.world.note(() => `${this.name} on ${voteText(vote)}`);
-    if (told !== undefined && !this.isOverruled) this.world.judge.outcome(txnId, told);
+    this.simulation.note(() => `${this.name} on ${voteText(vote)}`);
+    if (told !== undefined && !this.isOverruled) this.simulation.judge.outcome(txnId, told);
   }
 
   #changed(before: AcceptorState, after: AcceptorState): void {
-    const { world } = this;
+    const { simulation } = this;
     const isChanged = after.config !== before.config || after.votedEpoch > before.votedEpoch;
     const isRaised = after.joinsFrom > before.joinsFrom || after.votesFrom > before.votesFrom;
     if (isChanged || isRaised || after.next.accepted !== before.next.accepted) {
-      world.note(() => `${this.name} ${changeText(before, after)}`);
+      simulation.note(() => `${this.name} ${changeText(before, after)}`);
     }
     if (before.config && isBeforeRecovery(before.config, after.config)) this.isOverruled = false;
     if (!isChanged && !isRaised) return;
-    world.judge.checkWatermarks(world.stores);
+    simulation.judge.checkWatermarks(simulation.stores);
     for (const txnId of this.votes.keys()) {
       if (isOlder(txnId, after.votesFrom)) this.votes.delete(txnId);
     }

@@ -7,32 +7,33 @@ import type { Steps } from "./simulation.ts";
 import type { Store } from "./store.ts";
 
 export function* forget(home: Store, config: VoterConfig, watermark: number): Steps {
-  const { world } = home;
+  const { simulation } = home;
   if (watermark <= home.acceptorState.votesFrom) return;
-  for (const backendHash of world.shuffled(config.islands)) {
-    const isDone = yield* world.call(home, { backendHash }, "close", (store) => {
+  for (const backendHash of simulation.shuffled(config.islands)) {
+    const isDone = yield* simulation.call(home, { backendHash }, "close", (store) => {
       store.change(undefined, (now) => raiseWatermarks(now, { joinsFrom: watermark }));
       return ![...store.held].some((txnId) => isOlder(txnId, watermark));
     });
-    if (isDone !== true && world.keeps("allDone")) return;
+    if (isDone !== true && simulation.keeps("allDone")) return;
   }
-  if (world.keeps("watermarkVote") && !(yield* acceptWatermark(home, config, watermark))) return;
+  if (simulation.keeps("watermarkVote") && !(yield* acceptWatermark(home, config, watermark)))
+    return;
   yield;
   if (home.clusterId !== config.clusterId) return;
   home.change(undefined, (now) => raiseWatermarks(now, { votesFrom: watermark }));
   for (const witness of config.voters.filter(({ store }) => store !== undefined)) {
-    yield* world.call(home, witness, "watermark", (store) =>
+    yield* simulation.call(home, witness, "watermark", (store) =>
       store.take(witness.storeId, config, { votesFrom: watermark }),
     );
   }
 }
 
 function* acceptWatermark(home: Store, config: VoterConfig, watermark: number): Steps<boolean> {
-  const { world } = home;
-  const joinsFrom = world.keeps("watermarkRaises") ? watermark : 0;
+  const { simulation } = home;
+  const joinsFrom = simulation.keeps("watermarkRaises") ? watermark : 0;
   let missing = majorityOf(config.voters);
-  for (const voter of world.shuffled(config.voters)) {
-    const acceptorState = yield* world.call(home, voter, "watermark", (store) => {
+  for (const voter of simulation.shuffled(config.voters)) {
+    const acceptorState = yield* simulation.call(home, voter, "watermark", (store) => {
       store.refuseOthers(voter.storeId, config);
       return store.change(undefined, (now) => raiseWatermarks(now, { joinsFrom }));
     });

@@ -56,9 +56,9 @@ export function* seedsFrom(first: number, count: number): Generator<number> {
   for (let seed = first; seed < first + count; seed += 1) yield seed;
 }
 
-/** The seeds of a world that are listed in `seeds.txt` because they once failed. */
-export function regressionSeeds(world: string): number[] {
+/** The seeds of a simulation that are listed in `seeds.txt` because they once failed. */
+export function regressionSeeds(simulation: string): number[] {
   const text = readFileSync(path.join(import.meta.dirname, "seeds.txt"), "utf8");
   const lines = text.split("\n").map((line) => line.split(" "));
-  return lines.flatMap(([flag, seed]) => (flag === world ? [Number(seed)] : []));
+  return lines.flatMap(([flag, seed]) => (flag === simulation ? [Number(seed)] : []));
 }

@@ -2,7 +2,7 @@
 import { describeOperation, type Operation } from "./history.ts";
 import { checkLinearizable, sortOperations, type Verdict } from "./linearize.ts";
 import { epochMs } from "./sim-clock.ts";
-import type { World } from "./simulation.ts";
+import type { Simulation } from "./simulation.ts";
 
 export interface CheckSummary {
   readonly keys: number;
@@ -13,17 +13,17 @@ export interface CheckSummary {
 /** Operations shown with a violation. */
 const shownMax = 12;
 
-export function checkHistory(world: World): CheckSummary {
-  const { history, scenario, beliefs } = world;
+export function checkHistory(simulation: Simulation): CheckSummary {
+  const { history, scenario, beliefs } = simulation;
   let inconclusive = 0;
   let searchSteps = 0;
-  checkCodes(world);
-  world.violations.push(...beliefs.violations);
-  if (!scenario.clockFaults) world.violations.push(...beliefs.overlaps());
-  for (const key of world.keys) {
+  checkCodes(simulation);
+  simulation.violations.push(...beliefs.violations);
+  if (!scenario.clockFaults) simulation.violations.push(...beliefs.overlaps());
+  for (const key of simulation.keys) {
     const operations = history.ofKey(key);
-    checkTokens(world, key, operations);
-    checkVisibility(world, key, operations);
+    checkTokens(simulation, key, operations);
+    checkVisibility(simulation, key, operations);
     const rules = { epochMs, clockFaults: scenario.clockFaults };
     const all = [...operations, ...expiredGrants(operations, scenario.clockFaults)].sort(
       (one, other) => one.invokedAt - other.invokedAt,
@@ -31,9 +31,9 @@ export function checkHistory(world: World): CheckSummary {
     const verdict = checkLinearizable(sortOperations(all), rules);
     searchSteps += verdict.steps;
     if (verdict.kind === "inconclusive") inconclusive += 1;
-    if (verdict.kind === "violation") reportStuck(world, key, verdict);
+    if (verdict.kind === "violation") reportStuck(simulation, key, verdict);
   }
-  return { keys: world.keys.length, inconclusive, searchSteps };
+  return { keys: simulation.keys.length, inconclusive, searchSteps };
 }
 
 /**
@@ -68,13 +68,13 @@ function isUnheard(outcome: Operation["outcome"]): boolean {
 }
 
 function reportStuck(
-  world: World,
+  simulation: Simulation,
   key: string,
   verdict: Extract<Verdict, { kind: "violation" }>,
 ): void {
   const stuck = verdict.stuck.slice(0, shownMax).map((at) => `\n    ${describeOperation(at)}`);
   const state = JSON.stringify(verdict.state);
-  world.violate(
+  simulation.violate(
     "P03 linearizability",
     key,
     `no order explains the answers; after ${state} none of these can be next:${stuck.join("")}`,
@@ -82,7 +82,7 @@ function reportStuck(
 }
 
 /** P02: a grant that began after another one returned has a higher token; no token repeats. */
-function checkTokens(world: World, key: string, operations: readonly Operation[]): void {
+function checkTokens(simulation: Simulation, key: string, operations: readonly Operation[]): void {
   const grants = operations.filter(
     ({ call, outcome }) => call.verb === "acquire" && outcome?.kind === "ok",
   );
@@ -102,7 +102,7 @@ function checkTokens(world: World, key: string, operations: readonly Operation[]
     seen.set(token, grant);
     if (token > highest && twin === undefined) continue;
     const other = twin === undefined ? `after ${highest}` : `as ${describeOperation(twin)}`;
-    world.violate("P02 tokens", key, `${describeOperation(grant)} ${other}`);
+    simulation.violate("P02 tokens", key, `${describeOperation(grant)} ${other}`);
   }
 }
 
@@ -111,7 +111,11 @@ function tokenOf({ outcome }: Operation): number {
 }
 
 /** P05: a public read shows only what some lease asked to commit, under the token that wrote it. */
-function checkVisibility(world: World, key: string, operations: readonly Operation[]): void {
+function checkVisibility(
+  simulation: Simulation,
+  key: string,
+  operations: readonly Operation[],
+): void {
   const committableFrom = new Map<number, number>();
   const writers = new Map<string, { token: number; fusedAt: number }>();
   for (const { call, invokedAt } of operations) {
@@ -138,7 +142,11 @@ function checkVisibility(world: World, key: string, operations: readonly Operati
       committableFrom.get(writer?.token ?? 0) ?? Number.POSITIVE_INFINITY,
     );
     if (from < operation.returnedAt) continue;
-    world.violate("P05 visibility", key, `${describeOperation(operation)} was never committed`);
+    simulation.violate(
+      "P05 visibility",
+      key,
+      `${describeOperation(operation)} was never committed`,
+    );
   }
 }
 
@@ -160,15 +168,15 @@ const expectedCodes: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** P15: each failure is a documented one for its verb; nothing escapes as an untyped error. */
-function checkCodes(world: World): void {
-  for (const operation of world.history.operations) {
+function checkCodes(simulation: Simulation): void {
+  for (const operation of simulation.history.operations) {
     const { call, outcome } = operation;
     if (outcome === undefined || outcome.kind === "ok") continue;
     const expected =
       outcome.kind === "failed" &&
       (everywhere.includes(outcome.code) ||
-        (world.isOnLog && onLogs.includes(outcome.code)) ||
+        (simulation.isOnLog && onLogs.includes(outcome.code)) ||
         (expectedCodes[call.verb] ?? []).includes(outcome.code));
-    if (!expected) world.violate("P15 error codes", call.key, describeOperation(operation));
+    if (!expected) simulation.violate("P15 error codes", call.key, describeOperation(operation));
   }
 }

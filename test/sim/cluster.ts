@@ -12,7 +12,7 @@ import { QueueNetwork } from "./queue/queue-network.ts";
 import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { epochMs } from "./sim-clock.ts";
-import type { SimBoard } from "./sim-waiter-registry.ts";
+import type { SimWaiterRegistry } from "./sim-waiter-registry.ts";
 import { StoreTruth } from "./store-truth.ts";
 import type { Trace } from "./trace.ts";
 import type { Violation } from "./violation.ts";
@@ -25,7 +25,7 @@ const sweepMsMax = 60_000;
 const cutOffRounds = 2;
 
 export interface ClusterDependencies {
-  /** The world's own random stream. */
+  /** The simulation's own random stream. */
   readonly rng: Rng;
   readonly scheduler: Scheduler;
   readonly faults: Faults;
@@ -36,7 +36,7 @@ export interface ClusterDependencies {
   readonly nodes?: number;
   readonly mutant: Mutant | undefined;
   readonly log?: OnLog | undefined;
-  readonly board?: SimBoard | undefined;
+  readonly registry?: SimWaiterRegistry | undefined;
   readonly isEncrypted?: boolean;
   readonly queuePageSize?: number | undefined;
   /** False: nodes start no sweeps of their own while the faults last. */
@@ -59,7 +59,7 @@ export class Cluster {
   constructor(deps: ClusterDependencies) {
     this.#deps = deps;
     const { rng, scheduler, faults, trace, exclusive, clockFaults, mutant } = deps;
-    const { isEncrypted, retentionSeconds, queuePageSize, board } = deps;
+    const { isEncrypted, retentionSeconds, queuePageSize, registry } = deps;
     this.truth = isEncrypted ? decryptedTruth(this.stored) : this.stored;
     this.network = new QueueNetwork({ scheduler, faults, rng: rng.fork("network"), trace });
     const healed = new Promise<void>((resolve) => {
@@ -74,7 +74,7 @@ export class Cluster {
       (_, number) =>
         new SimNode({
           ...{ name: `n${number}`, number: number + 1, truth: this.stored, exclusive },
-          ...{ isEncrypted, retentionSeconds, queuePageSize, board },
+          ...{ isEncrypted, retentionSeconds, queuePageSize, registry },
           ...{ scheduler, faults, trace, healed, clockFaults, mutant, log },
           rng: rng.fork(`node ${number}`),
           onPoint: () => {},
@@ -133,7 +133,7 @@ export class Cluster {
     if (canHappen(kind, this.#deps)) this.#deps.faults.provoke(kind);
   }
 
-  /** Runs the world until the promise settles, for at most a minute. */
+  /** Runs the simulation until the promise settles, for at most a minute. */
   async settled<T>(promise: Promise<T>): Promise<T | undefined> {
     const { scheduler } = this.#deps;
     let result: { readonly value: T } | undefined;

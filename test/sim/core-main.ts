@@ -1,10 +1,16 @@
 /** Leases, states and attachments as `npm run sim` runs them and replays them. */
 import { runCampaign, type Tally } from "./campaign.ts";
 import { describeScenario, type ScenarioOverrides, scenarioOf } from "./scenario.ts";
-import { type SimWorld, Stopwatch, seedsOf, showFailed, showReplayed } from "./seed-selection.ts";
+import {
+  type CoreSimulation,
+  Stopwatch,
+  seedsOf,
+  showFailed,
+  showReplayed,
+} from "./seed-selection.ts";
 import { runScenario } from "./simulation.ts";
 
-export function coreWorld(overrides: ScenarioOverrides): SimWorld {
+export function coreSimulation(overrides: ScenarioOverrides): CoreSimulation {
   return {
     campaign: async (selection) => {
       const watch = new Stopwatch(selection);

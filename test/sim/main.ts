@@ -7,16 +7,16 @@ import { seedRange } from "../tiers.ts";
 import { bankCampaign, replayBank } from "./bank/main.ts";
 import { regressionSeeds } from "./campaign.ts";
 import { runClockSeed } from "./clock/simulation.ts";
-import { coreWorld } from "./core-main.ts";
+import { coreSimulation } from "./core-main.ts";
 import { runDatabasesSeed } from "./databases/simulation.ts";
 import { runIslandsSeed } from "./islands/simulation.ts";
 import { runEnginesSeed } from "./log/engine-simulations.ts";
 import { runLogSeed } from "./log/simulation.ts";
 import { runOutboxSeed } from "./outbox/simulation.ts";
-import { plainWorld } from "./plain-simulation.ts";
+import { plainSimulation } from "./plain-simulation.ts";
 import { queueCampaign, replayQueues } from "./queue/main.ts";
-import type { SimWorld } from "./seed-selection.ts";
-import { swarmWorld } from "./swarm/main.ts";
+import type { CoreSimulation } from "./seed-selection.ts";
+import { swarmSimulation } from "./swarm/main.ts";
 import { runTxnSeed } from "./txn/simulation.ts";
 import { runMoveSeed } from "./txn-move/simulation.ts";
 import { runWaitingSeed } from "./waiting/simulation.ts";
@@ -69,18 +69,18 @@ function whole(text: string | undefined): number | undefined {
   return text === undefined ? undefined : Number.parseInt(text, 10);
 }
 
-/** A world with its command-line options. */
-interface WorldEntry {
+/** A simulation with its command-line options. */
+interface SimulationEntry {
   readonly flag: string;
-  readonly world: SimWorld;
-  /** Selected by its flag; the first world is the core, which has no flag. */
+  readonly simulation: CoreSimulation;
+  /** Selected by its flag; the first simulation is the core, which has no flag. */
   readonly isChosen: boolean;
   readonly seeds: string;
 }
 
-const core: WorldEntry = {
+const core: SimulationEntry = {
   flag: "core",
-  world: coreWorld({
+  simulation: coreSimulation({
     nodes: whole(values.nodes),
     clients: whole(values.clients),
     steps: whole(values.steps),
@@ -89,23 +89,28 @@ const core: WorldEntry = {
   seeds: values.seeds,
 };
 
-const others: readonly WorldEntry[] = [
+const others: readonly SimulationEntry[] = [
   {
     flag: "queues",
-    world: { campaign: queueCampaign, replay: replayQueues },
+    simulation: { campaign: queueCampaign, replay: replayQueues },
     isChosen: values.queues,
     seeds: values["queue-seeds"],
   },
-  { flag: "swarm", world: swarmWorld, isChosen: values.swarm, seeds: values["swarm-seeds"] },
+  {
+    flag: "swarm",
+    simulation: swarmSimulation,
+    isChosen: values.swarm,
+    seeds: values["swarm-seeds"],
+  },
   {
     flag: "bank",
-    world: { campaign: bankCampaign, replay: replayBank },
+    simulation: { campaign: bankCampaign, replay: replayBank },
     isChosen: values.bank,
     seeds: values["bank-seeds"],
   },
   {
     flag: "txn",
-    world: plainWorld({
+    simulation: plainSimulation({
       flag: "txn",
       run: runTxnSeed,
       counts: ({ attempts, committed }) => ({ transactions: attempts, committed }),
@@ -115,7 +120,7 @@ const others: readonly WorldEntry[] = [
   },
   {
     flag: "txn-move",
-    world: plainWorld({
+    simulation: plainSimulation({
       flag: "txn-move",
       run: runMoveSeed,
       counts: ({ moves, committed }) => ({ transactions: moves, committed }),
@@ -125,13 +130,17 @@ const others: readonly WorldEntry[] = [
   },
   {
     flag: "waiting",
-    world: plainWorld({ flag: "waiting", run: runWaitingSeed, counts: ({ counts }) => counts }),
+    simulation: plainSimulation({
+      flag: "waiting",
+      run: runWaitingSeed,
+      counts: ({ counts }) => counts,
+    }),
     isChosen: values.waiting,
     seeds: values["waiting-seeds"],
   },
   {
     flag: "clock",
-    world: plainWorld({
+    simulation: plainSimulation({
       flag: "clock",
       run: runClockSeed,
       counts: ({ granted, delivered }) => ({ leases: granted, messages: delivered }),
@@ -141,13 +150,13 @@ const others: readonly WorldEntry[] = [
   },
   {
     flag: "log",
-    world: plainWorld({ flag: "log", run: runLogSeed, counts: ({ counts }) => counts }),
+    simulation: plainSimulation({ flag: "log", run: runLogSeed, counts: ({ counts }) => counts }),
     isChosen: values.log,
     seeds: values["log-seeds"],
   },
   {
     flag: "log-engines",
-    world: plainWorld({
+    simulation: plainSimulation({
       flag: "log-engines",
       run: runEnginesSeed,
       counts: ({ operations }) => ({ calls: operations }),
@@ -157,53 +166,66 @@ const others: readonly WorldEntry[] = [
   },
   {
     flag: "islands",
-    world: plainWorld({ flag: "islands", run: runIslandsSeed, counts: ({ counts }) => counts }),
+    simulation: plainSimulation({
+      flag: "islands",
+      run: runIslandsSeed,
+      counts: ({ counts }) => counts,
+    }),
     isChosen: values.islands,
     seeds: values["islands-seeds"],
   },
   {
     flag: "databases",
-    world: plainWorld({ flag: "databases", run: runDatabasesSeed, counts: ({ counts }) => counts }),
+    simulation: plainSimulation({
+      flag: "databases",
+      run: runDatabasesSeed,
+      counts: ({ counts }) => counts,
+    }),
     isChosen: values.databases,
     seeds: values["databases-seeds"],
   },
   {
     flag: "outbox",
-    world: plainWorld({ flag: "outbox", run: runOutboxSeed, counts: ({ counts }) => counts }),
+    simulation: plainSimulation({
+      flag: "outbox",
+      run: runOutboxSeed,
+      counts: ({ counts }) => counts,
+    }),
     isChosen: values.outbox,
     seeds: values["outbox-seeds"],
   },
 ];
 
-/** First seed of `npm run sim`; the tests of the worlds use other ranges. */
+/** First seed of `npm run sim`; the tests of the simulations use other ranges. */
 const firstSeed = 10_000;
 /** More than any run gets through. */
 const seedsMax = 1_000_000;
 
 /** Runs a number of seeds, or new seeds for a number of minutes. */
-function campaign({ flag, world, seeds }: WorldEntry, minutes: number | undefined) {
+function campaign({ flag, simulation, seeds }: SimulationEntry, minutes: number | undefined) {
   const range =
     minutes === undefined
       ? seedsOfTier({ first: whole(values.first) ?? firstSeed, count: Number(seeds) })
       : { first: Date.now() % 1_000_000_000, count: seedsMax };
-  return world.campaign({
+  return simulation.campaign({
     regressions: (tier ?? "fast") === "fast" ? regressionSeeds(flag) : [],
     ...range,
     minutes,
   });
 }
 
-/** Runs the selected worlds, or all; a time limit is split evenly among them. */
+/** Runs the selected simulations, or all; a time limit is split evenly among them. */
 async function everything(): Promise<boolean> {
   const chosen = others.filter(({ isChosen }) => isChosen);
-  const worlds = chosen.length > 0 ? chosen : [...others, core];
-  const minutes = values.minutes === undefined ? undefined : Number(values.minutes) / worlds.length;
+  const simulations = chosen.length > 0 ? chosen : [...others, core];
+  const minutes =
+    values.minutes === undefined ? undefined : Number(values.minutes) / simulations.length;
   let good = true;
-  for (const listed of worlds) good = (await campaign(listed, minutes)) && good;
+  for (const listed of simulations) good = (await campaign(listed, minutes)) && good;
   return good;
 }
 
 const seed = whole(values.seed);
-const { world } = others.find(({ isChosen }) => isChosen) ?? core;
-const good = seed === undefined ? await everything() : await world.replay(seed, values.trace);
+const { simulation } = others.find(({ isChosen }) => isChosen) ?? core;
+const good = seed === undefined ? await everything() : await simulation.replay(seed, values.trace);
 process.exitCode = good ? 0 : 1;

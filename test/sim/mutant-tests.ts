@@ -1,14 +1,14 @@
 /**
- * Tests that a world finds its seeded bugs ("mutants"): each fails within a budget of seeds, and
- * the unmodified engine passes the same seed. Running the engine on many seeds is the job of `npm
- * run sim`, not of these tests.
+ * Tests that a simulation finds its seeded bugs ("mutants"): each fails within a budget of seeds,
+ * and the unmodified engine passes the same seed. Running the engine on many seeds is the job of
+ * `npm run sim`, not of these tests.
  */
 import { expect, test } from "vitest";
 import { seedsFrom } from "./campaign.ts";
 import type { Mutant } from "./mutant.ts";
 import type { Violation } from "./violation.ts";
 
-export interface MutantHunt {
+export interface MutantSearch {
   readonly mutants: readonly Mutant[];
   readonly run: (
     seed: number,
@@ -21,7 +21,7 @@ export interface MutantHunt {
   readonly hints?: Readonly<Record<string, number>>;
 }
 
-export function mutantTests({ mutants, run, first, budget, hints = {} }: MutantHunt): void {
+export function mutantTests({ mutants, run, first, budget, hints = {} }: MutantSearch): void {
   test.each(mutants.map((mutant) => [mutant.name, mutant] as const))(
     "found within the budget: %s",
     async (_name, mutant) => {

@@ -1,32 +1,32 @@
-/** A world that runs its seeds one by one and reports a few counts. */
+/** A simulation that runs its seeds one by one and reports a few counts. */
 import {
+  type CoreSimulation,
   type Replayed,
   type SeedSelection,
-  type SimWorld,
   Stopwatch,
   seedsOf,
   showFailed,
   showReplayed,
 } from "./seed-selection.ts";
 
-export interface PlainWorld<Report extends Replayed & { readonly seed: number }> {
+export interface PlainSimulation<Report extends Replayed & { readonly seed: number }> {
   readonly flag: string;
   readonly run: (seed: number, options: { readonly trace?: boolean }) => Promise<Report>;
   /** A run's counts by label; they are summed over all seeds. */
   readonly counts: (report: Report) => Readonly<Record<string, number>>;
 }
 
-export function plainWorld<Report extends Replayed & { readonly seed: number }>(
-  world: PlainWorld<Report>,
-): SimWorld {
+export function plainSimulation<Report extends Replayed & { readonly seed: number }>(
+  simulation: PlainSimulation<Report>,
+): CoreSimulation {
   return {
-    campaign: (selection) => campaign(world, selection),
-    replay: async (seed, trace) => showReplayed(await world.run(seed, { trace: true }), trace),
+    campaign: (selection) => campaign(simulation, selection),
+    replay: async (seed, trace) => showReplayed(await simulation.run(seed, { trace: true }), trace),
   };
 }
 
 async function campaign<Report extends Replayed & { readonly seed: number }>(
-  { flag, run, counts }: PlainWorld<Report>,
+  { flag, run, counts }: PlainSimulation<Report>,
   selection: SeedSelection,
 ): Promise<boolean> {
   const watch = new Stopwatch(selection);

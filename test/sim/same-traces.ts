@@ -1,4 +1,4 @@
-/** Tests that a world is deterministic. */
+/** Tests that a simulation is deterministic. */
 import { expect } from "vitest";
 import { seedsFrom } from "./campaign.ts";
 

@@ -15,8 +15,8 @@ export interface Scenario {
   readonly clockFaults: boolean;
   /** Clients work with attachments too. */
   readonly files: boolean;
-  /** The nodes list their waiters on a wait board, which has faults. */
-  readonly hasBoard: boolean;
+  /** The nodes list their waiters in a waiter registry, which has faults. */
+  readonly hasWaiterRegistry: boolean;
   readonly rates: ReadonlyMap<FaultKind, number>;
 }
 
@@ -47,7 +47,7 @@ export function scenarioOf(seed: number, overrides: ScenarioOverrides = {}): Sce
     clockFaults,
     files: rng.chance(0.4),
     rates: drawFaults(rng, { exclusive, clockFaults }),
-    hasBoard: nodes > 1 && rng.chance(0.5),
+    hasWaiterRegistry: nodes > 1 && rng.chance(0.5),
   };
 }
 
@@ -59,7 +59,7 @@ export function describeScenario(scenario: Scenario): string {
     `seed ${seed}: ${exclusive ? "exclusive" : "shared"} store, ${nodes} nodes, ${clients} ` +
     `clients x ${callsEach} calls, ${keys} keys, pause ${pauseMs} ms, clock faults ` +
     `${clockFaults ? "on" : "off"}, attachments ${files ? "on" : "off"}, ` +
-    `wait board ${scenario.hasBoard ? "on" : "off"}\n` +
+    `waiter registry ${scenario.hasWaiterRegistry ? "on" : "off"}\n` +
     `  ${faults === "" ? "no faults" : faults}`
   );
 }

@@ -1,4 +1,6 @@
-/** Which seeds of a world `npm run sim` runs, and what is common to running and replaying them. */
+/**
+ * Which seeds of a simulation `npm run sim` runs, and what is common to running and replaying them.
+ */
 import { seedsFrom } from "./campaign.ts";
 import type { Violation } from "./violation.ts";
 
@@ -11,8 +13,8 @@ export interface SeedSelection {
   readonly minutes: number | undefined;
 }
 
-/** A world as the command line knows it. */
-export interface SimWorld {
+/** A simulation as the command line knows it. */
+export interface CoreSimulation {
   /** True when every seed passed; prints a summary and how to replay the failures. */
   readonly campaign: (selection: SeedSelection) => Promise<boolean>;
   /** True when the seed passed; prints its violations, and with `trace` every event. */
@@ -47,13 +49,13 @@ export function showFailed(
   failed: readonly { readonly seed: number; readonly violations: readonly Violation[] }[],
   flag: string | undefined,
 ): void {
-  const world = flag === undefined ? "" : `--${flag} `;
+  const simulation = flag === undefined ? "" : `--${flag} `;
   const title = flag === undefined ? "sim:" : `sim ${flag}:`;
   for (const { seed, violations } of failed) {
     const [first] = violations;
     const what = `${first?.property} ${first?.key}`.trim();
     console.log(`${title} seed ${seed} violates ${what}: ${first?.text}`);
-    console.log(`     replay: npm run sim -- ${world}--seed ${seed} --trace`);
+    console.log(`     replay: npm run sim -- ${simulation}--seed ${seed} --trace`);
   }
 }
 

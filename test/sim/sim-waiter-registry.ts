@@ -1,95 +1,99 @@
-/** The wait board of the nodes that share a store, with faults. Exclusion must not depend on it. */
+/**
+ * The waiter registry of the nodes that share a store, with faults. Exclusion must not depend on
+ * it.
+ */
 import {
-  type OpenWaitBoard,
-  type PostedWaiter,
-  postValidMs,
+  entryValidMs,
+  type ListedWaiter,
+  type OpenWaiterRegistry,
 } from "../../src/ports/waiter-registry.ts";
 import { Faults } from "./faults.ts";
 import type { SimProcess } from "./process.ts";
 import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
 
-/** Probability for each post, reading or wake. */
+/** Probability for each entry, reading or wake. */
 const usualRates = {
-  "board-post-lost": 0.1,
-  "board-post-late": 0.1,
-  "board-wrong-times": 0.05,
-  "board-stale": 0.1,
-  "board-unreadable": 0.05,
-  "board-wake-lost": 0.3,
+  "registry-entry-lost": 0.1,
+  "registry-entry-late": 0.1,
+  "registry-wrong-times": 0.05,
+  "registry-stale": 0.1,
+  "registry-unreadable": 0.05,
+  "registry-wake-lost": 0.3,
 };
 
-export type BoardFault = keyof typeof usualRates;
+export type RegistryFault = keyof typeof usualRates;
 
-export const boardFaults = Object.keys(usualRates) as readonly BoardFault[];
+export const registryFaults = Object.keys(usualRates) as readonly RegistryFault[];
 
 const wrongTimesMs = [0, -1, 1e18, 1_699_999_990_000.5];
 
-interface Post {
+interface Entry {
   readonly atMs: number;
-  readonly waiters: readonly PostedWaiter[];
+  readonly waiters: readonly ListedWaiter[];
 }
 
-/** One life of a node. Its last post outlasts it. */
-interface Poster {
-  post: Post | undefined;
+/** One life of a node. Its last entry outlasts it. */
+interface Publisher {
+  entry: Entry | undefined;
   readonly wake: () => void;
 }
 
-export class SimBoard {
-  readonly faults: Faults<BoardFault>;
+export class SimWaiterRegistry {
+  readonly faults: Faults<RegistryFault>;
   readonly #scheduler: Scheduler;
   readonly #rng: Rng;
-  readonly #posters: Poster[] = [];
+  readonly #publishers: Publisher[] = [];
 
   constructor(scheduler: Scheduler, rng: Rng, hasFaults: boolean) {
     this.#scheduler = scheduler;
     this.#rng = rng;
-    const kinds = boardFaults.filter(() => hasFaults && rng.chance(0.6));
+    const kinds = registryFaults.filter(() => hasFaults && rng.chance(0.6));
     this.faults = new Faults(rng, new Map(kinds.map((kind) => [kind, usualRates[kind]])));
   }
 
   /** The port for the current life of a process. */
-  portOf(process: SimProcess): OpenWaitBoard {
+  portOf(process: SimProcess): OpenWaiterRegistry {
     const { life } = process;
     return (woken) => {
-      const own: Poster = { post: undefined, wake: () => process.deliver(life, woken) };
-      this.#posters.push(own);
-      let last: Map<string, PostedWaiter[]> | undefined;
+      const own: Publisher = { entry: undefined, wake: () => process.deliver(life, woken) };
+      this.#publishers.push(own);
+      let last: Map<string, ListedWaiter[]> | undefined;
       return {
-        post: (waiters) => this.#post(own, waiters),
+        publish: (waiters) => this.#publish(own, waiters),
         others: () => {
-          if (this.faults.strikes("board-unreadable")) return undefined;
-          if (!this.faults.strikes("board-stale")) last = this.#read(own);
+          if (this.faults.strikes("registry-unreadable")) return undefined;
+          if (!this.faults.strikes("registry-stale")) last = this.#read(own);
           return last;
         },
         wake: (waiter) => {
-          const poster = this.#posters.find(({ post }) => post?.waiters.includes(waiter));
-          if (poster === undefined || this.faults.strikes("board-wake-lost")) return;
-          this.#scheduler.after(this.#rng.between(0.05, 2), poster.wake);
+          const publisher = this.#publishers.find(({ entry }) => entry?.waiters.includes(waiter));
+          if (publisher === undefined || this.faults.strikes("registry-wake-lost")) return;
+          this.#scheduler.after(this.#rng.between(0.05, 2), publisher.wake);
         },
       };
     };
   }
 
-  #post(own: Poster, provided: readonly PostedWaiter[]): void {
+  #publish(own: Publisher, provided: readonly ListedWaiter[]): void {
     const { faults } = this;
-    if (faults.strikes("board-post-lost")) return;
-    const waiters = faults.strikes("board-wrong-times")
+    if (faults.strikes("registry-entry-lost")) return;
+    const waiters = faults.strikes("registry-wrong-times")
       ? provided.map((one) => ({ ...one, sinceUnixMs: this.#rng.pick(wrongTimesMs) }))
       : provided;
     const show = (): void => {
-      own.post = { atMs: this.#scheduler.now, waiters };
+      own.entry = { atMs: this.#scheduler.now, waiters };
     };
-    // A late post also replaces newer ones.
-    if (faults.strikes("board-post-late")) this.#scheduler.after(this.#rng.between(1, 3_000), show);
+    // A late entry also replaces newer ones.
+    if (faults.strikes("registry-entry-late"))
+      this.#scheduler.after(this.#rng.between(1, 3_000), show);
     else show();
   }
 
-  #read(own: Poster): Map<string, PostedWaiter[]> {
-    const waiters = this.#posters.flatMap((poster) => {
-      const { atMs = 0, waiters = [] } = poster.post ?? {};
-      return poster !== own && this.#scheduler.now - atMs <= postValidMs ? waiters : [];
+  #read(own: Publisher): Map<string, ListedWaiter[]> {
+    const waiters = this.#publishers.flatMap((publisher) => {
+      const { atMs = 0, waiters = [] } = publisher.entry ?? {};
+      return publisher !== own && this.#scheduler.now - atMs <= entryValidMs ? waiters : [];
     });
     return Map.groupBy(waiters, ({ name }) => name);
   }

@@ -20,7 +20,7 @@ import { SimNode } from "./node.ts";
 import { Rng } from "./rng.ts";
 import type { Scenario } from "./scenario.ts";
 import { Scheduler } from "./scheduler.ts";
-import { SimBoard } from "./sim-waiter-registry.ts";
+import { SimWaiterRegistry } from "./sim-waiter-registry.ts";
 import { StoreTruth } from "./store-truth.ts";
 import { Trace } from "./trace.ts";
 import type { Violation } from "./violation.ts";
@@ -55,7 +55,7 @@ export interface RunReport {
 /** Virtual milliseconds the clients get to finish their programs, faults included. */
 export const workMsMax = 30 * 60_000;
 
-export class World {
+export class Simulation {
   readonly scenario: Scenario;
   readonly trace: Trace;
   readonly scheduler: Scheduler;
@@ -74,6 +74,7 @@ export class World {
   constructor(scenario: Scenario, options: RunOptions = {}) {
     this.scenario = scenario;
     this.isOnLog = options.log !== undefined;
+    // The labels are part of what a seed means, so they never change.
     this.rng = new Rng(scenario.seed, "world");
     this.trace = new Trace(options.trace ?? false);
     this.scheduler = new Scheduler(this.rng.fork("ties"));
@@ -89,8 +90,8 @@ export class World {
     const violate = (property: string, text: string): void => this.violate(property, "", text);
     const shared = { scheduler, rng: this.rng, truth, faults, healed, violate };
     const log = options.log && new LogCluster(options.log, shared);
-    const board = new SimBoard(scheduler, new Rng(scenario.seed, "board"), true);
-    void healed.then(() => board.faults.stop());
+    const registry = new SimWaiterRegistry(scheduler, new Rng(scenario.seed, "board"), true);
+    void healed.then(() => registry.faults.stop());
     this.nodes = Array.from(
       { length: scenario.nodes },
       (_, number) =>
@@ -108,7 +109,7 @@ export class World {
           clockFaults: scenario.clockFaults,
           mutant: options.mutant,
           log,
-          board: scenario.hasBoard && !this.isOnLog ? board : undefined,
+          registry: scenario.hasWaiterRegistry && !this.isOnLog ? registry : undefined,
         }),
     );
   }
@@ -179,10 +180,10 @@ export async function runScenario(
 ): Promise<RunReport> {
   const uninstall = options.mutant?.install?.();
   try {
-    const world = new World(scenario, options);
-    await world.work();
-    await converge(world);
-    return world.report(checkHistory(world));
+    const simulation = new Simulation(scenario, options);
+    await simulation.work();
+    await converge(simulation);
+    return simulation.report(checkHistory(simulation));
   } finally {
     uninstall?.();
   }

@@ -1,8 +1,8 @@
 /**
  * Several islands in one process, on memory stores and one manual clock.
  *
- *     const rig = await Islands.founded({ servers: ["a1", "a2", "b1"], witness: true });
- *     const lease = await rig.run(rig.engine("a1").acquire({ key, owner, txnId }));
+ *     const fixture = await Islands.founded({ servers: ["a1", "a2", "b1"], witness: true });
+ *     const lease = await fixture.run(fixture.engine("a1").acquire({ key, owner, txnId }));
  *
  * A server's first letter names its island, and the first server of an island to start owns the
  * store. Time stands still except in `run`, `until` and `clock.advance`.
@@ -107,15 +107,15 @@ export class Islands extends IslandNetwork {
 
   /** All servers run, have voters and a leader, and know where each island listens. */
   static async bootstrapped(options: IslandsOptions): Promise<Islands> {
-    const rig = new Islands(options);
-    await rig.run(Promise.all(options.servers.map((name) => rig.start(name))));
-    await rig.untilConverged();
-    if (options.witness !== true) return rig;
+    const fixture = new Islands(options);
+    await fixture.run(Promise.all(options.servers.map((name) => fixture.start(name))));
+    await fixture.untilConverged();
+    if (options.witness !== true) return fixture;
     const hashes = [...new Set(options.servers.map(hashOf))].slice(0, 2);
     const voters = [...hashes.map((backendHash) => ({ backendHash })), { store: witnessUrl }];
-    await rig.run(rig.engine(await rig.elected()).islands.nameVoters({ voters }));
-    await rig.untilConverged();
-    return rig;
+    await fixture.run(fixture.engine(await fixture.elected()).islands.nameVoters({ voters }));
+    await fixture.untilConverged();
+    return fixture;
   }
 
   /** The servers that run. */

@@ -45,7 +45,7 @@ const nextVote = is.optionalObjectOf(voteOf(is.objectOf(configFields)));
 const watermarks = { joinsFrom: is.count, votesFrom: is.count };
 const optionalWatermarks = { joinsFrom: is.optionalInteger, votesFrom: is.optionalInteger };
 
-const standing: is.Fields<api.StoreStanding> = {
+const acceptorReport: is.Fields<api.AcceptorReport> = {
   backendHash: is.optionalText,
   name,
   version: is.optionalText,
@@ -66,7 +66,7 @@ const standing: is.Fields<api.StoreStanding> = {
   onlyJoins: is.optionalYes,
 };
 
-const peerStatus: is.Fields<api.VoterSighting> = {
+const peerStatus: is.Fields<api.VoterPeerStatus> = {
   role: is.oneOf(["voter", "catching up", "member", "joining", "foreign"], "member"),
   reachable: is.flag,
   seenAtMs: { ...is.optionalMilliseconds, wire: "seen_at_unix" },
@@ -76,7 +76,7 @@ const peerStatus: is.Fields<api.VoterSighting> = {
 export const clusterStatus = {
   config,
   ...optionalWatermarks,
-  islands: is.listOf<api.IslandSighting>({
+  islands: is.listOf<api.IslandPeerStatus>({
     backendHash: is.text,
     name,
     endpoint: is.optionalText,
@@ -91,7 +91,7 @@ export const clusterStatus = {
     expired: is.optionalYes,
     version: is.optionalText,
   }),
-  witnesses: is.listOf<api.WitnessSighting>({
+  witnesses: is.listOf<api.WitnessPeerStatus>({
     store: is.text,
     ...peerStatus,
     silentTo: is.optionalTexts,
@@ -186,7 +186,7 @@ export const islandCalls = plainOperations("islands", {
     access: operatorPermissions,
     changes: false,
     request: { withHeld: is.optionalFlag },
-    response: standing,
+    response: acceptorReport,
   },
 
   admit: {
@@ -201,7 +201,7 @@ export const islandCalls = plainOperations("islands", {
       ...optionalWatermarks,
       since: is.optionalInteger,
     },
-    response: standing,
+    response: acceptorReport,
   },
 
   close: {

@@ -185,7 +185,7 @@ export function retryOptions(input: ConnectInput, config: LoadedConfig): HttpLoc
     clientLog(input, config)?.("warn", `client.retry retry ${retry}: ${reason}`);
     if (isFirstLongPause && !isQuiet(input)) note(`trying again (see --retries): ${reason}`);
   };
-  return { failureRetries, insistence: retriesAll ? { isAsked, onRetry } : undefined };
+  return { failureRetries, commandRetries: retriesAll ? { isAsked, onRetry } : undefined };
 }
 
 /** With `--json`, stderr is one error object. */

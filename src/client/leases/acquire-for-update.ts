@@ -62,7 +62,7 @@ export async function acquireForUpdate<T>(
       const { error, again } = outcome;
       // A second run might apply the change twice.
       if (lease.commitUnknown && lease.dirty) throw asUnknown(error);
-      if (again && lease.keeper?.starved === true) throw tooBusyError(lease, error);
+      if (again && lease.keeper?.wasBlocked === true) throw tooBusyError(lease, error);
       throw again && retryHandler ? new AttemptFailed(error) : error;
     });
   } finally {
@@ -171,7 +171,7 @@ async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Pr
   const settled = new AbortController();
   acquiring.finally(() => settled.abort()).catch(() => {});
   const request = { ...lease.address(), rollback: true };
-  const call = lease.carrierCall({ timeoutMs, signal: settled.signal });
+  const call = lease.transportOptions({ timeoutMs, signal: settled.signal });
   await retry(() => lease.lockd.release(request, call), {
     clock,
     signal: settled.signal,
@@ -288,7 +288,7 @@ class LeaseAttempts {
     try {
       return { lease, state: await new StateCalls(lease).get(limit.left) };
     } catch (error) {
-      const call = lease.carrierCall({ timeoutMs: closeTimeoutMs });
+      const call = lease.transportOptions({ timeoutMs: closeTimeoutMs });
       await releaseLease(lease, call, { rollback: true }).catch(() => lease.abandon());
       throw error;
     }

@@ -24,19 +24,22 @@ import type {
 
 /** Lists attachments, and verifies them while they download. `wrap` may wrap each body. */
 export function attachmentReader(
-  access: Pick<HeldLease, "lockd" | "address" | "carrierCall" | "guarded">,
+  access: Pick<HeldLease, "lockd" | "address" | "transportOptions" | "guarded">,
   wrap = (body: BodyOutStream) => body,
 ): AttachmentReader {
   const attachments = () => access.lockd.attachments;
   const list = (o?: Call): Promise<AttachmentInfo[]> =>
     access.guarded("list attachments", async () => {
-      const found = await attachments().list(access.address(), access.carrierCall(o));
+      const found = await attachments().list(access.address(), access.transportOptions(o));
       return found.attachments.map(attachmentInfo);
     });
   const retrieve = (s: AttachmentSelector, o?: Call): Promise<AttachmentBody> =>
     access.guarded("retrieve an attachment", async () => {
       const request = { ...access.address(), ...checkedSelector(s) };
-      const { attachment, body } = await attachments().retrieve(request, access.carrierCall(o));
+      const { attachment, body } = await attachments().retrieve(
+        request,
+        access.transportOptions(o),
+      );
       const checked = new ReadOnceBody(wrap(verifiedBody(body, attachment)), attachment.size);
       return Object.assign(checked, { info: attachmentInfo(attachment) });
     });
@@ -86,7 +89,7 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
       return lease.change("attach", o, async () => {
         const { name, contentType, maxBytes, preventOverwrite } = options;
         const request = { ...lease.address(), name, contentType, maxBytes, preventOverwrite };
-        const result = await attachments().attach(request, sent, lease.carrierCall(o));
+        const result = await attachments().attach(request, sent, lease.transportOptions(o));
         const { attachment, noop, version } = result;
         lease.sawToken(result.fencingToken);
         if (!noop) {
@@ -99,7 +102,7 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
     delete: (s, o) =>
       lease.change("delete an attachment", o, async () => {
         const request = { ...lease.address(), ...checkedSelector(s) };
-        const result = await attachments().delete(request, lease.carrierCall(o));
+        const result = await attachments().delete(request, lease.transportOptions(o));
         const { deleted, version } = result;
         lease.sawToken(result.fencingToken);
         if (deleted) {
@@ -111,7 +114,7 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
       }),
     deleteAll: (o) =>
       lease.change("delete attachments", o, async () => {
-        const result = await attachments().deleteAll(lease.address(), lease.carrierCall(o));
+        const result = await attachments().deleteAll(lease.address(), lease.transportOptions(o));
         const { deleted, version } = result;
         lease.sawToken(result.fencingToken);
         lease.stagedAttachments(version);

@@ -109,7 +109,7 @@ export class HeldLease {
   }
 
   /** A call's options as the transport takes them. */
-  carrierCall(call?: Call<object>): TransportCall {
+  transportOptions(call?: Call<object>): TransportCall {
     const { signal, timeoutMs, correlationId = this.info.correlationId } = callOptions(call);
     return { signal, timeoutMs, correlationId, preferEndpoint: this.info.endpoint };
   }

@@ -54,7 +54,10 @@ export interface Hold {
   readonly sentAt: number;
   /** The requested TTL. */
   readonly ttlMs: number;
-  /** Until this time nobody else can be granted the key or message. */
+  /**
+   * The lease is valid until this time: nobody else can be granted the key or message. Other
+   * installed versions of this library read the field of a message by this name.
+   */
   readonly sureUntil: number;
 }
 
@@ -128,7 +131,7 @@ export class LeaseKeeper {
   /** How long this thread had been busy when the timer was set. */
   #busyMs = 0;
   #lastError: unknown;
-  #starved = false;
+  #wasBlocked = false;
 
   constructor(options: KeeperOptions) {
     this.#options = options;
@@ -169,9 +172,9 @@ export class LeaseKeeper {
   }
 
   /** True when the lease ended while this thread was too busy to renew it. */
-  get starved(): boolean {
-    this.#detectStarvation();
-    return this.#starved;
+  get wasBlocked(): boolean {
+    this.#detectBlockedLoop();
+    return this.#wasBlocked;
   }
 
   get #isWatching(): boolean {
@@ -201,7 +204,7 @@ export class LeaseKeeper {
     this.#renewAt = sentAt + afterMs - (isSlow ? this.#tripMs : 0);
     this.#roomMs = usableMs - afterMs;
     this.#failures = 0;
-    this.#starved = false;
+    this.#wasBlocked = false;
   }
 
   /** Does what is due, and sets the timer for what comes next. */
@@ -237,14 +240,14 @@ export class LeaseKeeper {
       const isLate = clock.monotonicMs() - at > unreadMs;
       if (!isLate || isSecond || !this.#isRenewing) this.#check();
       else {
-        this.#detectStarvation();
+        this.#detectBlockedLoop();
         this.#setTimer(unreadMs, true);
       }
     });
   }
 
   #cancel(): void {
-    this.#detectStarvation();
+    this.#detectBlockedLoop();
     this.#timer?.cancel();
     this.#dueAt = undefined;
   }
@@ -282,11 +285,11 @@ export class LeaseKeeper {
   }
 
   /**
-   * Sets `starved` if this thread was so busy that the timer fired after the deadline, and was late
-   * by the whole time that a renewal has. A small delay proves nothing: every timer is a little
-   * late, including the one that ends a wait for the server.
+   * Sets `wasBlocked` if this thread was so busy that the timer fired after the deadline, and was
+   * late by the whole time that a renewal has. A small delay proves nothing: every timer is a
+   * little late, including the one that ends a wait for the server.
    */
-  #detectStarvation(): void {
+  #detectBlockedLoop(): void {
     if (this.#dueAt === undefined) return;
     const { clock } = this.#options;
     const now = clock.monotonicMs();
@@ -297,6 +300,6 @@ export class LeaseKeeper {
       clock.busyMs === undefined
     )
       return;
-    this.#starved ||= clock.busyMs() - this.#busyMs >= lateMs * busyFraction;
+    this.#wasBlocked ||= clock.busyMs() - this.#busyMs >= lateMs * busyFraction;
   }
 }

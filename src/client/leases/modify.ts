@@ -18,7 +18,7 @@ import { utf8Text } from "../../platform/bytes/buffers.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { jsonBody } from "../calls/body-input.ts";
-import { callOptions, isTransient } from "../calls/call-options.ts";
+import { callOptions, isTransient, transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import { asUnknown, mayHaveTakenEffect } from "../calls/outcome.ts";
 import type { ClientBase } from "../client-base.ts";
@@ -71,7 +71,7 @@ export class Modification {
     this.#name = `${namespace}/${key}`;
     this.#change = change;
     this.#waitMs = waitMs;
-    this.#limit = new CallLimit(client.options.clock, client.carrierCall(o));
+    this.#limit = new CallLimit(client.options.clock, transportOptions(client, o));
   }
 
   async run<T>(): Promise<T> {

@@ -115,7 +115,7 @@ export class Session extends StateCalls implements LeaseSession {
       const ttlSeconds =
         ttlMs === undefined ? lease.info.ttlSeconds : protocolSeconds("ttlMs", ttlMs);
       try {
-        await lease.renew(lease.carrierCall(o), ttlSeconds);
+        await lease.renew(lease.transportOptions(o), ttlSeconds);
       } catch (error) {
         // Our own commit may be what ended the lease: wait for its response.
         if (isAutomatic && meansLeaseLost(error)) await lease.committing;
@@ -171,7 +171,7 @@ export class Session extends StateCalls implements LeaseSession {
     const { hold } = lease;
     if (hold === undefined || this.#looksFullyGranted()) return;
     const sentAt = clock.monotonicMs();
-    const status = await lease.keyStatus(lease.carrierCall({ timeoutMs }));
+    const status = await lease.keyStatus(lease.transportOptions({ timeoutMs }));
     if (status.leaseId !== this.leaseId || lease.hold !== hold) return;
     // For Go servers the status is derived from `describe` and our clock, which proves nothing.
     if (status.fencingToken === 0) return;
@@ -252,7 +252,7 @@ export class Session extends StateCalls implements LeaseSession {
     const { rollback = false, signal } = callOptions(o);
     void lease.keeper?.stop();
     try {
-      const call = lease.carrierCall(o);
+      const call = lease.transportOptions(o);
       await lease.changes.run(async () => {
         if (lease.over) return;
         await releaseLease(lease, call, { rollback, triedBefore: lease.commitUnknown });

@@ -48,7 +48,7 @@ export class StateCalls implements StateAccess {
   get(o?: Call): Promise<StateSnapshot> {
     const { lease } = this;
     return lease.guarded("get", async () => {
-      const call = lease.carrierCall(o);
+      const call = lease.transportOptions(o);
       const granted = call.signal?.aborted === true ? undefined : lease.takeGrantedState();
       const state = granted ?? (await lease.lockd.get(lease.address(), call));
       lease.sawToken(state.fencingToken);
@@ -82,7 +82,7 @@ export class StateCalls implements StateAccess {
   #send(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
     return lease.change("update", o, async () => {
-      const [request, call] = [this.#request(o), lease.carrierCall(o)];
+      const [request, call] = [this.#request(o), lease.transportOptions(o)];
       try {
         return recordStaged(lease, await lease.lockd.update(request, body, call));
       } catch (error) {
@@ -134,7 +134,7 @@ export class StateCalls implements StateAccess {
     return await lease.change("mutate", o, async () => {
       const { queryHidden, ...cas } = callOptions(o);
       const request = { ...lease.address(), ...conditions(cas, lease), mutations, queryHidden };
-      return recordStaged(lease, await lease.lockd.mutate(request, lease.carrierCall(o)));
+      return recordStaged(lease, await lease.lockd.mutate(request, lease.transportOptions(o)));
     });
   }
 
@@ -158,7 +158,7 @@ export class StateCalls implements StateAccess {
           return conditions(cas, useFetchedCas ? fetched : {});
         },
       };
-      return recordStaged(lease, await mutateLocal(lease.lockd, local, lease.carrierCall(o)));
+      return recordStaged(lease, await mutateLocal(lease.lockd, local, lease.transportOptions(o)));
     });
   }
 
@@ -173,7 +173,7 @@ export class StateCalls implements StateAccess {
       }
       const { ifVersion } = conditions(callOptions(o), lease);
       const request = { ...lease.address(), ...m, ifVersion };
-      const result = await lease.lockd.updateMetadata(request, lease.carrierCall(o));
+      const result = await lease.lockd.updateMetadata(request, lease.transportOptions(o));
       lease.sawToken(result.fencingToken);
       lease.dirty = true;
       lease.version = result.version;
@@ -185,7 +185,7 @@ export class StateCalls implements StateAccess {
     const { lease } = this;
     return lease.change("remove", o, async () => {
       const request = { ...lease.address(), ...conditions(callOptions(o), lease) };
-      const result = await lease.lockd.remove(request, lease.carrierCall(o));
+      const result = await lease.lockd.remove(request, lease.transportOptions(o));
       const { removed, newVersion } = result;
       lease.sawToken(result.fencingToken);
       const removedState = { version: newVersion > 0 ? newVersion : lease.version, etag: "" };
@@ -201,7 +201,7 @@ export class StateCalls implements StateAccess {
    */
   #sendAndRelease(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
-    const call = lease.carrierCall(o);
+    const call = lease.transportOptions(o);
     const committing = lease.change("update", o, async () => {
       const request = this.#request(o, "commit");
       try {

@@ -8,7 +8,12 @@ import { closedError } from "../../api/transport-call.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import { checkOptions, invalidOption, isObject, mismatch } from "../arguments/argument-checks.ts";
 import { leaseOptions } from "../arguments/signatures.ts";
-import { callOptions, defaultOwner, ttlMsDefault } from "../calls/call-options.ts";
+import {
+  callOptions,
+  defaultOwner,
+  transportOptions,
+  ttlMsDefault,
+} from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
 import { isBusy, isLeaseLost } from "../calls/error-tests.ts";
 import type { ClientBase } from "../client-base.ts";
@@ -146,7 +151,7 @@ async function holderOf(
   const { key: named = "" } = request;
   const key = acquiredKey({ namespace, key: slots === undefined ? named : `${named}/1` });
   try {
-    const status = await client.lockd.status({ namespace, key }, client.carrierCall(options));
+    const status = await client.lockd.status({ namespace, key }, transportOptions(client, options));
     const { held, owner, remainingMs = 0 } = status;
     return held ? { owner, expiresAt: new Date(client.options.clock.wallMs() + remainingMs) } : {};
   } catch (error) {

@@ -6,9 +6,9 @@ import { LockdApiError } from "../../api/errors.ts";
 import { ackBatchMax } from "../../api/message-batch.ts";
 import type { AckManyResult, Delivery } from "../../api/queues.ts";
 import { untilAborted } from "../../platform/pause.ts";
-import { limitedSignal } from "../calls/call-options.ts";
+import { limitedSignal, transportOptions } from "../calls/call-options.ts";
 import type { ClientBase } from "../client-base.ts";
-import { type Gathered, Gatherer } from "./batcher.ts";
+import { type Batched, Batcher } from "./batcher.ts";
 import { giveBack } from "./deliveries.ts";
 import { unsupportedMs } from "./enqueue-batches.ts";
 import type { Message } from "./message.ts";
@@ -16,20 +16,20 @@ import type { Message } from "./message.ts";
 /** Milliseconds for which a response is awaited after the workers have given it up. */
 const lateResponseMs = 30_000;
 
-type Member = Gathered<Message, Delivery | undefined>;
+type Member = Batched<Message, Delivery | undefined>;
 
-export class GatheredAcks {
+export class BatchedAcks {
   readonly #client: ClientBase;
   readonly #stopped: AbortSignal;
-  readonly #gatherer: Gatherer<Message, Delivery | undefined>;
+  readonly #batcher: Batcher<Message, Delivery | undefined>;
   #unsupportedUntilMs: number | undefined;
 
   /** For the messages of one queue. Once `stopped` has aborted, no next ones are asked for. */
   constructor(client: ClientBase, stopped: AbortSignal) {
     this.#client = client;
     this.#stopped = stopped;
-    this.#gatherer = new Gatherer(client.options.clock, (group) => {
-      client.shared.gatheredEnqueues.preceding.delete(this.#gatherer);
+    this.#batcher = new Batcher(client.options.clock, (group) => {
+      client.shared.gatheredEnqueues.preceding.delete(this.#batcher);
       for (const members of Map.groupBy(group, ({ request }) => request.endpoint).values()) {
         while (members.length > 0) void this.#send(members.splice(0, ackBatchMax));
       }
@@ -47,8 +47,8 @@ export class GatheredAcks {
   /** Resolves with the next delivery of the message's subscription, if any. */
   readonly ack = (message: Message): Promise<Delivery | undefined> => {
     // The server then knows that these workers are free when it stores this turn's messages.
-    this.#client.shared.gatheredEnqueues.preceding.add(this.#gatherer);
-    return this.#gatherer.add(message);
+    this.#client.shared.gatheredEnqueues.preceding.add(this.#batcher);
+    return this.#batcher.add(message);
   };
 
   async #send(members: readonly Member[]): Promise<void> {
@@ -63,7 +63,7 @@ export class GatheredAcks {
       const isRemote = members[0]?.request.endpoint !== "";
       for (const [at, { resolve }] of members.entries()) {
         // The first half's acks leave early, so that the server works while the second half does.
-        if (isRemote && at === ackBatchMax / 2) await this.#gatherer.afterNextGroup();
+        if (isRemote && at === ackBatchMax / 2) await this.#batcher.afterNextGroup();
         resolve(deliveries[at]);
       }
     } catch (error) {
@@ -86,7 +86,7 @@ export class GatheredAcks {
     });
     const isShared = held.every((message) => message.correlationId === correlationId);
     const timeoutMs = client.options.closeTimeoutMs + lateResponseMs;
-    const own = client.carrierCall({ timeoutMs, ...(isShared && { correlationId }) });
+    const own = transportOptions(client, { timeoutMs, ...(isShared && { correlationId }) });
     const call = { ...own, preferEndpoint: endpoint };
     return (await client.lockd.queues.ackMany?.({ namespace, queue, messages }, call))?.next ?? [];
   }

@@ -4,12 +4,12 @@ import type { EnqueueResult } from "../../api/queues.ts";
 import { copyOfError } from "../../api/with-details.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { CallLimit } from "../retry/call-limit.ts";
-import { type Gathered, Gatherer } from "./batcher.ts";
+import { type Batched, Batcher } from "./batcher.ts";
 import type { Batch, EnqueueBatches, OutgoingMessage } from "./enqueue-batches.ts";
 
-type Member = OutgoingMessage & Omit<Gathered<never, EnqueueResult>, "request">;
+type Member = OutgoingMessage & Omit<Batched<never, EnqueueResult>, "request">;
 
-export function enqueueGatherer(batches: EnqueueBatches, clock: ClientClock) {
+export function enqueueBatcher(batches: EnqueueBatches, clock: ClientClock) {
   const send = async (batch: Batch<Member>): Promise<void> => {
     const [{ call }] = batch;
     const isShared = batch.every((one) => one.call.correlationId === call.correlationId);
@@ -33,7 +33,7 @@ export function enqueueGatherer(batches: EnqueueBatches, clock: ClientClock) {
       }
     }
   };
-  return new Gatherer<OutgoingMessage, EnqueueResult>(clock, (group) => {
+  return new Batcher<OutgoingMessage, EnqueueResult>(clock, (group) => {
     const members = group.map(({ request, resolve, reject }) => ({ ...request, resolve, reject }));
     const queues = Map.groupBy(
       members,

@@ -1,25 +1,25 @@
-/** Gathers what callers ask for in one turn of the event loop, so that it can become one call. */
+/** Collects what callers ask for in one turn of the event loop, so that it can become one call. */
 import timers from "node:timers";
 import type { ClientClock } from "../../platform/client-ports.ts";
 
 /** Taken at once, because a test runner's fake timers replace it later. */
 const { setImmediate: nextTurn } = timers;
 
-export interface Gathered<Request, Result> {
+export interface Batched<Request, Result> {
   readonly request: Request;
   resolve(result: Result): void;
   reject(error: unknown): void;
 }
 
-export class Gatherer<Request, Result> {
-  /** Gatherers whose groups are served just before a group of this one. */
+export class Batcher<Request, Result> {
+  /** Batchers whose groups are served just before a group of this one. */
   readonly preceding = new Set<{ flush(): void }>();
   readonly #clock: ClientClock;
-  readonly #serve: (group: readonly Gathered<Request, Result>[]) => void;
-  #group: Gathered<Request, Result>[] = [];
+  readonly #serve: (group: readonly Batched<Request, Result>[]) => void;
+  #group: Batched<Request, Result>[] = [];
 
   /** `serve` must not throw, and must see to it that each member is settled. */
-  constructor(clock: ClientClock, serve: (group: readonly Gathered<Request, Result>[]) => void) {
+  constructor(clock: ClientClock, serve: (group: readonly Batched<Request, Result>[]) => void) {
     this.#clock = clock;
     this.#serve = serve;
   }
@@ -29,7 +29,7 @@ export class Gatherer<Request, Result> {
   }
 
   /** Also for a member that an earlier group has left unsettled. */
-  join(member: Gathered<Request, Result>): void {
+  join(member: Batched<Request, Result>): void {
     if (this.#group.push(member) === 1) this.#atEndOfTurn(this.flush);
   }
 

@@ -6,7 +6,7 @@ import { invalidOption } from "../arguments/argument-checks.ts";
 import { BodyUsed } from "../calls/once-body.ts";
 import type { InternalClient } from "../client-base.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
-import type { GatheredAcks } from "./batched-acks.ts";
+import type { BatchedAcks } from "./batched-acks.ts";
 import { Consumer } from "./consumer.ts";
 import type { ConsumerConfig, ConsumerEvent } from "./consumer-types.ts";
 import type { WorkerSignals } from "./group-signals.ts";
@@ -61,7 +61,7 @@ export class ConsumerWorker {
   readonly #policy: ResolvedRestartPolicy;
   /** Set for a consumer with a database. */
   readonly #transactions: MessageTransactions<unknown> | undefined;
-  readonly #acks: GatheredAcks;
+  readonly #acks: BatchedAcks;
   /** True if the subscription may be waiting for the ack of a message that never arrived. */
   #mustResubscribe = false;
   #subscription: AsyncGenerator<Message> | undefined;
@@ -77,7 +77,7 @@ export class ConsumerWorker {
     client: InternalClient,
     config: ConsumerConfig,
     signals: WorkerSignals,
-    acks: GatheredAcks,
+    acks: BatchedAcks,
   ) {
     this.#acks = acks;
     this.#client = client;

@@ -1,7 +1,7 @@
 import type { Delivery, Queues } from "../../api/queues.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import type { Call } from "../calls/call-types.ts";
+import type { CallingClient } from "../calls/call-options.ts";
 import type { ResolvedSessionOptions } from "../client-options.ts";
 
 /** Extends a message's lease in the background; stopped while other calls change the message. */
@@ -12,10 +12,9 @@ export interface Extender {
 }
 
 /** The parts of a client that a message uses; `lockd work` provides its own. */
-export interface MessageHost {
+export interface MessageHost extends CallingClient {
   readonly lockd: { readonly queues: Pick<Queues, "ack" | "nack" | "extend"> };
   readonly options: Pick<ResolvedSessionOptions, "clock" | "random" | "closeTimeoutMs" | "logger">;
-  readonly carrierCall: (options: Call<object> | undefined) => TransportCall;
 }
 
 export interface MessageInfo {

@@ -10,7 +10,7 @@ import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { guard } from "../arguments/checked-calls.ts";
 import { messageSignatures } from "../arguments/signatures.ts";
-import { callOptions, secondsOf } from "../calls/call-options.ts";
+import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import { isRetryable } from "../calls/error-tests.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
@@ -294,7 +294,7 @@ export class Message implements QueueMessage {
       const extendBySeconds = secondsOf("byMs", byMs) ?? secondsOf("visibilityMs", ownMs);
       const fields = { ...this.address(), extendBySeconds, exact: true, result };
       const sentAt = this.#host.options.clock.monotonicMs();
-      const limit = new CallLimit(this.#host.options.clock, this.#carrierCall(o));
+      const limit = new CallLimit(this.#host.options.clock, this.#transportOptions(o));
       this.adopt(await withCurrentEtag(fields, (one) => queues.extend(one, limit.left)), sentAt);
       return this.leaseExpiresAt;
     }, signal);
@@ -354,7 +354,7 @@ export class Message implements QueueMessage {
     work: (call: TransportCall) => Promise<void>,
   ): Promise<void> {
     if (how === "ack" && !this.settled) this.drainOver?.throwIfAborted();
-    const settle = () => this.#settleNow(how, () => work(this.#carrierCall(o)));
+    const settle = () => this.#settleNow(how, () => work(this.#transportOptions(o)));
     await this.#withoutExtender(() => this.#calls.run(settle, callOptions(o).signal));
   }
 
@@ -386,10 +386,10 @@ export class Message implements QueueMessage {
     }
   }
 
-  #carrierCall(o: Call<object> | undefined): TransportCall {
+  #transportOptions(o: Call<object> | undefined): TransportCall {
     const { correlationId = this.correlationId } = callOptions(o);
     const { endpoint: preferEndpoint } = this.#info;
-    return { ...this.#host.carrierCall(o), correlationId, preferEndpoint };
+    return { ...transportOptions(this.#host, o), correlationId, preferEndpoint };
   }
 
   #assertUnsettled(what: string): void {

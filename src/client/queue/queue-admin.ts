@@ -8,7 +8,7 @@ import type {
 } from "../../api/queues.ts";
 import { closedError } from "../../api/transport-call.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
-import { anySignal, callOptions, secondsOf } from "../calls/call-options.ts";
+import { anySignal, callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { Call, InNamespace } from "../calls/call-types.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
 import type { ClientBase } from "../client-base.ts";
@@ -26,7 +26,8 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
   return {
     async *list(o) {
       const { namespace } = callOptions(o);
-      const read = (cursor?: string) => queues().list({ namespace, cursor }, client.carrierCall(o));
+      const read = (cursor?: string) =>
+        queues().list({ namespace, cursor }, transportOptions(client, o));
       for await (const page of pagesOf(read)) yield* page.queues.map(results.queueSummary);
     },
 
@@ -37,7 +38,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const address = addressOf(client, queue, o);
       const damaged: DamagedLetter[] = [];
       const read = (cursor?: string) =>
-        queues().deadLetters({ ...address, cursor }, client.carrierCall(o));
+        queues().deadLetters({ ...address, cursor }, transportOptions(client, o));
       for await (const page of pagesOf(read)) {
         yield* page.letters.map(results.deadLetter);
         damaged.push(...page.damaged);
@@ -47,7 +48,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
 
     async deadLetter(queue, messageId, o) {
       const request = { ...addressOf(client, queue, o), messageId };
-      const { letter, payload } = await queues().deadLetter(request, client.carrierCall(o));
+      const { letter, payload } = await queues().deadLetter(request, transportOptions(client, o));
       const body = new ReadOnceBody(payload, letter.payloadBytes);
       return { ...results.deadLetter(letter), payload: body };
     },
@@ -59,7 +60,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const { stateEtag, result } = callOptions(o);
       const { json } = new JobResult(ids, resultWarning(client.options.logger)).set(result);
       const request = { ...messageOf(client, ids), stateEtag, result: json };
-      await queues().ack(request, client.carrierCall(o));
+      await queues().ack(request, transportOptions(client, o));
     },
 
     async nack(ids, o) {
@@ -67,14 +68,14 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const lastError = copyOfLastError(error);
       const delaySeconds = secondsOf("delayMs", delayMs);
       const request = { ...messageOf(client, ids), delaySeconds, exact: true, lastError, intent };
-      const { metaEtag } = await queues().nack(request, client.carrierCall(o));
+      const { metaEtag } = await queues().nack(request, transportOptions(client, o));
       return { metaEtag };
     },
 
     async extend(ids, o) {
       const extendBySeconds = secondsOf("byMs", callOptions(o).byMs);
       const request = { ...messageOf(client, ids), extendBySeconds, exact: true };
-      const result = await queues().extend(request, client.carrierCall(o));
+      const result = await queues().extend(request, transportOptions(client, o));
       return { ...visibilityOf(result), metaEtag: result.metaEtag };
     },
   };
@@ -83,7 +84,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
 function operatorCalls(client: ClientBase) {
   const configure = async (queue: string, o: InNamespace | undefined, change: ConfigureRequest) => {
     const request = { ...addressOf(client, queue, o), ...change };
-    await client.lockd.queues.configure(request, client.carrierCall(o));
+    await client.lockd.queues.configure(request, transportOptions(client, o));
   };
   return {
     pause: (queue, o) => configure(queue, o, { paused: true }),
@@ -95,19 +96,19 @@ function operatorCalls(client: ClientBase) {
     async *peek(queue, o) {
       const address = addressOf(client, queue, o);
       const read = (cursor?: string) =>
-        client.lockd.observation.messages({ ...address, cursor }, client.carrierCall(o));
+        client.lockd.observation.messages({ ...address, cursor }, transportOptions(client, o));
       for await (const page of pagesOf(read)) yield* page.messages.map(results.queuedMessage);
     },
 
     async cancel(queue, messageId, o) {
       const request = { ...addressOf(client, queue, o), messageId };
-      return (await client.lockd.queues.cancel(request, client.carrierCall(o))).state;
+      return (await client.lockd.queues.cancel(request, transportOptions(client, o))).state;
     },
 
     async purgeMessages(queue, o) {
       const request = { ...addressOf(client, queue, o), dryRun: callOptions(o).dryRun };
       const read = (cursor?: string) =>
-        client.lockd.queues.purgeMessages({ ...request, cursor }, client.carrierCall(o));
+        client.lockd.queues.purgeMessages({ ...request, cursor }, transportOptions(client, o));
       const damaged: DamagedLetter[] = [];
       let purged = 0;
       for await (const page of pagesOf(read)) {
@@ -133,7 +134,7 @@ function jobCalls(client: ClientBase): Pick<QueueAdmin, "show" | "wait"> {
   type ShowOptions = Call<{ namespace?: string | undefined; finished?: boolean }>;
   const show = async (queue: string, messageId: string, o?: ShowOptions) => {
     const request = { ...addressOf(client, queue, o), messageId };
-    const call = client.carrierCall(o);
+    const call = transportOptions(client, o);
     const shown = callOptions(o).finished
       ? await shownJob(lockd, request, call)
       : await shownMessage(lockd.observation, request, call);
@@ -145,7 +146,7 @@ function jobCalls(client: ClientBase): Pick<QueueAdmin, "show" | "wait"> {
 
     async wait<Result>(queue: string, messageId: string, o?: InNamespace) {
       const request = { ...addressOf(client, queue, o), messageId };
-      const given = client.carrierCall(o);
+      const given = transportOptions(client, o);
       const closing = new AbortController();
       const call = { ...given, signal: anySignal(given.signal, closing.signal) };
       const forget = client.atClose(async () => closing.abort(closedError()));
@@ -178,7 +179,7 @@ function changeAll(client: ClientBase, verb: "redrive" | "purge"): QueueAdmin["r
     const skipped: SkippedLetter[] = [];
     let changed = 0;
     const change = (cursor: string | undefined) =>
-      client.lockd.queues[verb]({ ...all, cursor }, client.carrierCall(o));
+      client.lockd.queues[verb]({ ...all, cursor }, transportOptions(client, o));
     for await (const step of deadLetterSteps(change)) {
       changed += step.changed;
       damaged.push(...step.damaged);

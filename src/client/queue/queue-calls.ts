@@ -11,7 +11,7 @@ import {
 import { copyOfBody, copyOfJson } from "../arguments/copies.ts";
 import { newMessage } from "../arguments/signatures.ts";
 import { jsonBody, streamedBody } from "../calls/body-input.ts";
-import { callOptions, isStreamLost, secondsOf } from "../calls/call-options.ts";
+import { callOptions, isStreamLost, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts";
 import { ClientBase } from "../client-base.ts";
 import * as results from "../results.ts";
@@ -50,7 +50,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
   readonly queues = queueAdmin(this);
 
   readonly enqueue: QueueClient["enqueue"] = async (queue, payload, o) => {
-    const call = this.carrierCall(o);
+    const call = transportOptions(this, o);
     const message = outgoingMessage(queue, payload, callOptions(o), {
       namespace: this.namespace,
       call,
@@ -64,7 +64,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
 
   readonly enqueueMany: QueueClient["enqueueMany"] = async (queue, given, o) => {
     const { enqueues } = this.shared;
-    const { correlationId = enqueues.newCorrelationId(), ...limits } = this.carrierCall(o);
+    const { correlationId = enqueues.newCorrelationId(), ...limits } = transportOptions(this, o);
     const call = { ...limits, correlationId };
     const limit = new CallLimit(this.options.clock, call);
     const common = callOptions(o);
@@ -112,7 +112,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
   async *watch(queue: string, o?: InNamespace): AsyncGenerator<QueueWatchEvent> {
     const { namespace = this.namespace, signal } = callOptions(o);
     const { clock, mayFailOver } = this.options;
-    const watch = () => this.lockd.queues.watch({ namespace, queue }, this.carrierCall(o));
+    const watch = () => this.lockd.queues.watch({ namespace, queue }, transportOptions(this, o));
     async function* open(): AsyncGenerator<QueueWatchEvent> {
       for await (const event of await watch()) yield results.queueEvent(event);
     }
@@ -125,7 +125,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
 
   readonly queueStats: QueueClient["queueStats"] = async (queue, o) => {
     const { namespace = this.namespace } = callOptions(o);
-    const call = this.carrierCall(o);
+    const call = transportOptions(this, o);
     return results.queueStats(await this.lockd.queues.stats({ namespace, queue }, call));
   };
 

@@ -9,7 +9,7 @@ import { guard } from "../arguments/checked-calls.ts";
 import { copyOfJson } from "../arguments/copies.ts";
 import { inNamespace, type Signatures } from "../arguments/signatures.ts";
 import { jsonBody } from "../calls/body-input.ts";
-import { callOptions, secondsOf } from "../calls/call-options.ts";
+import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { InNamespace } from "../calls/call-types.ts";
 import type { ClientBase } from "../client-base.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
@@ -62,23 +62,26 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
         ttlMs: msOf("ttlMs", o.ttlMs),
         noOverlap: Boolean(o.noOverlap),
       };
-      return infoOf(await client.lockd.schedules.add(request, client.carrierCall(o)));
+      return infoOf(await client.lockd.schedules.add(request, transportOptions(client, o)));
     },
 
     async *list(o) {
       const read = (cursor?: string) =>
-        client.lockd.schedules.list({ namespace: namespaceOf(o), cursor }, client.carrierCall(o));
+        client.lockd.schedules.list(
+          { namespace: namespaceOf(o), cursor },
+          transportOptions(client, o),
+        );
       for await (const page of pagesOf(read)) yield* page.schedules.map(infoOf);
     },
 
     async remove(name, o) {
       const request = { namespace: namespaceOf(o), name };
-      return (await client.lockd.schedules.remove(request, client.carrierCall(o))).removed;
+      return (await client.lockd.schedules.remove(request, transportOptions(client, o))).removed;
     },
 
     run(name, o) {
       const request = { namespace: namespaceOf(o), name, idempotencyKey: mintRepeatKey() };
-      return client.lockd.schedules.run(request, client.carrierCall(o));
+      return client.lockd.schedules.run(request, transportOptions(client, o));
     },
   };
   return guard(api, signatures, ["list"]);

@@ -64,26 +64,26 @@ async function runOnce<T, Tx extends RunningTransaction>(
   work: (tx: Tx) => Promise<T>,
   signal: AbortSignal | undefined,
 ): Promise<AttemptResult<T>> {
-  let starved: HeldLease | undefined;
+  let blockedLease: HeldLease | undefined;
   let isCommitting = false;
   try {
     signal?.throwIfAborted();
     const value = await untilAborted(work(tx), signal);
-    starved = tx.starved;
+    blockedLease = tx.blockedLease;
     isCommitting = true;
     await tx.commit();
     return { kind: "done", value };
   } catch (error) {
-    if (!isCommitting) starved = tx.starved;
+    if (!isCommitting) blockedLease = tx.blockedLease;
     if ((!isCommitting && (await tx.rollBack()) === "commit") || tx.isAcked) {
       return { kind: "failed", error: committedBeforeError(tx.txnId, error), again: false };
     }
     // A second run could apply the work twice.
     if (tx.mayHaveCommitted || !tx.isWorthRerun(error))
       return { kind: "failed", error, again: false };
-    if (starved === undefined) return { kind: "failed", error, again: true };
+    if (blockedLease === undefined) return { kind: "failed", error, again: true };
     // A body that blocked the event loop until its leases expired would do so again.
-    return { kind: "failed", error: tooBusyError(starved, error), again: false };
+    return { kind: "failed", error: tooBusyError(blockedLease, error), again: false };
   }
 }
 

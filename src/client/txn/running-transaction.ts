@@ -19,6 +19,7 @@ import {
   callOptions,
   defaultOwner,
   positiveMs,
+  transportOptions,
   ttlMsDefault,
 } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
@@ -110,8 +111,8 @@ export class RunningTransaction implements Transaction {
   }
 
   /** A key whose lease ended while the body kept this process too busy to renew it. */
-  get starved(): HeldLease | undefined {
-    return this.#parts.find(({ starved }) => starved !== undefined)?.starved;
+  get blockedLease(): HeldLease | undefined {
+    return this.#parts.find(({ blockedLease }) => blockedLease !== undefined)?.blockedLease;
   }
 
   /**
@@ -220,7 +221,7 @@ export class RunningTransaction implements Transaction {
     const { client, held, messages } = this.#home;
     await messages.beforeDecision();
     await messages.ensureRecorded();
-    const call = client.carrierCall({ correlationId: this.#context.correlationId });
+    const call = transportOptions(client, { correlationId: this.#context.correlationId });
     return { txnId: this.txnId, transactions: client.lockd.transactions, participants: held, call };
   }
 
@@ -258,7 +259,10 @@ export class RunningTransaction implements Transaction {
       this.assertOpen("on");
       const { signal, correlationId } = this.#context;
       const options = { correlationId, ...callOptions(o) };
-      const call = client.carrierCall({ ...options, signal: anySignal(options.signal, signal) });
+      const call = transportOptions(client, {
+        ...options,
+        signal: anySignal(options.signal, signal),
+      });
       const other = await islands.reach(name, call);
       other.useNamespace(client.namespace);
       return this.#partOf(other as ClientBase as QueueCalls);
@@ -325,7 +329,7 @@ export class RunningTransaction implements Transaction {
         txnLocal: cluster === undefined,
         holdings: this.#parts.map((part) => part.holdings(state)),
         clock: client.options.clock,
-        call: client.carrierCall({ correlationId }),
+        call: transportOptions(client, { correlationId }),
         msMax,
         releaseAll: (rollback) => this.#each((part) => part.releaseAll(rollback || undefined)),
       });

@@ -4,7 +4,7 @@ import { messageKeyOf, stateKeyOf } from "../../api/names.ts";
 import { tooManyParticipants, txnParticipantsMax } from "../../api/participant-limit.ts";
 import type { MessageAddress } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import { anySignal, callOptions, ttlMsDefault } from "../calls/call-options.ts";
+import { anySignal, callOptions, transportOptions, ttlMsDefault } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
 import { type Hold, heldSince, LeaseKeeper } from "../leases/lease-keeper.ts";
 import { loopExtender } from "../queue/extending-thread.ts";
@@ -254,7 +254,7 @@ export class TransactionMessages {
   }
 
   async #admit(operation: string, options: CallOptions): Promise<void> {
-    await this.#context.admit?.(this.#client.carrierCall(options));
+    await this.#context.admit?.(transportOptions(this.#client, options));
     if (this.#isOver) throw transactionOverError(this.#context.txnId, operation);
   }
 
@@ -357,7 +357,7 @@ export class TransactionMessages {
     const { txnId, ttlMs, admit } = this.#context;
     const sentAt = options.clock.monotonicMs();
     const expiresAtUnix = Math.ceil((options.clock.wallMs() + ttlMs) / 1_000);
-    const call = this.#client.carrierCall({
+    const call = transportOptions(this.#client, {
       timeoutMs: Math.min(limitMs, options.keepAliveTimeoutMs),
     });
     const where = { txnLocal: admit === undefined, clusterId: this.#context.clusterId() };

@@ -15,7 +15,7 @@ import type { ClientClock } from "../../platform/client-ports.ts";
 import { checkOptions } from "../arguments/argument-checks.ts";
 import { guard } from "../arguments/checked-calls.ts";
 import { leaseOptions, transactionSignatures } from "../arguments/signatures.ts";
-import { anySignal, callOptions } from "../calls/call-options.ts";
+import { anySignal, callOptions, transportOptions } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
 import { acquireLease, isKeyOf } from "../leases/acquire.ts";
 import { type HeldLease, isOutcomeUnknown } from "../leases/held-lease.ts";
@@ -67,8 +67,9 @@ export class TransactionPart implements TransactionCalls {
   }
 
   /** A key whose lease ended while the body kept this process too busy to renew it. */
-  get starved(): HeldLease | undefined {
-    return [...this.#granted.values()].find(({ lease }) => lease.keeper?.starved === true)?.lease;
+  get blockedLease(): HeldLease | undefined {
+    return [...this.#granted.values()].find(({ lease }) => lease.keeper?.wasBlocked === true)
+      ?.lease;
   }
 
   readonly acquire: TransactionCalls["acquire"] = async (key, o) =>
@@ -215,7 +216,8 @@ export class TransactionPart implements TransactionCalls {
     for (const other of others) {
       const session = await other.catch(() => undefined);
       if (session === undefined) continue;
-      if (await isKeyOf(session.lease, request, session.lease.carrierCall(call))) return session;
+      if (await isKeyOf(session.lease, request, session.lease.transportOptions(call)))
+        return session;
     }
     return this.#acquire(lockOrderName(request), request, call);
   }
@@ -237,7 +239,7 @@ export class TransactionPart implements TransactionCalls {
     };
     const options = { correlationId, ...call, signal: anySignal(signal, this.#context.signal) };
     if (cluster !== undefined) {
-      await this.#admit(this.client.carrierCall(options));
+      await this.#admit(transportOptions(this.client, options));
       this.#assertOpen("acquire");
     }
     const { lease } = await budget.spend(request.waitMs, (waitMs) =>
@@ -284,7 +286,7 @@ export class TransactionPart implements TransactionCalls {
     const { releaseTimeoutMs: timeoutMs, logger } = this.client.options;
     lease.end();
     try {
-      await lease.sendRelease({ rollback }, lease.carrierCall({ timeoutMs }));
+      await lease.sendRelease({ rollback }, lease.transportOptions({ timeoutMs }));
     } catch (error) {
       const fields = { txn_id: this.#context.txnId, error: String(error) };
       logger.warn("client.transaction.release_failed", fields);

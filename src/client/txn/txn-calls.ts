@@ -1,6 +1,7 @@
 import { LockdConfigError } from "../../api/errors.ts";
 import type { ApplyRequest } from "../../api/transactions.ts";
 import { copyOfTree } from "../arguments/copies.ts";
+import { transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import type { ClientBase } from "../client-base.ts";
 import { txnInfo, txnStory, withoutEmpty } from "../results.ts";
@@ -12,10 +13,10 @@ export function txnCalls(client: ClientBase): TxnApi {
   const transactions = () => client.lockd.transactions;
   const decide = (state: string) => async (r: TxnDecision, o?: Call) => {
     const request = { ...requestOf(r), state, txnLocal: r.txnLocal, clusterId: r.clusterId };
-    return await decideById(client.lockd, request, client.carrierCall(o));
+    return await decideById(client.lockd, request, transportOptions(client, o));
   };
   const apply = (state: "commit" | "rollback") => async (r: TxnApplied, o?: Call) =>
-    await transactions().apply(state, requestOf(r), client.carrierCall(o));
+    await transactions().apply(state, requestOf(r), transportOptions(client, o));
   return {
     prepare: decide("pending"),
     commit: decide("commit"),
@@ -23,18 +24,23 @@ export function txnCalls(client: ClientBase): TxnApi {
     applyCommit: apply("commit"),
     applyRollback: apply("rollback"),
     replay: async (txnId, o) =>
-      await transactions().replay({ txnId: checkedId(txnId) }, client.carrierCall(o)),
+      await transactions().replay({ txnId: checkedId(txnId) }, transportOptions(client, o)),
     resolve: async ({ txnId, state, force }, o) =>
       await transactions().resolve(
         { txnId: checkedId(txnId), state, force },
-        client.carrierCall(o),
+        transportOptions(client, o),
       ),
     list: async (r = {}, o) => {
-      const { damaged, cursor, ...page } = await transactions().list(r, client.carrierCall(o));
+      const { damaged, cursor, ...page } = await transactions().list(
+        r,
+        transportOptions(client, o),
+      );
       return { transactions: page.transactions.map(txnInfo), damaged, ...withoutEmpty({ cursor }) };
     },
     explain: async (txnId, o) =>
-      txnStory(await transactions().explain({ txnId: checkedId(txnId) }, client.carrierCall(o))),
+      txnStory(
+        await transactions().explain({ txnId: checkedId(txnId) }, transportOptions(client, o)),
+      ),
   };
 }
 
@@ -53,7 +59,7 @@ function requestOf({ txnId, expiresAt, ...same }: TxnApplied): ApplyRequest {
 /** `client.tc`: the calls on the cluster of islands. */
 export function tcCalls(client: ClientBase): TcApi {
   const { lockd } = client;
-  const call = (o: Call | undefined) => client.carrierCall(o);
+  const call = (o: Call | undefined) => transportOptions(client, o);
   return {
     islands: async (o) => await lockd.islands.status({}, call(o)),
     vote: async (r, o) => await lockd.islands.nameVoters(r, call(o)),

@@ -1,6 +1,6 @@
 /**
- * The wait board of a directory store, on which processes show their waiters to each other.
- * `waiting/` has one file, a post, for each process with waiters. A post that is not rewritten
+ * The waiter registry of a directory store, on which processes show their waiters to each other.
+ * `waiting/` has one file, an entry, for each process with waiters. An entry that is not rewritten
  * belongs to a process that was killed or stopped. Like the store's SQLite, it is read and written
  * synchronously, because a grant is decided in one step.
  */
@@ -13,20 +13,26 @@ import { inherit } from "../../platform/files/inherited-access.ts";
 import { makeStorePart } from "../../platform/files/make-directory.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Random } from "../../ports/random.ts";
-import { type PostedWaiter, postValidMs, type WaitBoard } from "../../ports/waiter-registry.ts";
+import {
+  entryValidMs,
+  type ListedWaiter,
+  type WaiterRegistry,
+} from "../../ports/waiter-registry.ts";
 
-/** An older file is deleted by any process that reads the board. */
+/** An older file is deleted by any process that reads the registry. */
 const leftoverMs = 60_000;
 
-/** The board is read again after so many times the last reading's duration, within these bounds. */
+/**
+ * The registry is read again after so many times the last reading's duration, within these bounds.
+ */
 const reread = { times: 20, msMin: 1, msMax: 100 };
 
-/** A post or its draft. Nothing else in the directory is read or deleted. */
-const postName = /^[0-9a-f-]{36}\.json(\.new)?$/;
+/** An entry or its draft. Nothing else in the directory is read or deleted. */
+const entryName = /^[0-9a-f-]{36}\.json(\.new)?$/;
 
-interface Post {
+interface Entry {
   readonly atMs: number;
-  readonly waiters: readonly PostedWaiter[];
+  readonly waiters: readonly ListedWaiter[];
 }
 
 interface WaitFilesOptions {
@@ -39,29 +45,29 @@ interface WaitFilesOptions {
   readonly woken: () => void;
 }
 
-export class WaitFiles implements WaitBoard {
+export class WaitFiles implements WaiterRegistry {
   readonly #options: WaitFilesOptions;
   readonly #directory: string;
   #ownFile: string | undefined;
   #watcher: fs.FSWatcher | undefined;
-  #others: ReturnType<WaitBoard["others"]>;
+  #others: ReturnType<WaiterRegistry["others"]>;
   #readAgainMs = 0;
-  readonly #fileOf = new WeakMap<PostedWaiter, string>();
+  readonly #fileOf = new WeakMap<ListedWaiter, string>();
 
   constructor(options: WaitFilesOptions) {
     this.#options = options;
     this.#directory = path.join(options.root, "waiting");
   }
 
-  post(waiters: readonly PostedWaiter[]): void {
+  publish(waiters: readonly ListedWaiter[]): void {
     this.#ownFile ??= path.join(this.#directory, `${this.#options.random.uuid()}.json`);
     const file = this.#ownFile;
     this.#watcher?.close();
-    // After a failure the next post tries again.
+    // After a failure the next entry tries again.
     orUndefined(() => (waiters.length === 0 ? this.#remove(file) : this.#write(file, waiters)));
   }
 
-  others(): ReturnType<WaitBoard["others"]> {
+  others(): ReturnType<WaiterRegistry["others"]> {
     const startedMs = performance.now();
     if (startedMs < this.#readAgainMs) return this.#others;
     const names = orUndefined(() => this.#names());
@@ -72,8 +78,8 @@ export class WaitFiles implements WaitBoard {
     return this.#others;
   }
 
-  /** Appends a space to the waiter's post, which its process watches. */
-  wake(waiter: PostedWaiter): void {
+  /** Appends a space to the waiter's entry, which its process watches. */
+  wake(waiter: ListedWaiter): void {
     const { O_WRONLY, O_APPEND, O_NOFOLLOW } = fs.constants;
     orUndefined(() => {
       const fd = fs.openSync(this.#fileOf.get(waiter) ?? "", O_WRONLY | O_APPEND | O_NOFOLLOW);
@@ -86,18 +92,18 @@ export class WaitFiles implements WaitBoard {
     // Most of the time nobody waits, and an error costs far more than this check.
     if (!fs.existsSync(this.#directory)) return [];
     try {
-      return fs.readdirSync(this.#directory).filter((name) => postName.test(name));
+      return fs.readdirSync(this.#directory).filter((name) => entryName.test(name));
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
       throw error;
     }
   }
 
-  #write(file: string, provided: readonly PostedWaiter[]): void {
+  #write(file: string, provided: readonly ListedWaiter[]): void {
     const { root, clock, hidesOwners, woken } = this.#options;
     const owner = `process ${process.pid}`;
     const waiters = hidesOwners ? provided.map((one) => ({ ...one, owner })) : provided;
-    const text = JSON.stringify({ atMs: clock.wallMs(), waiters } satisfies Post);
+    const text = JSON.stringify({ atMs: clock.wallMs(), waiters } satisfies Entry);
     // A store that was deleted is not made again.
     fs.accessSync(root);
     const draft = `${file}.new`;
@@ -125,21 +131,21 @@ export class WaitFiles implements WaitBoard {
     this.#watcher.on("error", () => {});
   }
 
-  #read(file: string): readonly PostedWaiter[] {
+  #read(file: string): readonly ListedWaiter[] {
     if (file === this.#ownFile) return [];
     try {
       const text = fs.readFileSync(file, "utf8");
       // A crash may have left it empty.
-      const post = orUndefined(() => JSON.parse(text) as Post);
-      const atMs = post?.atMs ?? fs.statSync(file).mtimeMs;
+      const entry = orUndefined(() => JSON.parse(text) as Entry);
+      const atMs = entry?.atMs ?? fs.statSync(file).mtimeMs;
       const ageMs = Math.abs(this.#options.clock.wallMs() - atMs);
       if (ageMs > leftoverMs) this.#remove(file);
-      const isValid = post !== undefined && ageMs <= postValidMs && file.endsWith(".json");
-      const waiters = isValid ? post.waiters.filter(isWaiter) : [];
+      const isValid = entry !== undefined && ageMs <= entryValidMs && file.endsWith(".json");
+      const waiters = isValid ? entry.waiters.filter(isWaiter) : [];
       for (const waiter of waiters) this.#fileOf.set(waiter, file);
       return waiters;
     } catch {
-      // The post was removed meanwhile.
+      // The entry was removed meanwhile.
       return [];
     }
   }
@@ -151,6 +157,6 @@ export class WaitFiles implements WaitBoard {
   }
 }
 
-function isWaiter({ name, owner, sinceUnixMs }: PostedWaiter): boolean {
+function isWaiter({ name, owner, sinceUnixMs }: ListedWaiter): boolean {
   return typeof name === "string" && typeof owner === "string" && Number.isFinite(sinceUnixMs);
 }

@@ -16,12 +16,12 @@ import {
 } from "./actions.ts";
 import {
   browse,
-  handleSheetKey,
+  handlePanelKey,
   openPage,
   repeatSearch,
-  showSheet,
+  showPanel,
   stepOf,
-  textsOfSheet,
+  textsOfPanel,
 } from "./pages.ts";
 import { inNamespaces, resume } from "./polls.ts";
 import { subjectOf, textsOfRow } from "./row.ts";
@@ -87,7 +87,7 @@ function handleKey(state: DashboardState, press: KeyPress): Update {
   if (overlay?.kind === "confirm") return handleConfirmationKey(state, overlay, press);
   if (input !== undefined) return handleInputKey(state, input, press);
   const own =
-    overlay === undefined ? handleScreenKey(state, press) : handleSheetKey(state, overlay, press);
+    overlay === undefined ? handleScreenKey(state, press) : handlePanelKey(state, overlay, press);
   return own ?? handleGlobalKey(state, press.text);
 }
 
@@ -216,9 +216,9 @@ function openSelectedRow(state: DashboardState): Update {
     case "server":
       return noEffects({ ...focusServer(state, row.index), screen: "keys" });
     case "event":
-      return showSheet(state, { kind: "event", event: row.item, top: 0 });
+      return showPanel(state, { kind: "event", event: row.item, top: 0 });
     case "note":
-      return showSheet(state, { kind: "text", text: row.item.text, top: 0 });
+      return showPanel(state, { kind: "text", text: row.item.text, top: 0 });
     default:
       return openPage(state, subjectOf(row));
   }
@@ -227,7 +227,7 @@ function openSelectedRow(state: DashboardState): Update {
 function copySelection(state: DashboardState, isName: boolean): Update {
   const { overlay } = state;
   const row = selectedRow(state);
-  const [name, more] = overlay ? textsOfSheet(state, overlay) : row ? textsOfRow(row) : [];
+  const [name, more] = overlay ? textsOfPanel(state, overlay) : row ? textsOfRow(row) : [];
   const text = isName ? name : more;
   return text
     ? { state, effects: [{ kind: "copy", text }] }
@@ -246,7 +246,7 @@ const showScreens: Readonly<Record<string, Command>> = Object.fromEntries(
 const commands: Readonly<Record<string, Command>> = {
   ...showScreens,
   quit: (state) => ({ state, effects: [{ kind: "quit" }] }),
-  help: (state) => showSheet(state, { kind: "help", top: 0 }),
+  help: (state) => showPanel(state, { kind: "help", top: 0 }),
   refresh: (before) => {
     const { state, effects } = repeatSearch(withNotice(before, "refreshing", "plain"));
     return { state, effects: [...effects, { kind: "refresh" }] };

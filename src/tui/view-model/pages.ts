@@ -1,7 +1,7 @@
 /** Opens, scrolls and reloads the pages that cover a screen. */
 import { foldKey } from "../../api/names.ts";
 import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
-import { linksOf, sheetOf } from "../view/panels.ts";
+import { linksOf, panelOf } from "../view/panels.ts";
 import { isBrowsing, searchOf, searchText, turnedPage } from "./browsing.ts";
 import { type ClipboardTexts, nameOf, textsOfRow } from "./row.ts";
 import {
@@ -11,21 +11,21 @@ import {
   type KeyPress,
   noEffects,
   type Overlay,
-  type SheetOverlay,
-  sheetRows,
+  type PanelOverlay,
+  panelRows,
   type Update,
 } from "./state.ts";
 
 /** Events that a page keeps. */
 const pageEventsMax = 20;
 
-export function showSheet(state: DashboardState, sheet: SheetOverlay): Update {
-  return reloadPage({ ...state, overlay: { ...sheet, back: state.overlay } });
+export function showPanel(state: DashboardState, panel: PanelOverlay): Update {
+  return reloadPage({ ...state, overlay: { ...panel, back: state.overlay } });
 }
 
 export function openPage(state: DashboardState, subject: Subject): Update {
   const events = withEvents([], focused(state).events, subject);
-  return showSheet(state, { kind: "detail", subject, top: 0, events });
+  return showPanel(state, { kind: "detail", subject, top: 0, events });
 }
 
 /**
@@ -113,9 +113,9 @@ function isAbout(event: StoreEvent, subject: Subject): boolean {
 }
 
 /** Handles a key on a page. Returns undefined for the keys that mean the same everywhere. */
-export function handleSheetKey(
+export function handlePanelKey(
   state: DashboardState,
-  overlay: SheetOverlay,
+  overlay: PanelOverlay,
   press: KeyPress,
 ): Update | undefined {
   const { name, text } = press;
@@ -129,38 +129,38 @@ export function handleSheetKey(
     const input = { kind: "command", text: `browse ${searchText(overlay)}` } as const;
     return noEffects({ ...state, input });
   }
-  const by = stepOf(press, sheetRows(state));
+  const by = stepOf(press, panelRows(state));
   return by === undefined ? undefined : move(state, overlay, by);
 }
 
-function move(state: DashboardState, overlay: SheetOverlay, by: number): Update {
+function move(state: DashboardState, overlay: PanelOverlay, by: number): Update {
   if (!isBrowsing(overlay)) return noEffects({ ...state, overlay: scroll(state, overlay, by) });
   const seeksEnd = by === Number.POSITIVE_INFINITY && overlay.isLoading === true;
-  const turned = turnedPage(overlay, linksOf(sheetOf(state, overlay), overlay).index, by);
+  const turned = turnedPage(overlay, linksOf(panelOf(state, overlay), overlay).index, by);
   return reloadPage({ ...state, overlay: turned ?? scroll(state, { ...overlay, seeksEnd }, by) });
 }
 
-export function selectedLink(state: DashboardState, overlay: SheetOverlay): Subject | undefined {
+export function selectedLink(state: DashboardState, overlay: PanelOverlay): Subject | undefined {
   // These have no links, and may be long.
   const kind = overlay.kind === "detail" ? overlay.subject.kind : undefined;
   if (kind === "key" || kind === "message") return undefined;
-  const { links, index } = linksOf(sheetOf(state, overlay), overlay);
+  const { links, index } = linksOf(panelOf(state, overlay), overlay);
   return links[index]?.subject;
 }
 
 /** One step goes to the next link if that is in view, and scrolls otherwise. */
-function scroll(state: DashboardState, overlay: SheetOverlay, by: number): SheetOverlay {
-  const sheet = sheetOf(state, overlay);
-  const { links, index } = linksOf(sheet, overlay);
-  const height = sheetRows(state);
-  const topMax = Math.max(0, sheet.lines.length - height);
+function scroll(state: DashboardState, overlay: PanelOverlay, by: number): PanelOverlay {
+  const panel = panelOf(state, overlay);
+  const { links, index } = linksOf(panel, overlay);
+  const height = panelRows(state);
+  const topMax = Math.max(0, panel.lines.length - height);
   const before = Math.min(overlay.top, topMax);
   const top = Math.max(0, Math.min(topMax, before + by));
   const isSeen = (at: number, from: number): boolean => {
     const { first = -1, last = -1 } = links[at] ?? {};
     return first >= from && (last < from + height || first === from);
   };
-  const linked = (at: number, from: number): SheetOverlay => {
+  const linked = (at: number, from: number): PanelOverlay => {
     const id = links[at]?.id;
     return { ...overlay, top: from, link: id === undefined ? overlay.link : { id, index: at } };
   };
@@ -183,7 +183,7 @@ export function stepOf({ name, text }: KeyPress, page: number): number | undefin
   return undefined;
 }
 
-export function textsOfSheet(state: DashboardState, overlay: Overlay): ClipboardTexts {
+export function textsOfPanel(state: DashboardState, overlay: Overlay): ClipboardTexts {
   if (overlay.kind === "text") return [overlay.text];
   if (overlay.kind === "event") return textsOfRow({ kind: "event", item: overlay.event });
   if (overlay.kind !== "detail") return [];

@@ -119,7 +119,7 @@ export type Overlay = { readonly back?: Overlay | undefined } & (
 );
 
 /** A read-only, scrollable overlay. */
-export type SheetOverlay = Exclude<Overlay, { readonly kind: "confirm" }>;
+export type PanelOverlay = Exclude<Overlay, { readonly kind: "confirm" }>;
 
 export interface InputLine {
   readonly kind: "filter" | "command";
@@ -363,7 +363,7 @@ export function listRows(state: DashboardState): number {
 }
 
 /** Rows of a page: the body minus the title and, if there is room, an empty line. */
-export function sheetRows(state: DashboardState): number {
+export function panelRows(state: DashboardState): number {
   const rows = bodyRows(state);
   return Math.max(1, rows - (rows > 10 ? 2 : 1));
 }

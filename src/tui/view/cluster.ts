@@ -1,6 +1,6 @@
 /** The cluster screen: servers, who owns their store, the islands' leader, and what is wrong. */
 
-import type { IslandSighting, IslandsStatus, VoterSighting } from "../../api/islands.ts";
+import type { IslandPeerStatus, IslandsStatus, VoterPeerStatus } from "../../api/islands.ts";
 import { cut, wrapText } from "../../cli/output/cells.ts";
 import {
   islandProblems,
@@ -185,7 +185,7 @@ function fieldLines(
 }
 
 /** A row of the voters' table: an island, or a witness, which has no server and so no counts. */
-type VoterRow = VoterSighting & Partial<IslandSighting> & { readonly store?: string };
+type VoterRow = VoterPeerStatus & Partial<IslandPeerStatus> & { readonly store?: string };
 
 function voterLines({ state, glyphs }: RenderContext, status: IslandsStatus, nowMs: number) {
   const voters: readonly VoterRow[] = [...status.islands, ...status.witnesses];

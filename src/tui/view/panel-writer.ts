@@ -6,7 +6,7 @@ import { emptyLine, type Line, line, span, type Tone } from "./line.ts";
 import { ageText, counted, momentText } from "./numbers.ts";
 
 /** Enter on a line with a `link` opens that page. */
-export type SheetLine = Line & { readonly link?: Subject };
+export type PanelLine = Line & { readonly link?: Subject };
 
 /** `false` stands for a field that does not apply. */
 export type Field = readonly [label: string, value: string, tone?: Tone] | false;
@@ -14,8 +14,8 @@ export type Field = readonly [label: string, value: string, tone?: Tone] | false
 /** With less room beside its label, a value goes below it. */
 const valueWidthMin = 20;
 
-export class SheetWriter {
-  readonly lines: SheetLine[] = [];
+export class PanelWriter {
+  readonly lines: PanelLine[] = [];
   /** For screen readers: no wrapping, and nothing that changes every second. */
   readonly isScreenReader: boolean;
   readonly #width: number;

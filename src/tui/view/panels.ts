@@ -20,16 +20,16 @@ import {
   type DashboardState,
   focused,
   type Page,
-  type SheetOverlay,
+  type PanelOverlay,
   serverNowMs,
 } from "../view-model/state.ts";
 import { eventDetails, toneOf } from "./lists.ts";
 import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
-import { type Field, type SheetLine, SheetWriter } from "./panel-writer.ts";
+import { type Field, type PanelLine, PanelWriter } from "./panel-writer.ts";
 
-export interface Sheet {
+export interface Panel {
   readonly title: string;
-  readonly lines: readonly SheetLine[];
+  readonly lines: readonly PanelLine[];
   /** Set if the links are one page of a longer list: how many precede them, and if more follow. */
   readonly paging?: { readonly before: number; readonly more: boolean };
 }
@@ -39,13 +39,13 @@ const shownEventsMax = 5;
 
 const payloadWidthMin = 30;
 
-export function sheetOf(
+export function panelOf(
   state: DashboardState,
-  overlay: SheetOverlay,
+  overlay: PanelOverlay,
   isScreenReader = false,
-): Sheet {
-  const out = new SheetWriter(state.size.columns - 4, serverNowMs(state), isScreenReader);
-  const titled = (title: string): Sheet => ({ title, lines: out.lines });
+): Panel {
+  const out = new PanelWriter(state.size.columns - 4, serverNowMs(state), isScreenReader);
+  const titled = (title: string): Panel => ({ title, lines: out.lines });
   if (overlay.kind === "help") {
     out.fields(helpRows(state));
     return titled("keys and commands");
@@ -79,8 +79,8 @@ export function sheetOf(
   return titled(detail?.kind === "key" ? `key ${keyId(detail.status)}` : titleOf(subject));
 }
 
-/** The links of a sheet with their first and last lines, and which of them is selected. */
-export function linksOf({ lines }: Sheet, { link: chosen }: SheetOverlay) {
+/** The links of a panel with their first and last lines, and which of them is selected. */
+export function linksOf({ lines }: Panel, { link: chosen }: PanelOverlay) {
   const links: { subject: Subject; id: string; first: number; last: number }[] = [];
   lines.forEach(({ link: subject }, at) => {
     const before = links.at(-1);
@@ -109,7 +109,7 @@ function titleOf(subject: Subject): string {
 
 type DetailOf<Kind extends Detail["kind"]> = Extract<Detail, { readonly kind: Kind }>;
 
-function searchPage(out: SheetWriter, page: BrowsingPage): Sheet {
+function searchPage(out: PanelWriter, page: BrowsingPage): Panel {
   const { subject, detail, failure } = page;
   const { lines } = out;
   if (detail?.kind === "namespaces") {
@@ -135,7 +135,7 @@ const searchHelp =
   "/ changes the search: [NAMESPACE:][PREFIX] [QUERY]\n" +
   "for example: shop:orders/ /status=open, /total>=100";
 
-function keyPage(out: SheetWriter, { status, state }: DetailOf<"key">, page: Page): void {
+function keyPage(out: PanelWriter, { status, state }: DetailOf<"key">, page: Page): void {
   const { held, owner = "somebody", fencingToken, leaseId = "-", txnId = "-", version } = status;
   const token = fencingToken === 0 ? "" : `, ${held ? "" : "last "}token ${fencingToken}`;
   const end: Field = status.inDoubt
@@ -157,7 +157,7 @@ function keyPage(out: SheetWriter, { status, state }: DetailOf<"key">, page: Pag
   else out.content("committed state", state);
 }
 
-function waiterFields(out: SheetWriter, { waiters, waiting = [] }: StatusResult): readonly Field[] {
+function waiterFields(out: PanelWriter, { waiters, waiting = [] }: StatusResult): readonly Field[] {
   if (waiters === undefined) return [["waiting", "known to a server only", "faint"]];
   if (waiting.length === 0) return [["waiting", waiters === 0 ? "nobody" : grouped(waiters)]];
   const unnamed = waiters - waiting.length;
@@ -186,7 +186,7 @@ function withGrant(events: readonly StoreEvent[], status: StatusResult): readonl
   return events.toSpliced(at + 1, 0, grant);
 }
 
-function eventLines(out: SheetWriter, events: readonly StoreEvent[]): void {
+function eventLines(out: PanelWriter, events: readonly StoreEvent[]): void {
   if (events.length === 0) return;
   out.heading("latest events");
   for (const event of events.slice(-shownEventsMax).toReversed()) {
@@ -196,7 +196,7 @@ function eventLines(out: SheetWriter, events: readonly StoreEvent[]): void {
   }
 }
 
-function queuePage(out: SheetWriter, detail: DetailOf<"queue">, state: DashboardState): void {
+function queuePage(out: PanelWriter, detail: DetailOf<"queue">, state: DashboardState): void {
   const { summary, stats, dead, live } = detail;
   const { namespace, queue, ready, delayed, inFlight, oldestAgeSeconds: age } = summary;
   const more = isAtLeast(summary, "messages") ? "at least " : "";
@@ -249,7 +249,7 @@ function stateText({ state, owner }: QueuedMessage): string {
   return state === "in_flight" ? `in flight at ${owner ?? "a consumer"}` : state;
 }
 
-function messagePage(out: SheetWriter, { message, payload }: DetailOf<"message">, page: Page) {
+function messagePage(out: PanelWriter, { message, payload }: DetailOf<"message">, page: Page) {
   if (message === undefined) {
     out.text("It has left the queue: acknowledged, expired, deleted, or put back under a new id.");
     eventLines(out, page.events ?? []);
@@ -292,7 +292,7 @@ function errorLines(error: unknown): readonly string[] {
 const isoTimes = /(?<![\w/-])\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z/g;
 
 function transactionPage(
-  out: SheetWriter,
+  out: PanelWriter,
   { txn }: DetailOf<"transaction">,
   state: DashboardState,
 ) {

@@ -27,7 +27,7 @@ import {
 import { ownerText } from "./cluster.ts";
 import { lineText } from "./line.ts";
 import { counted, grouped, momentText } from "./numbers.ts";
-import { linksOf, sheetOf } from "./panels.ts";
+import { linksOf, panelOf } from "./panels.ts";
 import { lateness } from "./schedules.ts";
 import { deadText, doubtText, healthSummaryOf } from "./stuck.ts";
 
@@ -208,12 +208,12 @@ function overlaySentences(state: DashboardState, overlay: Overlay): readonly str
       `Typed: ${clean(overlay.typed) || "nothing yet"}.`,
     ];
   }
-  const sheet = sheetOf(state, overlay, true);
-  const { links, index } = linksOf(sheet, overlay);
-  const sentences = sheet.lines.map(
+  const panel = panelOf(state, overlay, true);
+  const { links, index } = linksOf(panel, overlay);
+  const sentences = panel.lines.map(
     (one, at) => `${at === links[index]?.first ? selectedSign : ""}${lineText(one).trim()}`,
   );
   // Spoken lines are not wrapped, so there are fewer of them than the position counts.
   const top = Math.min(overlay.top, Math.max(0, sentences.length - listRows(state)));
-  return [clean(`${sheet.title}.`), ...sentences.slice(top, top + listRows(state))];
+  return [clean(`${panel.title}.`), ...sentences.slice(top, top + listRows(state))];
 }

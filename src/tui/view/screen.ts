@@ -20,10 +20,10 @@ import {
   focused,
   headRows,
   type Overlay,
+  type PanelOverlay,
+  panelRows,
   type ServerState,
-  type SheetOverlay,
   screenNames,
-  sheetRows,
 } from "../view-model/state.ts";
 import { clusterBody, leaderSpan } from "./cluster.ts";
 import {
@@ -48,7 +48,7 @@ import {
 } from "./lists.ts";
 import { ageText, clockText, durationText, grouped } from "./numbers.ts";
 import { overviewBody } from "./overview.ts";
-import { linksOf, sheetOf } from "./panels.ts";
+import { linksOf, panelOf } from "./panels.ts";
 
 /** In a smaller window the dashboard shows only the size it needs. */
 const columnsMin = 40;
@@ -77,19 +77,19 @@ function bodyLines(context: RenderContext): readonly Line[] {
   const { state } = context;
   const { overlay, screen } = state;
   if (overlay?.kind === "confirm") return confirmationBody(state, overlay);
-  if (overlay !== undefined) return sheetBody(state, overlay);
+  if (overlay !== undefined) return panelBody(state, overlay);
   if (screen === "overview") return overviewBody(context);
   return screen === "cluster" ? clusterBody(context) : listBody(context, screen);
 }
 
-function sheetBody(state: DashboardState, overlay: SheetOverlay): readonly Line[] {
+function panelBody(state: DashboardState, overlay: PanelOverlay): readonly Line[] {
   const { columns } = state.size;
-  const sheet = sheetOf(state, overlay);
-  const { title, lines, paging } = sheet;
-  const height = sheetRows(state);
+  const panel = panelOf(state, overlay);
+  const { title, lines, paging } = panel;
+  const height = panelRows(state);
   const top = Math.min(overlay.top, Math.max(0, lines.length - height));
   const seen = `${grouped(top + 1)}-${grouped(Math.min(lines.length, top + height))}`;
-  const { links, index } = linksOf(sheet, overlay);
+  const { links, index } = linksOf(panel, overlay);
   const scrolled = lines.length <= height ? "" : ` ${seen} of ${grouped(lines.length)}`;
   const where = paging
     ? ` ${placeText(paging.before + index + 1, paging.before + links.length, paging.more)}`

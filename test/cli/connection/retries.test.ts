@@ -164,8 +164,8 @@ test("a second of pauses is explained once, but not beside JSON", () => {
     vi.mocked(note).mockClear();
     const typed = new Set(json ? ["json"] : []);
     const input = { flags: {}, typed, env: {}, retryMode: "always" } as const;
-    const { insistence } = retryOptions(input, { path: undefined, values: {} });
-    for (const pauseMs of pausesMs) insistence?.onRetry?.(new Error("away"), 1, pauseMs);
+    const { commandRetries } = retryOptions(input, { path: undefined, values: {} });
+    for (const pauseMs of pausesMs) commandRetries?.onRetry?.(new Error("away"), 1, pauseMs);
     return vi.mocked(note).mock.calls.flat();
   };
   expect(saidAfter([200, 400])).toEqual([]);

@@ -195,7 +195,7 @@ describe("a process that was paused", () => {
     await clock.sleep(3_600_000);
     expect(losses).toHaveLength(1);
     expect(triedAt).toEqual([]);
-    expect(keeper.starved).toBe(false);
+    expect(keeper.wasBlocked).toBe(false);
   });
 
   test("close to the expiry, one renewal is tried", async () => {
@@ -217,17 +217,17 @@ describe("a process that was paused", () => {
     const { clock, keeper, losses } = keeperFixture(2_000);
     keeper.start();
     clock.work(4_000);
-    expect(keeper.starved).toBe(true);
+    expect(keeper.wasBlocked).toBe(true);
     await clock.advance(0);
     expect(losses).toHaveLength(1);
-    expect(keeper.starved).toBe(true);
+    expect(keeper.wasBlocked).toBe(true);
 
     const saved = keeperFixture(2_000);
     saved.keeper.start();
     saved.clock.work(2_500);
     await saved.clock.advance(0);
     expect(saved.losses).toEqual([]);
-    expect(saved.keeper.starved).toBe(false);
+    expect(saved.keeper.wasBlocked).toBe(false);
   });
 
   test.each([
@@ -240,7 +240,7 @@ describe("a process that was paused", () => {
     await clock.advance(idleMs);
     clock.work(workMs);
     await clock.advance(100);
-    expect([losses.length, keeper.starved]).toEqual([1, false]);
+    expect([losses.length, keeper.wasBlocked]).toEqual([1, false]);
   });
 
   test("a program that worked before the machine slept is not blamed", async () => {
@@ -248,7 +248,7 @@ describe("a process that was paused", () => {
     keeper.start();
     clock.work(12_000);
     await clock.sleep(23_000);
-    expect([losses.length, keeper.starved]).toEqual([1, false]);
+    expect([losses.length, keeper.wasBlocked]).toEqual([1, false]);
   });
 
   test("a response that arrived during the pause is read first", async () => {

@@ -183,8 +183,8 @@ export class RetryInterpreter {
       failureRetries: args.has("retries") ? Number(args.get("retries")) : undefined,
     };
     const isAsked = args.get("command") === "explicit";
-    const insistence = args.has("command") ? { isAsked, onRetry } : undefined;
-    const lockd = new HttpLockd({ ...options, insistence });
+    const commandRetries = args.has("command") ? { isAsked, onRetry } : undefined;
+    const lockd = new HttpLockd({ ...options, commandRetries });
     this.#use(
       lockd,
       clientOver(() => lockd, options),

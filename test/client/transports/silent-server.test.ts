@@ -119,7 +119,7 @@ test("the calls below are those that a server serves", () => {
 
 test.each<[string, number, HttpLockdOptions]>([
   ["a program", 55_000, {}],
-  ["a command", 55_000, { insistence: { isAsked: false } }],
+  ["a command", 55_000, { commandRetries: { isAsked: false } }],
   ["a program with httpTimeoutMs", 26_000, { httpTimeoutMs: 2_000 }],
 ])("the calls of %s end within %d ms", async (_who, ms, options) => {
   const { clock, connect } = silence();
@@ -150,7 +150,7 @@ test("calls that do not wait end although the server responds to probes", async 
 
 test.each(["a", "a,b"])("timeoutMs ends every call and its probes, at %s", async (endpoints) => {
   const { clock, connect } = silence();
-  const lockd = connect({ endpoints, insistence: { isAsked: true } });
+  const lockd = connect({ endpoints, commandRetries: { isAsked: true } });
   const options = { call: { timeoutMs: 2_000 }, isProbed: endpoints !== "a" };
   expect(await runningAfter(2_000, lockd, clock, options)).toEqual([]);
 });

@@ -158,9 +158,9 @@ test("a handler's messages are sent with its ack, and not before", async () => {
 });
 
 test("on another island, messages are sent as they were at the call, or not at all", async () => {
-  const { rig, here, there } = await founded();
+  const { fixture, here, there } = await founded();
   const run = (work: (tx: Transaction) => Promise<unknown>) =>
-    rig.run(here.client.transaction(work, { islands: true }));
+    fixture.run(here.client.transaction(work, { islands: true }));
   const bad = [...numbered(2), { payload: "", priority: 101 }];
   const failing = run((tx) =>
     tx
@@ -177,6 +177,6 @@ test("on another island, messages are sent as they were at the call, or not at a
     payload.n = 2;
     given.push({ payload });
   });
-  await rig.clock.advance(5_000);
+  await fixture.clock.advance(5_000);
   expect(await drain(there.client)).toEqual(["before", '{"n":1}']);
 });

@@ -112,20 +112,20 @@ test("a prepare does not take the key that is still held for the one that was lo
 test.each(["leader", "other"] as const)(
   "each island reads its participants by its own rules, when the %s is asked",
   async (role) => {
-    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
-    const asked = (await roles(rig))[role];
-    await rig.run(rig.engine("b1").queries.setNamespaceConfig({ keys: "exact" }));
-    const request = { txnId: rig.txnId(), txnLocal: false, owner: "w", ttlSeconds: 600 };
+    const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
+    const asked = (await roles(fixture))[role];
+    await fixture.run(fixture.engine("b1").queries.setNamespaceConfig({ keys: "exact" }));
+    const request = { txnId: fixture.txnId(), txnLocal: false, owner: "w", ttlSeconds: 600 };
     const participants = ["a1", "b1"].flatMap((server) =>
       ["Restore", "default/7"].map((key) => ({ server, ...participant(server, key) })),
     );
     for (const { server, key } of participants) {
-      await rig.run(rig.engine(server).acquire({ ...request, key }));
+      await fixture.run(fixture.engine(server).acquire({ ...request, key }));
     }
     const commit = { txnId: request.txnId, txnLocal: false, state: "commit", participants };
-    await rig.run(rig.engine(asked).transactions.decide(commit));
+    await fixture.run(fixture.engine(asked).transactions.decide(commit));
     for (const { server, key } of participants) {
-      const status = await rig.run(rig.engine(server).status({ key }));
+      const status = await fixture.run(fixture.engine(server).status({ key }));
       expect(status).toMatchObject({ held: false, fencingToken: 1 });
     }
   },

@@ -6,7 +6,7 @@ import { testEngine } from "../../support/test-engine.ts";
 const queue = "jobs";
 
 /** Three dead letters, of which the second is damaged. */
-async function world(damage: (bytes: Buffer) => Uint8Array) {
+async function fixture(damage: (bytes: Buffer) => Uint8Array) {
   const { engine, store } = testEngine();
   const ids: string[] = [];
   for (let at = 0; at < 3; at += 1) {
@@ -43,7 +43,7 @@ const damages: Readonly<Record<string, (bytes: Buffer) => Uint8Array>> = {
 
 describe.each(Object.keys(damages))("%s", (name) => {
   test("the other letters are listed, and the damaged one is reported", async () => {
-    const { queues, first, second, third } = await world(damages[name] ?? cutOff);
+    const { queues, first, second, third } = await fixture(damages[name] ?? cutOff);
     const { letters, damaged, cursor } = await queues.deadLetters({ queue });
     expect(letters.map(({ messageId }) => messageId)).toEqual([first, third]);
     expect(damaged).toEqual([{ messageId: second, detail: expect.stringContaining(second) }]);
@@ -51,7 +51,7 @@ describe.each(Object.keys(damages))("%s", (name) => {
   });
 
   test("addressing it directly reports the damage and leaves it in place", async () => {
-    const { queues, store, second, name: stored, bytes } = await world(damages[name] ?? cutOff);
+    const { queues, store, second, name: stored, bytes } = await fixture(damages[name] ?? cutOff);
     const one = { queue, messageId: second };
     for (const call of [queues.deadLetter(one), queues.redrive(one), queues.purge(one)]) {
       await expect(call).rejects.toMatchObject({ code: "store_corrupt" });
@@ -61,7 +61,7 @@ describe.each(Object.keys(damages))("%s", (name) => {
 });
 
 test("a page may end at it, and the next page continues after it", async () => {
-  const { queues, first, second, third } = await world(cutOff);
+  const { queues, first, second, third } = await fixture(cutOff);
   const one = await queues.deadLetters({ queue, limit: 2 });
   expect(one.letters.map(({ messageId }) => messageId)).toEqual([first]);
   expect([one.damaged.length, one.cursor]).toEqual([1, second]);
@@ -71,7 +71,7 @@ test("a page may end at it, and the next page continues after it", async () => {
 });
 
 test.each(["redrive", "purge"] as const)("%s of all skips and reports the damage", async (verb) => {
-  const { queues, store, second, name, bytes } = await world(cutOff);
+  const { queues, store, second, name, bytes } = await fixture(cutOff);
   expect(await queues[verb]({ queue, all: true })).toEqual({
     changed: 2,
     damaged: [{ messageId: second, detail: expect.stringContaining(second) }],

@@ -22,29 +22,29 @@ function put({ engine }: TestEngine, text: string, request = {}) {
 
 test("a failed enqueue whose TTL has expired does not block its group", async () => {
   const store = new ScriptedStore();
-  const world = testEngine({ store });
-  await put(world, "first", { group: "g" });
-  await world.engine.queues.ack(identityOf(await take(world)));
+  const fixture = testEngine({ store });
+  await put(fixture, "first", { group: "g" });
+  await fixture.engine.queues.ack(identityOf(await take(fixture)));
   const apply = store.apply.bind(store);
   store.apply = async (plan: WriteBatch): Promise<ApplyResult> => {
     if (!plan.some(({ name }) => name.startsWith("g/"))) return apply(plan);
     throw new StoreFailure("unavailable", "its producer gets no further");
   };
-  await expect(put(world, "half", { group: "g", ttlSeconds: 2 })).rejects.toThrow();
+  await expect(put(fixture, "half", { group: "g", ttlSeconds: 2 })).rejects.toThrow();
   store.apply = apply;
-  await put(world, "next", { group: "g" });
-  await world.clock.advance(5_000);
-  const next = take(world, { waitSeconds: 5 });
-  await world.clock.advance(1_000);
+  await put(fixture, "next", { group: "g" });
+  await fixture.clock.advance(5_000);
+  const next = take(fixture, { waitSeconds: 5 });
+  await fixture.clock.advance(1_000);
   expect(Buffer.from((await next).payload as Uint8Array).toString()).toBe("next");
 });
 
 test("a message deleted by an ack with unknown outcome does not block its group", async () => {
-  const world = testEngine();
-  const { clock, store, engine } = world;
-  await put(world, "first", { group: "g", maxDeliveries: 1 });
-  await put(world, "next", { group: "g" });
-  const first = await take(world, { visibilityTimeoutSeconds: 2 });
+  const fixture = testEngine();
+  const { clock, store, engine } = fixture;
+  await put(fixture, "first", { group: "g", maxDeliveries: 1 });
+  await put(fixture, "next", { group: "g" });
+  const first = await take(fixture, { visibilityTimeoutSeconds: 2 });
   store.scripts.push({ kind: "lose-answer" });
   const get = store.get.bind(store);
   store.get = async (name) => {
@@ -55,14 +55,14 @@ test("a message deleted by an ack with unknown outcome does not block its group"
     outcomeUnknown: true,
   });
   store.get = get;
-  const next = take(world, { waitSeconds: 5 });
+  const next = take(fixture, { waitSeconds: 5 });
   await clock.advance(1_000);
   expect(Buffer.from((await next).payload as Uint8Array).toString()).toBe("next");
 });
 
 test("an enqueue notification after the delivery does not open the window", async () => {
   const store = new ScriptedStore({ exclusive: false });
-  const world = testEngine({ store });
+  const fixture = testEngine({ store });
   const answered = Promise.withResolvers<void>();
   const apply = store.apply.bind(store);
   store.apply = async (plan: WriteBatch): Promise<ApplyResult> => {
@@ -71,27 +71,27 @@ test("an enqueue notification after the delivery does not open the window", asyn
     await answered.promise;
     return result;
   };
-  const slow = put(world, "first");
+  const slow = put(fixture, "first");
   await settled();
   const request = { queue, owner: "w", pageSize: 1, waitSeconds: 0 };
-  const stream = await world.engine.queues.subscribe(request);
+  const stream = await fixture.engine.queues.subscribe(request);
   const deliveries = stream[Symbol.asyncIterator]();
   expect((await deliveries.next()).done).toBe(false);
   answered.resolve();
   await slow;
-  await put(world, "second");
+  await put(fixture, "second");
   let isSecond = false;
   void deliveries.next().then(() => {
     isSecond = true;
   });
-  await world.clock.advance(2_000);
+  await fixture.clock.advance(2_000);
   expect(isSecond).toBe(false);
   await stream.close();
 });
 
 test("a message acked before its enqueue returned does not block its group", async () => {
-  const world = testEngine();
-  const { clock, store } = world;
+  const fixture = testEngine();
+  const { clock, store } = fixture;
   const answer = Promise.withResolvers<void>();
   const apply = store.apply.bind(store);
   store.apply = async (plan: WriteBatch): Promise<ApplyResult> => {
@@ -100,15 +100,15 @@ test("a message acked before its enqueue returned does not block its group", asy
     await answer.promise;
     return result;
   };
-  const late = put(world, "first", { group: "g", ttlSeconds: 2 });
+  const late = put(fixture, "first", { group: "g", ttlSeconds: 2 });
   await settled();
   // The consumer finds the message by scanning the store.
-  await world.engine.queues.ack(identityOf(await take(world)));
+  await fixture.engine.queues.ack(identityOf(await take(fixture)));
   answer.resolve();
   await late;
   await clock.advance(3_000);
-  await put(world, "next", { group: "g" });
-  const next = take(world, { waitSeconds: 5 });
+  await put(fixture, "next", { group: "g" });
+  const next = take(fixture, { waitSeconds: 5 });
   await clock.advance(6_000);
   expect(Buffer.from((await next).payload as Uint8Array).toString()).toBe("next");
 });

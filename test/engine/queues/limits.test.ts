@@ -15,15 +15,15 @@ const nowhere = { queue, owner: "w", waitSeconds: -1 };
 const forever = { queue, owner: "w", waitSeconds: 0 };
 
 function put(
-  world: ReturnType<typeof testEngine>,
+  fixture: ReturnType<typeof testEngine>,
   request = {},
   text = "x",
 ): Promise<{ messageId: string }> {
-  return world.engine.queues.enqueue({ queue, ...request }, Buffer.from(text));
+  return fixture.engine.queues.enqueue({ queue, ...request }, Buffer.from(text));
 }
 
-async function take(world: ReturnType<typeof testEngine>) {
-  const [delivery] = await world.engine.queues.dequeue(nowhere);
+async function take(fixture: ReturnType<typeof testEngine>) {
+  const [delivery] = await fixture.engine.queues.dequeue(nowhere);
   if (delivery === undefined) throw new Error("a page was empty");
   return delivery;
 }
@@ -37,43 +37,45 @@ function nested(levels: number): Record<string, unknown> {
 
 describe("limits", () => {
   test("very deeply nested attributes are refused as too long", async () => {
-    const world = testEngine();
+    const fixture = testEngine();
     const deep = nested(100_000);
-    await expect(put(world, { attributes: deep })).rejects.toMatchObject({ code: "invalid_body" });
+    await expect(put(fixture, { attributes: deep })).rejects.toMatchObject({
+      code: "invalid_body",
+    });
   });
 
   test("a failure counts, however long or deep the error is", async () => {
-    const world = testEngine();
-    await put(world, { maxAttempts: 2 });
+    const fixture = testEngine();
+    await put(fixture, { maxAttempts: 2 });
     for (const lastError of [nested(100_000), { message: "<td>".repeat(10_000) }]) {
-      const { messageId, leaseId, fencingToken, metaEtag, txnId } = await take(world);
+      const { messageId, leaseId, fencingToken, metaEtag, txnId } = await take(fixture);
       const address = { queue, messageId, leaseId, fencingToken, metaEtag, txnId };
-      await world.engine.queues.nack({ ...address, lastError });
+      await fixture.engine.queues.nack({ ...address, lastError });
     }
-    const { letters } = await world.engine.queues.deadLetters({ queue });
+    const { letters } = await fixture.engine.queues.deadLetters({ queue });
     const previous = { message: expect.stringMatching(/^<td>.*… \(cut from 40000 characters\)$/) };
     expect(letters).toMatchObject([{ failureAttempts: 2, lastError: { previous } }]);
   });
 
   test("consumers beyond the limit get queue_busy", async () => {
-    const world = testEngine({ queues: { consumersMax: 2 } });
-    const waiting = [1, 2].map(() => world.engine.queues.dequeue(forever));
+    const fixture = testEngine({ queues: { consumersMax: 2 } });
+    const waiting = [1, 2].map(() => fixture.engine.queues.dequeue(forever));
     await settled();
-    const third = world.engine.queues.dequeue(forever);
+    const third = fixture.engine.queues.dequeue(forever);
     await expect(third).rejects.toMatchObject({ code: "queue_busy", retryAfterMs: 1000 });
-    await put(world);
-    await put(world);
+    await put(fixture);
+    await put(fixture);
     expect((await Promise.all(waiting)).map((page) => page.length)).toEqual([1, 1]);
-    await put(world);
-    await expect(take(world)).resolves.toMatchObject({ attempts: 1 });
+    await put(fixture);
+    await expect(take(fixture)).resolves.toMatchObject({ attempts: 1 });
   });
 
   test("a drain ends waits, streams and watches; settling goes on", async () => {
-    const world = testEngine();
-    const { queues } = world.engine;
-    await put(world);
-    const held = await take(world);
-    await put(world);
+    const fixture = testEngine();
+    const { queues } = fixture.engine;
+    await put(fixture);
+    const held = await take(fixture);
+    await put(fixture);
     const stream = await queues.subscribe({ ...forever, pageSize: 5 });
     const deliveries = stream[Symbol.asyncIterator]();
     await deliveries.next();
@@ -83,17 +85,17 @@ describe("limits", () => {
     const nextEvent = watched.next();
     const waiting = queues.dequeue(forever).catch((error: unknown) => error);
     await settled();
-    expect(world.engine.liveLeases()).toBe(2);
-    world.engine.beginDrain(5_000);
+    expect(fixture.engine.liveLeases()).toBe(2);
+    fixture.engine.beginDrain(5_000);
     expect(await waiting).toMatchObject({ code: "shutdown_draining" });
     expect((await next).done).toBe(true);
     expect((await nextEvent).done).toBe(true);
-    await expect(take(world)).rejects.toMatchObject({ code: "shutdown_draining" });
+    await expect(take(fixture)).rejects.toMatchObject({ code: "shutdown_draining" });
     await expect(queues.subscribe(forever)).rejects.toMatchObject({ code: "shutdown_draining" });
-    await put(world);
+    await put(fixture);
     await expect(queues.ack(identityOf(held))).resolves.toMatchObject({ acked: true });
-    expect(world.engine.liveLeases()).toBe(1);
-    expect(world.clock.scheduled).toBe(0);
+    expect(fixture.engine.liveLeases()).toBe(1);
+    expect(fixture.clock.scheduled).toBe(0);
   });
 
   test.each([true, false])(
@@ -129,16 +131,16 @@ describe("limits", () => {
   });
 
   test("an idle engine keeps no timers after its waiters have left", async () => {
-    const world = testEngine();
+    const fixture = testEngine();
     const leaving = new AbortController();
     const { signal } = leaving;
-    const waiting = world.engine.queues.dequeue(forever, { signal }).catch(() => "gone");
-    await put(world, { delaySeconds: 50 });
+    const waiting = fixture.engine.queues.dequeue(forever, { signal }).catch(() => "gone");
+    await put(fixture, { delaySeconds: 50 });
     await settled();
-    expect(world.clock.scheduled).toBeGreaterThan(0);
+    expect(fixture.clock.scheduled).toBeGreaterThan(0);
     leaving.abort(new Error("left"));
     expect(await waiting).toBe("gone");
-    expect(world.clock.scheduled).toBe(0);
+    expect(fixture.clock.scheduled).toBe(0);
   });
 });
 
@@ -147,43 +149,43 @@ describe("unknown outcomes", () => {
     void store.scripts.push({ kind });
 
   test("an enqueue survives a lost response, and reports a lost request", async () => {
-    const world = testEngine();
-    script(world.store, "lose-answer");
-    const { messageId } = await put(world);
-    expect((await take(world)).messageId).toBe(messageId);
-    script(world.store, "lose-request");
-    const lost = put(world).catch((error: unknown) => error);
-    await world.clock.advance(5_000);
+    const fixture = testEngine();
+    script(fixture.store, "lose-answer");
+    const { messageId } = await put(fixture);
+    expect((await take(fixture)).messageId).toBe(messageId);
+    script(fixture.store, "lose-request");
+    const lost = put(fixture).catch((error: unknown) => error);
+    await fixture.clock.advance(5_000);
     expect(await lost).toMatchObject({ code: "store_unavailable", outcomeUnknown: true });
   });
 
   test("a large payload is kept while its record may still be written", async () => {
-    const world = testEngine();
+    const fixture = testEngine();
     const large = "x".repeat(20_000);
-    script(world.store, "land-late");
-    const late = put(world, {}, large).catch((error: unknown) => error);
-    await world.clock.advance(5_000);
+    script(fixture.store, "land-late");
+    const late = put(fixture, {}, large).catch((error: unknown) => error);
+    await fixture.clock.advance(5_000);
     expect(await late).toMatchObject({ outcomeUnknown: true });
     // The next write makes the delayed one land.
-    await put(world, { delaySeconds: 60 });
-    const delivery = await take(world);
+    await put(fixture, { delaySeconds: 60 });
+    const delivery = await take(fixture);
     expect(delivery.payloadBytes).toBe(20_000);
-    expect(world.store.streams.size).toBe(1);
+    expect(fixture.store.streams.size).toBe(1);
   });
 
   test.each(["lose-answer", "lose-request"] as const)(
     "dequeue and ack take effect once despite %s",
     async (kind) => {
-      const world = testEngine();
-      const { messageId } = await put(world);
-      script(world.store, kind);
-      const delivery = await take(world);
+      const fixture = testEngine();
+      const { messageId } = await put(fixture);
+      script(fixture.store, kind);
+      const delivery = await take(fixture);
       expect(delivery).toMatchObject({ messageId, attempts: 1, fencingToken: 1 });
-      script(world.store, kind);
-      await expect(world.engine.queues.ack(identityOf(delivery))).resolves.toMatchObject({
+      script(fixture.store, kind);
+      await expect(fixture.engine.queues.ack(identityOf(delivery))).resolves.toMatchObject({
         acked: true,
       });
-      await expect(take(world)).rejects.toMatchObject({ code: "waiting" });
+      await expect(take(fixture)).rejects.toMatchObject({ code: "waiting" });
     },
   );
 
@@ -206,30 +208,30 @@ describe("unknown outcomes", () => {
 
 describe("damage", () => {
   test("a message without its payload becomes a dead letter, and holds up no other", async () => {
-    const world = testEngine();
-    const { messageId } = await put(world, {}, "x".repeat(20_000));
-    await put(world, {}, "good");
-    world.store.streams.clear();
+    const fixture = testEngine();
+    const { messageId } = await put(fixture, {}, "x".repeat(20_000));
+    await put(fixture, {}, "good");
+    fixture.store.streams.clear();
     const lost = { lostPayloads: 1 };
-    const list = () => world.engine.queues.list({ queue, checkPayloads: true });
+    const list = () => fixture.engine.queues.list({ queue, checkPayloads: true });
     expect((await list()).queues).toMatchObject([lost]);
-    const delivery = await take(world);
+    const delivery = await take(fixture);
     expect(Buffer.from(delivery.payload as Uint8Array).toString()).toBe("good");
-    await expect(take(world)).rejects.toMatchObject({ code: "waiting" });
-    const { letters } = await world.engine.queues.deadLetters({ queue });
+    await expect(take(fixture)).rejects.toMatchObject({ code: "waiting" });
+    const { letters } = await fixture.engine.queues.deadLetters({ queue });
     expect(letters).toMatchObject([{ messageId, lastError: { reason: "payload_lost" } }]);
     expect((await list()).queues).toMatchObject([{ dead: 1, ...lost }]);
   });
 
   test("a damaged record does not block other messages", async () => {
-    const world = testEngine();
-    const { messageId } = await put(world);
+    const fixture = testEngine();
+    const { messageId } = await put(fixture);
     const name = `m/default/${queue}/${messageId}`;
-    const stored = world.store.objects.get(name);
+    const stored = fixture.store.objects.get(name);
     if (stored === undefined) throw new Error("not stored");
-    world.store.objects.set(name, { ...stored, bytes: stored.bytes.slice(0, -1) });
-    await put(world, {}, "good");
-    const next = testEngine({ store: world.store });
+    fixture.store.objects.set(name, { ...stored, bytes: stored.bytes.slice(0, -1) });
+    await put(fixture, {}, "good");
+    const next = testEngine({ store: fixture.store });
     const [delivery] = await next.engine.queues.dequeue(nowhere);
     expect(Buffer.from(delivery?.payload as Uint8Array).toString()).toBe("good");
     const stats = await next.engine.queues.stats({ queue });
@@ -237,16 +239,16 @@ describe("damage", () => {
   });
 
   test("a dequeue reports store errors, which lose no message", async () => {
-    const world = testEngine();
-    const { messageId } = await put(world);
+    const fixture = testEngine();
+    const { messageId } = await put(fixture);
     const failure = new StoreFailure("unavailable", "not now");
-    for (let at = 0; at < 20; at += 1) world.store.scripts.push({ kind: "fail", failure });
-    const refused = world.engine.queues.dequeue({ ...nowhere, waitSeconds: 3 });
+    for (let at = 0; at < 20; at += 1) fixture.store.scripts.push({ kind: "fail", failure });
+    const refused = fixture.engine.queues.dequeue({ ...nowhere, waitSeconds: 3 });
     const outcome = refused.catch((error: unknown) => error);
-    await world.clock.advance(5_000);
+    await fixture.clock.advance(5_000);
     expect(await outcome).toMatchObject({ code: "store_unavailable" });
-    world.store.scripts.length = 0;
-    expect(await take(world)).toMatchObject({ messageId, attempts: 1 });
+    fixture.store.scripts.length = 0;
+    expect(await take(fixture)).toMatchObject({ messageId, attempts: 1 });
   });
 });
 
@@ -255,53 +257,53 @@ describe("sweeping", () => {
   const everything = { opsMax: 1_000, signal: undefined };
 
   test("deletes expired records and orphans, and keeps what is still needed", async () => {
-    const world = testEngine();
-    await put(world, { ttlSeconds: 1 });
-    await put(world, { dedupeKey: "k", dedupeWindowSeconds: 10, group: "g" });
-    await put(world, {}, "x".repeat(20_000));
-    world.store.streams.set(
+    const fixture = testEngine();
+    await put(fixture, { ttlSeconds: 1 });
+    await put(fixture, { dedupeKey: "k", dedupeWindowSeconds: 10, group: "g" });
+    await put(fixture, {}, "x".repeat(20_000));
+    fixture.store.streams.set(
       `p/default/${queue}/00000000-0000-7000-8000-0000000000ff`,
       Buffer.from("x"),
     );
-    await world.clock.advance(10_000 + dedupeKeyGraceMs);
-    await world.engine.sweep(everything);
-    const kinds = (): string[] => [...world.store.objects.keys()].map((name) => name.slice(0, 2));
+    await fixture.clock.advance(10_000 + dedupeKeyGraceMs);
+    await fixture.engine.sweep(everything);
+    const kinds = (): string[] => [...fixture.store.objects.keys()].map((name) => name.slice(0, 2));
     expect(kinds().sort()).toEqual(["g/", "m/", "m/"]);
-    expect(world.store.streams.size).toBe(2);
+    expect(fixture.store.streams.size).toBe(2);
     for (let at = 0; at < 2; at += 1) {
-      await world.clock.advance(day);
-      expect(await world.engine.sweep(everything)).toMatchObject({ complete: true });
+      await fixture.clock.advance(day);
+      expect(await fixture.engine.sweep(everything)).toMatchObject({ complete: true });
     }
-    expect(world.store.streams.size).toBe(1);
-    const page = await world.engine.queues.dequeue({ ...nowhere, pageSize: 5 });
+    expect(fixture.store.streams.size).toBe(1);
+    const page = await fixture.engine.queues.dequeue({ ...nowhere, pageSize: 5 });
     expect(page).toHaveLength(2);
-    await Promise.all(page.map((delivery) => world.engine.queues.ack(identityOf(delivery))));
-    await world.clock.advance(day);
-    await world.engine.sweep(everything);
+    await Promise.all(page.map((delivery) => fixture.engine.queues.ack(identityOf(delivery))));
+    await fixture.clock.advance(day);
+    await fixture.engine.sweep(everything);
     expect(kinds()).toEqual([]);
   });
 
   test("a sweep with a small budget resumes where it stopped", async () => {
-    const world = testEngine();
-    for (let at = 0; at < 10; at += 1) await put(world, { ttlSeconds: 1 });
-    await world.clock.advance(5_000);
+    const fixture = testEngine();
+    for (let at = 0; at < 10; at += 1) await put(fixture, { ttlSeconds: 1 });
+    await fixture.clock.advance(5_000);
     let sweeps = 0;
     for (let complete = false; !complete; sweeps += 1) {
-      complete = (await world.engine.sweep({ opsMax: 3, signal: undefined })).complete;
+      complete = (await fixture.engine.sweep({ opsMax: 3, signal: undefined })).complete;
     }
     expect(sweeps).toBeGreaterThan(2);
-    expect(world.store.objects.size).toBe(0);
+    expect(fixture.store.objects.size).toBe(0);
   });
 
   test("damaged records are reported and kept; later records are still swept", async () => {
     const warned: unknown[] = [];
     const warn = (_sys: string, event: string, fields?: object): unknown =>
       warned.push({ event, ...fields });
-    const world = testEngine({ telemetry: { ...silentTelemetry, warn } });
-    const { engine, store, clock } = world;
+    const fixture = testEngine({ telemetry: { ...silentTelemetry, warn } });
+    const { engine, store, clock } = fixture;
     await engine.acquire({ key: "z", owner: "w", ttlSeconds: 1 });
-    await put(world, { ttlSeconds: 1 });
-    await put(world, { dedupeKey: "k", dedupeWindowSeconds: 1 });
+    await put(fixture, { ttlSeconds: 1 });
+    await put(fixture, { dedupeKey: "k", dedupeWindowSeconds: 1 });
     const damaged = [
       "k/default/a",
       `m/default/${queue}/0`,
@@ -328,15 +330,15 @@ describe("sweeping", () => {
   });
 
   test("a message of an abandoned commit appears once its group's record is repaired", async () => {
-    const world = testEngine({ transactions: { retentionSeconds: 100 } });
-    const { engine, store, clock } = world;
+    const fixture = testEngine({ transactions: { retentionSeconds: 100 } });
+    const { engine, store, clock } = fixture;
     const txnId = "00000000000000000tg0";
-    await put(world, { group: "g" }, "before");
-    await put(world, { group: "g", txnId }, "sent");
+    await put(fixture, { group: "g" }, "before");
+    await put(fixture, { group: "g", txnId }, "sent");
     const [name = "", group] = [...store.objects].find(([one]) => one.startsWith("g/")) ?? [];
     if (group === undefined) throw new Error("there is no record of the group");
     store.objects.set(name, { ...group, bytes: Buffer.from("rubbish") });
-    await expect(put(world, { group: "g" })).rejects.toMatchObject({ code: "store_corrupt" });
+    await expect(put(fixture, { group: "g" })).rejects.toMatchObject({ code: "store_corrupt" });
     const commit = engine.transactions.decide({ txnId, state: "commit" });
     const refused = expect(commit).rejects.toMatchObject({ code: "store_corrupt" });
     await clock.advance(101_000);
@@ -349,7 +351,7 @@ describe("sweeping", () => {
     await engine.sweep(everything);
     const texts: string[] = [];
     for (let at = 0; at < 2; at += 1) {
-      const delivery = await take(world);
+      const delivery = await take(fixture);
       texts.push(Buffer.from(delivery.payload as Uint8Array).toString());
       await engine.queues.ack(identityOf(delivery));
     }

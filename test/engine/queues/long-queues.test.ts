@@ -75,7 +75,7 @@ function processOn(inner: Store, clock: ManualClock) {
 }
 
 /** `here` has read a queue of delayed messages, which `there` has written. */
-async function world(kind: keyof typeof stores = "memory") {
+async function fixture(kind: keyof typeof stores = "memory") {
   const [open, clock] = [await stores[kind](), new ManualClock()];
   const [here, there] = [processOn(await open(), clock), processOn(await open(), clock)];
   const delayed = await there.put(backlog, () => tomorrow);
@@ -86,7 +86,7 @@ async function world(kind: keyof typeof stores = "memory") {
 
 describe.each(["memory", "disk", "log"] as const)("%s", (kind) => {
   test("a dequeue reads only the messages that were written since the last one", async () => {
-    const { here, there } = await world(kind);
+    const { here, there } = await fixture(kind);
     await there.queues.enqueue({ queue: "other" }, payload);
     await here.queues.enqueue({ queue: "other" }, payload);
     expect(await here.take()).toBeUndefined();
@@ -98,7 +98,7 @@ describe.each(["memory", "disk", "log"] as const)("%s", (kind) => {
   });
 
   test("a nack, an ack and a cancel in another process are noticed", async () => {
-    const { here, there } = await world(kind);
+    const { here, there } = await fixture(kind);
     const [first, , third] = await there.put(3, () => ({ group: "g" }));
     const nacked = await there.held();
     expect(await here.take()).toBeUndefined();
@@ -121,7 +121,7 @@ describe.each(["memory", "disk", "log"] as const)("%s", (kind) => {
   });
 
   test("a job in a group takes one commit, and no read of the backlog", async () => {
-    const { here, there } = await world(kind);
+    const { here, there } = await fixture(kind);
     const ids = await there.put(backlog, (at) => ({ group: `g${Math.floor(at / 3) % 2}` }));
     const stream = await here.queues.subscribe({ queue, owner: "w", pageSize: 1 });
     let delivery = (await stream[Symbol.asyncIterator]().next()).value as Delivery | undefined;
@@ -140,7 +140,7 @@ describe.each(["memory", "disk", "log"] as const)("%s", (kind) => {
 });
 
 test("an ack leases the next message of its own group, unless it fails", async () => {
-  const { here, there } = await world();
+  const { here, there } = await fixture();
   const [, second] = await there.put(2, () => ({ group: "g" }));
   const stream = await here.queues.subscribe({ queue, owner: "w", pageSize: 1 });
   const first = (await stream[Symbol.asyncIterator]().next()).value as Delivery;
@@ -158,7 +158,7 @@ test("an ack leases the next message of its own group, unless it fails", async (
 });
 
 test("a message whose id sorts before all others is found", async () => {
-  const { clock, here, there, open } = await world();
+  const { clock, here, there, open } = await fixture();
   await clock.advance(1_000);
   await there.put(1, () => tomorrow);
   expect(await here.take()).toBeUndefined();
@@ -167,7 +167,7 @@ test("a message whose id sorts before all others is found", async () => {
 });
 
 test("polls and counts read no message, and a waiting consumer gets a new one", async () => {
-  const { clock, here, there, delayed } = await world();
+  const { clock, here, there, delayed } = await fixture();
   const waiting = here.queues.dequeue({ queue, owner: "w", waitSeconds: 60 });
   await clock.advance(30_000);
   await there.queues.cancel({ queue, messageId: delayed[0] ?? "" });
@@ -179,7 +179,7 @@ test("polls and counts read no message, and a waiting consumer gets a new one", 
 });
 
 test("the queue is scanned when the store cannot tell what was written", async () => {
-  const { here, there } = await world();
+  const { here, there } = await fixture();
   const [ready] = await there.put(1, () => ({}));
   const since = here.store.writtenSince;
   here.store.writtenSince = async (prefix) => (await since?.(prefix, undefined)) ?? expect.fail();
@@ -187,7 +187,7 @@ test("the queue is scanned when the store cannot tell what was written", async (
 });
 
 test("a write that the store has left out is found after five minutes", async () => {
-  const { clock, here, there } = await world();
+  const { clock, here, there } = await fixture();
   const [ready] = await there.put(1, () => ({}));
   here.store.writtenSince = async () => ({ names: [], cursor: 0 });
   expect(await here.take()).toBeUndefined();
@@ -196,7 +196,7 @@ test("a write that the store has left out is found after five minutes", async ()
 });
 
 test("a failed read loses no written message", async () => {
-  const { here, there } = await world();
+  const { here, there } = await fixture();
   const [ready] = await there.put(1, () => ({}));
   const { getMany } = here.store;
   here.store.getMany = () => Promise.reject(new Error("refused"));
@@ -206,7 +206,7 @@ test("a failed read loses no written message", async () => {
 });
 
 test("a nack that is reported while this process tries that message is not lost", async () => {
-  const { here, there } = await world();
+  const { here, there } = await fixture();
   const [ready] = await there.put(1, () => ({}));
   await here.queues.stats({ queue });
   const other = await there.held();
@@ -223,7 +223,7 @@ test("a nack that is reported while this process tries that message is not lost"
 });
 
 test("ready messages behind delayed ones are delivered without reading those again", async () => {
-  const { here, there, open, clock } = await world();
+  const { here, there, open, clock } = await fixture();
   const ids = await there.put(backlog, () => ({}));
   const fresh = processOn(await open(), clock);
   for (const id of ids) expect((await fresh.held()).messageId).toBe(id);

@@ -9,20 +9,20 @@ import { testEngine } from "../../support/test-engine.ts";
 const queue = "jobs";
 
 /** A queue whose scans stop after two ready messages. */
-function world(store = new ScriptedStore({ exclusive: false })) {
+function fixture(store = new ScriptedStore({ exclusive: false })) {
   const { engine, clock } = testEngine({ store, queues: { pageSize: 2 } });
   const put = (more: object = {}) =>
     engine.queues.enqueue({ queue, ...more }, Buffer.from("x")).then(({ messageId }) => messageId);
   return { store, clock, put, queues: engine.queues };
 }
 
-async function summary({ queues }: ReturnType<typeof world>) {
+async function summary({ queues }: ReturnType<typeof fixture>) {
   const { queues: rows } = await queues.list({ queue });
   return rows[0];
 }
 
 test("all messages are counted, not only those that a scan has loaded", async () => {
-  const given = world();
+  const given = fixture();
   for (let at = 0; at < 300; at += 1) await given.put();
   const held = await given.queues.dequeue({ queue, owner: "w", waitSeconds: -1, pageSize: 2 });
   for (let at = 0; at < 4; at += 1) await given.put({ delaySeconds: 60 });
@@ -43,7 +43,7 @@ test("all messages are counted, not only those that a scan has loaded", async ()
 
 test("counts reflect other processes' writes, whatever was in memory", async () => {
   const store = new ScriptedStore({ exclusive: false });
-  const [here, there] = [world(store), world(store)];
+  const [here, there] = [fixture(store), fixture(store)];
   for (let at = 0; at < 20; at += 1) await here.put();
   expect(await summary(here)).toMatchObject({ ready: 20 });
   const taken = await there.queues.dequeue({ queue, owner: "w", waitSeconds: -1, pageSize: 2 });
@@ -53,13 +53,13 @@ test("counts reflect other processes' writes, whatever was in memory", async () 
 });
 
 test("a damaged message is not counted and hides no other", async () => {
-  const given = world();
+  const given = fixture();
   const [bad = ""] = await Promise.all([given.put(), given.put(), given.put(), given.put()]);
   const name = `m/default/${queue}/${bad}`;
   const stored = given.store.objects.get(name);
   if (stored === undefined) throw new Error("not stored");
   given.store.objects.set(name, { ...stored, bytes: stored.bytes.slice(0, -1) });
-  expect(await summary(world(given.store))).toMatchObject({ ready: 3 });
+  expect(await summary(fixture(given.store))).toMatchObject({ ready: 3 });
 });
 
 /** A store with an endless list of dead letters. */
@@ -77,7 +77,7 @@ class EndlessLetters extends ScriptedStore {
 
 test("beyond the scan limit the count of dead letters is a lower bound", async () => {
   const store = new EndlessLetters({ exclusive: false });
-  const given = world(store);
+  const given = fixture(store);
   await given.put();
   const dead = queueCountScanMax;
   expect(await summary(given)).toMatchObject({ ready: 1, dead, atLeast: ["dead"] });
@@ -103,7 +103,7 @@ class EndlessMessages extends ScriptedStore {
 
 test("beyond the scan limit message counts are lower bounds, in list and stats", async () => {
   const store = new EndlessMessages({ exclusive: false });
-  const given = world(store);
+  const given = fixture(store);
   await given.put();
   const ready = queueCountScanMax;
   expect(await summary(given)).toMatchObject({ ready, dead: 0, atLeast: ["messages"] });
@@ -115,7 +115,7 @@ test("beyond the scan limit message counts are lower bounds, in list and stats",
 
 test("a sole writer counts from memory, without scanning", async () => {
   const store = new ScriptedStore();
-  const given = world(store);
+  const given = fixture(store);
   for (let at = 0; at < 20; at += 1) await given.put();
   await given.queues.stats({ queue });
   let scans = 0;
@@ -129,7 +129,7 @@ test("a sole writer counts from memory, without scanning", async () => {
 });
 
 test("a message that has become due meanwhile is counted as ready", async () => {
-  const given = world(new ScriptedStore());
+  const given = fixture(new ScriptedStore());
   await given.put({ delaySeconds: 5 });
   expect(await summary(given)).toMatchObject({ ready: 0, delayed: 1 });
   await given.clock.advance(6_000);

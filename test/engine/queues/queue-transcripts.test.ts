@@ -23,7 +23,7 @@ function shown(error: unknown): string {
 }
 
 class Stage {
-  readonly #world = testEngine();
+  readonly #fixture = testEngine();
   readonly #deliveries = new Map<string, AckRequest & { metaEtag: string }>();
   readonly #ids = new Map<string, string>();
   readonly #events: QueueWatchEvent[] = [];
@@ -54,12 +54,12 @@ class Stage {
       case "extend":
         return this.#settle(verb, name, args);
       case "sleep":
-        await this.#world.clock.advance(Number(name) * 1000);
+        await this.#fixture.clock.advance(Number(name) * 1000);
         return [];
       case "dead":
         return this.#dead();
       case "redrive":
-        await this.#world.engine.queues.redrive({ queue, all: true });
+        await this.#fixture.engine.queues.redrive({ queue, all: true });
         return [];
       case "sweep":
         return this.#sweep(args.has("racing-redrive"));
@@ -77,7 +77,7 @@ class Stage {
   }
 
   async #enqueue(text: string, args: Args): Promise<readonly string[]> {
-    const answer = await this.#world.engine.queues.enqueue(
+    const answer = await this.#fixture.engine.queues.enqueue(
       {
         queue,
         delaySeconds: numberOf(args, "delay"),
@@ -99,7 +99,7 @@ class Stage {
   }
 
   async #deliver(args: Args): Promise<readonly string[]> {
-    const page = await this.#world.engine.queues.dequeue({
+    const page = await this.#fixture.engine.queues.dequeue({
       queue,
       owner: "w",
       waitSeconds: -1,
@@ -111,7 +111,7 @@ class Stage {
 
   /** A consumer that waits forever; its delivery is printed after the command that caused it. */
   async #wait(name: string): Promise<readonly string[]> {
-    const waiting = this.#world.engine.queues.dequeue({ queue, owner: name, waitSeconds: 0 });
+    const waiting = this.#fixture.engine.queues.dequeue({ queue, owner: name, waitSeconds: 0 });
     void waiting.then(
       ([delivery]) => {
         if (delivery !== undefined) this.#late.push(`${this.#keep(delivery)} to ${name}`);
@@ -147,7 +147,7 @@ class Stage {
     if (delivery === undefined) throw new TypeError(`no delivery ${name}`);
     const token = numberOf(args, "token");
     const identity = token === undefined ? delivery : { ...delivery, fencingToken: token };
-    const { queues } = this.#world.engine;
+    const { queues } = this.#fixture.engine;
     if (verb === "ack") await queues.ack(identity);
     if (verb === "nack") {
       const { metaEtag } = await queues.nack({
@@ -165,7 +165,7 @@ class Stage {
         this.#deliveries.set(name, { ...delivery, metaEtag: extended.metaEtag });
       }
       await settled();
-      const from = Math.floor(this.#world.clock.wallMs() / 1000);
+      const from = Math.floor(this.#fixture.clock.wallMs() / 1000);
       return [`  until ${extended.leaseExpiresAtUnix - from} s from now`];
     }
     await settled();
@@ -173,7 +173,7 @@ class Stage {
   }
 
   async #dead(): Promise<readonly string[]> {
-    const { letters } = await this.#world.engine.queues.deadLetters({ queue });
+    const { letters } = await this.#fixture.engine.queues.deadLetters({ queue });
     return letters.map(({ messageId, attempts, failureAttempts, lastError }) => {
       const { reason, previous } = lastError as { reason: string; previous?: unknown };
       const why = previous === undefined ? reason : `${reason} after ${JSON.stringify(previous)}`;
@@ -184,7 +184,7 @@ class Stage {
 
   /** A command's turn at the sweep; prints what the queue then has in the store. */
   async #sweep(racesRedrive: boolean): Promise<readonly string[]> {
-    const { engine, store } = this.#world;
+    const { engine, store } = this.#fixture;
     const { getMany } = store;
     store.getMany = async (names) => {
       store.getMany = getMany;
@@ -203,7 +203,7 @@ class Stage {
   }
 
   async #counts(): Promise<readonly string[]> {
-    const { queues } = await this.#world.engine.queues.list({});
+    const { queues } = await this.#fixture.engine.queues.list({});
     return queues.map(
       ({ ready, delayed, inFlight, dead }) =>
         `  ready=${ready} delayed=${delayed} in flight=${inFlight} dead=${dead}`,
@@ -211,7 +211,7 @@ class Stage {
   }
 
   async #watch(): Promise<void> {
-    const events = await this.#world.engine.queues.watch({ queue });
+    const events = await this.#fixture.engine.queues.watch({ queue });
     for await (const event of events) this.#events.push(event);
   }
 

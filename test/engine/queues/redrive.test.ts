@@ -33,7 +33,7 @@ class WatchedStore extends ScriptedStore {
 
 const redrive = "put m, delete x";
 
-function world(exclusive = false) {
+function fixture(exclusive = false) {
   const store = new WatchedStore(exclusive);
   const clock = new ManualClock();
   const random = countingRandom();
@@ -71,7 +71,7 @@ function namesIn(store: WatchedStore, prefix: string): readonly string[] {
 }
 
 test("a store conflict is retried, not mistaken for a finished redrive", async () => {
-  const { store, engine } = world();
+  const { store, engine } = fixture();
   const { messageId } = await dead(engine);
   store.instead = { shape: redrive, run: async () => ({ kind: "conflict", step: 0 }) };
   expect(await engine.queues.redrive({ queue, messageId })).toMatchObject({ changed: 1 });
@@ -79,7 +79,7 @@ test("a store conflict is retried, not mistaken for a finished redrive", async (
 });
 
 test("of two concurrent redrives of a group's letter only one creates a message", async () => {
-  const { store, clock, engine, other } = world();
+  const { store, clock, engine, other } = fixture();
   const { messageId } = await dead(engine, { group: "g" });
   let first: unknown;
   store.instead = {
@@ -100,7 +100,7 @@ test("of two concurrent redrives of a group's letter only one creates a message"
 });
 
 test("a redrive waits for a concurrent read that found the message gone", async () => {
-  const { store, engine } = world(true);
+  const { store, engine } = fixture(true);
   const { messageId, delivery } = await dead(engine);
   const read = Promise.withResolvers<void>();
   const get = store.get.bind(store);
@@ -120,7 +120,7 @@ test("a redrive waits for a concurrent read that found the message gone", async 
 });
 
 test("an ack of unknown outcome is not confirmed if its message became a dead letter", async () => {
-  const { store, engine, other } = world();
+  const { store, engine, other } = fixture();
   await engine.queues.enqueue({ queue, maxAttempts: 1 }, Buffer.from("job"));
   const delivery = identityOf(await take(engine));
   store.instead = {

@@ -11,7 +11,7 @@ const key = { queue, dedupeKey: "welcome", dedupeWindowSeconds: 1 };
 const row = { ...key, sourceId: "row 1" };
 const payload = Buffer.from("x");
 
-function world() {
+function fixture() {
   const store = new ScriptedStore({ exclusive: false });
   const { engine, clock } = testEngine({ store });
   const { queues } = engine;
@@ -20,7 +20,7 @@ function world() {
 }
 
 test("a source id lasts an hour from its first use, a dedupe key its own window", async () => {
-  const { queues, clock } = world();
+  const { queues, clock } = fixture();
   const { messageId } = await queues.enqueue(row, payload);
   await clock.advance(sourceWindowMs - 1);
   expect(await queues.enqueue(row, payload)).toMatchObject({ messageId, duplicate: true });
@@ -32,7 +32,7 @@ test("a source id lasts an hour from its first use, a dedupe key its own window"
 test.each(["work", "lose-answer", "lose-request", "land-late"] as const)(
   "a duplicate by its dedupe key stays one after the key's window: %s",
   async (kind) => {
-    const { store, queues, clock, ready } = world();
+    const { store, queues, clock, ready } = fixture();
     const { messageId } = await queues.enqueue(key, payload);
     store.scripts.push({ kind });
     const messages = [{ payload, dedupeKey: key.dedupeKey, sourceId: row.sourceId }];
@@ -46,7 +46,7 @@ test.each(["work", "lose-answer", "lose-request", "land-late"] as const)(
 test.each(["lose-answer", "lose-request", "land-late"] as const)(
   "the source id shows what became of a write: %s",
   async (kind) => {
-    const { store, queues, ready } = world();
+    const { store, queues, ready } = fixture();
     store.scripts.push({ kind });
     const { duplicate } = await queues.enqueue({ queue, sourceId: "row 1" }, payload);
     expect([duplicate, await ready()]).toEqual([false, 1]);
@@ -54,7 +54,7 @@ test.each(["lose-answer", "lose-request", "land-late"] as const)(
 );
 
 test("a server that stalls beyond the hour does not store the message again", async () => {
-  const { store, queues, clock, ready } = world();
+  const { store, queues, clock, ready } = fixture();
   const other = testEngine({ store, clock, random: systemRandom() }).engine;
   const request = { queue, sourceId: "row 1" };
   const rival = async (): Promise<void> => {

@@ -9,7 +9,7 @@ const [queue, txnId] = ["mails", "0000000000000000000g"];
 const payload = Buffer.from("x");
 const request = { queue, txnId, idempotencyKey: "k", messages: [{ payload }, { payload }] };
 
-function world() {
+function fixture() {
   const store = new ScriptedStore({ exclusive: false });
   const { engine, clock } = testEngine({ store });
   const staged = () => [...store.objects.keys()].filter((name) => name.startsWith("m/")).length;
@@ -19,7 +19,7 @@ function world() {
 test.each([undefined, "shop"])(
   "a batch takes one write, and its commit no read for each message: decider %s",
   async (decider) => {
-    const { store, engine } = world();
+    const { store, engine } = fixture();
     const messages = Array.from({ length: 80 }, (_, at) => {
       return { payload, group: `${at}`, dedupeKey: `${at}` };
     });
@@ -35,7 +35,7 @@ test.each([undefined, "shop"])(
 test.each(["lose-answer", "lose-request", "land-late"] as const)(
   "a batch is staged once after a write of unknown outcome: %s",
   async (kind) => {
-    const { store, engine, staged } = world();
+    const { store, engine, staged } = fixture();
     store.scripts.push({ kind });
     const first = await engine.queues.enqueueMany(request);
     expect(await engine.queues.enqueueMany(request)).toEqual(first);
@@ -44,7 +44,7 @@ test.each(["lose-answer", "lose-request", "land-late"] as const)(
 );
 
 test("a server that stalls beyond the key's window does not stage the batch again", async () => {
-  const { store, engine, clock, staged } = world();
+  const { store, engine, clock, staged } = fixture();
   const other = testEngine({ store, clock, random: systemRandom() }).engine;
   const rival = async (): Promise<void> => {
     await other.queues.enqueueMany(request);

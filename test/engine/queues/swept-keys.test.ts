@@ -22,26 +22,26 @@ const sweep = ({ engine }: TestEngine) =>
   engine.sweep({ opsMax: 1_000, signal: undefined, mode: "transparent" });
 
 test("expired keys go, and those within their window still catch duplicates", async () => {
-  const world = testEngine();
-  for (let at = 0; at < 300; at += 1) await put(world, `old ${at}`);
-  await world.clock.advance(dedupeWindowSeconds * 1_000 + dedupeKeyGraceMs - 1);
-  await put(world, "young");
-  await sweep(world);
-  expect(keysIn(world.store)).toBe(301);
-  await world.clock.advance(1);
-  await sweep(world);
-  expect([keysIn(world.store), await put(world, "young")]).toEqual([1, true]);
-  await world.engine.close();
+  const fixture = testEngine();
+  for (let at = 0; at < 300; at += 1) await put(fixture, `old ${at}`);
+  await fixture.clock.advance(dedupeWindowSeconds * 1_000 + dedupeKeyGraceMs - 1);
+  await put(fixture, "young");
+  await sweep(fixture);
+  expect(keysIn(fixture.store)).toBe(301);
+  await fixture.clock.advance(1);
+  await sweep(fixture);
+  expect([keysIn(fixture.store), await put(fixture, "young")]).toEqual([1, true]);
+  await fixture.engine.close();
 });
 
 test("a key that is taken again just before its deletion stays", async () => {
-  const world = testEngine({ store: new ScriptedStore({ exclusive: false }) });
-  await put(world, "k");
-  await world.clock.advance(dedupeWindowSeconds * 1_000 + dedupeKeyGraceMs);
-  world.store.scripts.push({ kind: "after", rival: () => put(world, "k") });
-  await sweep(world);
-  expect([world.store.scripts, await put(world, "k")]).toEqual([[], true]);
-  await world.engine.close();
+  const fixture = testEngine({ store: new ScriptedStore({ exclusive: false }) });
+  await put(fixture, "k");
+  await fixture.clock.advance(dedupeWindowSeconds * 1_000 + dedupeKeyGraceMs);
+  fixture.store.scripts.push({ kind: "after", rival: () => put(fixture, "k") });
+  await sweep(fixture);
+  expect([fixture.store.scripts, await put(fixture, "k")]).toEqual([[], true]);
+  await fixture.engine.close();
 });
 
 test("a commit delayed past the window by a crash still finds its key taken", async () => {
@@ -95,13 +95,13 @@ test("a failure to read the keys is logged", async () => {
     ...silentTelemetry,
     warn: (_sys: string, event: string) => warned.push(event),
   };
-  const world = testEngine({ telemetry: telemetry as Telemetry });
-  const scan = world.store.scan.bind(world.store);
-  world.store.scan = async (prefix, options) => {
+  const fixture = testEngine({ telemetry: telemetry as Telemetry });
+  const scan = fixture.store.scan.bind(fixture.store);
+  fixture.store.scan = async (prefix, options) => {
     if (prefix === "d/") throw new StoreFailure("unavailable", "not now");
     return scan(prefix, options);
   };
-  await expect(sweep(world)).rejects.toMatchObject({ code: "store_unavailable" });
-  await world.engine.close();
+  await expect(sweep(fixture)).rejects.toMatchObject({ code: "store_unavailable" });
+  await fixture.engine.close();
   expect(warned).toEqual(["queue.dedupe_keys.failed"]);
 });

@@ -21,7 +21,7 @@ function callsOf({ queues }: Engine) {
   return { queues, put, take, text: async () => (await textOf(await take())).trim() };
 }
 
-function world(exclusive = false) {
+function fixture(exclusive = false) {
   const store = new ScriptedStore({ exclusive });
   const { engine, clock } = testEngine({ store });
   const other = callsOf(testEngine({ store, clock, random: systemRandom() }).engine);
@@ -31,7 +31,7 @@ function world(exclusive = false) {
 const waiting = { code: "waiting" };
 
 test("each replace starts the delay and the time to live again", async () => {
-  const { clock, put, take, text } = world(true);
+  const { clock, put, take, text } = fixture(true);
   for (const payload of "abc") {
     await put(payload, { ...replace, delaySeconds: 10, ttlSeconds: 12 });
     await clock.advance(9_000);
@@ -42,7 +42,7 @@ test("each replace starts the delay and the time to live again", async () => {
 });
 
 test("a message past its time to live holds its key only while it runs", async () => {
-  const { clock, put, take, text } = world();
+  const { clock, put, take, text } = fixture();
   await put("a", { ttlSeconds: 1 });
   await clock.advance(1_000);
   expect(await put("b", { ttlSeconds: 1 })).toMatchObject({ duplicate: false });
@@ -53,7 +53,7 @@ test("a message past its time to live holds its key only while it runs", async (
 });
 
 test("a delivery that was decided just before the expiry keeps a second job out", async () => {
-  const { store, clock, put, other } = world();
+  const { store, clock, put, other } = fixture();
   await put("a", { ttlSeconds: 1 });
   const gate = Promise.withResolvers<void>();
   store.scripts.push({ kind: "wait", until: gate.promise });
@@ -66,7 +66,7 @@ test("a delivery that was decided just before the expiry keeps a second job out"
 });
 
 test("a replace after an expired lease fences its holder out, also of its state", async () => {
-  const { store, clock, queues, put, take } = world();
+  const { store, clock, queues, put, take } = fixture();
   const { messageId } = await put("a");
   const old = await take({ withState: true, visibilityTimeoutSeconds: 1 });
   await clock.advance(2_000);
@@ -80,7 +80,7 @@ test("a replace after an expired lease fences its holder out, also of its state"
 });
 
 test("a replace empties the state that an earlier delivery has committed", async () => {
-  const { engine, queues, put, take } = world();
+  const { engine, queues, put, take } = fixture();
   await put("a");
   const old = await take({ withState: true });
   const key = `q/${queue}/state/${old.messageId}`;
@@ -92,7 +92,7 @@ test("a replace empties the state that an earlier delivery has committed", async
 });
 
 test("an expired delivery of a transaction, which may commit, gets a successor", async () => {
-  const { clock, put, take } = world();
+  const { clock, put, take } = fixture();
   await put("a");
   await take({ txnId: systemRandom().xid(), visibilityTimeoutSeconds: 1 });
   await clock.advance(2_000);
@@ -100,7 +100,7 @@ test("an expired delivery of a transaction, which may commit, gets a successor",
 });
 
 test("a successor waits, without reads, until a cancelled job's lease ends", async () => {
-  const { store, clock, queues, put, take } = world(true);
+  const { store, clock, queues, put, take } = fixture(true);
   const { messageId } = await put("a");
   await take({ visibilityTimeoutSeconds: 10 });
   await put("b", replace);
@@ -119,7 +119,7 @@ test("a successor waits, without reads, until a cancelled job's lease ends", asy
 });
 
 test("a waiting consumer gets no successor in the write of its enqueue", async () => {
-  const { clock, put, take } = world(true);
+  const { clock, put, take } = fixture(true);
   await put("a");
   await take({ visibilityTimeoutSeconds: 600 });
   const second = take({ waitSeconds: 5 }).catch((error: unknown) => error);
@@ -130,14 +130,14 @@ test("a waiting consumer gets no successor in the write of its enqueue", async (
 });
 
 test("a consumer that opened the old payload gets the new", async () => {
-  const { store, put, text, other } = world();
+  const { store, put, text, other } = fixture();
   await put(large("old"));
   store.scripts.push({ kind: "after", rival: () => other.put(large("new"), replace) });
   expect(await text()).toBe("new");
 });
 
 test("a large payload follows its message, and no object is left over", async () => {
-  const { store, clock, put, other } = world();
+  const { store, clock, put, other } = fixture();
   const owners = async () => {
     await clock.advance(2 * garbageDelayMs);
     return [...store.streams.keys()].map((name) => name.split("/")[3]).sort();
@@ -155,7 +155,7 @@ test("a large payload follows its message, and no object is left over", async ()
 test.each(["lose-answer", "lose-request", "land-late"] as const)(
   "a replace finds out what became of its write: %s",
   async (kind) => {
-    const { store, put, take, text } = world();
+    const { store, put, take, text } = fixture();
     const { messageId } = await put("a");
     store.scripts.push({ kind });
     expect(await put("b", replace)).toMatchObject({ messageId, replaced: true });
@@ -168,7 +168,7 @@ test.each([
   [undefined, { outcomeUnknown: true }],
   ["repeat", { replaced: true }],
 ])("a replace whose response is lost leaves a later one alone: key %s", async (dedupeKey, end) => {
-  const { store, clock, put, text, other } = world();
+  const { store, clock, put, text, other } = fixture();
   await put("a");
   const gate = Promise.withResolvers<void>();
   store.scripts.push({ kind: "answer-late", until: gate.promise, isLost: true });
@@ -181,7 +181,7 @@ test.each([
 });
 
 test("only a message with a unique key has the format that 0.3.0 refuses", async () => {
-  const { store, put } = world();
+  const { store, put } = fixture();
   const sent = [await put("a"), await put("b", { unique: undefined })];
   const records = sent.map(({ messageId }) => store.objects.get(`m/default/jobs/${messageId}`));
   expect(records.map((one) => one?.bytes[2])).toEqual([3, 1]);

@@ -38,7 +38,7 @@ class CutStore extends ScriptedStore {
   }
 }
 
-function world() {
+function fixture() {
   const store = new CutStore();
   const { engine, clock } = testEngine({ store });
   return { store, engine, clock };
@@ -71,14 +71,14 @@ async function deadLetter(engine: Engine, group?: string): Promise<string> {
 }
 
 test("a redriven message is delivered", async () => {
-  const given = world();
+  const given = fixture();
   const messageId = await deadLetter(given.engine);
   await unheard(given, () => given.engine.queues.redrive({ queue, messageId }));
   expect(await take(given.engine)).toMatchObject({ messageId });
 });
 
 test("a message redriven in its group is delivered before later members", async () => {
-  const given = world();
+  const given = fixture();
   const messageId = await deadLetter(given.engine, "g");
   await unheard(given, () => given.engine.queues.redrive({ queue, messageId }));
   const next = await given.engine.queues.enqueue({ queue, group: "g" }, Buffer.from("y"));
@@ -88,7 +88,7 @@ test("a message redriven in its group is delivered before later members", async 
 });
 
 test("a message that was sent in a transaction is delivered", async () => {
-  const given = world();
+  const given = fixture();
   const { engine } = given;
   const txnId = "0000000000000000000g";
   const { messageId } = await engine.queues.enqueue({ queue, txnId }, Buffer.from("x"));

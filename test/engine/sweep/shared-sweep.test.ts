@@ -19,7 +19,7 @@ const queue = "jobs";
 const large = Buffer.alloc(20_000, "x");
 const orphan = `p/default/${queue}/00000000-0000-7000-8000-0000000000ff`;
 
-function world() {
+function fixture() {
   const store = new ScriptedStore({ exclusive: false });
   const [clock, random] = [new ManualClock(), countingRandom()];
   /** A new process, which knows only what is in the store. */
@@ -40,7 +40,7 @@ async function take({ queues }: Engine) {
 }
 
 test("finished groups go after a day, and a group with a message stays", async () => {
-  const { engine, count, sweepAfter } = world();
+  const { engine, count, sweepAfter } = fixture();
   for (const group of ["done", "waiting"]) await engine.queues.enqueue({ queue, group }, large);
   await engine.queues.ack(await take(engine));
   await sweepAfter(passPauseMs);
@@ -50,7 +50,7 @@ test("finished groups go after a day, and a group with a message stays", async (
 });
 
 test("a group that gets a message just before its deletion keeps its order", async () => {
-  const { engine, store, sweepAfter } = world();
+  const { engine, store, sweepAfter } = fixture();
   const put = () => engine.queues.enqueue({ queue, group: "g" }, Buffer.from("x"));
   await put();
   await engine.queues.ack(await take(engine));
@@ -62,7 +62,7 @@ test("a group that gets a message just before its deletion keeps its order", asy
 });
 
 test("each process makes one bounded run, where the last one stopped", async () => {
-  const { engine, store, count, sweepAfter } = world();
+  const { engine, store, count, sweepAfter } = fixture();
   await engine.queues.enqueue({ queue, dedupeKey: "k", dedupeWindowSeconds: 1 }, large);
   await engine.acquire({ key: "k", owner: "w" }).then((lease) => engine.release(lease));
   for (const [name, stored] of [...store.objects]) {
@@ -78,13 +78,13 @@ test("each process makes one bounded run, where the last one stopped", async () 
 });
 
 test("of two processes that find a run due, one makes it", async () => {
-  const { command } = world();
+  const { command } = fixture();
   const pauses = await Promise.all([command().sweepShared(), command().sweepShared()]);
   expect(pauses).toEqual([passPauseMs, runPauseMs]);
 });
 
 test("an orphan goes when another process sees it a day later", async () => {
-  const { store, sweepAfter } = world();
+  const { store, sweepAfter } = fixture();
   for (const name of [orphan, "b/default/k/1", "b/default/k/2"]) store.streams.set(name, large);
   await sweepAfter(0);
   store.streams.delete("b/default/k/2");
@@ -116,7 +116,7 @@ test.each<[string, (engine: Engine) => Promise<() => Promise<unknown>>]>([
     },
   ],
 ])("%s that is paused until its body is swept fails", async (_name, prepare) => {
-  const { engine, store, sweepAfter } = world();
+  const { engine, store, sweepAfter } = fixture();
   const call = await prepare(engine);
   const bodies = store.streams.size;
   const pause = async (): Promise<void> => {
@@ -129,7 +129,7 @@ test.each<[string, (engine: Engine) => Promise<() => Promise<unknown>>]>([
 });
 
 test("a failure is left in the record until a run succeeds", async () => {
-  const { store, sweepAfter } = world();
+  const { store, sweepAfter } = fixture();
   const listStreams = store.listStreams.bind(store);
   store.listStreams = () => Promise.reject(new StoreFailure("unavailable", "not now"));
   await expect(sweepAfter(0)).rejects.toThrow("not now");
@@ -140,7 +140,7 @@ test("a failure is left in the record until a run succeeds", async () => {
 });
 
 test("a damaged record is replaced", async () => {
-  const { store, clock, sweepAfter } = world();
+  const { store, clock, sweepAfter } = fixture();
   store.objects.set(sweepRecordName, { bytes: Buffer.from("?"), tag: "x" as VersionTag });
   await sweepAfter(0);
   expect((await readSweepRecord(store)).record.dueMs).toBe(clock.wallMs() + passPauseMs);

@@ -89,21 +89,21 @@ describe("a request with a decider", () => {
   });
 
   test("on an island needs no leader, and is refused for a distributed transaction", async () => {
-    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
-    await rig.elected();
-    const engine = rig.engine("a1");
-    const [shared, local] = [{ txnId: rig.txnId() }, { txnId: rig.txnId() }];
-    await rig.run(hold(engine, "s", { ...shared, txnLocal: false, ttlSeconds: 600 }));
+    const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
+    await fixture.elected();
+    const engine = fixture.engine("a1");
+    const [shared, local] = [{ txnId: fixture.txnId() }, { txnId: fixture.txnId() }];
+    await fixture.run(hold(engine, "s", { ...shared, txnLocal: false, ttlSeconds: 600 }));
     for (const txnLocal of [undefined, false]) {
       const request = { ...shared, ...named("s"), txnLocal };
-      expect(await rig.run(send(engine, "pending", request))).toBe("txn_conflict");
+      expect(await fixture.run(send(engine, "pending", request))).toBe("txn_conflict");
     }
-    rig.abort("b1");
-    await rig.until(() => rig.leader() === undefined);
-    expect(await rig.run(send(engine, "commit", local))).toBe("txn_not_found");
-    await rig.run(hold(engine, "k", { ...local, txnLocal: true }));
-    expect(await rig.run(send(engine, "pending", { ...local, ...named("k") }))).toBe("pending");
-    expect(await rig.run(send(engine, "commit", local))).toBe("commit");
+    fixture.abort("b1");
+    await fixture.until(() => fixture.leader() === undefined);
+    expect(await fixture.run(send(engine, "commit", local))).toBe("txn_not_found");
+    await fixture.run(hold(engine, "k", { ...local, txnLocal: true }));
+    expect(await fixture.run(send(engine, "pending", { ...local, ...named("k") }))).toBe("pending");
+    expect(await fixture.run(send(engine, "commit", local))).toBe("commit");
     expect(await engine.status({ key: "k" })).toMatchObject({ held: false });
   });
 });

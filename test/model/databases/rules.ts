@@ -6,7 +6,7 @@
 /** `sql` stands for a transaction that has no participant but the deciding database. */
 export type Kind = "store" | "further" | "sql";
 
-export const scenes = {
+export const scenarios = {
   sqlOnly: ["sql"],
   oneStore: ["store"],
   oneFurther: ["further"],
@@ -17,10 +17,10 @@ export const scenes = {
   storeAndTwoFurther: ["store", "further", "further"],
 } as const satisfies Record<string, readonly Kind[]>;
 
-export type SceneName = keyof typeof scenes;
+export type ScenarioName = keyof typeof scenarios;
 
-/** `scene` is the smallest one in which the rule's absence shows. */
-const rule = (scene: SceneName, says: string) => ({ scene, says });
+/** `scenario` is the smallest one in which the rule's absence shows. */
+const rule = (scenario: ScenarioName, says: string) => ({ scenario, says });
 
 export const rules = {
   rowBeforePrepare: rule("oneStore", "a store's row is written before the store is prepared"),
@@ -67,6 +67,6 @@ export function isRule(name: string): name is Rule {
   return Object.hasOwn(rules, name);
 }
 
-export function isScene(name: string): name is SceneName {
-  return Object.hasOwn(scenes, name);
+export function isScenario(name: string): name is ScenarioName {
+  return Object.hasOwn(scenarios, name);
 }

@@ -1,5 +1,7 @@
-/** Visits every state of a scene, breadth first, so that a failure comes with a shortest trace. */
-import { type Rule, type SceneName, scenes } from "./rules.ts";
+/**
+ * Visits every state of a scenario, breadth first, so that a failure comes with a shortest trace.
+ */
+import { type Rule, type ScenarioName, scenarios } from "./rules.ts";
 import { copyOf, type Holds, initialState, lookUp, report, type State } from "./state.ts";
 import { offerSteps } from "./steps.ts";
 
@@ -15,9 +17,9 @@ interface Path {
   readonly before: Path | undefined;
 }
 
-export function search(scene: SceneName, without?: Rule): Findings {
+export function search(scenario: ScenarioName, without?: Rule): Findings {
   const holds: Holds = (rule) => rule !== without;
-  const first = initialState(scenes[scene]);
+  const first = initialState(scenarios[scenario]);
   const seen = new Set([keyOf(first)]);
   const heard = new Set<string>();
   let level: { state: State; path?: Path }[] = [{ state: first }];

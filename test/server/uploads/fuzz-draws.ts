@@ -26,7 +26,7 @@ function drawWrite(rng: Rng) {
     isPacked: rng.chance(0.15),
     condition: rng.weighted({ none: 3, version: 2, etag: 2, oldVersion: 1, otherEtag: 1 }),
     /** `unheard`: the whole body is sent, and the request is reset before its response. */
-    fate: rng.weighted({ whole: 5, reset: 3, short: 1, unheard: 2 }),
+    outcome: rng.weighted({ whole: 5, reset: 3, short: 1, unheard: 2 }),
     /** The part of the body that is sent before a reset. */
     share: rng.pick([0, rng.fraction(), rng.fraction(), 0.999]),
     /** Round trips before a reset, so that it meets the server at different steps. */

@@ -73,23 +73,26 @@ class Holder {
   async write(write: Write): Promise<void> {
     const { what, via, condition, size } = write;
     // Only over HTTP/2 can a later request show that the server has seen a complete one.
-    const fate = write.fate === "unheard" && via !== "http2" ? "whole" : write.fate;
+    const outcome = write.outcome === "unheard" && via !== "http2" ? "whole" : write.outcome;
     const refusals: Headers = { oldVersion: "version_conflict", otherEtag: "etag_mismatch" };
     const refusal = what === "state" ? refusals[condition] : undefined;
-    this.#client.note(`${this.#session.key}: ${what} of ${size} by ${via}, ${condition}, ${fate}`);
-    const received = await this.#send({ ...write, fate });
-    if (fate === "whole") assert.equal(received, refusal ?? "done");
-    else if (fate !== "unheard") assert.notEqual(received, "done", "half a body was acknowledged");
+    this.#client.note(
+      `${this.#session.key}: ${what} of ${size} by ${via}, ${condition}, ${outcome}`,
+    );
+    const received = await this.#send({ ...write, outcome });
+    if (outcome === "whole") assert.equal(received, refusal ?? "done");
+    else if (outcome !== "unheard")
+      assert.notEqual(received, "done", "half a body was acknowledged");
     const [before, after] = [this.#view, this.#with(write)];
     const outcomes = { whole: [after], unheard: [before, after], reset: [before], short: [before] };
-    await this.#look(refusal === undefined ? outcomes[fate] : [before]);
+    await this.#look(refusal === undefined ? outcomes[outcome] : [before]);
     this.#client.note(
-      `${fate}: ${refusal ?? (this.#view[what] === before[what] ? "kept" : "staged")}`,
+      `${outcome}: ${refusal ?? (this.#view[what] === before[what] ? "kept" : "staged")}`,
     );
   }
 
   async race(rivals: readonly Write[]): Promise<void> {
-    const common = { what: "state", condition: "etag", fate: "whole" } as const;
+    const common = { what: "state", condition: "etag", outcome: "whole" } as const;
     const writes = rivals.map((write) => ({ ...write, ...common }));
     const received = await Promise.all(writes.map((write) => this.#send(write)));
     assert.deepEqual(received.toSorted(), ["done", "etag_mismatch"]);
@@ -136,7 +139,7 @@ class Holder {
     }
     if (ending === "unheardCommit") {
       model.ending(this.#committed, after);
-      await this.#send({ ...write, fate: "unheard" }, { "x-lockd-release": "commit" });
+      await this.#send({ ...write, outcome: "unheard" }, { "x-lockd-release": "commit" });
     } else model.ending(this.#committed);
     if (ending !== "abort") throw givenUp;
     abort.abort(givenUp);
@@ -164,7 +167,7 @@ class Holder {
   }
 
   #open(write: Write, more: Headers = {}) {
-    const { what, via, isPacked, hasLength, fate } = write;
+    const { what, via, isPacked, hasLength, outcome } = write;
     const { ifVersion, ifEtag } = this.#conditions(write);
     const plain = bodyOf(write).bytes;
     const bytes = isPacked ? gzipSync(plain, { level: 1 }) : plain;
@@ -176,7 +179,7 @@ class Holder {
       ...(ifVersion !== null && { "x-if-version": String(ifVersion) }),
       ...(ifEtag !== null && { "x-if-state-etag": ifEtag }),
       ...(isPacked && { "content-encoding": "gzip" }),
-      ...((hasLength || fate === "short") && { "content-length": String(bytes.length) }),
+      ...((hasLength || outcome === "short") && { "content-length": String(bytes.length) }),
       "x-correlation-id": id,
       ...more,
     });
@@ -187,21 +190,21 @@ class Holder {
   async #send(write: Write, more?: Headers): Promise<string> {
     if (write.via === "library") return await this.#sendByLibrary(write);
     const { request, bytes, id } = this.#open(write, more);
-    const { fate } = write;
+    const { outcome } = write;
     for (const piece of sentPieces(write, bytes)) await request.write(piece);
-    if (fate === "short" && write.via === "http1") request.halfClose();
-    else if (fate !== "reset") request.end();
-    if (fate === "reset" || fate === "unheard")
+    if (outcome === "short" && write.via === "http1") request.halfClose();
+    else if (outcome !== "reset") request.end();
+    if (outcome === "reset" || outcome === "unheard")
       await this.#roundTrips(write.roundTrips).then(request.reset);
     const { status, error } = await request.reply;
-    if (fate !== "whole") await this.#roundTrips(1).then(() => this.#client.handled(id));
+    if (outcome !== "whole") await this.#roundTrips(1).then(() => this.#client.handled(id));
     return status === 200 ? "done" : (error ?? "nothing");
   }
 
   async #sendByLibrary(write: Write): Promise<string> {
     async function* body(): AsyncGenerator<Uint8Array> {
       yield* sentPieces(write, bodyOf(write).bytes);
-      if (write.fate !== "whole") throw givenUp;
+      if (write.outcome !== "whole") throw givenUp;
     }
     try {
       if (write.what === "state") await this.#session.updateStream(body(), this.#conditions(write));
@@ -217,7 +220,7 @@ class Holder {
   }
 }
 
-function sentPieces({ fate, share, pieces }: Write, bytes: Buffer): Buffer[] {
-  const isCut = fate === "reset" || fate === "short";
+function sentPieces({ outcome, share, pieces }: Write, bytes: Buffer): Buffer[] {
+  const isCut = outcome === "reset" || outcome === "short";
   return piecesOf(isCut ? bytes.subarray(0, Math.floor(share * bytes.length)) : bytes, pieces);
 }

@@ -60,7 +60,7 @@ const ordersAll = 14;
 /** Client number for the final drain, so that its transaction ids collide with no others. */
 const drainNumber = 90;
 
-export class BankWorld {
+export class BankSimulation {
   readonly #seed: number;
   readonly #rng: Rng;
   readonly #scheduler: Scheduler;
@@ -71,7 +71,7 @@ export class BankWorld {
 
   constructor(seed: number, options: BankOptions) {
     this.#seed = seed;
-    const rng = new Rng(seed, "bank world");
+    const rng = new Rng(seed, "bank simulation");
     this.#rng = rng;
     const exclusive = rng.chance(0.45) && options.log === undefined;
     const clockFaults = rng.chance(0.2);
@@ -234,10 +234,10 @@ export class BankWorld {
 export async function runBankSeed(seed: number, options: BankOptions = {}): Promise<BankReport> {
   const uninstall = options.mutant?.install?.();
   try {
-    const world = new BankWorld(seed, options);
-    await world.work();
-    await world.converge();
-    return await world.report();
+    const simulation = new BankSimulation(seed, options);
+    await simulation.work();
+    await simulation.converge();
+    return await simulation.report();
   } finally {
     uninstall?.();
   }

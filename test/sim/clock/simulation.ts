@@ -28,12 +28,12 @@ interface Held {
   readonly lease: AcquireResult;
   readonly ttlSeconds: number;
   /** In true time: until then no other holder may get the key. */
-  sureUntilMs: number;
+  validUntilMs: number;
   /** When another owner first asked for the key since the lease was last renewed. */
   requestedAtMs: number | undefined;
 }
 
-class ClockWorld {
+class ClockSimulation {
   readonly violations: Violation[] = [];
   readonly trace: Trace;
   readonly machine: VirtualMachine;
@@ -46,10 +46,13 @@ class ClockWorld {
   #engine: Engine;
   #wallIsRight = true;
 
-  static async open(seed: number, keepTrace: boolean): Promise<ClockWorld> {
+  static async open(seed: number, keepTrace: boolean): Promise<ClockSimulation> {
     const rng = new Rng(seed, "clock");
     const machine = new VirtualMachine(new ScriptedStore({ exclusive: rng.chance(0.5) }));
-    return new ClockWorld({ rng, machine, trace: new Trace(keepTrace) }, await machine.start());
+    return new ClockSimulation(
+      { rng, machine, trace: new Trace(keepTrace) },
+      await machine.start(),
+    );
   }
 
   private constructor(
@@ -100,12 +103,12 @@ class ClockWorld {
     this.#note(`acquire ${key} for ${ttlSeconds} s: ${lease === undefined ? "held" : "granted"}`);
     if (lease === undefined) this.#refused(key, before);
     else {
-      if (before !== undefined && nowMs < before.sureUntilMs) {
-        this.#violated("one holder", key, `granted ${before.sureUntilMs - nowMs} ms too early`);
+      if (before !== undefined && nowMs < before.validUntilMs) {
+        this.#violated("one holder", key, `granted ${before.validUntilMs - nowMs} ms too early`);
       }
       this.granted += 1;
-      const sureUntilMs = nowMs + sureMs(ttlSeconds);
-      this.#held.set(key, { lease, ttlSeconds, sureUntilMs, requestedAtMs: undefined });
+      const validUntilMs = nowMs + sureMs(ttlSeconds);
+      this.#held.set(key, { lease, ttlSeconds, validUntilMs, requestedAtMs: undefined });
     }
   }
 
@@ -124,14 +127,14 @@ class ClockWorld {
   async #renew(key: string): Promise<void> {
     const held = this.#held.get(key);
     const nowMs = this.machine.trueMs;
-    if (held === undefined || nowMs >= held.sureUntilMs) return;
+    if (held === undefined || nowMs >= held.validUntilMs) return;
     const { ttlSeconds, lease } = held;
     const renewed = await this.#engine
       .keepAlive({ ...lease, ttlSeconds })
       .catch((error: unknown) => error);
     this.#note(`renew ${key}: ${renewed instanceof Error ? renewed.message : "done"}`);
     if (renewed instanceof Error) this.#violated("one holder", key, `lost: ${renewed.message}`);
-    held.sureUntilMs = nowMs + sureMs(ttlSeconds);
+    held.validUntilMs = nowMs + sureMs(ttlSeconds);
     held.requestedAtMs = undefined;
   }
 
@@ -215,9 +218,9 @@ export async function runClockSeed(
 ) {
   const restore = options.mutant?.install?.();
   try {
-    const world = await ClockWorld.open(seed, options.trace === true);
-    await world.run();
-    const { violations, trace, granted, delivered } = world;
+    const simulation = await ClockSimulation.open(seed, options.trace === true);
+    await simulation.run();
+    const { violations, trace, granted, delivered } = simulation;
     return { seed, violations, traceHash: trace.hash, trace: trace.lines, granted, delivered };
   } finally {
     restore?.();

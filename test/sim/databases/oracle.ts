@@ -36,14 +36,14 @@ const bugs = /^(Type|Range|Reference|Assertion)Error/;
 export class Oracle {
   readonly violations: Violation[] = [];
   readonly attempts = new Map<string, Attempt>();
-  readonly #world: Observed;
+  readonly #simulation: Observed;
 
-  constructor(world: Observed) {
-    this.#world = world;
-    for (const [name, database] of Object.entries(world.databases)) {
+  constructor(simulation: Observed) {
+    this.#simulation = simulation;
+    for (const [name, database] of Object.entries(simulation.databases)) {
       database.onRow = (mark) => this.#onRow(name, mark);
     }
-    for (const { truth } of Object.values(world.stores)) {
+    for (const { truth } of Object.values(simulation.stores)) {
       truth.watch((name, object) => {
         if (object === undefined || !isIn("mails", name)) return;
         const { mark, isStaged } = messageIn(name, object.bytes);
@@ -53,21 +53,21 @@ export class Oracle {
   }
 
   violate(property: string, key: string, text: string): void {
-    this.violations.push({ property, key, text, atMs: this.#world.scheduler.now });
-    this.#world.note(`VIOLATION ${property} ${key}: ${text}`);
+    this.violations.push({ property, key, text, atMs: this.#simulation.scheduler.now });
+    this.#simulation.note(`VIOLATION ${property} ${key}: ${text}`);
   }
 
   begin(program: string, txnId: string): Attempt {
     const mark = `m${this.attempts.size + 1}`;
     const attempt = { mark, places: [], leases: [], mayCommit: false };
     this.attempts.set(mark, attempt);
-    this.#world.note(`${program} begins ${mark} as ${txnId}`);
+    this.#simulation.note(`${program} begins ${mark} as ${txnId}`);
     return attempt;
   }
 
   onHeard(attempt: Attempt, heard: Attempt["heard"] = "unknown", why: unknown = ""): void {
     attempt.heard = heard;
-    this.#world.note(`the caller of ${attempt.mark} hears ${heard}: ${why}`);
+    this.#simulation.note(`the caller of ${attempt.mark} hears ${heard}: ${why}`);
   }
 
   onError(error: unknown): void {
@@ -87,7 +87,7 @@ export class Oracle {
 
   /** The orders that are still in their queue. */
   get ordersLeft(): number {
-    const stores = Object.values(this.#world.stores);
+    const stores = Object.values(this.#simulation.stores);
     const messages = stores.flatMap(({ truth }) => truth.objects(messagePrefix));
     return messages.filter(({ name }) => isIn("orders", name)).length;
   }
@@ -116,7 +116,7 @@ export class Oracle {
   }
 
   #onRow(database: string, mark: string): void {
-    this.#world.note(`${database} commits ${mark}`);
+    this.#simulation.note(`${database} commits ${mark}`);
     for (const { store, key, leaseId } of this.attempts.get(mark)?.leases ?? []) {
       if (this.#keys(store).get(key)?.lease?.id === leaseId) continue;
       this.violate("fencing", mark, `${database} commits it after its lease of ${key} at ${store}`);
@@ -125,7 +125,7 @@ export class Oracle {
 
   #onMessage(mark: string): void {
     for (const place of this.attempts.get(mark)?.places ?? []) {
-      if (this.#world.databases[place]?.table("marks").includes(mark) !== false) continue;
+      if (this.#simulation.databases[place]?.table("marks").includes(mark) !== false) continue;
       this.violate(
         "row before message",
         mark,
@@ -135,17 +135,17 @@ export class Oracle {
   }
 
   #keys(store: string): Map<string, KeyRecord> {
-    const objects = this.#world.stores[store]?.truth.objects(recordPrefix) ?? [];
+    const objects = this.#simulation.stores[store]?.truth.objects(recordPrefix) ?? [];
     return new Map(
       objects.map(({ name, bytes }) => [name.slice(-1), decodeRecord(name, bytes).record]),
     );
   }
 
   *#marks(): Generator<[mark: string, place: string]> {
-    for (const [name, database] of Object.entries(this.#world.databases)) {
+    for (const [name, database] of Object.entries(this.#simulation.databases)) {
       for (const mark of database.table("marks")) yield [mark, name];
     }
-    for (const [store, { truth }] of Object.entries(this.#world.stores)) {
+    for (const [store, { truth }] of Object.entries(this.#simulation.stores)) {
       for (const { state } of this.#keys(store).values()) {
         const marks: string[] = JSON.parse(textOf(state?.location) ?? "[]");
         for (const mark of marks) yield [mark, `${store} key`];
@@ -167,7 +167,7 @@ function messageIn(name: string, bytes: Uint8Array): { mark: string; isStaged: b
   return { mark: textOf(payload.location) ?? "", isStaged: staged !== undefined };
 }
 
-/** States and payloads of this world are small enough to be stored in their records. */
+/** States and payloads of this simulation are small enough to be stored in their records. */
 function textOf(location: { kind: string; bytes?: Uint8Array } | undefined): string | undefined {
   return location?.bytes && Buffer.from(location.bytes).toString();
 }

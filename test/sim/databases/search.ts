@@ -11,7 +11,7 @@ export async function codeOf({ patches, neglect }: Partial<DatabaseMutant>): Pro
   return { ...product, ...(patches && (await patchedCopy(databaseSources, patches))), neglect };
 }
 
-export async function hunt(mutant: DatabaseMutant): Promise<DatabasesReport | undefined> {
+export async function search(mutant: DatabaseMutant): Promise<DatabasesReport | undefined> {
   const code = await codeOf(mutant);
   for (const seed of seedsFrom(1, budget)) {
     const report = await runDatabasesSeed(seed, { code, plan: mutant.plan });
@@ -24,7 +24,7 @@ if (import.meta.main) {
   const names = process.argv.slice(2);
   for (const [name, mutant] of Object.entries(databaseMutants)) {
     if (names.length > 0 && !names.includes(name)) continue;
-    const report = await hunt(mutant);
+    const report = await search(mutant);
     const [first] = report?.violations ?? [];
     const found = first ? `seed ${report?.seed}, ${first.property}: ${first.text}` : "not found";
     console.log(`${name}: ${found}`);

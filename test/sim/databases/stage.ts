@@ -54,7 +54,7 @@ export interface Plan extends Troubles {
 export interface StageOptions {
   readonly code: DatabaseCode;
   readonly trace: boolean;
-  /** Replaces the faults that the seed would draw, those of every world included. */
+  /** Replaces the faults that the seed would draw, those of every simulation included. */
   readonly plan: Plan | undefined;
 }
 
@@ -130,7 +130,7 @@ export class Stage {
     const trace = new Trace(isTraced);
     const [exclusive, clockFaults] = [rng.chance(0.6), rng.chance(0.3) && !plan];
     const retentionSeconds = rng.pick([15, 86_400]);
-    // All the faults of every world at full rate would leave few transactions to commit.
+    // All the faults of every simulation at full rate would leave few transactions to commit.
     const rates = [...drawFaults(rng.fork("rates"), { exclusive, clockFaults })];
     const damping = plan ? 0 : rng.pick([0.1, 0.3, 1]);
     const damped = rates.map(([kind, rate]) => [kind, rate < 1 ? rate * damping : 1] as const);

@@ -1,4 +1,7 @@
-/** The faults of this world, besides those of every world, and how a seed chooses among them. */
+/**
+ * The faults of this simulation, besides those of every simulation, and how a seed chooses among
+ * them.
+ */
 import type { Rng } from "../rng.ts";
 
 /** Probability for each round trip to a database, or for each decision that is sent to a store. */

@@ -1,4 +1,6 @@
-/** Injects this world's faults and operator actions, second by second, while the clients work. */
+/**
+ * Injects this simulation's faults and operator actions, second by second, while the clients work.
+ */
 import type { Director } from "./director.ts";
 import type { Disk } from "./disk.ts";
 import type { Operator } from "./operator.ts";

@@ -4,7 +4,7 @@ import { outage } from "./leaderless-plays.ts";
 import { islandMutants } from "./mutants.ts";
 import { failureKinds } from "./outages.ts";
 import { plays } from "./plays.ts";
-import { hunt, patchedIslands } from "./search.ts";
+import { patchedIslands, search } from "./search.ts";
 import { runIslandsSeed } from "./simulation.ts";
 
 test("the same seed gives the same trace, also in a copy of the source", async () => {
@@ -36,7 +36,7 @@ test.each(failureKinds)(
 );
 
 test.each(islandMutants)("found within the budget: $name", async (mutant) => {
-  const report = await hunt(mutant);
+  const report = await search(mutant);
   // A patch that only breaks the code proves nothing.
   expect(report?.violations[0]?.property).toMatch(
     /^(one |nobody left|progress|no pause|no late join|leader only|applied when)/,

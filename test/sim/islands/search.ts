@@ -12,7 +12,7 @@ export async function patchedIslands(patches: readonly Patch[]): Promise<IslandC
   return (await patchedCopy(islandSources, patches)) as unknown as IslandCode;
 }
 
-export async function hunt({ patches, play }: IslandMutant): Promise<IslandsReport | undefined> {
+export async function search({ patches, play }: IslandMutant): Promise<IslandsReport | undefined> {
   const code = await patchedIslands(patches);
   for (const seed of seedsFrom(1, budget)) {
     const report = await runIslandsSeed(seed, { code, play });
@@ -24,7 +24,7 @@ export async function hunt({ patches, play }: IslandMutant): Promise<IslandsRepo
 if (import.meta.main) {
   const names = process.argv.slice(2);
   for (const mutant of islandMutants.filter(({ name }) => names.includes(name) || !names.length)) {
-    const report = await hunt(mutant);
+    const report = await search(mutant);
     const [first] = report?.violations ?? [];
     const found = first ? `seed ${report?.seed}, ${first.property}: ${first.text}` : "not found";
     console.log(`${mutant.name}: ${found}`);

@@ -51,7 +51,7 @@ export class Stage {
   readonly code: IslandCode;
   readonly trace: Trace;
   readonly scheduler: Scheduler;
-  /** Of servers, their stores and their clients; of witnesses; and those of this world. */
+  /** Of servers, their stores and their clients; of witnesses; and those of this simulation. */
   readonly faults: Faults;
   readonly witnessFaults: Faults;
   readonly islandFaults: Faults<IslandFault>;

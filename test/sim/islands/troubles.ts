@@ -1,4 +1,6 @@
-/** What can go wrong between islands and with their stores, beyond the faults of every world. */
+/**
+ * What can go wrong between islands and with their stores, beyond the faults of every simulation.
+ */
 import { drawFaults, type FaultKind } from "../faults.ts";
 import type { Rng } from "../rng.ts";
 
@@ -43,7 +45,7 @@ const usualRates = {
 
 export type IslandFault = keyof typeof usualRates;
 
-/** As in the other worlds, each seed enables a subset. */
+/** As in the other simulations, each seed enables a subset. */
 export function drawIslandFaults(rng: Rng): ReadonlyMap<IslandFault, number> {
   const share = rng.pick([0.3, 0.5, 0.8, 1]);
   const kinds = (Object.keys(usualRates) as IslandFault[]).filter(() => rng.chance(share));

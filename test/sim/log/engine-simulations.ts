@@ -1,4 +1,4 @@
-/** The clients and checks of other worlds, with their engines on a shared log. */
+/** The clients and checks of other simulations, with their engines on a shared log. */
 import { runBankSeed } from "../bank/simulation.ts";
 import { queueScenarioOf } from "../queue/scenario.ts";
 import { runQueueScenario } from "../queue/simulation.ts";
@@ -12,7 +12,7 @@ export interface EnginesReport extends Replayed {
   readonly operations: number;
 }
 
-/** The seed also chooses the world: core, bank or queues. */
+/** The seed also chooses the simulation: core, bank or queues. */
 export function runEnginesSeed(
   seed: number,
   { trace = false, ...log }: OnLog & { readonly trace?: boolean } = {},

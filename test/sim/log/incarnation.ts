@@ -14,7 +14,7 @@ import { Callers, isExpected } from "./callers.ts";
 import { leaseMs, shortTimes } from "./log-faults.ts";
 import type { Machine } from "./machine.ts";
 import { simPorts } from "./sim-ports.ts";
-import type { LogWorld } from "./simulation.ts";
+import type { LogSimulation } from "./simulation.ts";
 
 /** What a process leaves on its disk. */
 export interface Cache {
@@ -30,27 +30,30 @@ const beforeCreate = async (): Promise<undefined> => undefined;
 export class Incarnation {
   /** Calls, openings and closings that have not ended yet. */
   readonly pending = new Set<Promise<unknown>>();
-  readonly #world: LogWorld;
+  readonly #simulation: LogSimulation;
   readonly #name: string;
   readonly #machine: Machine;
   readonly #rng: Rng;
   readonly #node: LogNode;
   readonly #loaded: Promise<void>;
-  /** The world's failovers when the last opening began. */
+  /** The simulation's failovers when the last opening began. */
   #failovers: number;
 
-  constructor(world: LogWorld, at: { name: string; machine: Machine; cache: Cache | undefined }) {
+  constructor(
+    simulation: LogSimulation,
+    at: { name: string; machine: Machine; cache: Cache | undefined },
+  ) {
     const { name, machine, cache } = at;
-    const { code, bucket, scheduler, faults, setupBug } = world;
-    this.#world = world;
-    this.#failovers = world.failovers;
+    const { code, bucket, scheduler, faults, setupBug } = simulation;
+    this.#simulation = simulation;
+    this.#failovers = simulation.failovers;
     this.#name = name;
     this.#machine = machine;
-    const rng = world.rng.fork("life");
+    const rng = simulation.rng.fork("life");
     this.#rng = rng;
     const { process, link } = machine;
     const note = (text: string): void => this.#note(text);
-    const random = simRandom(rng.fork("random"), world.count());
+    const random = simRandom(rng.fork("random"), simulation.count());
     const ports = simPorts(
       { bucket, scheduler, faults, process, link, rng, note, ...setupBug },
       { machine: machine.clock(), random, times: shortTimes },
@@ -72,11 +75,11 @@ export class Incarnation {
   /** Runs until the process is killed. */
   async run(role: "server" | "command"): Promise<never> {
     await this.#loaded;
-    const standby = new this.#world.code.LogStandby(this.#node, beforeCreate);
+    const standby = new this.#simulation.code.LogStandby(this.#node, beforeCreate);
     const claim = { node: this.#name, endpoints: [], leaseMs };
     for (;;) {
-      const sinceMs = this.#world.scheduler.now;
-      this.#failovers = this.#world.failovers;
+      const sinceMs = this.#simulation.scheduler.now;
+      this.#failovers = this.#simulation.failovers;
       const catchesUp = this.#rng.chance(0.5);
       try {
         const opening = role === "server" ? standby.take(claim) : this.#open(catchesUp);
@@ -89,7 +92,7 @@ export class Incarnation {
         }
       } catch (error) {
         this.#note(`cannot open: ${String(error)}`);
-        if (!isExpected(error)) this.#world.violate("L09 failures", String(error));
+        if (!isExpected(error)) this.#simulation.violate("L09 failures", String(error));
       }
       await this.#pause(this.#rng.between(0, 4_000));
     }
@@ -108,7 +111,7 @@ export class Incarnation {
   }
 
   async #open(catchesUp: boolean): Promise<LogStore> {
-    const { CommandWriter, LogStore, unwrapOutcomeUnknown, openHandle } = this.#world.code;
+    const { CommandWriter, LogStore, unwrapOutcomeUnknown, openHandle } = this.#simulation.code;
     const handle = await unwrapOutcomeUnknown(openHandle(this.#node, { beforeCreate }));
     return new LogStore(new CommandWriter(handle, catchesUp), { onClosed: async () => {} });
   }
@@ -137,7 +140,7 @@ export class Incarnation {
     const { life } = process;
     const echo = (): void =>
       process.deliver(life, () => isClosed || void this.#watched(callers.call()));
-    this.#world.listeners.set(this.#name, echo);
+    this.#simulation.listeners.set(this.#name, echo);
     await over.promise;
     this.#note("closes");
     await this.#watched(store.close());
@@ -145,30 +148,39 @@ export class Incarnation {
   }
 
   #callers(store: LogStore, catchesUp: boolean): Callers {
-    const world = this.#world;
+    const simulation = this.#simulation;
     const failovers = this.#failovers;
     return new Callers({
-      hasFailedOver: () => world.failovers !== failovers,
-      ...{ store, catchesUp, replica: this.#node.replica, oracle: world.oracle, rng: this.#rng },
-      violate: (property, text) => world.violate(property, `${this.#name}: ${text}`),
+      hasFailedOver: () => simulation.failovers !== failovers,
+      ...{
+        store,
+        catchesUp,
+        replica: this.#node.replica,
+        oracle: simulation.oracle,
+        rng: this.#rng,
+      },
+      violate: (property, text) => simulation.violate(property, `${this.#name}: ${text}`),
       note: (text) => this.#note(text),
-      isExcused: () => this.#machine.isMisled && !world.setupBug.excusesNobody,
-      pause: (delayMs) => this.#pause(world.isFaultFree ? 0 : delayMs),
-      newName: () => `body${world.count()}`,
+      isExcused: () => this.#machine.isMisled && !simulation.setupBug.excusesNobody,
+      pause: (delayMs) => this.#pause(simulation.isFaultFree ? 0 : delayMs),
+      newName: () => `body${simulation.count()}`,
     });
   }
 
   /** The wait that clients get must be the rest of the owner's lease at some moment of the poll. */
   #checkWait({ seen }: LogOwned, sinceMs: number): void {
-    const { truth, scheduler } = this.#world;
+    const { truth, scheduler } = this.#simulation;
     const landedMs = truth.frames[(seen?.frame ?? 0) - 1]?.landedMs;
     if (seen === undefined || landedMs === undefined) return;
-    if (this.#world.failovers !== this.#failovers) return;
+    if (this.#simulation.failovers !== this.#failovers) return;
     const isShort = seen.freeInMs < landedMs + leaseMs - scheduler.now - storeClockErrorMs;
     const isLong =
       seen.freeInMs > landedMs + leaseMs - Math.max(sinceMs, landedMs) + storeClockErrorMs;
     if (!isShort && !isLong) return;
-    this.#world.violate("L08 time", `${this.#name} says the log is free in ${seen.freeInMs} ms`);
+    this.#simulation.violate(
+      "L08 time",
+      `${this.#name} says the log is free in ${seen.freeInMs} ms`,
+    );
   }
 
   #watched<T>(work: Promise<T>): Promise<T> {
@@ -181,6 +193,6 @@ export class Incarnation {
   }
 
   #note(text: string): void {
-    this.#world.note(`${this.#name} ${text}`);
+    this.#simulation.note(`${this.#name} ${text}`);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Puts the engines of another world on a shared log. The true history is mirrored into that world's
- * `StoreTruth`, so its checks see the records as they would on any other store.
+ * Puts the engines of another simulation on a shared log. The true history is mirrored into that
+ * simulation's `StoreTruth`, so its checks see the records as they would on any other store.
  */
 
 import { partsOfStoredName } from "../../../src/features/encryption/storage/encrypted-bodies.ts";
@@ -25,7 +25,7 @@ import { drawLogFaults, type LogFaults } from "./log-faults.ts";
 import { LogTruth, type TrueFrame, type Violate } from "./log-truth.ts";
 import { textOf } from "./oracle.ts";
 
-/** Asks a world to run on a shared log. */
+/** Asks a simulation to run on a shared log. */
 export interface OnLog {
   readonly code?: LogCode;
 }

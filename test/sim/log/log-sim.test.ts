@@ -5,7 +5,7 @@ import { expectSameTraces } from "../same-traces.ts";
 import { runEnginesSeed } from "./engine-simulations.ts";
 import { patched } from "./log-code.ts";
 import { logMutants } from "./mutants.ts";
-import { hunt } from "./search.ts";
+import { search } from "./search.ts";
 import { runLogSeed } from "./simulation.ts";
 
 test("the same seed gives the same trace, also in a copy of the source", async () => {
@@ -18,7 +18,7 @@ test("the same seed gives the same trace, also in a copy of the source", async (
 });
 
 test.each(logMutants)("found within the budget: $name", async (mutant) => {
-  const report = await hunt(mutant);
+  const report = await search(mutant);
   expect(report).toBeDefined();
   const { violations } = await runLogSeed(report?.seed ?? 0, { focus: mutant.focus });
   expect(violations).toEqual([]);
@@ -31,15 +31,15 @@ test("the bank carries out orders on a log, the same way each time", async () =>
 });
 
 test.each([
-  { world: "core", first: 0, mutant: "redecide" },
-  { world: "the bank", first: 16, mutant: "one" },
-  { world: "queues", first: 2, mutant: "redecide" },
-])("the checks of $world see the mutant $mutant", async ({ first, mutant }) => {
+  { simulation: "core", first: 0, mutant: "redecide" },
+  { simulation: "the bank", first: 16, mutant: "one" },
+  { simulation: "queues", first: 2, mutant: "redecide" },
+])("the checks of $simulation see the mutant $mutant", async ({ first, mutant }) => {
   const code = await patched(logMutants.find(({ name }) => name === mutant)?.patches ?? []);
   for (const round of seedsFrom(0, 100)) {
     const seed = first + 3 * round;
     const { violations } = await runEnginesSeed(seed, { code });
-    // The log's own checks run in every world, and say nothing about this one's.
+    // The log's own checks run in every simulation, and say nothing about this one's.
     if (violations.every((one) => /^(L\d|P11)/.test(one.property))) continue;
     expect((await runEnginesSeed(seed)).violations).toEqual([]);
     return;

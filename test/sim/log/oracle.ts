@@ -188,7 +188,7 @@ function bodyOf({ name, bytes }: BucketObject): string | undefined {
   return name.startsWith("content/") ? textOf(bytes) : undefined;
 }
 
-/** No batch of this world has a name twice. */
+/** No batch of this simulation has a name twice. */
 function firstUnmet(batch: WriteBatch, version: Version): number {
   return batch.findIndex(({ name, when }) => {
     const wanted = when.kind === "tag" ? when.tag : undefined;

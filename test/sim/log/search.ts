@@ -7,7 +7,7 @@ import { type LogReport, runLogSeed } from "./simulation.ts";
 const budget = 300;
 
 /** Begins at the mutant's known seed. After a change of the log, that seed plays something else. */
-export async function hunt(mutant: LogMutant): Promise<LogReport | undefined> {
+export async function search(mutant: LogMutant): Promise<LogReport | undefined> {
   const { seed, patches = [], setupBug, focus } = mutant;
   const code = await patched(patches);
   for (const next of seedsFrom(seed, budget)) {
@@ -20,7 +20,7 @@ export async function hunt(mutant: LogMutant): Promise<LogReport | undefined> {
 if (import.meta.main) {
   const names = process.argv.slice(2);
   for (const mutant of logMutants.filter(({ name }) => names.includes(name) || !names.length)) {
-    const report = await hunt(mutant);
+    const report = await search(mutant);
     const [first] = report?.violations ?? [];
     const found = first ? `seed ${report?.seed}, ${first.property}: ${first.text}` : "not found";
     console.log(`${mutant.name}: ${found}`);

@@ -52,7 +52,7 @@ const faultyMs = 6 * shortTimes.keepMs;
 const roundMs = 4_000;
 const pauseKinds = ["freeze", "sleep", "clocks-stop"] as const;
 
-export class LogWorld {
+export class LogSimulation {
   readonly rng: Rng;
   readonly scheduler: Scheduler;
   readonly faults: LogFaults;
@@ -77,7 +77,7 @@ export class LogWorld {
   #count = 0;
 
   constructor(seed: number, options: LogOptions) {
-    const rng = new Rng(seed, "log world");
+    const rng = new Rng(seed, "log simulation");
     const violate = (property: string, text: string): void => this.violate(property, text);
     this.rng = rng;
     this.code = options.code ?? product;
@@ -270,10 +270,10 @@ export class LogWorld {
 
 /** Runs one seed to its end and checks it. */
 export async function runLogSeed(seed: number, options: LogOptions = {}): Promise<LogReport> {
-  const world = new LogWorld(seed, options);
-  await world.work();
-  if (world.violations.length === 0) await world.converge();
-  const { violations, trace, truth, oracle, failovers } = world;
+  const simulation = new LogSimulation(seed, options);
+  await simulation.work();
+  if (simulation.violations.length === 0) await simulation.converge();
+  const { violations, trace, truth, oracle, failovers } = simulation;
   const { frames, ghosts, checkpoints } = truth;
   return {
     ...{ seed, violations: violations.slice(0, 1), traceHash: trace.hash, trace: trace.lines },

@@ -43,7 +43,7 @@ const scheduleSeedsEvery = 7;
 /** How long outcomes are kept, so that the last sweeps must delete them. Clocks jump further. */
 const retentionSeconds = 86_400;
 
-/** A client that another world adds to those of the scenario. */
+/** A client that another simulation adds to those of the scenario. */
 export interface Actor {
   /** Its work under faults. */
   run(): Promise<void>;
@@ -66,7 +66,7 @@ export interface QueueOptions {
   readonly log?: OnLog;
 }
 
-export class QueueWorld {
+export class QueueSimulation {
   readonly #scenario: QueueScenario;
   readonly #rng: Rng;
   readonly #scheduler: Scheduler;
@@ -78,7 +78,7 @@ export class QueueWorld {
 
   constructor(scenario: QueueScenario, options: QueueOptions, actors: readonly MakeActor[] = []) {
     this.#scenario = scenario;
-    const rng = new Rng(scenario.seed, "queue world");
+    const rng = new Rng(scenario.seed, "queue simulation");
     this.#rng = rng;
     const trace = new Trace(options.trace ?? false);
     const scheduler = new Scheduler(rng.fork("ties"));
@@ -154,7 +154,7 @@ export class QueueWorld {
   }
 
   /** Fixed sequences of calls on the empty queues, which chance would seldom bring about. */
-  async playScenes(): Promise<void> {
+  async playScenarios(): Promise<void> {
     await this.#aftermath.serveWaiting();
     await this.#aftermath.loseAck();
     await this.#aftermath.leaveStream();
@@ -202,12 +202,12 @@ export async function runQueueScenario(
 ): Promise<QueueReport> {
   const uninstall = options.mutant?.install?.();
   try {
-    const world = new QueueWorld(scenario, options);
-    await world.work();
-    await world.drain();
-    await world.playScenes();
-    await world.cleanUp();
-    const report = world.report();
+    const simulation = new QueueSimulation(scenario, options);
+    await simulation.work();
+    await simulation.drain();
+    await simulation.playScenarios();
+    await simulation.cleanUp();
+    const report = simulation.report();
     if (scenario.seed % scheduleSeedsEvery !== 0) return report;
     const timed = await runSchedules(scenario, options);
     return {

@@ -26,7 +26,7 @@ import { Transactor } from "./transactor.ts";
 import { type CountedWorkers, workerCounter } from "./worker-counter.ts";
 
 export interface Feature {
-  /** What it changes in the cluster, or for the clients of the queue world. */
+  /** What it changes in the cluster, or for the clients of the queue simulation. */
   readonly scenario?: (rng: Rng) => Partial<Omit<QueueScenario, "extras" | "rates">>;
   readonly extras?: Partial<QueueExtras>;
   /** Clients of its own, which may bring checks. */

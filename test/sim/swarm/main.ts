@@ -1,14 +1,14 @@
 /** Swarm testing as `npm run sim` runs and replays it. */
-import { plainWorld } from "../plain-simulation.ts";
+import { plainSimulation } from "../plain-simulation.ts";
 import { describeQueueScenario } from "../queue/scenario.ts";
-import { type SimWorld, showReplayed } from "../seed-selection.ts";
+import { type CoreSimulation, showReplayed } from "../seed-selection.ts";
 import { Coverage } from "./coverage.ts";
 import { runSwarmSeed } from "./simulation.ts";
 
-export const swarmWorld: SimWorld = {
+export const swarmSimulation: CoreSimulation = {
   async campaign(selection) {
     const coverage = new Coverage();
-    const world = plainWorld({
+    const simulation = plainSimulation({
       flag: "swarm",
       async run(seed) {
         const report = await runSwarmSeed(seed);
@@ -17,7 +17,7 @@ export const swarmWorld: SimWorld = {
       },
       counts: ({ operations, storeCalls }) => ({ operations, "store calls": storeCalls }),
     });
-    const isGood = await world.campaign(selection);
+    const isGood = await simulation.campaign(selection);
     console.log(coverage.describe());
     return isGood;
   },

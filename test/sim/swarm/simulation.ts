@@ -1,4 +1,4 @@
-/** One seed of swarm testing: the queue world, with the features that the seed switches on. */
+/** One seed of swarm testing: the queue simulation, with the features that the seed switches on. */
 import { drawFaults } from "../faults.ts";
 import type { QueueScenario } from "../queue/scenario.ts";
 import { withCron } from "../queue/schedules.ts";
@@ -6,7 +6,7 @@ import {
   type MakeActor,
   type QueueOptions,
   type QueueReport,
-  QueueWorld,
+  QueueSimulation,
 } from "../queue/simulation.ts";
 import { Rng } from "../rng.ts";
 import { type Feature, type FeatureName, featureNames, features } from "./features.ts";
@@ -72,15 +72,15 @@ export async function runSwarmSeed(seed: number, options: SwarmOptions = {}): Pr
   actors.push(...chosen.flatMap((feature) => feature.actors ?? []));
   const uninstall = options.mutant?.install?.();
   try {
-    const world = new QueueWorld(scenario, options, actors);
+    const simulation = new QueueSimulation(scenario, options, actors);
     await withCron(async () => {
-      await world.work();
-      await world.drain();
-      await world.cleanUp();
+      await simulation.work();
+      await simulation.drain();
+      await simulation.cleanUp();
     });
-    const evidence = world.evidence();
+    const evidence = simulation.evidence();
     const exercised = on.filter((name) => features[name].isExercised(evidence));
-    return { ...world.report(evidence), scenario, on, exercised };
+    return { ...simulation.report(evidence), scenario, on, exercised };
   } finally {
     uninstall?.();
   }

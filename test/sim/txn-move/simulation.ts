@@ -30,7 +30,7 @@ const settleMs = 120_000;
 /** Two such pauses exceed the age at which an orphaned staged message is deleted. */
 const sweepPauseMs = 13 * 3_600_000;
 
-export class MoveWorld {
+export class MoveSimulation {
   readonly #seed: number;
   readonly #rng: Rng;
   readonly #scheduler: Scheduler;
@@ -41,7 +41,7 @@ export class MoveWorld {
 
   constructor(seed: number, options: { readonly mutant?: Mutant; readonly trace?: boolean }) {
     this.#seed = seed;
-    const rng = new Rng(seed, "move world");
+    const rng = new Rng(seed, "move simulation");
     this.#rng = rng;
     const exclusive = rng.chance(0.45);
     this.#queues = ["a", "b", "c"].slice(0, rng.pick([2, 3]));
@@ -143,11 +143,11 @@ export async function runMoveSeed(
 ): Promise<MoveReport> {
   const uninstall = options.mutant?.install?.();
   try {
-    const world = new MoveWorld(seed, options);
-    await world.prepare();
-    await world.work();
-    await world.converge();
-    return world.report();
+    const simulation = new MoveSimulation(seed, options);
+    await simulation.prepare();
+    await simulation.work();
+    await simulation.converge();
+    return simulation.report();
   } finally {
     uninstall?.();
   }

@@ -25,7 +25,7 @@ export interface TxnReport {
 const workMsMax = 30 * 60_000;
 const settleMs = 120_000;
 
-export class TxnWorld {
+export class TxnSimulation {
   readonly #seed: number;
   readonly #rng: Rng;
   readonly #scheduler: Scheduler;
@@ -35,7 +35,7 @@ export class TxnWorld {
 
   constructor(seed: number, options: { readonly mutant?: Mutant; readonly trace?: boolean }) {
     this.#seed = seed;
-    const rng = new Rng(seed, "txn world");
+    const rng = new Rng(seed, "txn simulation");
     this.#rng = rng;
     const exclusive = rng.chance(0.45);
     const clockFaults = rng.chance(0.2);
@@ -112,10 +112,10 @@ export async function runTxnSeed(
 ): Promise<TxnReport> {
   const uninstall = options.mutant?.install?.();
   try {
-    const world = new TxnWorld(seed, options);
-    await world.work();
-    await world.converge();
-    return world.report();
+    const simulation = new TxnSimulation(seed, options);
+    await simulation.work();
+    await simulation.converge();
+    return simulation.report();
   } finally {
     uninstall?.();
   }

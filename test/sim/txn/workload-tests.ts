@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type MutantHunt, mutantTests } from "../mutant-tests.ts";
+import { type MutantSearch, mutantTests } from "../mutant-tests.ts";
 import type { Violation } from "../violation.ts";
 
 interface Report {
@@ -8,8 +8,8 @@ interface Report {
   readonly committed: number;
 }
 
-export interface Workload<Ran extends Report> extends MutantHunt {
-  readonly run: (seed: number, options?: Parameters<MutantHunt["run"]>[1]) => Promise<Ran>;
+export interface Workload<Ran extends Report> extends MutantSearch {
+  readonly run: (seed: number, options?: Parameters<MutantSearch["run"]>[1]) => Promise<Ran>;
   /** How much work the clients completed in a run. */
   readonly done: (report: Ran) => number;
 }

@@ -37,7 +37,7 @@ export const waitingMutants: readonly WaitingMutant[] = [
       }),
   },
   {
-    name: "a hand-over ignores the board",
+    name: "a hand-over ignores the registry",
     bug: "a node keeps the key among its own waiters",
     property: "W02 order",
     install: withWaiters((waiter, { handOver }) => {
@@ -45,7 +45,7 @@ export const waitingMutants: readonly WaitingMutant[] = [
     }),
   },
   {
-    name: "an offer ignores the board",
+    name: "an offer ignores the registry",
     bug: "a free slot is offered although an older waiter of another node has none",
     property: "W02 order",
     install: withWaiters((waiter, { attempt, slots }) => {

@@ -1,6 +1,6 @@
 /**
- * Clients contend for one key or semaphore, at one node or at several with a wait board. A seed has
- * no faults, or only nodes that are killed and frozen, or all faults.
+ * Clients contend for one key or semaphore, at one node or at several with a waiter registry. A
+ * seed has no faults, or only nodes that are killed and frozen, or all faults.
  */
 import { recordName } from "../../../src/engine/keys/key-record.ts";
 import type { ApplyResult, Store, WriteBatch } from "../../../src/ports/store.ts";
@@ -11,7 +11,7 @@ import type { Mutant } from "../mutant.ts";
 import type { SimNode } from "../node.ts";
 import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
-import { SimBoard } from "../sim-waiter-registry.ts";
+import { SimWaiterRegistry } from "../sim-waiter-registry.ts";
 import { Trace } from "../trace.ts";
 import { withApply } from "../with-apply.ts";
 import { Contender, key } from "./contender.ts";
@@ -34,10 +34,10 @@ function scenarioOf(seed: number) {
   };
 }
 
-class WaitingWorld {
+class WaitingSimulation {
   readonly cluster: Cluster;
   readonly oracle: Oracle;
-  readonly board: SimBoard;
+  readonly registry: SimWaiterRegistry;
   readonly #scenario: ReturnType<typeof scenarioOf>;
   readonly #rng: Rng;
   readonly #scheduler: Scheduler;
@@ -50,12 +50,12 @@ class WaitingWorld {
     const rng = new Rng(seed, "waiting");
     const scheduler = new Scheduler(rng.fork("ties"));
     [this.#rng, this.#scheduler] = [rng, scheduler];
-    this.board = new SimBoard(scheduler, rng.fork("board"), trouble === "all");
+    this.registry = new SimWaiterRegistry(scheduler, rng.fork("board"), trouble === "all");
     const store = (inner: Store): Store => withApply(inner, (batch) => this.#apply(inner, batch));
     this.cluster = new Cluster({
       ...{ rng, scheduler, trace, exclusive, nodes, clockFaults: false, sweeps: false },
       faults: new Faults(rng.fork("faults"), rates),
-      board: exclusive ? undefined : this.board,
+      registry: exclusive ? undefined : this.registry,
       mutant: { name: "", bug: "", ...mutant, store },
     });
     const keys = slots ? Array.from({ length: slots }, (_, at) => `${key}/${at + 1}`) : [key];
@@ -82,7 +82,7 @@ class WaitingWorld {
     if (trouble !== "all") void this.#watch();
     await cluster.runAll(contenders, workMsMax);
     this.#isWorking = false;
-    this.board.faults.stop();
+    this.registry.faults.stop();
     await cluster.stopFaults(90_000);
     cluster.checkTimers();
     cluster.checkOutcomes();
@@ -140,12 +140,16 @@ export async function runWaitingSeed(
 ) {
   const uninstall = options.mutant?.install?.();
   try {
-    const world = new WaitingWorld(seed, new Trace(options.trace === true), options.mutant);
-    await world.run();
-    const { cluster, oracle, board } = world;
+    const simulation = new WaitingSimulation(
+      seed,
+      new Trace(options.trace === true),
+      options.mutant,
+    );
+    await simulation.run();
+    const { cluster, oracle, registry } = simulation;
     const counts: Record<string, number> = {
       ...oracle.counts,
-      ...Object.fromEntries(board.faults.counts),
+      ...Object.fromEntries(registry.faults.counts),
     };
     return { seed, violations: cluster.violations, counts, ...cluster.summary() };
   } finally {

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { seedsFrom } from "../campaign.ts";
 import { mutantTests } from "../mutant-tests.ts";
 import { expectSameTraces } from "../same-traces.ts";
-import { boardFaults } from "../sim-waiter-registry.ts";
+import { registryFaults } from "../sim-waiter-registry.ts";
 import { waitingMutants } from "./mutants.ts";
 import { situations } from "./oracle.ts";
 import { runWaitingSeed } from "./simulation.ts";
@@ -14,8 +14,8 @@ test("the same seed gives the same trace", async () => {
   await expectSameTraces(2, { run: runWaitingSeed, isBusy: ({ operations }) => operations > 50 });
 });
 
-test("each situation and each fault of the board really happens", async () => {
-  const missing = new Set<string>([...situations, ...boardFaults]);
+test("each situation and each fault of the registry really happens", async () => {
+  const missing = new Set<string>([...situations, ...registryFaults]);
   for (const seed of seedsFrom(first, budget)) {
     const { counts, violations } = await runWaitingSeed(seed);
     expect(violations, `seed ${seed}`).toEqual([]);

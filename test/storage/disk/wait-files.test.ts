@@ -39,56 +39,56 @@ test("status and overview name the waiters of other engines while they wait", as
 
 const anna = { name: "k/default/a", owner: "anna", sinceUnixMs: 0 };
 
-function board(root: string, nowMs = 0, hidesOwners = false, woken = () => {}): WaitFiles {
+function registry(root: string, nowMs = 0, hidesOwners = false, woken = () => {}): WaitFiles {
   const clock = { wallMs: () => nowMs as Instant };
   return new WaitFiles({ root, clock, random: { uuid: randomUUID }, hidesOwners, woken });
 }
 
-test("the post of a killed process is first ignored, then removed", async () => {
+test("the entry of a killed process is first ignored, then removed", async () => {
   const root = await storeDirectory();
-  board(root).post([anna]);
-  expect(board(root, 2_400).others()).toEqual(new Map([[anna.name, [anna]]]));
-  expect(board(root, 2_600).others()).toEqual(new Map());
+  registry(root).publish([anna]);
+  expect(registry(root, 2_400).others()).toEqual(new Map([[anna.name, [anna]]]));
+  expect(registry(root, 2_600).others()).toEqual(new Map());
   expect(readdirSync(root)).toEqual(["waiting"]);
-  board(root, 61_000).others();
+  registry(root, 61_000).others();
   expect(readdirSync(root)).toEqual([]);
 });
 
-test("who reads the board clears up what crashes have left on it", async () => {
+test("who reads the registry clears up what crashes have left on it", async () => {
   const root = await storeDirectory();
-  board(root).post([anna]);
+  registry(root).publish([anna]);
   for (const ending of ["json", "json.new"]) {
     writeFileSync(path.join(root, "waiting", `${randomUUID()}.${ending}`), "");
   }
-  board(root, Date.now() + 600_000).others();
+  registry(root, Date.now() + 600_000).others();
   expect(readdirSync(root)).toEqual([]);
 });
 
-test("a post has the store's permissions, and no owner if the store is encrypted", async () => {
+test("an entry has the store's permissions, and no owner if the store is encrypted", async () => {
   const root = await storeDirectory();
   chmodSync(root, 0o2770);
-  board(root, 0, true).post([anna]);
+  registry(root, 0, true).publish([anna]);
   const directory = path.join(root, "waiting");
   const file = path.join(directory, readdirSync(directory)[0] ?? "");
   expect([directory, file].map((one) => statSync(one).mode & 0o777)).toEqual([0o770, 0o660]);
   expect(readFileSync(file, "utf8")).not.toContain("anna");
 });
 
-test("a board that cannot be used fails nobody, and says that it does not know", async () => {
+test("a registry that cannot be used fails nobody, and says that it does not know", async () => {
   const root = await storeDirectory();
   writeFileSync(path.join(root, "waiting"), "");
-  board(root).post([anna]);
-  expect(board(root).others()).toBeUndefined();
+  registry(root).publish([anna]);
+  expect(registry(root).others()).toBeUndefined();
 });
 
-test("a process is woken through its post, which stays readable", async () => {
+test("a process is woken through its entry, which stays readable", async () => {
   const root = await storeDirectory();
   const woken = Promise.withResolvers<void>();
-  const waiting = board(root, 0, false, woken.resolve);
-  waiting.post([anna]);
-  const other = board(root);
+  const waiting = registry(root, 0, false, woken.resolve);
+  waiting.publish([anna]);
+  const other = registry(root);
   for (const waiter of other.others()?.get(anna.name) ?? []) other.wake(waiter);
   await woken.promise;
-  expect(board(root).others()?.get(anna.name)).toEqual([anna]);
-  waiting.post([]);
+  expect(registry(root).others()?.get(anna.name)).toEqual([anna]);
+  waiting.publish([]);
 });

@@ -61,7 +61,7 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   /** Any other server at the endpoint, and this one once it is passive, counts as unreachable. */
   readonly owner?: NamedOwner | undefined;
   /** Set by the command line. */
-  readonly insistence?: CommandRetries | undefined;
+  readonly commandRetries?: CommandRetries | undefined;
 }
 
 /** The options, validated and with defaults applied. */
@@ -72,7 +72,7 @@ export interface ResolvedHttpOptions
     >,
     Pick<
       HttpLockdOptions,
-      "onDraining" | "traceContext" | "credentials" | "owner" | "insistence" | "logger"
+      "onDraining" | "traceContext" | "credentials" | "owner" | "commandRetries" | "logger"
     > {
   readonly endpoints: readonly Endpoint[];
   /** `httpTimeoutMs`, but with the default of a single endpoint; see `Operation.timeout`. */
@@ -111,7 +111,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
     onDraining: options.onDraining,
     logger: options.logger,
     owner: options.owner,
-    insistence: options.insistence,
+    commandRetries: options.commandRetries,
     traceContext: options.traceContext,
   };
 }

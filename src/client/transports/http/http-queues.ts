@@ -53,7 +53,7 @@ export type HttpQueues = Queues & StreamedCalls;
 export function httpQueues(caller: RemoteCaller): HttpQueues {
   const plain = methodsOf(queueCalls, (operation, request, call) => {
     // A command knows only the id of its lease, so the server must recognise a repeated request.
-    const isKeyed = operation.changes && caller.options.insistence !== undefined;
+    const isKeyed = operation.changes && caller.options.commandRetries !== undefined;
     const details = isKeyed ? { headers: ["x-idempotency-key", mintRepeatKey()] } : {};
     return caller.call(operation, request, call, details);
   });
@@ -101,9 +101,9 @@ class StreamedCalls {
     call: TransportCall = {},
   ): Promise<EnqueueResult> {
     const scope = this.#caller.begin(call);
-    const { clock, endpoints, insistence, isStoreOwner, failureRetries } = this.#caller.options;
+    const { clock, endpoints, commandRetries, isStoreOwner, failureRetries } = this.#caller.options;
     const mayFailOver = endpoints.length > 1 && isReplayable(payload);
-    const retriesAsCommand = insistence !== undefined && !isStoreOwner && failureRetries !== 0;
+    const retriesAsCommand = commandRetries !== undefined && !isStoreOwner && failureRetries !== 0;
     const { repeatKey = mayFailOver || retriesAsCommand ? mintRepeatKey() : undefined } = call;
     const request = withRepeatKey(provided, this.#dedupes === false ? undefined : repeatKey);
     const isKeyOurs = request !== provided;

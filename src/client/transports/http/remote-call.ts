@@ -140,7 +140,11 @@ export class RemoteCall<Result> {
       shared.pollSecondsMax = history.pollSecondsMax ?? shared.pollSecondsMax;
     }
     if (retriedError !== undefined && decision.kind === "retry") {
-      shared.options.insistence?.onRetry?.(retriedError, history.retries, decision.pauseMs ?? 0);
+      shared.options.commandRetries?.onRetry?.(
+        retriedError,
+        history.retries,
+        decision.pauseMs ?? 0,
+      );
     }
     return decision;
   }

@@ -200,7 +200,7 @@ export class RemoteCaller {
 }
 
 function retrySettingsOf(options: ResolvedHttpOptions): RetrySettings {
-  const { endpoints, shuffle, failureRetries, backoff, owner, insistence } = options;
+  const { endpoints, shuffle, failureRetries, backoff, owner, commandRetries } = options;
   return {
     endpoints: endpoints.map(({ url }) => url),
     shuffle,
@@ -208,6 +208,6 @@ function retrySettingsOf(options: ResolvedHttpOptions): RetrySettings {
     backoff,
     hasSuccessor: endpoints.length > 1 || owner !== undefined,
     mayBeProxied: !options.isStoreOwner,
-    command: insistence && (insistence.isAsked ? "explicit" : "default"),
+    command: commandRetries && (commandRetries.isAsked ? "explicit" : "default"),
   };
 }

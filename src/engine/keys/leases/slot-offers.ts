@@ -6,7 +6,7 @@
 import { failure } from "../../../api/errors.ts";
 import { type SlotRequest, type SlotResult, slotsMax } from "../../../api/keys.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
-import { postValidMs } from "../../../ports/waiter-registry.ts";
+import { entryValidMs } from "../../../ports/waiter-registry.ts";
 import { absentRecord, type KeyRecord } from "../key-record.ts";
 import { type AcquireDependencies, checkLikeAcquire } from "./acquire.ts";
 import type { HeldByOther } from "./grant.ts";
@@ -87,6 +87,6 @@ export class SlotOffers {
       this.#offers.delete(other);
     }
     this.#offers.delete(name);
-    this.#offers.set(name, { fencingToken, untilMs: nowMs + postValidMs });
+    this.#offers.set(name, { fencingToken, untilMs: nowMs + entryValidMs });
   }
 }

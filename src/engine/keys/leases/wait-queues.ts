@@ -1,15 +1,19 @@
 /**
  * The wait queues of keys and semaphores, first in first out. Only the head of a queue tries; the
  * other waiters cost only memory. A queue that is woken during its head's attempt tries again, so
- * no wake-up is lost. On a store with a wait board, the head yields to the older waiters of other
- * processes (decision 43).
+ * no wake-up is lost. On a store with a waiter registry, the head yields to the older waiters of
+ * other processes (decision 43).
  */
 import { failure, type LockdError } from "../../../api/errors.ts";
 import type { KeyWaiter } from "../../../api/lockd.ts";
 import { RecentMap } from "../../../platform/bytes/recent-map.ts";
 import type { ScheduledCall } from "../../../ports/clock.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
-import type { OpenWaitBoard, PostedWaiter, WaitTarget } from "../../../ports/waiter-registry.ts";
+import type {
+  ListedWaiter,
+  OpenWaiterRegistry,
+  WaitTarget,
+} from "../../../ports/waiter-registry.ts";
 import { Pool } from "../../pool.ts";
 import type { KeyRecord } from "../key-record.ts";
 import type { Freeing } from "../transition.ts";
@@ -93,7 +97,7 @@ interface WaitQueue extends WaitTarget {
 }
 
 interface WaitDependencies extends Pick<EnginePorts, "clock" | "random" | "store"> {
-  readonly waitBoard?: OpenWaitBoard | undefined;
+  readonly waiterRegistry?: OpenWaiterRegistry | undefined;
 }
 
 /** The waiters by record name, each list with the longest wait first. */
@@ -117,13 +121,13 @@ export class WaitQueues {
   /** By record name and `keyHash`, oldest first. A position outlasts its queue. */
   readonly #saved = new Map<string, Position & { readonly untilMs: number }>();
   /** Clients of 0.3.0 wait for a slot on a change stream. They are shown, but are in no queue. */
-  readonly #watchers = new Set<PostedWaiter>();
+  readonly #watchers = new Set<ListedWaiter>();
   readonly #others: OtherProcesses | undefined;
 
   constructor(deps: WaitDependencies) {
     this.#deps = deps;
-    const board = deps.waitBoard?.(() => this.wakeAll());
-    this.#others = board && new OtherProcesses(board, deps.clock, () => this.#ownWaiters());
+    const registry = deps.waiterRegistry?.(() => this.wakeAll());
+    this.#others = registry && new OtherProcesses(registry, deps.clock, () => this.#ownWaiters());
   }
 
   /** True if a caller waits for the key, here or in another process. */
@@ -134,7 +138,7 @@ export class WaitQueues {
   /** Who waits, here and in other processes, for one key or for any; undefined if unknown. */
   allWaiters(only?: string): WaitersByKey | undefined {
     const { exclusive } = this.#deps.store.capabilities;
-    const others = exclusive ? [] : this.#others?.board.others()?.values();
+    const others = exclusive ? [] : this.#others?.registry.others()?.values();
     if (others === undefined) return undefined;
     const waiters = [...this.#ownWaiters(only), ...[...others].flat()];
     waiters.sort((a, b) => a.sinceUnixMs - b.sinceUnixMs);
@@ -151,7 +155,7 @@ export class WaitQueues {
     };
   }
 
-  /** Removes this process's waiters from the board; call `failAll` first. */
+  /** Removes this process's waiters from the registry; call `failAll` first. */
   close(): void {
     this.#others?.close();
   }
@@ -246,7 +250,7 @@ export class WaitQueues {
     return groups.flatMap((queues) => [...(queues?.values() ?? [])]);
   }
 
-  #ownWaiters(only?: string): PostedWaiter[] {
+  #ownWaiters(only?: string): ListedWaiter[] {
     const queued = this.#allQueues(only).flatMap(({ name, slots, waiters }) =>
       waiters.map(({ owner, sinceUnixMs }) => ({ name, slots, owner, sinceUnixMs })),
     );
@@ -266,7 +270,7 @@ export class WaitQueues {
     if (older === undefined || to === undefined) return 0;
     const nowMs = this.#deps.clock.monotonicMs();
     if (queue.yielding?.to !== to) queue.yielding = { to, sinceMs: nowMs };
-    // A process that goes on posting but never takes its turn must not block the key.
+    // A process that goes on publishing but never takes its turn must not block the key.
     return nowMs - queue.yielding.sinceMs < yieldMsMax ? older.length : 0;
   }
 

@@ -2,11 +2,11 @@
  * Diagnoses what stops a cluster from deciding transactions, and suggests fixes. Pure functions.
  */
 import type {
-  IslandSighting,
+  IslandPeerStatus,
   IslandsStatus,
   Voter,
-  VoterSighting,
-  WitnessSighting,
+  VoterPeerStatus,
+  WitnessPeerStatus,
 } from "../../../api/islands.ts";
 
 /** Leading characters of an island's hash that are enough to recognize it. */
@@ -15,19 +15,19 @@ export function shortHash(backendHash: string): string {
 }
 
 /** A voter's name in logs and errors. */
-export function voterName(voter: Omit<Voter, "storeId"> & Pick<IslandSighting, "name">): string {
+export function voterName(voter: Omit<Voter, "storeId"> & Pick<IslandPeerStatus, "name">): string {
   const { backendHash = "", store, name } = voter;
   return store ?? `island ${name ?? shortHash(backendHash)}`;
 }
 
 export function islandName(
-  island: Pick<IslandSighting, "backendHash" | "name" | "endpoint">,
+  island: Pick<IslandPeerStatus, "backendHash" | "name" | "endpoint">,
 ): string {
   return `${voterName(island)}${island.endpoint === undefined ? "" : ` (${island.endpoint})`}`;
 }
 
 interface Islands {
-  readonly islands: readonly Pick<IslandSighting, "backendHash" | "name" | "endpoints">[];
+  readonly islands: readonly Pick<IslandPeerStatus, "backendHash" | "name" | "endpoints">[];
 }
 
 /** The island's name, unless it has none or shares it with another island. */
@@ -56,7 +56,7 @@ export function leaderTrouble(status: IslandsStatus): "does not answer" | "has l
   if (leader === undefined || islands.length === 0) return undefined;
   const at = islands.filter(({ endpoint }) => endpoint === leader);
   if (at.length > 0) return at.some(({ reachable }) => reachable) ? undefined : "does not answer";
-  const mayBeAt = ({ endpoint, endpoints }: IslandSighting) =>
+  const mayBeAt = ({ endpoint, endpoints }: IslandPeerStatus) =>
     endpoint === undefined || endpoints?.includes(leader);
   return members.includes(leader) || islands.some(mayBeAt) ? undefined : "has left";
 }
@@ -82,7 +82,7 @@ export interface Quorum {
 
 export function quorumOf({ config, islands, witnesses }: IslandsStatus): Quorum {
   const voters = config?.voters ?? [];
-  const votes = (seen?: VoterSighting): boolean =>
+  const votes = (seen?: VoterPeerStatus): boolean =>
     seen?.reachable === true && seen.role === "voter";
   const missing = voters.flatMap((voter) => {
     const island = islands.find(({ backendHash }) => backendHash === voter.backendHash);
@@ -193,7 +193,7 @@ export function successorOf(backendHash: string, { islands }: IslandsStatus): st
 }
 
 /** How a command names the island. */
-function argumentFor({ endpoint, backendHash }: IslandSighting, status: Islands): string {
+function argumentFor({ endpoint, backendHash }: IslandPeerStatus, status: Islands): string {
   return uniqueName(status, backendHash) ?? endpoint ?? backendHash;
 }
 
@@ -273,7 +273,7 @@ function whileCatchingUp({ islands, witnesses }: IslandsStatus, { answering, nee
 }
 
 export function problemsOf(
-  island: IslandSighting,
+  island: IslandPeerStatus,
   status: IslandsStatus,
 ): readonly IslandProblem[] {
   const { backendHash, endpoint, copies = [] } = island;
@@ -313,7 +313,7 @@ export function problemsOf(
 }
 
 /** Why an island is unreachable, and the fix. One that fails in the TLS handshake is running. */
-function absenceOf({ name, expired, refuses }: IslandSighting, leave: string): [string, string] {
+function absenceOf({ name, expired, refuses }: IslandPeerStatus, leave: string): [string, string] {
   if (expired) {
     const enrol = `lockd tc invite ${name ?? "NAME"} --standby where ca.pem is, then lockd tc join`;
     const fix = `${enrol} TOKEN on that server; for other bundles, lockd doctor there has the fix`;
@@ -331,7 +331,7 @@ function silentWitness(store: string): IslandProblem {
 /** A witness that other islands cannot reach goes unnoticed until this island is lost. */
 function silentElsewhere(
   { islands }: IslandsStatus,
-  { store, reachable, silentTo = [] }: WitnessSighting,
+  { store, reachable, silentTo = [] }: WitnessPeerStatus,
 ): readonly IslandProblem[] {
   const names = islands.filter(({ backendHash }) => silentTo.includes(backendHash)).map(islandName);
   if (!reachable || names.length === 0) return [];

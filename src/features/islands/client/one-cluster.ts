@@ -22,7 +22,7 @@ export interface ClusterMember {
   /** The backend hashes of all islands that it counts to its cluster. */
   readonly islands: readonly string[];
   /** True if it has left a cluster for good. */
-  readonly isApart?: boolean | undefined;
+  readonly isStandalone?: boolean | undefined;
 }
 
 const statusCache = new WeakMap<
@@ -100,14 +100,16 @@ function memberOf(status: IslandsStatus, name: string): ClusterMember {
     throw notOneClusterError(detail);
   }
   const { clusterId, islands } = config;
-  return { clusterId, backendHash, endpoint, islands, isApart: status.left === "island" };
+  return { clusterId, backendHash, endpoint, islands, isStandalone: status.left === "island" };
 }
 
 function mismatchOf(one: ClusterMember, other: ClusterMember, isSameClient: boolean) {
   const both = `${one.endpoint} and ${other.endpoint}`;
   if (one.clusterId !== other.clusterId) {
-    const apart = [one, other].find(({ isApart }) => isApart)?.endpoint;
-    return apart ? `${apart} has left its cluster` : `${both} belong to different clusters`;
+    const standalone = [one, other].find(({ isStandalone }) => isStandalone)?.endpoint;
+    return standalone
+      ? `${standalone} has left its cluster`
+      : `${both} belong to different clusters`;
   }
   if (isSameClient && one.backendHash !== other.backendHash) {
     return `one client reaches ${both}, which are different islands and need a client each`;

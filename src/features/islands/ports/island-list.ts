@@ -30,7 +30,10 @@ export interface IslandList {
   readonly revoked: readonly string[];
   /** The servers of removed islands, oldest first, so that their certificates can be revoked. */
   readonly former?: readonly ListedServer[] | undefined;
-  /** True if this server's island has left its cluster. It stays apart until a server is listed. */
+  /**
+   * True if this server's island has left its cluster. It stays standalone until a server is
+   * listed.
+   */
   readonly left?: boolean | undefined;
   /** True from an island's enrolment to its admission. It then joins, even if it had left. */
   readonly invited?: boolean | undefined;

@@ -72,14 +72,15 @@ export interface ClusterNode extends Cluster {
   recordServers(config: VoterConfig | undefined, seen: readonly ListedServer[]): Promise<void>;
   /** True after `leave`, until the server announces itself again or stops. */
   readonly hasLeft: boolean;
-  /** True from `setApart` to `rejoin`: the server ignores `--join`, and refuses other servers. */
-  readonly isApart: boolean;
+  /** True from `detach` to `rejoin`: the server ignores `--join`, and refuses other servers. */
+  readonly isStandalone: boolean;
   /**
-   * True if this island has enrolled and is not admitted yet, or has enrolled another when apart.
+   * True if this island has enrolled and is not admitted yet, or has enrolled another when
+   * standalone.
    */
   readonly isInvitedBack: boolean;
   /** @throws errors of the list, as does `rejoin` */
-  setApart(): Promise<void>;
+  detach(): Promise<void>;
   rejoin(): Promise<void>;
   /** Returns the function that revokes a removed island's certificates; `islands` remain. */
   planRevocation(island: DepartRequest, islands: readonly string[]): () => Promise<Revocation>;

@@ -9,7 +9,7 @@ import type {
   QueryKeys,
 } from "../../../api/queries.ts";
 import { copyOfTree } from "../../../client/arguments/copies.ts";
-import { callOptions } from "../../../client/calls/call-options.ts";
+import { callOptions, transportOptions } from "../../../client/calls/call-options.ts";
 import type { Call } from "../../../client/calls/call-types.ts";
 import { ReadOnceBody } from "../../../client/calls/once-body.ts";
 import { secondsOrNone } from "../../../client/queue/queue-admin.ts";
@@ -34,7 +34,7 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
   query(r?: QueryRequest & { return?: "keys" | undefined }, o?: Call): Promise<KeysResult>;
   async query(r: QueryWithReturn = {}, o?: Call): Promise<DocumentRows | KeysResult> {
     const { queries } = this.lockd;
-    const call = this.carrierCall(o);
+    const call = transportOptions(this, o);
     const request = this.#request(r);
     if (r.return !== "documents") return keysResult(await queries.keys(request, call));
     return new DocumentRowStream(await queries.documents(request, call), request.namespace ?? "");
@@ -47,20 +47,23 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
     const { pageSize = queryAllPageDefault, ...rest } = r;
     const request = this.#request({ ...rest, limit: pageSize });
     const read = (cursor = request.cursor) =>
-      this.lockd.queries.keys({ ...request, cursor }, this.carrierCall(o));
+      this.lockd.queries.keys({ ...request, cursor }, transportOptions(this, o));
     for await (const page of pagesOf(read)) yield* page.keys;
   }
 
   readonly flushIndex: QueryMethods["flushIndex"] = async (namespace = this.namespace, o) => {
     const { mode = "async" } = callOptions(o);
-    const result = await this.lockd.queries.flushIndex({ namespace, mode }, this.carrierCall(o));
+    const result = await this.lockd.queries.flushIndex(
+      { namespace, mode },
+      transportOptions(this, o),
+    );
     const { indexSeq, flushId, ...rest } = result;
     return { ...rest, ...withoutEmpty({ indexSeq, flushId }) };
   };
 
   readonly getNamespaceConfig: QueryMethods["getNamespaceConfig"] = async (ns, o) => {
     const namespace = ns ?? this.namespace;
-    const call = this.carrierCall(o);
+    const call = transportOptions(this, o);
     return configState(await this.lockd.queries.namespaceConfig({ namespace }, call));
   };
 
@@ -75,7 +78,7 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
         ? undefined
         : secondsOrNone(retentionMs, "updateNamespaceConfig: retentionMs");
     const request = { namespace, query, keys, retentionSeconds, ifMatch };
-    const call = this.carrierCall(o);
+    const call = transportOptions(this, o);
     return configState(await this.lockd.queries.setNamespaceConfig(request, call));
   };
 

@@ -280,18 +280,18 @@ const skipQueue: ReadonlySet<keyof EncryptedIndex> = new Set([
 export function serveEncryptedIndex(
   port: MessagePort,
   directory: string,
-  sealing: IndexEncryption,
+  encryption: IndexEncryption,
   openRemoteState?: OpenState,
 ): void {
   const memory = Math.min(process.constrainedMemory() || totalmem(), totalmem());
   const bytesMax = Math.floor(memory * memoryShare);
-  const limits = { bytesMax, partBytes: partBytesDefault, ...sealing.limits };
+  const limits = { bytesMax, partBytes: partBytesDefault, ...encryption.limits };
   const content = new ContentFiles(directory);
   const files = { getStream: (name: string) => content.read(name) };
-  const bodies = new EncryptedBodies(sealing.keys);
+  const bodies = new EncryptedBodies(encryption.keys);
   const log: LogRecord[] = [];
   const index = new EncryptedIndex({
-    snapshots: new IndexSnapshots({ ...sealing, directory, bytesMax: limits.bytesMax }),
+    snapshots: new IndexSnapshots({ ...encryption, directory, bytesMax: limits.bytesMax }),
     openState: openRemoteState ?? ((name) => bodies.read(files, name)),
     limits,
     telemetry: telemetryOf((level) => (sys, event, fields = {}) => {

@@ -29,7 +29,7 @@ const gainMin = { running: 4, closing: 0.5 } as const;
 
 interface EncryptedTermStoreDependencies {
   readonly directory: string;
-  readonly sealing: IndexEncryption;
+  readonly encryption: IndexEncryption;
   /** For large states that are not files in the directory. */
   readonly openState?: OpenState | undefined;
   readonly clock: Clock;
@@ -50,8 +50,8 @@ export class EncryptedTermStore implements TermStore {
 
   constructor(dependencies: EncryptedTermStoreDependencies) {
     this.#dependencies = dependencies;
-    const { directory, sealing, openState } = dependencies;
-    this.#thread = new IndexThread({ directory, sealing }, openState);
+    const { directory, encryption, openState } = dependencies;
+    this.#thread = new IndexThread({ directory, encryption }, openState);
   }
 
   cursor(): Promise<string | undefined> {

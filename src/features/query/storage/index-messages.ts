@@ -11,7 +11,7 @@ import type { RecordBatch } from "./term-store.ts";
 export interface IndexWorkerData {
   readonly directory: string;
   /** Present for an encrypted store. */
-  readonly sealing?: IndexEncryption;
+  readonly encryption?: IndexEncryption;
   /** The worker requests large states here by name, if they are not files in the directory. */
   readonly states?: MessagePort;
 }

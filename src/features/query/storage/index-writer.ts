@@ -196,11 +196,11 @@ export async function serveIndex(
   data: IndexWorkerData,
   busyMs: number,
 ): Promise<void> {
-  const { directory, sealing } = data;
+  const { directory, encryption } = data;
   const openRemoteState = data.states && remoteStates(data.states);
-  if (sealing === undefined) return serveFile(port, directory, busyMs, openRemoteState);
+  if (encryption === undefined) return serveFile(port, directory, busyMs, openRemoteState);
   const { serveEncryptedIndex } = await import("./encrypted-index.ts");
-  serveEncryptedIndex(port, directory, sealing, openRemoteState);
+  serveEncryptedIndex(port, directory, encryption, openRemoteState);
 }
 
 /**

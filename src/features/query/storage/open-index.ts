@@ -46,8 +46,8 @@ function indexOnDisk(options: OpenIndexOptions, directory: string, onLost: () =>
     return new StoreIndex({ ...options, terms: new SqliteTermStore(directory, onLost, openState) });
   }
   const { keys } = store.encryption;
-  const sealing = { keys, limits };
-  const terms = new EncryptedTermStore({ ...options, directory, onLost, sealing, openState });
+  const encryption = { keys, limits };
+  const terms = new EncryptedTermStore({ ...options, directory, onLost, encryption, openState });
   return new (publishes ? StoreIndex : OnDemandIndex)({ ...options, terms });
 }
 

@@ -2,7 +2,12 @@ import { errorEntry } from "../../../api/error-registry.ts";
 import { LockdApiError } from "../../../api/errors.ts";
 import type { ChangeEvent, ChangesRequest, Observation } from "../../../api/observation.ts";
 import { closedError } from "../../../api/transport-call.ts";
-import { anySignal, callOptions, isTransient } from "../../../client/calls/call-options.ts";
+import {
+  anySignal,
+  callOptions,
+  isTransient,
+  transportOptions,
+} from "../../../client/calls/call-options.ts";
 import type { ClientBase } from "../../../client/client-base.ts";
 import { doublingPauses } from "../../../client/retry/backoff.ts";
 import {
@@ -90,10 +95,10 @@ function duplicateFilter(): (event: ChangeEvent) => boolean {
 export function observationOf(client: ClientBase): ObservationApi {
   return {
     overview: async (r = {}, o) =>
-      await client.lockd.observation.overview(r, client.carrierCall(o)),
+      await client.lockd.observation.overview(r, transportOptions(client, o)),
 
     async *events(r = {}, o) {
-      const { signal, correlationId } = client.carrierCall(o);
+      const { signal, correlationId } = transportOptions(client, o);
       const { onInterruption } = callOptions(o);
       // A key, prefix or queue is in the client's namespace unless it says otherwise.
       const isAddress = (r.key ?? r.prefix ?? r.queue) !== undefined;

@@ -274,8 +274,8 @@ test.each(["undici", "node"] as const)("%s goes past HTTP_PROXY", async (httpLib
 test("an enqueue is not repeated once the server may have forgotten it", async () => {
   const { proxy, clock } = await behindProxy();
   // The response is lost, and the server is then away for a minute at a time.
-  const insistence = { isAsked: true, onRetry: () => clock.work(60_000) };
-  const lockd = httpLockdAt(proxy.url, { clock, failureRetries: 100, insistence });
+  const commandRetries = { isAsked: true, onRetry: () => clock.work(60_000) };
+  const lockd = httpLockdAt(proxy.url, { clock, failureRetries: 100, commandRetries });
   const after = Promise.withResolvers<void>();
   proxy.loses = { path: "/v1/queue/enqueue", after: after.promise };
   const sending = failureOf(lockd.queues.enqueue(queue, Buffer.from("m")));

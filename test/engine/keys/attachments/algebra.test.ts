@@ -77,23 +77,23 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 ) as fc.Arbitrary<Step>;
 
 class Run {
-  readonly #world: TestEngine;
+  readonly #fixture: TestEngine;
   readonly #model = new Model();
   #uploads = 0;
   #lease: LeaseAddress = {};
 
   constructor(exclusive: boolean) {
-    this.#world = testEngine({ store: new ScriptedStore({ exclusive }) });
+    this.#fixture = testEngine({ store: new ScriptedStore({ exclusive }) });
   }
 
   async acquire(): Promise<void> {
-    const { engine } = this.#world;
+    const { engine } = this.#fixture;
     const lease = await engine.acquire({ key: "k", owner: "w", ttlSeconds: 30, blockSeconds: -1 });
     this.#lease = lease;
   }
 
   async perform(next: Step): Promise<void> {
-    const { engine, clock } = this.#world;
+    const { engine, clock } = this.#fixture;
     switch (next.kind) {
       case "put":
         return this.#put(next.name, next.keep);
@@ -126,7 +126,7 @@ class Run {
     this.#uploads += 1;
     const content = `${name}${this.#uploads}`;
     const model = this.#model;
-    const { attachments } = this.#world.engine;
+    const { attachments } = this.#fixture.engine;
     const request = { ...this.#lease, name, preventOverwrite: keep };
     const result = await attachments.attach(request, Buffer.from(content));
     const taken = keep && (model.view.has(name) || model.committed.has(name));
@@ -137,7 +137,7 @@ class Run {
 
   async #delete(name: string): Promise<void> {
     const model = this.#model;
-    const result = await this.#world.engine.attachments.delete({ ...this.#lease, name });
+    const result = await this.#fixture.engine.attachments.delete({ ...this.#lease, name });
     expect(result.deleted).toBe(model.view.has(name));
     if (result.deleted) {
       model.change(new Map([...model.view].filter(([other]) => other !== name)));
@@ -147,7 +147,7 @@ class Run {
 
   async #clear(): Promise<void> {
     const model = this.#model;
-    const result = await this.#world.engine.attachments.deleteAll(this.#lease);
+    const result = await this.#fixture.engine.attachments.deleteAll(this.#lease);
     expect(result.deleted).toBe(model.view.size);
     if (model.stagedState !== "removal") model.change(new Map());
     expect(result.version).toBe(model.effectiveVersion);
@@ -155,14 +155,14 @@ class Run {
 
   /** The holder and everybody else see what the model says, and can read it. */
   async compare(): Promise<void> {
-    const { engine } = this.#world;
+    const { engine } = this.#fixture;
     await this.#compareFiles(this.#lease, this.#model.view);
     await this.#compareFiles({ key: "k", public: true }, this.#model.committed);
     expect((await engine.describe({ key: "k" })).version).toBe(this.#model.version);
   }
 
   async #compareFiles(address: LeaseAddress & { public?: boolean }, files: Files): Promise<void> {
-    const { attachments } = this.#world.engine;
+    const { attachments } = this.#fixture.engine;
     const listed = await attachments.list(address);
     expect(listed.attachments.map(({ name }) => name)).toEqual([...files.keys()].sort());
     for (const [name, content] of files) {
@@ -175,7 +175,7 @@ class Run {
 
   /** The store keeps no object that neither view shows. */
   async checkGarbage(): Promise<void> {
-    const { engine, clock, store } = this.#world;
+    const { engine, clock, store } = this.#fixture;
     await engine.release({ ...this.#lease, rollback: true });
     this.#model.end(false);
     await clock.advance(garbageDelayMs + 1_000);

@@ -112,8 +112,8 @@ test.for([
 ] as const)(
   "a local %s refuses another island, but not an unrelated store",
   async ([holder, around]) => {
-    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
-    const connection = { lockd: rig.engine("b1"), mode: modeOf("us") };
+    const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
+    const connection = { lockd: fixture.engine("b1"), mode: modeOf("us") };
     const join = (home: string, more: object = around) =>
       joinTxn(connection, txnId, {
         LOCKD_CLIENT_TXN_ID: txnId,

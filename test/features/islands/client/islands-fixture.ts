@@ -11,9 +11,9 @@ import { Islands, type IslandsOptions } from "../../../support/islands.ts";
 export type Decide = Lockd["transactions"]["decide"];
 
 /** A client of whichever engine runs under that name, with a say in its decisions. */
-export function clientOf(rig: Islands, name: string, overrides: Partial<Lockd> = {}) {
+export function clientOf(fixture: Islands, name: string, overrides: Partial<Lockd> = {}) {
   const engine = (): Lockd => {
-    if (rig.running.includes(name)) return rig.engine(name);
+    if (fixture.running.includes(name)) return fixture.engine(name);
     throw new LockdTransportError("transport", "connection refused");
   };
   const decide: Decide = (request, call) =>
@@ -32,7 +32,7 @@ export function clientOf(rig: Islands, name: string, overrides: Partial<Lockd> =
     cluster: late(() => engine().cluster),
   };
   const lockd = late(engine, { ...groups, transactions, close: async () => {}, ...overrides });
-  const client = clientOver(() => lockd, { clock: rig.clock, random: { fraction: () => 0.5 } });
+  const client = clientOver(() => lockd, { clock: fixture.clock, random: { fraction: () => 0.5 } });
   onTestFinished(() => client.close());
   return Object.assign(site, { client });
 }
@@ -47,10 +47,10 @@ export function late<T extends object>(find: () => T, own: Partial<T> = {}): T {
 }
 
 export async function founded(options: Partial<IslandsOptions> = {}) {
-  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true, ...options });
-  const leader = await rig.elected();
+  const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true, ...options });
+  const leader = await fixture.elected();
   const other = leader === "a1" ? "b1" : "a1";
-  const [here, there] = [clientOf(rig, leader), clientOf(rig, other)];
+  const [here, there] = [clientOf(fixture, leader), clientOf(fixture, other)];
   const runs = { count: 0 };
   const transfer = (last: (tx: Transaction) => unknown = () => {}) =>
     here.client.transaction(
@@ -62,7 +62,7 @@ export async function founded(options: Partial<IslandsOptions> = {}) {
       },
       { islands: true, retries: 2 },
     );
-  return { rig, leader, other, here, there, runs, transfer };
+  return { fixture, leader, other, here, there, runs, transfer };
 }
 
 export const centsAt = async ({ client }: { client: LockdClient }) =>

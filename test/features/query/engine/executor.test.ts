@@ -81,10 +81,10 @@ describe("a scan", () => {
   });
 
   test("returns a hundred rows by default and a thousand at most", async () => {
-    const world = testEngine();
-    for (let n = 0; n < 1_001; n += 1) await commit(world, `k${n}`, {});
+    const fixture = testEngine();
+    for (let n = 0; n < 1_001; n += 1) await commit(fixture, `k${n}`, {});
     const pageOf = async (limit: number | undefined) => {
-      const { keys, cursor } = await world.engine.queries.keys({ limit });
+      const { keys, cursor } = await fixture.engine.queries.keys({ limit });
       return [keys.length, cursor !== undefined];
     };
     for (const limit of [5_000, 1_000]) expect(await pageOf(limit)).toEqual([1_000, true]);

@@ -24,7 +24,7 @@ import { testEngine } from "../../../support/test-engine.ts";
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 /** A store with records in it, and the ring of whoever writes them. */
-class World {
+class Fixture {
   readonly store = new MemoryStore();
   readonly clock = new SystemClock();
   readonly records = new Map<string, KeyRecord>();
@@ -86,10 +86,10 @@ async function take(stream: AsyncGenerator<ChangeEvent>, count: number): Promise
 }
 
 test("a slow reader learns how many events it missed, and gets the rest", async () => {
-  const world = new World(8);
-  const stream = world.stream({});
+  const fixture = new Fixture(8);
+  const stream = fixture.stream({});
   expect((await take(stream, 1))[0]?.kind).toBe("ready");
-  for (let n = 0; n < 20; n += 1) await world.commit(`k${n}`);
+  for (let n = 0; n < 20; n += 1) await fixture.commit(`k${n}`);
   const events = await take(stream, 10);
   expect(events[0]).toMatchObject({ kind: "missed", missed: 12 });
   expect(events[1]?.kind).toBe("ready");
@@ -106,12 +106,12 @@ test("a slow reader learns how many events it missed, and gets the rest", async 
 });
 
 test("a reader of keys gets every state again that it may have missed, none twice", async () => {
-  const world = new World(4);
-  const stream = world.stream({ prefix: "" });
+  const fixture = new Fixture(4);
+  const stream = fixture.stream({ prefix: "" });
   await take(stream, 1);
-  await world.commit("seen");
+  await fixture.commit("seen");
   expect(await take(stream, 1)).toMatchObject([{ key: "seen", version: 1 }]);
-  for (let n = 0; n < 9; n += 1) await world.commit("often");
+  for (let n = 0; n < 9; n += 1) await fixture.commit("often");
   const events = await take(stream, 3);
   expect(events).toMatchObject([
     { kind: "missed", missed: 5 },
@@ -121,18 +121,18 @@ test("a reader of keys gets every state again that it may have missed, none twic
   // The ring still has versions 6 to 9; they are skipped because the newest was sent.
   const next = take(stream, 1);
   await turn();
-  await world.commit("often");
+  await fixture.commit("often");
   expect(await next).toMatchObject([{ kind: "state_committed", key: "often", version: 10 }]);
 });
 
 test("resuming after an event in the ring repeats and omits nothing", async () => {
-  const world = new World(16);
-  const first = world.stream({});
+  const fixture = new Fixture(16);
+  const first = fixture.stream({});
   await take(first, 1);
-  for (const key of ["a", "b", "c"]) await world.commit(key);
+  for (const key of ["a", "b", "c"]) await fixture.commit(key);
   const [a] = await take(first, 1);
-  await world.commit("d");
-  const second = world.stream({ after: a?.id });
+  await fixture.commit("d");
+  const second = fixture.stream({ after: a?.id });
   expect((await take(second, 4)).map(({ kind, key }) => key ?? kind)).toEqual([
     "ready",
     "b",
@@ -142,13 +142,13 @@ test("resuming after an event in the ring repeats and omits nothing", async () =
 });
 
 test("ending a stream wakes its waiting reader", async () => {
-  const world = new World(4);
+  const fixture = new Fixture(4);
   let over = false;
-  const stream = world.stream({}, () => over);
+  const stream = fixture.stream({}, () => over);
   await take(stream, 1);
   const waiting = stream.next();
   over = true;
-  world.ring.wakeAll();
+  fixture.ring.wakeAll();
   expect((await waiting).done).toBe(true);
 });
 
@@ -167,7 +167,7 @@ test("no commit is lost: the newest version of every key is reported, in order",
       fc.nat(3),
       fc.array(step, { minLength: 1, maxLength: 60 }),
       async (length, slowness, steps) => {
-        const world = new World(length);
+        const fixture = new Fixture(length);
         const told = new Map<string, number>();
         let generation = 0;
         let over = false;
@@ -175,7 +175,7 @@ test("no commit is lost: the newest version of every key is reported, in order",
           let after: string | undefined;
           while (!over) {
             const mine = generation;
-            const stream = world.stream({ prefix: "k", after, fromVersion: 0 }, () => {
+            const stream = fixture.stream({ prefix: "k", after, fromVersion: 0 }, () => {
               return over || mine !== generation;
             });
             for await (const event of stream) {
@@ -194,21 +194,21 @@ test("no commit is lost: the newest version of every key is reported, in order",
         };
         const reading = read();
         for (const { do: what, key } of steps) {
-          if (what === "commit") await world.commit(`k${key}`);
+          if (what === "commit") await fixture.commit(`k${key}`);
           else if (what === "breathe") await turn();
           else {
             generation += 1;
-            if (what === "restart") world.restart();
-            else world.ring.wakeAll();
+            if (what === "restart") fixture.restart();
+            else fixture.ring.wakeAll();
           }
         }
-        const newest = [...world.records].map(([name, { version }]) => [name.slice(10), version]);
+        const newest = [...fixture.records].map(([name, { version }]) => [name.slice(10), version]);
         for (let patience = 0; patience < 2_000; patience += 1) {
           if (newest.every(([key, version]) => told.get(String(key)) === version)) break;
           await turn();
         }
         over = true;
-        world.ring.wakeAll();
+        fixture.ring.wakeAll();
         await reading;
         expect(Object.fromEntries(told)).toEqual(Object.fromEntries(newest));
       },

@@ -64,7 +64,7 @@ class ManualCheckpointer implements SegmentCheckpointer {
 
   async #taken() {
     const request = await until(() => {
-      if (this.#request === undefined) throw new Error("nothing was asked of the mover");
+      if (this.#request === undefined) throw new Error("nothing was asked of the checkpointer");
       return this.#request;
     });
     this.#request = undefined;

@@ -3,7 +3,7 @@
 import path from "node:path";
 import type { Enrolment } from "../../../../api/enrolment.ts";
 import { failure } from "../../../../api/errors.ts";
-import type { IslandSighting, IslandsStatus } from "../../../../api/islands.ts";
+import type { IslandPeerStatus, IslandsStatus } from "../../../../api/islands.ts";
 import type { Lockd } from "../../../../api/lockd.ts";
 import { reasonOf, UsageError } from "../../../../api/usage-error.ts";
 import { resolveConfigPath } from "../../../../cli/auth/bundle-paths.ts";
@@ -142,7 +142,7 @@ async function standBy(join: Joining): Promise<SetupReport> {
 
 /** Another island must agree, because a store that was removed may still know its old cluster. */
 function isAdmitted({ config, islands, backendHash: own }: IslandsStatus): boolean {
-  const agrees = ({ backendHash, reachable, role, epoch }: IslandSighting): boolean =>
+  const agrees = ({ backendHash, reachable, role, epoch }: IslandPeerStatus): boolean =>
     backendHash !== own && reachable && epoch === config?.epoch && /^(voter|member)$/.test(role);
   return config?.islands.includes(own) === true && islands.some(agrees);
 }

@@ -1,11 +1,11 @@
 /** Output of `lockd tc list` and of the commands that reconfigure the voters. */
 
 import type {
-  IslandSighting,
+  IslandPeerStatus,
   IslandsStatus,
   Voter,
   VoterConfig,
-  VoterSighting,
+  VoterPeerStatus,
 } from "../../../../api/islands.ts";
 import { writeFields } from "../../../../api/operations/fields.ts";
 import { islandCalls } from "../../../../api/operations/islands.ts";
@@ -66,7 +66,7 @@ export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: nu
     ["voters", config === undefined ? "none" : voters],
     ...versionLines(status, names).map((line, at) => [at === 0 ? "version" : "", line]),
   ]);
-  const reachableText = ({ reachable, seenAtMs }: VoterSighting): string => {
+  const reachableText = ({ reachable, seenAtMs }: VoterPeerStatus): string => {
     if (reachable) return "yes";
     return seenAtMs === undefined ? "NO" : `NO, for ${spanText(nowMs - seenAtMs)}`;
   };
@@ -99,11 +99,11 @@ function versionLines(status: IslandsStatus, names: IslandNames): string[] {
 }
 
 /** "Member" already means a live server in this output. */
-function roleText(role: VoterSighting["role"]): string {
+function roleText(role: VoterPeerStatus["role"]): string {
   return role === "member" ? "no vote" : role;
 }
 
-function heldBack({ open, inDoubt }: IslandSighting): string {
+function heldBack({ open, inDoubt }: IslandPeerStatus): string {
   const old = open > 0 ? [plural(open, "old transaction")] : [];
   return [...(inDoubt > 0 ? [`${inDoubt} in doubt`] : []), ...old].join(", ") || "-";
 }

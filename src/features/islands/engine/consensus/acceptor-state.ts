@@ -152,14 +152,14 @@ export function hasDeparted(state: AcceptorState, backendHash: string): boolean 
  * Makes an island that has left a cluster of its own. Its votes become void: as the only voter it
  * would take whatever it has accepted for decided.
  */
-export function setApart(
+export function detach(
   state: AcceptorState,
   { newId, leftAt }: { readonly newId: string; readonly leftAt: number },
 ): AcceptorState {
   const config = bootstrapConfig([{ storeId: newId, backendHash: state.backendHash }]);
   const alone = { ...withConfig(voidVotes(state), config), storeId: newId, votedEpoch: 1 };
-  const apart = { ...alone, departures: undefined, leftAt, isApart: true } as const;
-  return raiseWatermarks(apart, { joinsFrom: leftAt });
+  const standalone = { ...alone, departures: undefined, leftAt, isApart: true } as const;
+  return raiseWatermarks(standalone, { joinsFrom: leftAt });
 }
 
 /** True if the voters of `newer` are not bound by what was accepted under `older`. */

@@ -264,7 +264,7 @@ function* inBatches<Entry>(entries: readonly Entry[]): Generator<readonly Entry[
 }
 
 /** The acceptor state as other islands see it. `Island` adds the counts of transactions. */
-export function reportOf(acceptorState: AcceptorState): api.StoreStanding {
+export function reportOf(acceptorState: AcceptorState): api.AcceptorReport {
   const { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom } = acceptorState;
   const own = { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom };
   const next = isYes(acceptorState.next, firstBallot) ? undefined : acceptorState.next;

@@ -4,7 +4,8 @@
  *
  * 1. All islands record the departure. The leaving one then refuses new distributed transactions.
  * 2. Once it takes part in none, one reconfiguration removes it and passes its vote on.
- * 3. Once the new voters have copied its votes, it becomes a cluster of its own, and stays apart.
+ * 3. Once the new voters have copied its votes, it becomes a cluster of its own, and stays
+ *    standalone.
  * 4. The other servers revoke its certificates.
  *
  * The record also spreads with the polls. It keeps the others from adding the island again, and an
@@ -16,7 +17,7 @@ import { islandCalls } from "../../../../api/operations/islands.ts";
 import { toSeconds } from "../../../../engine/time/seconds.ts";
 import type { ListedServer } from "../../ports/island-list.ts";
 import { reasonOf } from "../membership/dependencies.ts";
-import { applyConfig, hasDeparted, setApart, withDepartures } from "./acceptor-state.ts";
+import { applyConfig, detach, hasDeparted, withDepartures } from "./acceptor-state.ts";
 import { checkConfig } from "./checked-votes.ts";
 import type { IslandServices } from "./dependencies.ts";
 import type { Directory } from "./directory.ts";
@@ -66,7 +67,7 @@ export class Departures {
       // Planned first, because this island forgets the other servers if it is the one that leaves.
       const revoke = node.planRevocation(island, config.islands);
       const isApart = backendHash !== undefined && (await this.#release(config, backendHash));
-      if (backendHash !== undefined && !node.isApart) await node.forget(backendHash);
+      if (backendHash !== undefined && !node.isStandalone) await node.forget(backendHash);
       return { ...island, config, isApart, ...(await revoke()) };
     });
   }
@@ -87,7 +88,7 @@ export class Departures {
     // A lease counts only until the removal: afterwards its transaction can stage nothing here.
     const held = isMember ? [...(await undecidedIds()), ...(isFinal ? [] : leasedIds())] : [];
     const isRevoked = keptStoreId !== undefined;
-    if (isFinal && held.length === 0) await this.#setApart(config.clusterId, isRevoked);
+    if (isFinal && held.length === 0) await this.#detach(config.clusterId, isRevoked);
     return {
       held: [...new Set(held)].sort(),
       isApart: this.#deps.acceptorState().isApart === true,
@@ -98,14 +99,14 @@ export class Departures {
   async finishOwn(config: api.VoterConfig): Promise<void> {
     const isNeeded = isAmong(config.previous, this.#deps.acceptorState());
     if (isNeeded && !this.#hasStarted(config)) return;
-    if ((await this.#deps.undecidedIds()).length === 0) await this.#setApart(config.clusterId);
+    if ((await this.#deps.undecidedIds()).length === 0) await this.#detach(config.clusterId);
   }
 
-  /** Lets an island that is apart join a cluster again. */
+  /** Lets an island that is standalone join a cluster again. */
   async rejoin(): Promise<void> {
     const { acceptor, node } = this.#deps;
     await acceptor.change(undefined, (now) => (now.isApart ? { ...now, isApart: undefined } : now));
-    if (node.isApart || node.islandList?.current.left) await node.rejoin();
+    if (node.isStandalone || node.islandList?.current.left) await node.rejoin();
   }
 
   /** Called once this island is in a cluster: its enrolment must not undo a later departure. */
@@ -179,7 +180,7 @@ export class Departures {
     const { directory, operator } = this.#deps;
     const isListed = config.islands.includes(backendHash);
     if (isListed && config.islands.length === 1) throw invalid("the only island cannot leave");
-    // A 0.2.0 server would add the island again, and could not be set apart.
+    // A 0.2.0 server would add the island again, and could not be detached.
     const old = config.islands.find((hash) => {
       const report = directory.islands.get(hash)?.report;
       return report !== undefined && report.departures === undefined;
@@ -270,7 +271,7 @@ export class Departures {
     return started.length >= majorityOf(voters);
   }
 
-  async #setApart(clusterId: string, isRevoked = false): Promise<void> {
+  async #detach(clusterId: string, isRevoked = false): Promise<void> {
     const { acceptor, node, clock, random, backendHash, log } = this.#deps;
     const options = { newId: random.uuid(), leftAt: toSeconds(clock.wallMs()) + 1 };
     const { isApart } = await acceptor.change(undefined, (now) => {
@@ -278,14 +279,14 @@ export class Departures {
       // A delayed request must not take an island out of a cluster that it has joined since.
       const hasLeft = isRevoked || hasDeparted(now, backendHash);
       if (config?.clusterId === clusterId && !hasLeft) return now;
-      if (config === undefined || config.clusterId === clusterId) return setApart(now, options);
+      if (config === undefined || config.clusterId === clusterId) return detach(now, options);
       return isAlone(config) ? { ...now, isApart: true } : now;
     });
     if (isApart !== true) return;
     // An island that was removed while it was down may have been invited again since.
     if (node.isInvitedBack) return this.rejoin();
-    if (!node.isApart) log("info", "tc.island.departed", { cluster_id: clusterId });
-    await node.setApart();
+    if (!node.isStandalone) log("info", "tc.island.departed", { cluster_id: clusterId });
+    await node.detach();
   }
 }
 

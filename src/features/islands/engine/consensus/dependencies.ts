@@ -1,5 +1,5 @@
 /** The settings and basic services of the consensus code. Each class picks the fields it uses. */
-import type { StoreStanding, Voter } from "../../../../api/islands.ts";
+import type { AcceptorReport, Voter } from "../../../../api/islands.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Random } from "../../../../ports/random.ts";
 import type { LogFields } from "../../../../ports/telemetry.ts";
@@ -23,7 +23,7 @@ export interface IslandServices extends IslandOptions {
 }
 
 /** An island's response to a poll, and the endpoint that sent it. */
-export interface PolledIsland extends StoreStanding {
+export interface PolledIsland extends AcceptorReport {
   readonly backendHash: string;
   readonly endpoint: string;
 }

@@ -1,8 +1,8 @@
 /** The known islands and witnesses: what each last reported of itself, and how to call it. */
 import { failure, LockdApiError } from "../../../../api/errors.ts";
 import type {
+  AcceptorReport,
   Islands,
-  StoreStanding,
   Voter,
   VoterConfig,
   VotingStore,
@@ -15,7 +15,7 @@ import type { IslandServices, PolledIsland } from "./dependencies.ts";
 import { isAmong } from "./voters.ts";
 import { type WitnessDependencies, Witnesses } from "./witnesses.ts";
 
-export interface PeerStatus<Report extends StoreStanding = StoreStanding> {
+export interface PeerStatus<Report extends AcceptorReport = AcceptorReport> {
   readonly report: Report;
   readonly seenAtMs: number;
   /** False if the last attempt failed. */
@@ -125,7 +125,7 @@ export class Directory {
   }
 
   /** The voter's last report, if it responded to the last poll and still has the same store id. */
-  liveReport(voter: Voter): StoreStanding | undefined {
+  liveReport(voter: Voter): AcceptorReport | undefined {
     const seen = this.statusOf(voter);
     return seen?.isReachable && seen.report.storeId === voter.storeId ? seen.report : undefined;
   }
@@ -295,7 +295,7 @@ export class Directory {
   }
 
   /** Reads a witness's acceptor state; undefined if it does not respond. */
-  async pollWitness(url: string): Promise<StoreStanding | undefined> {
+  async pollWitness(url: string): Promise<AcceptorReport | undefined> {
     const before = this.#witnesses.get(url);
     try {
       const report = await this.witnesses.at(url).standing({});

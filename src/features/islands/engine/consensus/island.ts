@@ -11,7 +11,7 @@ import type { Meter } from "../../../../ports/metrics.ts";
 import type { Random } from "../../../../ports/random.ts";
 import type { Telemetry } from "../../../../ports/telemetry.ts";
 import type { IslandOptions } from "../../ports/peers.ts";
-import { staysApart } from "../membership/dependencies.ts";
+import { standaloneError } from "../membership/dependencies.ts";
 import { Acceptor, reportOf, UnlearnedVotes } from "./acceptor.ts";
 import { type AcceptorState, isLeaving, openState, raiseWatermarks } from "./acceptor-state.ts";
 import { Admission, checkInvitation, recordCluster } from "./admission.ts";
@@ -166,7 +166,7 @@ export class Island implements api.Islands {
       const reason = isRestored ? "it was restored" : `it was at ${before.place}`;
       log("warn", "tc.vote.lost", { reason, advice: "the other voters admit it anew" });
     }
-    if (acceptorState.isApart === true && !node.isInvitedBack) await node.setApart();
+    if (acceptorState.isApart === true && !node.isInvitedBack) await node.detach();
     const active = {
       backendHash,
       records: acceptor.votes.records,
@@ -203,12 +203,14 @@ export class Island implements api.Islands {
     return page;
   }
 
-  /** An island that is apart does not respond, so that not even a 0.2.0 server invites it. */
-  standing(request: api.StandingRequest): Promise<api.StoreStanding> {
-    return this.options.node.isApart ? Promise.reject(staysApart()) : this.#report(request);
+  /** An island that is standalone does not respond, so that not even a 0.2.0 server invites it. */
+  standing(request: api.AcceptorReportRequest): Promise<api.AcceptorReport> {
+    return this.options.node.isStandalone
+      ? Promise.reject(standaloneError())
+      : this.#report(request);
   }
 
-  async #report({ withHeld }: api.StandingRequest): Promise<api.StoreStanding> {
+  async #report({ withHeld }: api.AcceptorReportRequest): Promise<api.AcceptorReport> {
     const held = withHeld === true ? await this.#txns.undecidedIds() : undefined;
     const server = { name: this.options.node.islandName, version: this.options.version };
     const counts = { ...server, open: this.#open, inDoubt: this.#txns.inDoubtCount(), held };
@@ -220,7 +222,7 @@ export class Island implements api.Islands {
     return { ...reportOf(acceptorState), ...counts, silentWitnesses, onlyJoins, ...leaving };
   }
 
-  async admit(request: api.AdmitRequest): Promise<api.StoreStanding> {
+  async admit(request: api.AdmitRequest): Promise<api.AcceptorReport> {
     if (this.#services.acceptorState().config === undefined) {
       // The list may still name a removed island, which an empty store would wait for.
       await this.#services.node.recordServers(checkConfig(request.config), []);
@@ -274,9 +276,11 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
   const { config, joinsFrom, votesFrom } = deps.acceptorState();
   const leader = node.liveLeader();
   // The last poll of an island that has just left may still show its former cluster.
-  const reachable = [...directory.islands].filter(([, seen]) => seen.isReachable && !node.isApart);
+  const reachable = [...directory.islands].filter(
+    ([, seen]) => seen.isReachable && !node.isStandalone,
+  );
   const hashes = new Set([...(config?.islands ?? []), ...reachable.map(([hash]) => hash)]);
-  const islands = [...hashes].map((backendHash): api.IslandSighting => {
+  const islands = [...hashes].map((backendHash): api.IslandPeerStatus => {
     const seen = directory.islands.get(backendHash);
     const voter = config?.voters.find((one) => one.backendHash === backendHash);
     const { open = 0, inDoubt = 0 } = seen?.report ?? {};
@@ -293,16 +297,16 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
     // A silent server may be down for an upgrade, so its last report does not count.
     const reported = seen?.isReachable ? seen.report.version : undefined;
     const version = backendHash === own ? deps.version : reported;
-    const sighting = sightingOf(config, voter, seen);
-    return { ...address, ...sighting, open, inDoubt, lag, ...troubles, version };
+    const status = peerStatusOf(config, voter, seen);
+    return { ...address, ...status, open, inDoubt, lag, ...troubles, version };
   });
-  const witnesses = (config?.voters ?? []).flatMap((voter): api.WitnessSighting[] => {
+  const witnesses = (config?.voters ?? []).flatMap((voter): api.WitnessPeerStatus[] => {
     const { store } = voter;
     if (!store) return [];
     const silentTo = reachable
       .filter(([hash, { report }]) => hash !== own && report.silentWitnesses?.includes(store))
       .map(([hash]) => hash);
-    const seen = sightingOf(config, voter, directory.statusOf(voter));
+    const seen = peerStatusOf(config, voter, directory.statusOf(voter));
     return [{ store, ...seen, ...(silentTo.length > 0 ? { silentTo } : {}) }];
   });
   return {
@@ -313,7 +317,7 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
     leaderEndpoint: leader?.endpoint,
     term: leader?.term,
     leaderExpiresAtMs: leader?.expiresAtMs,
-    left: node.isApart ? "island" : node.hasLeft ? "server" : undefined,
+    left: node.isStandalone ? "island" : node.hasLeft ? "server" : undefined,
     members: node.liveMembers(),
     awaited: directory.awaited,
     retentionSeconds: toSeconds(deps.retentionMs),
@@ -322,11 +326,11 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
   };
 }
 
-function sightingOf(
+function peerStatusOf(
   config: api.VoterConfig | undefined,
   voter: api.Voter | undefined,
   seen: PeerStatus | undefined,
-): api.VoterSighting {
+): api.VoterPeerStatus {
   return {
     role: roleOf(config, voter, seen?.report),
     reachable: seen?.isReachable ?? false,
@@ -338,7 +342,7 @@ function sightingOf(
 function roleOf(
   config: api.VoterConfig | undefined,
   voter: api.Voter | undefined,
-  seen: api.StoreStanding | undefined,
+  seen: api.AcceptorReport | undefined,
 ): api.IslandRole {
   if (seen === undefined) return voter === undefined ? "member" : "voter";
   if (seen.config === undefined || seen.config.clusterId !== config?.clusterId) {

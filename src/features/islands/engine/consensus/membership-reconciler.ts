@@ -105,7 +105,7 @@ export class MembershipReconciler {
     const { directory, acceptorState, acceptor, forgetIntervalMs, clock } = this.#deps;
     const isDue = withWitnesses || clock.monotonicMs() >= this.#witnessesDueAt;
     if (isDue) this.#witnessesDueAt = this.#later(Math.min(forgetIntervalMs, witnessPollMs));
-    const learn = (seen: api.StoreStanding | undefined) =>
+    const learn = (seen: api.AcceptorReport | undefined) =>
       acceptor.change(undefined, (now) => {
         const { config, votesFrom = 0, departures = [] } = seen ?? {};
         if (config === undefined || config.clusterId !== now.config?.clusterId) return now;

@@ -1,5 +1,5 @@
 /** Computes voter configurations: the first one, and those that should follow it. Pure. */
-import type { StoreStanding, Voter, VoterConfig } from "../../../../api/islands.ts";
+import type { AcceptorReport, Voter, VoterConfig } from "../../../../api/islands.ts";
 
 export { majorityOf, voterName as nameOf } from "../../api/island-health.ts";
 
@@ -12,7 +12,7 @@ export function isAlone({ islands, voters }: VoterConfig): boolean {
   return islands.length === 1 && voters.every(({ store }) => store === undefined);
 }
 
-type VoterState = Pick<StoreStanding, "storeId" | "votedEpoch"> & {
+type VoterState = Pick<AcceptorReport, "storeId" | "votedEpoch"> & {
   readonly config?: VoterConfig | undefined;
 };
 

@@ -63,7 +63,7 @@ export function reasonOf(error: unknown): string {
   return errorInfo(error).message;
 }
 
-export function staysApart(): Error {
+export function standaloneError(): Error {
   return failure(
     "tc_unavailable",
     "this island has left its cluster for good; see `lockd tc join`",

@@ -31,7 +31,7 @@ export interface MembershipHost {
   /** Called with each response to an announcement. */
   onResponse(endpoint: string, response: api.AnnounceResult): void;
   /** True while this server contacts no other, as its island has left the cluster for good. */
-  isApart(): boolean;
+  isStandalone(): boolean;
 }
 
 type Dependencies = Pick<
@@ -277,7 +277,7 @@ export class Membership {
 
   /** Every other server that this one knows of, also those that are down. */
   contacts(): readonly string[] {
-    if (this.#host.isApart()) return [];
+    if (this.#host.isStandalone()) return [];
     const known = [...this.#live(this.#leases), ...this.#live(this.#former)];
     return this.#others([
       ...this.#deps.join,
@@ -288,7 +288,7 @@ export class Membership {
   }
 
   #leaveRecipients(): readonly string[] {
-    if (this.#host.isApart()) return [];
+    if (this.#host.isStandalone()) return [];
     return this.#others([...this.#deps.join, ...this.list().endpoints, ...this.#responses.keys()]);
   }
 
@@ -299,7 +299,7 @@ export class Membership {
   /** Never rejects. */
   #announce(endpoint: string): Promise<void> {
     const { self, ownership, telemetry, ended } = this.#deps;
-    const isSilent = this.#mode !== "member" || this.#host.isApart();
+    const isSilent = this.#mode !== "member" || this.#host.isStandalone();
     if (isSilent || endpoint === self) return Promise.resolve();
     const running = this.#inFlight.get(endpoint);
     if (running !== undefined) return running;

@@ -14,7 +14,7 @@ import {
   leaderLeaseMsMin,
   type NodeServices,
   reasonOf,
-  staysApart,
+  standaloneError,
 } from "./dependencies.ts";
 import { Election } from "./election.ts";
 import { withConfig } from "./known-servers.ts";
@@ -44,7 +44,7 @@ export class ServerNode implements ClusterNode {
   readonly #revocations: Revocations;
   /** By endpoint: the last responses of the servers that are not in the list of islands. */
   readonly #unrecorded = new Map<string, api.AnnounceResult>();
-  #isApart: boolean;
+  #isStandalone: boolean;
   #started: Promise<{ readonly hasJoined: boolean }> | undefined;
   #stopped: Promise<void> | undefined;
   #listener: (() => void) | undefined;
@@ -69,7 +69,7 @@ export class ServerNode implements ClusterNode {
     const digest = createHash("sha256").update(options.self).digest("hex");
     const changed = (): void => this.#changed();
     this.#identity = options.nodeId ?? digest;
-    this.#isApart = options.islandList?.current.left === true && !this.isInvitedBack;
+    this.#isStandalone = options.islandList?.current.left === true && !this.isInvitedBack;
     this.#revocations = new Revocations(deps, (endpoint) => this.#membership.removeAt(endpoint));
     this.#registry = new Registry(deps, () => this.liveMembers());
     this.#membership = new Membership(deps, this.#identity, {
@@ -80,7 +80,7 @@ export class ServerNode implements ClusterNode {
           deps.telemetry.warn("tc.cluster.store", "tc.islands_file.failed", fields);
         });
       },
-      isApart: () => this.#isApart,
+      isStandalone: () => this.#isStandalone,
       changed,
     });
     this.#election = new Election(deps, options.nodeId ?? `tc-${digest.slice(0, 16)}`, {
@@ -91,7 +91,7 @@ export class ServerNode implements ClusterNode {
   }
 
   get join(): readonly string[] {
-    if (this.#isApart) return [this.self];
+    if (this.#isStandalone) return [this.self];
     const { servers = [], former = [] } = this.islandList?.current ?? {};
     if (servers.length === 0) return this.#deps.join;
     const given = this.#deps.join.filter((one) => !former.some(({ endpoint }) => endpoint === one));
@@ -113,11 +113,11 @@ export class ServerNode implements ClusterNode {
   }
 
   get hasLeft(): boolean {
-    return this.#membership.hasLeft && this.#stopped === undefined && !this.#isApart;
+    return this.#membership.hasLeft && this.#stopped === undefined && !this.#isStandalone;
   }
 
-  get isApart(): boolean {
-    return this.#isApart;
+  get isStandalone(): boolean {
+    return this.#isStandalone;
   }
 
   get isInvitedBack(): boolean {
@@ -125,10 +125,10 @@ export class ServerNode implements ClusterNode {
     return invited || (left && servers.some(({ endpoint }) => endpoint !== this.self));
   }
 
-  async setApart(): Promise<void> {
-    if (!this.#isApart) {
+  async detach(): Promise<void> {
+    if (!this.#isStandalone) {
       const withdrawn = this.#withdraw("its island has left the cluster");
-      this.#isApart = true;
+      this.#isStandalone = true;
       await withdrawn;
       if (this.#stopped === undefined) this.#membership.startAfresh();
     }
@@ -139,8 +139,8 @@ export class ServerNode implements ClusterNode {
 
   async rejoin(): Promise<void> {
     await this.islandList?.change((list) => ({ ...list, left: undefined }));
-    if (!this.#isApart) return;
-    this.#isApart = false;
+    if (!this.#isStandalone) return;
+    this.#isStandalone = false;
     if (this.#stopped === undefined) this.#membership.startAfresh();
   }
 
@@ -234,9 +234,9 @@ export class ServerNode implements ClusterNode {
     }
     const identity = identityOf(call);
     if (this.#stopped !== undefined) throw failure("tc_unavailable", "this server is stopping");
-    if (this.#isApart) {
+    if (this.#isStandalone) {
       // Only `lockd tc join` announces a server to itself.
-      if (identity !== this.#identity || endpoint !== this.self) throw staysApart();
+      if (identity !== this.#identity || endpoint !== this.self) throw standaloneError();
       await (this.#deps.ownership.store?.island ?? this).rejoin();
     }
     const expiresAtMs = this.#membership.admit({ identity, endpoint });

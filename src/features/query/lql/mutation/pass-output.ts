@@ -2,7 +2,7 @@ import { failure } from "../../../../api/errors.ts";
 import type { BuiltValue, FileValue } from "./built-value.ts";
 
 /** Runs up to this size are copied into a shared block; longer ones are emitted without copying. */
-const gatheredBytesMax = 4 * 1024;
+const batchedBytesMax = 4 * 1024;
 
 /** Largest size of such a block. */
 const outputBlockBytes = 64 * 1024;
@@ -36,7 +36,7 @@ export class PassOutput {
   copy(source: Uint8Array, from: number, to: number): void {
     const length = to - from;
     if (length <= 0) return;
-    if (length > gatheredBytesMax) {
+    if (length > batchedBytesMax) {
       this.#push(source.subarray(from, to));
       return;
     }
@@ -47,7 +47,7 @@ export class PassOutput {
   }
 
   text(text: string): void {
-    if (text.length > gatheredBytesMax) {
+    if (text.length > batchedBytesMax) {
       const bytes = this.#long.get(text) ?? Buffer.from(text);
       this.#long.set(text, bytes);
       this.#push(bytes);

@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished, vi } from "vitest";
-import type { IslandSighting, IslandsStatus } from "../../../../../src/api/islands.ts";
+import type { IslandPeerStatus, IslandsStatus } from "../../../../../src/api/islands.ts";
 import { islandsSummary } from "../../../../../src/features/islands/api/island-health.ts";
 import { IslandNames } from "../../../../../src/features/islands/cli/island-names.ts";
 import type { NamedIsland } from "../../../../../src/features/islands/cli/named-islands.ts";
@@ -14,7 +14,7 @@ const urls = { [eu]: "https://eu:9341", [us]: "https://us:9341" };
 const witness = "aws://bucket/w";
 const seen = { role: "voter", reachable: true, seenAtMs: 1_000, epoch: 2 } as const;
 
-const island = (backendHash: string, more: Partial<IslandSighting> = {}): IslandSighting => {
+const island = (backendHash: string, more: Partial<IslandPeerStatus> = {}): IslandPeerStatus => {
   const counts = { open: 0, inDoubt: 0, lag: 0 };
   return { backendHash, endpoint: urls[backendHash], ...seen, ...counts, ...more };
 };
@@ -100,7 +100,7 @@ describe("the table of tc list", () => {
 
 describe("the versions in tc list", () => {
   const current = { version: "1.0.0" };
-  const textOf = (asked: Partial<IslandSighting>, other: Partial<IslandSighting>) =>
+  const textOf = (asked: Partial<IslandPeerStatus>, other: Partial<IslandPeerStatus>) =>
     clusterText({ ...healthy, islands: [island(eu, asked), island(us, other)] }, names, 0);
 
   it.each([

@@ -10,24 +10,28 @@ const owner = "o";
 const forbidden = { code: "namespace_forbidden" };
 
 async function threeIslands() {
-  const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
-  const leader = await rig.elected();
-  const [first = "", second = ""] = rig.running.filter((name) => name !== leader);
-  const txnId = rig.txnId();
+  const fixture = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
+  const leader = await fixture.elected();
+  const [first = "", second = ""] = fixture.running.filter((name) => name !== leader);
+  const txnId = fixture.txnId();
   const take = async (server: string, call?: LockdCall) => {
-    const { queues } = rig.engine(server);
+    const { queues } = fixture.engine(server);
     const at = { namespace: "in", queue: "q" };
-    await rig.run(queues.enqueue(at, body));
+    await fixture.run(queues.enqueue(at, body));
     const request = { ...at, owner, txnId, visibilityTimeoutSeconds: 10, waitSeconds: -1 };
-    const [delivery] = await rig.run(queues.dequeue(request, call));
+    const [delivery] = await fixture.run(queues.dequeue(request, call));
     if (delivery === undefined) throw new Error("no delivery");
     return delivery;
   };
   const send = (server: string, namespace: string, call?: LockdCall) =>
-    rig.run(rig.engine(server).queues.enqueue({ namespace, queue: "q", txnId }, body, call));
+    fixture.run(
+      fixture.engine(server).queues.enqueue({ namespace, queue: "q", txnId }, body, call),
+    );
   const queuesOf = async (server: string) =>
-    (await rig.run(rig.engine(server).queues.list({}))).queues.map(({ namespace }) => namespace);
-  return { rig, txnId, servers: { leader, first, second }, take, send, queuesOf };
+    (await fixture.run(fixture.engine(server).queues.list({}))).queues.map(
+      ({ namespace }) => namespace,
+    );
+  return { fixture, txnId, servers: { leader, first, second }, take, send, queuesOf };
 }
 
 describe("rights", () => {
@@ -38,23 +42,25 @@ describe("rights", () => {
     ["first", "leader"],
     ["first", "second"],
   ] as const)("a change on the %s is safe from an outsider on the %s", async (home, away) => {
-    const { rig, txnId, servers, send } = await threeIslands();
-    const lease = await stage(rig, servers[home], txnId);
-    const engine = rig.engine(servers[away]);
+    const { fixture, txnId, servers, send } = await threeIslands();
+    const lease = await stage(fixture, servers[home], txnId);
+    const engine = fixture.engine(servers[away]);
     await expect(send(servers[away], "own", outsider)).rejects.toMatchObject(forbidden);
     // An acquire asks no other island, so only the leader itself refuses it.
-    const acquired = rig.run(
+    const acquired = fixture.run(
       engine.acquire({ namespace: "own", key: "k", owner, txnId }, outsider),
     );
     if (away === "leader") await expect(acquired).rejects.toMatchObject(forbidden);
     else {
       const own = await acquired;
-      await expect(rig.run(engine.update(own, body, outsider))).rejects.toMatchObject(forbidden);
+      await expect(fixture.run(engine.update(own, body, outsider))).rejects.toMatchObject(
+        forbidden,
+      );
       const rollback = engine.release({ ...own, rollback: true }, outsider);
-      await expect(rig.run(rollback)).rejects.toMatchObject(forbidden);
+      await expect(fixture.run(rollback)).rejects.toMatchObject(forbidden);
     }
-    await rig.run(rig.engine(servers[home]).release(lease, callWith({ default: "rw" })));
-    expect(await shown(rig, servers[home])).toBe(txnId);
+    await fixture.run(fixture.engine(servers[home]).release(lease, callWith({ default: "rw" })));
+    expect(await shown(fixture, servers[home])).toBe(txnId);
   });
 
   test("the leader learns of each further namespace, and checks each certificate", async () => {
@@ -67,32 +73,32 @@ describe("rights", () => {
   });
 
   test("a new leader learns the participants that its predecessor knew", async () => {
-    const { rig, txnId, servers, send } = await threeIslands();
-    const lease = await stage(rig, servers.first, txnId);
-    await stage(rig, servers.second, txnId);
-    rig.abort(servers.leader);
-    await rig.elected();
-    await rig.run(rig.start(servers.leader));
-    await rig.untilConverged();
-    const leader = await rig.elected();
+    const { fixture, txnId, servers, send } = await threeIslands();
+    const lease = await stage(fixture, servers.first, txnId);
+    await stage(fixture, servers.second, txnId);
+    fixture.abort(servers.leader);
+    await fixture.elected();
+    await fixture.run(fixture.start(servers.leader));
+    await fixture.untilConverged();
+    const leader = await fixture.elected();
     const other = leader === servers.first ? servers.second : servers.first;
-    expect(rig.calls.filter(({ name }) => name === "txn.decide").at(-1)).toMatchObject({
+    expect(fixture.calls.filter(({ name }) => name === "txn.decide").at(-1)).toMatchObject({
       from: other,
       to: leader,
     });
     await expect(send(servers.leader, "own", outsider)).rejects.toMatchObject(forbidden);
-    await rig.run(rig.engine(servers.first).release(lease));
-    expect(await shown(rig, servers.second)).toBe(txnId);
+    await fixture.run(fixture.engine(servers.first).release(lease));
+    expect(await shown(fixture, servers.second)).toBe(txnId);
   });
 
   test("a worker that reads on one island and writes on another commits by its ack", async () => {
-    const { rig, txnId, servers, take, send, queuesOf } = await threeIslands();
+    const { fixture, txnId, servers, take, send, queuesOf } = await threeIslands();
     const worker = callWith({ in: "r", out: "w" });
     const delivery = await take(servers.first, worker);
     await send(servers.second, "out", worker);
     const reader = callWith({ in: "r", out: "r", own: "rw" });
     await expect(send(servers.leader, "own", reader)).rejects.toMatchObject(forbidden);
-    const { queues, transactions, islands } = rig.engine(servers.first);
+    const { queues, transactions, islands } = fixture.engine(servers.first);
     const clusterId = (await islands.status({})).config?.clusterId;
     const question = {
       txnId,
@@ -100,41 +106,41 @@ describe("rights", () => {
       clusterId,
       participants: [{ namespace: "in", key: "k" }],
     };
-    const ask = () => rig.run(transactions.decide(question, worker));
+    const ask = () => fixture.run(transactions.decide(question, worker));
     await expect(ask()).rejects.toMatchObject({ status: 403 });
-    await rig.run(queues.ack(delivery, worker));
+    await fixture.run(queues.ack(delivery, worker));
     expect(await ask()).toEqual({ txnId, state: "commit" });
     expect([await queuesOf(servers.first), await queuesOf(servers.second)]).toEqual([[], ["out"]]);
   });
 
   test("only a coordinator with rights everywhere may report an outcome", async () => {
-    const { rig, txnId, servers } = await threeIslands();
-    await stage(rig, servers.first, txnId);
+    const { fixture, txnId, servers } = await threeIslands();
+    await stage(fixture, servers.first, txnId);
     const { caller } = outsider;
     const coordinator = {
       identity: "CN=coordinator",
       require: (needed) => caller?.require(needed.filter((one) => !("role" in one))),
     } satisfies LockdCall["caller"];
-    const { transactions, islands } = rig.engine(servers.second);
+    const { transactions, islands } = fixture.engine(servers.second);
     const { config, term: tcTerm } = await islands.status({});
     const participants = [{ ...participant(servers.second), namespace: "own" }];
     const request = { txnId, participants, tcTerm, clusterId: config?.clusterId };
     const forged = transactions.apply("commit", request, { caller: coordinator });
-    await expect(rig.run(forged)).rejects.toMatchObject(forbidden);
-    expect(await decide(rig, servers.first, txnId, "rollback")).toBe("rollback");
+    await expect(fixture.run(forged)).rejects.toMatchObject(forbidden);
+    expect(await decide(fixture, servers.first, txnId, "rollback")).toBe("rollback");
   });
 });
 
 describe("an id that a server has minted", () => {
   test.each(["a lease", "a delivery"])("for %s is refused on every other island", async (kind) => {
-    const { rig, servers } = await threeIslands();
-    const [home, away] = [rig.engine(servers.first), rig.engine(servers.second)];
+    const { fixture, servers } = await threeIslands();
+    const [home, away] = [fixture.engine(servers.first), fixture.engine(servers.second)];
     const queue = { queue: "q", owner, waitSeconds: -1 };
-    for (const engine of [home, away]) await rig.run(engine.queues.enqueue(queue, body));
+    for (const engine of [home, away]) await fixture.run(engine.queues.enqueue(queue, body));
     const txnId =
       kind === "a lease"
-        ? (await rig.run(home.acquire({ key: "k", owner }))).txnId
-        : (await rig.run(home.queues.dequeue(queue)))[0]?.txnId;
+        ? (await fixture.run(home.acquire({ key: "k", owner }))).txnId
+        : (await fixture.run(home.queues.dequeue(queue)))[0]?.txnId;
     const refusal = {
       code: "txn_conflict",
       detail: expect.stringContaining("is valid only there"),
@@ -145,51 +151,55 @@ describe("an id that a server has minted", () => {
         () => away.queues.enqueue({ ...queue, txnId, txnLocal }, body),
         () => away.queues.dequeue({ ...queue, txnId, txnLocal }),
       ]) {
-        await expect(rig.run<unknown>(attempt())).rejects.toMatchObject(refusal);
+        await expect(fixture.run<unknown>(attempt())).rejects.toMatchObject(refusal);
       }
     }
   });
 
   test("joins further keys on its own island", async () => {
-    const { rig, servers } = await threeIslands();
-    const engine = rig.engine(servers.first);
-    const first = await rig.run(engine.acquire({ key: "first", owner }));
-    await rig.run(engine.update(first, Buffer.from('{"by":"first"}')));
-    await rig.run(engine.release(await stage(rig, servers.first, first.txnId)));
-    expect(await shown(rig, servers.first, "first")).toBe("first");
+    const { fixture, servers } = await threeIslands();
+    const engine = fixture.engine(servers.first);
+    const first = await fixture.run(engine.acquire({ key: "first", owner }));
+    await fixture.run(engine.update(first, Buffer.from('{"by":"first"}')));
+    await fixture.run(engine.release(await stage(fixture, servers.first, first.txnId)));
+    expect(await shown(fixture, servers.first, "first")).toBe("first");
   });
 
   test("in place of one that has ended may span islands", async () => {
-    const { rig, txnId: ended, servers } = await threeIslands();
-    await rig.run(rig.engine(servers.first).release(await stage(rig, servers.first, ended)));
-    const { txnId } = await stage(rig, servers.first, ended, { key: "next" });
-    await rig.run(rig.engine(servers.second).release(await stage(rig, servers.second, txnId)));
-    expect([txnId === ended, await shown(rig, servers.first, "next")]).toEqual([false, ended]);
+    const { fixture, txnId: ended, servers } = await threeIslands();
+    await fixture.run(
+      fixture.engine(servers.first).release(await stage(fixture, servers.first, ended)),
+    );
+    const { txnId } = await stage(fixture, servers.first, ended, { key: "next" });
+    await fixture.run(
+      fixture.engine(servers.second).release(await stage(fixture, servers.second, txnId)),
+    );
+    expect([txnId === ended, await shown(fixture, servers.first, "next")]).toEqual([false, ended]);
   });
 });
 
 describe("a delivery that did not ask to be bound", () => {
   test("is acknowledged by a commit that its island learns after the lease has ended", async () => {
-    const { rig, txnId, servers, take, send, queuesOf } = await threeIslands();
+    const { fixture, txnId, servers, take, send, queuesOf } = await threeIslands();
     await take(servers.first);
     await send(servers.leader, "out");
-    rig.abort(servers.first);
-    expect(await decide(rig, servers.leader, txnId, "commit")).toBe("txn_fanout_failed");
-    await rig.clock.advance(15_000);
-    await rig.run(rig.start(servers.first));
-    await rig.clock.advance(15_000);
+    fixture.abort(servers.first);
+    expect(await decide(fixture, servers.leader, txnId, "commit")).toBe("txn_fanout_failed");
+    await fixture.clock.advance(15_000);
+    await fixture.run(fixture.start(servers.first));
+    await fixture.clock.advance(15_000);
     expect([await queuesOf(servers.first), await queuesOf(servers.leader)]).toEqual([[], ["out"]]);
   });
 
   test("discards what was sent on another island when it goes to the next consumer", async () => {
-    const { rig, txnId, servers, take, send, queuesOf } = await threeIslands();
+    const { fixture, txnId, servers, take, send, queuesOf } = await threeIslands();
     await take(servers.first);
-    await stage(rig, servers.first, txnId);
+    await stage(fixture, servers.first, txnId);
     await send(servers.second, "out");
-    await rig.clock.advance(11_000);
+    await fixture.clock.advance(11_000);
     const next = { namespace: "in", queue: "q", owner: "next", waitSeconds: 5 };
-    expect(await rig.run(rig.engine(servers.first).queues.dequeue(next))).toHaveLength(1);
-    expect(await decide(rig, servers.second, txnId, "commit")).toBe("txn_conflict");
+    expect(await fixture.run(fixture.engine(servers.first).queues.dequeue(next))).toHaveLength(1);
+    expect(await decide(fixture, servers.second, txnId, "commit")).toBe("txn_conflict");
     expect(await queuesOf(servers.second)).toEqual([]);
   });
 });
@@ -199,22 +209,22 @@ describe("the number of participants", () => {
     Array.from({ length: 600 }, (_, at) => participant(server, `${prefix}${at}`));
 
   test("that the leader remembers is limited", async () => {
-    const { rig, txnId, servers } = await threeIslands();
-    const { transactions } = rig.engine(servers.leader);
+    const { fixture, txnId, servers } = await threeIslands();
+    const { transactions } = fixture.engine(servers.leader);
     const prepare = (participants: ReturnType<typeof many>) =>
-      rig.run(transactions.decide({ txnId, state: "pending", participants }, asServer("x")));
+      fixture.run(transactions.decide({ txnId, state: "pending", participants }, asServer("x")));
     await prepare(many(servers.first, "a"));
     await expect(prepare(many(servers.first, "b"))).rejects.toMatchObject({ code: "invalid_body" });
   });
 
   test("never makes the leader refuse a commit that the voters have decided", async () => {
-    const { rig, txnId, servers } = await threeIslands();
+    const { fixture, txnId, servers } = await threeIslands();
     for (const server of [servers.leader, servers.first]) {
       const participants = many(server, hashOf(server));
-      await rig.run(
-        rig.engine(server).transactions.decide({ txnId, state: "pending", participants }),
+      await fixture.run(
+        fixture.engine(server).transactions.decide({ txnId, state: "pending", participants }),
       );
     }
-    expect(await decide(rig, servers.leader, txnId, "commit")).toBe("commit");
+    expect(await decide(fixture, servers.leader, txnId, "commit")).toBe("commit");
   });
 });

@@ -14,114 +14,123 @@ const name = (server: string) => names[server.charAt(0)];
 async function invited(servers: readonly string[]): Promise<Islands> {
   const join = (server: string) => (server === "a1" ? [] : ["a1", server]);
   const island = (server: string) => ({ version: `1.2.3-${server}` });
-  const rig = new Islands({ servers, join, name, island });
-  for (const server of servers) await rig.run(rig.start(server));
-  await rig.untilConverged();
-  return rig;
+  const fixture = new Islands({ servers, join, name, island });
+  for (const server of servers) await fixture.run(fixture.start(server));
+  await fixture.untilConverged();
+  return fixture;
 }
 
-const listed = (rig: Islands, server: string) =>
-  rig.list(server).current.servers.map((one) => `${one.name} ${nameOf(one.endpoint)}`);
+const listed = (fixture: Islands, server: string) =>
+  fixture.list(server).current.servers.map((one) => `${one.name} ${nameOf(one.endpoint)}`);
 
 describe("a named server", () => {
   test("lists nothing while it is alone", async () => {
-    const rig = await invited(["a1"]);
-    await rig.clock.advance(6_000);
-    expect(listed(rig, "a1")).toEqual([]);
-    expect(await rig.engine("a1").islands.status({})).toMatchObject({ name: "eu" });
+    const fixture = await invited(["a1"]);
+    await fixture.clock.advance(6_000);
+    expect(listed(fixture, "a1")).toEqual([]);
+    expect(await fixture.engine("a1").islands.status({})).toMatchObject({ name: "eu" });
   });
 
   test("learns all servers, also as a standby, and names an island that is down", async () => {
-    const rig = await invited(["a1", "a2", "b1", "b2", "c1"]);
-    await rig.until(() => rig.running.every((server) => listed(rig, server).length === 5));
-    expect(listed(rig, "b2")).toEqual(["eu a1", "eu a2", "us b1", "us b2", "ap c1"]);
-    for (const server of ["b1", "b2", "c1"]) rig.abort(server);
-    await rig.run(rig.start("c1"));
-    const { islands } = await rig.engine("c1").islands.status({});
+    const fixture = await invited(["a1", "a2", "b1", "b2", "c1"]);
+    await fixture.until(() =>
+      fixture.running.every((server) => listed(fixture, server).length === 5),
+    );
+    expect(listed(fixture, "b2")).toEqual(["eu a1", "eu a2", "us b1", "us b2", "ap c1"]);
+    for (const server of ["b1", "b2", "c1"]) fixture.abort(server);
+    await fixture.run(fixture.start("c1"));
+    const { islands } = await fixture.engine("c1").islands.status({});
     const endpoints = ["b1", "b2"].map(endpointOf);
     expect(islands[1]).toMatchObject({ name: "us", reachable: false, endpoints });
   });
 
   test("reports the version of each island, but not of one that has fallen silent", async () => {
-    const rig = await invited(["a1", "b1", "c1"]);
+    const fixture = await invited(["a1", "b1", "c1"]);
     const versions = async () =>
-      (await rig.engine("a1").islands.status({})).islands.map(({ version }) => version);
+      (await fixture.engine("a1").islands.status({})).islands.map(({ version }) => version);
     expect(await versions()).toEqual(["1.2.3-a1", "1.2.3-b1", "1.2.3-c1"]);
-    rig.abort("b1");
-    await rig.clock.advance(30_000);
+    fixture.abort("b1");
+    await fixture.clock.advance(30_000);
     expect(await versions()).toEqual(["1.2.3-a1", undefined, "1.2.3-c1"]);
   });
 
   test("does not decide alone after its store was emptied, although it has no --join", async () => {
-    const rig = await invited(["a1", "b1", "c1"]);
-    await rig.clock.advance(6_000);
-    const { config } = await rig.engine("a1").islands.status({});
+    const fixture = await invited(["a1", "b1", "c1"]);
+    await fixture.clock.advance(6_000);
+    const { config } = await fixture.engine("a1").islands.status({});
     expect(config?.voters).toHaveLength(3);
-    for (const server of rig.running) rig.abort(server);
-    rig.emptyStore("a1");
-    await rig.run(rig.start("a1"));
-    await rig.clock.advance(10_000);
+    for (const server of fixture.running) fixture.abort(server);
+    fixture.emptyStore("a1");
+    await fixture.run(fixture.start("a1"));
+    await fixture.clock.advance(10_000);
     const awaited = ["b1", "c1"].map(endpointOf);
-    expect(await rig.engine("a1").islands.status({})).toMatchObject({ config: undefined, awaited });
-    for (const server of ["b1", "c1"]) await rig.run(rig.start(server));
-    await rig.untilConverged();
-    const after = await rig.engine("a1").islands.status({});
+    expect(await fixture.engine("a1").islands.status({})).toMatchObject({
+      config: undefined,
+      awaited,
+    });
+    for (const server of ["b1", "c1"]) await fixture.run(fixture.start(server));
+    await fixture.untilConverged();
+    const after = await fixture.engine("a1").islands.status({});
     expect(after.config?.clusterId).toBe(config?.clusterId);
   });
 
   test.each(["a1", "b1"])("lets nobody join while the list of %s is unwritable", async (server) => {
-    const rig = new Islands({ servers: ["a1", "b1"], join: () => [], name });
-    const list = rig.list(server);
+    const fixture = new Islands({ servers: ["a1", "b1"], join: () => [], name });
+    const list = fixture.list(server);
     const { change } = list;
     list.change = () => Promise.reject(new Error("the disk is full"));
-    for (const one of ["a1", "b1"]) await rig.run(rig.start(one));
+    for (const one of ["a1", "b1"]) await fixture.run(fixture.start(one));
     const caller = { identity: "b1", nodeId: "node-b1", require: () => {} };
-    await rig.node("a1").announce({ selfEndpoint: endpointOf("b1") }, { caller });
-    await rig.clock.advance(10_000);
-    expect((await rig.engine("b1").islands.status({})).config?.islands).toEqual([hashOf("b1")]);
+    await fixture.node("a1").announce({ selfEndpoint: endpointOf("b1") }, { caller });
+    await fixture.clock.advance(10_000);
+    expect((await fixture.engine("b1").islands.status({})).config?.islands).toEqual([hashOf("b1")]);
     list.change = change;
-    await rig.untilConverged();
+    await fixture.untilConverged();
   });
 
   test("drops a removed island, so that an emptied store does not wait for it", async () => {
-    const rig = await invited(["a1", "b1", "c1", "c2"]);
-    await rig.until(() => listed(rig, "a1").length === 4 && listed(rig, "b1").length === 4);
-    for (const server of ["c2", "c1"]) await rig.run(rig.stop(server));
-    const leader = await rig.elected();
-    await rig.run(rig.engine(leader).islands.remove({ backendHash: hashOf("c1") }));
-    await rig.until(() => listed(rig, "a1").length === 2 && listed(rig, "b1").length === 2);
-    expect(rig.node("a1").join).toEqual(["a1", "b1"].map(endpointOf));
+    const fixture = await invited(["a1", "b1", "c1", "c2"]);
+    await fixture.until(
+      () => listed(fixture, "a1").length === 4 && listed(fixture, "b1").length === 4,
+    );
+    for (const server of ["c2", "c1"]) await fixture.run(fixture.stop(server));
+    const leader = await fixture.elected();
+    await fixture.run(fixture.engine(leader).islands.remove({ backendHash: hashOf("c1") }));
+    await fixture.until(
+      () => listed(fixture, "a1").length === 2 && listed(fixture, "b1").length === 2,
+    );
+    expect(fixture.node("a1").join).toEqual(["a1", "b1"].map(endpointOf));
   });
 
   test("does not wait for a retired standby of an island that responds", async () => {
-    const rig = await invited(["a1", "a2", "b1"]);
-    await rig.until(() => listed(rig, "b1").length === 3);
-    for (const server of ["a2", "b1"]) rig.abort(server);
-    rig.emptyStore("b1");
-    await rig.run(rig.start("b1"));
-    await rig.untilConverged();
+    const fixture = await invited(["a1", "a2", "b1"]);
+    await fixture.until(() => listed(fixture, "b1").length === 3);
+    for (const server of ["a2", "b1"]) fixture.abort(server);
+    fixture.emptyStore("b1");
+    await fixture.run(fixture.start("b1"));
+    await fixture.untilConverged();
   });
 
   test("names the islands in errors, problems and explanations", async () => {
-    const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"], name });
-    const engine = rig.engine("a1");
+    const fixture = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"], name });
+    const engine = fixture.engine("a1");
     expect(islandsSummary(await engine.islands.status({}))).toContain(
       "leader eu (https://a1.test)",
     );
-    const earlier = { key: "bert", owner: "test", txnId: rig.txnId() };
-    await rig.run(rig.engine("c1").acquire(earlier));
-    rig.abort("c1");
+    const earlier = { key: "bert", owner: "test", txnId: fixture.txnId() };
+    await fixture.run(fixture.engine("c1").acquire(earlier));
+    fixture.abort("c1");
     const participants = [{ namespace: "default", key: "bert", backendHash: hashOf("c1") }];
     const decision = { txnId: earlier.txnId, state: "commit", participants } as const;
     const unconfirmed = /c1.test \(backend island-c\): .*, on island ap$/;
-    await expect(rig.run(engine.transactions.decide(decision))).rejects.toThrow(unconfirmed);
-    const txnId = rig.txnId();
-    await rig.run(engine.acquire({ key: "anna", owner: "test", txnId }));
-    rig.abort("b1");
-    await rig.clock.advance(6_000);
-    const commit = rig.run(engine.transactions.decide({ txnId, state: "commit" }));
+    await expect(fixture.run(engine.transactions.decide(decision))).rejects.toThrow(unconfirmed);
+    const txnId = fixture.txnId();
+    await fixture.run(engine.acquire({ key: "anna", owner: "test", txnId }));
+    fixture.abort("b1");
+    await fixture.clock.advance(6_000);
+    const commit = fixture.run(engine.transactions.decide({ txnId, state: "commit" }));
     await expect(commit).rejects.toThrow(/island us: .*island ap: /);
-    const { story } = await rig.run(engine.transactions.explain({ txnId }));
+    const { story } = await fixture.run(engine.transactions.explain({ txnId }));
     expect(story.join("\n")).toMatch(
       /island eu \(here\).*vote of island us.*bring back island us/s,
     );
@@ -131,26 +140,26 @@ describe("a named server", () => {
   test("gives an island's name to the store that has replaced it at its address", async () => {
     const restored = new Set<string>();
     const hash = (server: string) => (restored.has(server) ? "restored" : hashOf(server));
-    const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"], name, hash });
+    const fixture = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"], name, hash });
     restored.add("c1");
-    rig.abort("c1");
-    rig.emptyStore("c1");
-    await rig.run(rig.start("c1"));
+    fixture.abort("c1");
+    fixture.emptyStore("c1");
+    await fixture.run(fixture.start("c1"));
     const named = async () =>
-      (await rig.engine("a1").islands.status({})).islands.map((one) => one.name);
-    await rig.until(async () => (await named()).length === 4);
+      (await fixture.engine("a1").islands.status({})).islands.map((one) => one.name);
+    await fixture.until(async () => (await named()).length === 4);
     expect(await named()).toEqual(["eu", "us", undefined, "ap"]);
   });
 
   test("reports two islands with one name, and ignores a name that breaks the rule", async () => {
     const twins = (server: string) => (server === "c1" ? "\u001b[2J" : "eu");
-    const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"], name: twins });
-    const { islands } = await rig.engine("a1").islands.status({});
+    const fixture = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"], name: twins });
+    const { islands } = await fixture.engine("a1").islands.status({});
     expect(islands.map((one) => one.name)).toEqual(["eu", "eu", undefined]);
-    expect(islandProblems(await rig.engine("b1").islands.status({}))).toMatchObject([
+    expect(islandProblems(await fixture.engine("b1").islands.status({}))).toMatchObject([
       { text: "the stores island-a and island-b are each named eu, so clients refuse that name" },
     ]);
-    const lines = rig.logs.filter((one) => one.event === "tc.island.name_shared");
+    const lines = fixture.logs.filter((one) => one.event === "tc.island.name_shared");
     expect(lines.filter(({ server }) => server === "a1")).toMatchObject([
       { fields: { name: "eu", endpoints: "https://a1.test https://b1.test" } },
     ]);

@@ -15,23 +15,24 @@ const followed = "every known participant has followed";
 
 /** Three islands and a transaction that has staged on the leader; `other` will be restored. */
 async function cluster() {
-  const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
-  const { leader, other } = await roles(rig);
-  const txnId = rig.txnId();
-  await stage(rig, leader, txnId);
-  const explain = (server: string) => rig.run(rig.engine(server).transactions.explain({ txnId }));
-  return { rig, leader, other, txnId, explain };
+  const fixture = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
+  const { leader, other } = await roles(fixture);
+  const txnId = fixture.txnId();
+  await stage(fixture, leader, txnId);
+  const explain = (server: string) =>
+    fixture.run(fixture.engine(server).transactions.explain({ txnId }));
+  return { fixture, leader, other, txnId, explain };
 }
 
 /** Replaces the store of a stopped server, and starts the server again. */
-async function restore(rig: Islands, backup: Buffer, server: string) {
-  const store = rig.store(server);
+async function restore(fixture: Islands, backup: Buffer, server: string) {
+  const store = fixture.store(server);
   store.objects.clear();
-  await rig.clock.advance(2_000);
-  const ports = { store, clock: rig.clock, random: countingRandom() };
+  await fixture.clock.advance(2_000);
+  const ports = { store, clock: fixture.clock, random: countingRandom() };
   const result = await restoreBackup(ports, inPieces(backup));
-  await rig.run(rig.start(server));
-  await rig.untilConverged();
+  await fixture.run(fixture.start(server));
+  await fixture.untilConverged();
   return result;
 }
 
@@ -44,44 +45,44 @@ async function listedIn(backup: Buffer): Promise<readonly string[] | undefined> 
 
 describe("a backup with an undecided transaction", () => {
   test("names it, and so does the restore; local and decided ones are not named", async () => {
-    const { rig, other, txnId } = await cluster();
-    const [local, decided] = [rig.txnId(), rig.txnId()];
-    const engine = rig.engine(other);
+    const { fixture, other, txnId } = await cluster();
+    const [local, decided] = [fixture.txnId(), fixture.txnId()];
+    const engine = fixture.engine(other);
     const lease = await engine.acquire({ key: "own", owner: "x", txnId: local, txnLocal: true });
     await engine.update(lease, Buffer.from("{}"));
-    await stage(rig, other, decided, { key: "done" });
-    await decide(rig, other, decided, "commit");
-    await stage(rig, other, txnId);
+    await stage(fixture, other, decided, { key: "done" });
+    await decide(fixture, other, decided, "commit");
+    await stage(fixture, other, txnId);
     const backup = await backupOf(engine);
     expect(await listedIn(backup)).toEqual([txnId]);
     expect((await restored(backup)).result.undecided).toEqual([txnId]);
   });
 
   test("names it if the island has only a message of it", async () => {
-    const { rig, other, txnId } = await cluster();
+    const { fixture, other, txnId } = await cluster();
     const request = { queue: "q", txnId, txnLocal: false };
-    await rig.run(rig.engine(other).queues.enqueue(request, Buffer.from("m")));
-    expect(await listedIn(await backupOf(rig.engine(other)))).toEqual([txnId]);
+    await fixture.run(fixture.engine(other).queues.enqueue(request, Buffer.from("m")));
+    expect(await listedIn(await backupOf(fixture.engine(other)))).toEqual([txnId]);
   });
 
   test("names none on an island that is alone, and the restore decides it", async () => {
-    const rig = await Islands.bootstrapped({ servers: ["a1"] });
-    const txnId = rig.txnId();
-    await stage(rig, "a1", txnId);
-    const backup = await backupOf(rig.engine("a1"));
+    const fixture = await Islands.bootstrapped({ servers: ["a1"] });
+    const txnId = fixture.txnId();
+    await stage(fixture, "a1", txnId);
+    const backup = await backupOf(fixture.engine("a1"));
     const { engine, result } = await restored(backup);
     expect([await listedIn(backup), result.undecided]).toEqual([[], []]);
     expect((await engine.transactions.decide({ txnId, state: "commit" })).state).toBe("rollback");
   });
 
   test("that the others commit: every island reports the true outcome, and the split", async () => {
-    const { rig, leader, other, txnId, explain } = await cluster();
-    await stage(rig, other, txnId);
-    const backup = await backupOf(rig.engine(other));
-    rig.abort(other);
-    expect(await decide(rig, leader, txnId, "commit")).toBe("txn_fanout_failed");
-    await restore(rig, backup, other);
-    for (const server of rig.running) {
+    const { fixture, leader, other, txnId, explain } = await cluster();
+    await stage(fixture, other, txnId);
+    const backup = await backupOf(fixture.engine(other));
+    fixture.abort(other);
+    expect(await decide(fixture, leader, txnId, "commit")).toBe("txn_fanout_failed");
+    await restore(fixture, backup, other);
+    for (const server of fixture.running) {
       const txn = await explain(server);
       expect(txn).toMatchObject({ state: "commit", waitsFor: "an operator" });
       expect(txn.participants.filter(({ applied }) => !applied)).toMatchObject([
@@ -90,28 +91,33 @@ describe("a backup with an undecided transaction", () => {
       expect(txn.story.join("\n")).toContain(`${hashOf(other)} has rollback; a restore rolled it`);
       expect(txn.story).not.toContain(followed);
     }
-    const { transactions } = rig.engine(other);
+    const { transactions } = fixture.engine(other);
     const split = "is committed, but not on this island";
-    await expect(rig.run(transactions.decide({ txnId, state: "commit" }))).rejects.toThrow(split);
-    await expect(rig.run(transactions.replay({ txnId }))).rejects.toThrow(split);
-    await expect(rig.run(transactions.decide({ txnId, state: "rollback" }))).rejects.toThrow(
+    await expect(fixture.run(transactions.decide({ txnId, state: "commit" }))).rejects.toThrow(
+      split,
+    );
+    await expect(fixture.run(transactions.replay({ txnId }))).rejects.toThrow(split);
+    await expect(fixture.run(transactions.decide({ txnId, state: "rollback" }))).rejects.toThrow(
       "already decided: commit",
     );
   });
 
   test("that is still open: a commit through the restored island rolls all back", async () => {
-    const { rig, leader, other, txnId, explain } = await cluster();
-    await stage(rig, other, txnId);
-    const backup = await backupOf(rig.engine(other));
-    rig.abort(other);
-    await restore(rig, backup, other);
+    const { fixture, leader, other, txnId, explain } = await cluster();
+    await stage(fixture, other, txnId);
+    const backup = await backupOf(fixture.engine(other));
+    fixture.abort(other);
+    await restore(fixture, backup, other);
     for (const server of [leader, other]) {
       const { state, story } = await explain(server);
       expect(state).toBe("pending");
       expect(story.at(-1)).toContain(`split unless it ends with \`lockd txn rollback ${txnId}\``);
     }
-    expect(await decide(rig, other, txnId, "commit")).toBe("txn_conflict");
-    expect([await shown(rig, leader), await shown(rig, other)]).toEqual([undefined, undefined]);
+    expect(await decide(fixture, other, txnId, "commit")).toBe("txn_conflict");
+    expect([await shown(fixture, leader), await shown(fixture, other)]).toEqual([
+      undefined,
+      undefined,
+    ]);
     expect((await explain(leader)).story).toContain(followed);
   });
 });
@@ -119,36 +125,36 @@ describe("a backup with an undecided transaction", () => {
 describe("a backup with a commit", () => {
   async function committed() {
     const made = await cluster();
-    const { rig, other, txnId } = made;
-    await stage(rig, other, txnId);
-    expect(await decide(rig, other, txnId, "commit")).toBe("commit");
-    return { ...made, backup: await backupOf(rig.engine(other)) };
+    const { fixture, other, txnId } = made;
+    await stage(fixture, other, txnId);
+    expect(await decide(fixture, other, txnId, "commit")).toBe("commit");
+    return { ...made, backup: await backupOf(fixture.engine(other)) };
   }
 
   test("the restored island confirms a repeated commit", async () => {
-    const { rig, other, txnId, backup, explain } = await committed();
-    rig.abort(other);
-    await restore(rig, backup, other);
-    const again = rig
+    const { fixture, other, txnId, backup, explain } = await committed();
+    fixture.abort(other);
+    await restore(fixture, backup, other);
+    const again = fixture
       .engine(other)
       .transactions.decide({ txnId, state: "commit", txnLocal: false });
-    expect(await stateOrCode(rig, again)).toBe("commit");
-    expect(await shown(rig, other)).toBe(txnId);
+    expect(await stateOrCode(fixture, again)).toBe("commit");
+    expect(await shown(fixture, other)).toBe(txnId);
     expect((await explain(other)).story).toContain(followed);
   });
 
   test("a commit that had not reached another island is sent to it after the restore", async () => {
-    const { rig, leader, other, txnId } = await cluster();
-    await stage(rig, other, txnId);
-    rig.abort(other);
-    expect(await decide(rig, leader, txnId, "commit")).toBe("txn_fanout_failed");
-    const backup = await backupOf(rig.engine(leader));
-    rig.abort(leader);
-    await rig.run(rig.start(other));
-    expect((await restore(rig, backup, leader)).undecided).toEqual([]);
-    const { transactions } = rig.engine(leader);
-    await rig.until(async () => (await transactions.list({})).transactions.length === 0);
-    expect([await shown(rig, leader), await shown(rig, other)]).toEqual([txnId, txnId]);
+    const { fixture, leader, other, txnId } = await cluster();
+    await stage(fixture, other, txnId);
+    fixture.abort(other);
+    expect(await decide(fixture, leader, txnId, "commit")).toBe("txn_fanout_failed");
+    const backup = await backupOf(fixture.engine(leader));
+    fixture.abort(leader);
+    await fixture.run(fixture.start(other));
+    expect((await restore(fixture, backup, leader)).undecided).toEqual([]);
+    const { transactions } = fixture.engine(leader);
+    await fixture.until(async () => (await transactions.list({})).transactions.length === 0);
+    expect([await shown(fixture, leader), await shown(fixture, other)]).toEqual([txnId, txnId]);
   });
 
   test("a restored store that is no island confirms a repeated commit", async () => {
@@ -163,26 +169,26 @@ describe("a backup with a commit", () => {
 describe("a backup from before the island took part", () => {
   async function outdated() {
     const made = await cluster();
-    const backup = await backupOf(made.rig.engine(made.other));
-    await stage(made.rig, made.other, made.txnId);
+    const backup = await backupOf(made.fixture.engine(made.other));
+    await stage(made.fixture, made.other, made.txnId);
     return { ...made, backup };
   }
 
   test("explain does not count on a confirmation that the island has lost", async () => {
-    const { rig, leader, other, txnId, backup, explain } = await outdated();
-    expect(await decide(rig, leader, txnId, "commit")).toBe("commit");
-    rig.abort(other);
-    await restore(rig, backup, other);
+    const { fixture, leader, other, txnId, backup, explain } = await outdated();
+    expect(await decide(fixture, leader, txnId, "commit")).toBe("commit");
+    fixture.abort(other);
+    await restore(fixture, backup, other);
     const { story } = await explain(leader);
     expect(story.at(-1)).toMatch(new RegExp(`${hashOf(other)} has no record of it: .* restored`));
   });
 
   test("explain does not say that a commit was applied to changes that are gone", async () => {
-    const { rig, leader, other, txnId, backup, explain } = await outdated();
-    rig.abort(other);
-    await restore(rig, backup, other);
-    expect(await decide(rig, leader, txnId, "commit")).toBe("commit");
-    expect(await shown(rig, other)).toBeUndefined();
+    const { fixture, leader, other, txnId, backup, explain } = await outdated();
+    fixture.abort(other);
+    await restore(fixture, backup, other);
+    expect(await decide(fixture, leader, txnId, "commit")).toBe("commit");
+    expect(await shown(fixture, other)).toBeUndefined();
     const { story } = await explain(leader);
     expect(story.join("\n")).toMatch(/has recorded commit, but was restored from a backup of/);
     expect(story.at(-1)).toBe(`check the keys on island ${hashOf(other)}, which was restored`);

@@ -4,21 +4,25 @@ import { hashOf, type Islands } from "../../../../support/islands.ts";
 
 /** Leases a key under the transaction, and stages `{"by":txnId}` in it. */
 export async function stage(
-  rig: Islands,
+  fixture: Islands,
   server: string,
   txnId: string,
   { key = "k", ttlSeconds = 300 } = {},
 ): Promise<AcquireResult> {
-  const engine = rig.engine(server);
+  const engine = fixture.engine(server);
   const request = { key, owner: "test", txnId, ttlSeconds, txnLocal: false, blockSeconds: -1 };
-  const lease = await rig.run(engine.acquire(request));
-  await rig.run(engine.update(lease, Buffer.from(JSON.stringify({ by: txnId }))));
+  const lease = await fixture.run(engine.acquire(request));
+  await fixture.run(engine.update(lease, Buffer.from(JSON.stringify({ by: txnId }))));
   return lease;
 }
 
 /** The transaction whose change the key shows; "held" while it has staged changes. */
-export async function shown(rig: Islands, server: string, key = "k"): Promise<string | undefined> {
-  const engine = rig.engine(server);
+export async function shown(
+  fixture: Islands,
+  server: string,
+  key = "k",
+): Promise<string | undefined> {
+  const engine = fixture.engine(server);
   if ((await engine.status({ key })).staged) return "held";
   const got = await engine.get({ key, public: true });
   return got.exists ? JSON.parse(Buffer.from(got.body as Uint8Array).toString()).by : undefined;
@@ -26,19 +30,19 @@ export async function shown(rig: Islands, server: string, key = "k"): Promise<st
 
 /** The state that the server returns, or the code of its error. */
 export function decide(
-  rig: Islands,
+  fixture: Islands,
   server: string,
   txnId: string,
   state: string,
 ): Promise<string> {
-  return stateOrCode(rig, rig.engine(server).transactions.decide({ txnId, state }));
+  return stateOrCode(fixture, fixture.engine(server).transactions.decide({ txnId, state }));
 }
 
 export function stateOrCode(
-  rig: Islands,
+  fixture: Islands,
   call: Promise<{ readonly state: string }>,
 ): Promise<string> {
-  return rig.run(call).then(
+  return fixture.run(call).then(
     ({ state }) => state,
     (error: { code?: string }) => error.code ?? Promise.reject(error),
   );
@@ -49,8 +53,8 @@ export function participant(server: string, key = "k") {
 }
 
 /** The first island's server that leads, and one of the other island. */
-export async function roles(rig: Islands): Promise<{ leader: string; other: string }> {
-  const leader = await rig.elected();
-  const other = rig.running.find((name) => hashOf(name) !== hashOf(leader)) ?? "";
+export async function roles(fixture: Islands): Promise<{ leader: string; other: string }> {
+  const leader = await fixture.elected();
+  const other = fixture.running.find((name) => hashOf(name) !== hashOf(leader)) ?? "";
   return { leader, other };
 }

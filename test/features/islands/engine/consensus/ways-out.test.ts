@@ -7,119 +7,135 @@ import { decide, shown, stage } from "./steps.ts";
 
 const three = ["a1", "b1", "c1"];
 
-const statusOf = (rig: Islands, server: string) => rig.engine(server).islands.status({});
+const statusOf = (fixture: Islands, server: string) => fixture.engine(server).islands.status({});
 
-async function problems(rig: Islands, server: string): Promise<string[]> {
-  return islandProblems(await statusOf(rig, server)).map(({ text, fix }) => `${text}; ${fix}`);
+async function problems(fixture: Islands, server: string): Promise<string[]> {
+  return islandProblems(await statusOf(fixture, server)).map(({ text, fix }) => `${text}; ${fix}`);
 }
 
-async function storyOf(rig: Islands, server: string, txnId: string): Promise<string> {
-  return (await rig.run(rig.engine(server).transactions.explain({ txnId }))).story.join("\n");
+async function storyOf(fixture: Islands, server: string, txnId: string): Promise<string> {
+  return (await fixture.run(fixture.engine(server).transactions.explain({ txnId }))).story.join(
+    "\n",
+  );
 }
 
-async function inDoubt(rig: Islands, server: string): Promise<number> {
-  return (await rig.engine(server).transactions.list({ inDoubt: true })).transactions.length;
+async function inDoubt(fixture: Islands, server: string): Promise<number> {
+  return (await fixture.engine(server).transactions.list({ inDoubt: true })).transactions.length;
 }
 
 /** The leader a1 has committed, and cannot tell c1. */
 async function committedWithoutC(options = {}) {
-  const rig = await Islands.bootstrapped({ servers: three, ...options });
-  const txnId = rig.txnId();
-  for (const server of ["a1", "c1"]) await stage(rig, server, txnId, { ttlSeconds: 1_000 });
-  rig.abort("c1");
-  expect(await decide(rig, "a1", txnId, "commit")).toBe("txn_fanout_failed");
-  await rig.clock.advance(7_000);
-  expect(await inDoubt(rig, "a1")).toBe(1);
-  return { rig, txnId };
+  const fixture = await Islands.bootstrapped({ servers: three, ...options });
+  const txnId = fixture.txnId();
+  for (const server of ["a1", "c1"]) await stage(fixture, server, txnId, { ttlSeconds: 1_000 });
+  fixture.abort("c1");
+  expect(await decide(fixture, "a1", txnId, "commit")).toBe("txn_fanout_failed");
+  await fixture.clock.advance(7_000);
+  expect(await inDoubt(fixture, "a1")).toBe(1);
+  return { fixture, txnId };
 }
 
 test("nothing waits for a removed island, and it follows if it is started again", async () => {
-  const { rig, txnId } = await committedWithoutC();
-  expect(await storyOf(rig, "a1", txnId)).toContain(
+  const { fixture, txnId } = await committedWithoutC();
+  expect(await storyOf(fixture, "a1", txnId)).toContain(
     "gone for good, lockd tc leave https://c1.test",
   );
-  await rig.run(rig.engine("a1").islands.remove({ backendHash: hashOf("c1") }));
-  await rig.until(async () => (await inDoubt(rig, "a1")) === 0, 15_000);
-  expect(await storyOf(rig, "a1", txnId)).toContain("is not in the cluster, and has not confirmed");
-  await rig.run(rig.start("c1"));
-  await rig.untilConverged();
-  await rig.until(async () => (await shown(rig, "c1")) === txnId, 15_000);
+  await fixture.run(fixture.engine("a1").islands.remove({ backendHash: hashOf("c1") }));
+  await fixture.until(async () => (await inDoubt(fixture, "a1")) === 0, 15_000);
+  expect(await storyOf(fixture, "a1", txnId)).toContain(
+    "is not in the cluster, and has not confirmed",
+  );
+  await fixture.run(fixture.start("c1"));
+  await fixture.untilConverged();
+  await fixture.until(async () => (await shown(fixture, "c1")) === txnId, 15_000);
 });
 
 test("a removed island that returns too late is told how to end its transaction", async () => {
   const engine = { transactions: { retentionSeconds: 30 } };
   const island = () => ({ forgetIntervalMs: 5_000 });
-  const { rig, txnId } = await committedWithoutC({ engine, island });
-  await rig.run(rig.engine("a1").islands.remove({ backendHash: hashOf("c1") }));
-  await rig.clock.advance(50_000);
-  await rig.run(rig.start("c1"));
-  await rig.untilConverged();
-  await rig.until(async () => (await problems(rig, "a1")).join().includes("older than"), 30_000);
+  const { fixture, txnId } = await committedWithoutC({ engine, island });
+  await fixture.run(fixture.engine("a1").islands.remove({ backendHash: hashOf("c1") }));
+  await fixture.clock.advance(50_000);
+  await fixture.run(fixture.start("c1"));
+  await fixture.untilConverged();
+  await fixture.until(
+    async () => (await problems(fixture, "a1")).join().includes("older than"),
+    30_000,
+  );
   const command = `lockd txn resolve ${txnId} commit --force ${txnId}`;
-  expect(await storyOf(rig, "c1", txnId)).toContain(command);
-  await rig.run(rig.engine("c1").transactions.resolve({ txnId, state: "commit", force: true }));
-  expect(await shown(rig, "c1")).toBe(txnId);
-  await rig.until(async () => (await problems(rig, "a1")).length === 0, 30_000);
+  expect(await storyOf(fixture, "c1", txnId)).toContain(command);
+  await fixture.run(
+    fixture.engine("c1").transactions.resolve({ txnId, state: "commit", force: true }),
+  );
+  expect(await shown(fixture, "c1")).toBe(txnId);
+  await fixture.until(async () => (await problems(fixture, "a1")).length === 0, 30_000);
 });
 
 test("resolve --force stops sending an outcome, but only the true one", async () => {
-  const { rig, txnId } = await committedWithoutC();
+  const { fixture, txnId } = await committedWithoutC();
   const resolve = (state: string, force: boolean) =>
-    rig.run(rig.engine("a1").transactions.resolve({ txnId, state, force }));
+    fixture.run(fixture.engine("a1").transactions.resolve({ txnId, state, force }));
   await expect(resolve("commit", false)).rejects.toMatchObject({ code: "txn_fanout_failed" });
   await expect(resolve("rollback", true)).rejects.toMatchObject({ code: "txn_fanout_failed" });
   expect(await resolve("commit", true)).toEqual({ txnId, state: "commit" });
-  expect(await inDoubt(rig, "a1")).toBe(0);
+  expect(await inDoubt(fixture, "a1")).toBe(0);
 });
 
 test.each([false, true])("a new store at a voter's endpoint votes; named: %s", async (witness) => {
   let hashOfB = hashOf("b1");
   const hash = (server: string) => (server === "b1" ? hashOfB : hashOf(server));
-  const rig = await Islands.bootstrapped({ servers: three, witness, hash });
-  rig.abort("b1");
-  rig.emptyStore("b1");
+  const fixture = await Islands.bootstrapped({ servers: three, witness, hash });
+  fixture.abort("b1");
+  fixture.emptyStore("b1");
   hashOfB = "island-new";
-  await rig.run(rig.start("b1"));
-  await rig.until(async () => {
-    const { islands } = await statusOf(rig, "a1");
+  await fixture.run(fixture.start("b1"));
+  await fixture.until(async () => {
+    const { islands } = await statusOf(fixture, "a1");
     return islands.some((one) => one.backendHash === hashOfB && one.role === "voter");
   }, 30_000);
-  const voters = (await statusOf(rig, "a1")).config?.voters ?? [];
+  const voters = (await statusOf(fixture, "a1")).config?.voters ?? [];
   expect(voters.map((one) => one.store ?? one.backendHash).sort()).toEqual(
     ["island-a", "island-new", witness ? witnessUrl : "island-c"].sort(),
   );
-  expect((await problems(rig, "a1"))[0]).toMatch(/has taken https:.*; lockd tc remove island-b$/);
-  await rig.run(rig.engine(await rig.elected()).islands.remove({ backendHash: "island-b" }));
-  await rig.until(async () => (await problems(rig, "a1")).length === 0, 15_000);
+  expect((await problems(fixture, "a1"))[0]).toMatch(
+    /has taken https:.*; lockd tc remove island-b$/,
+  );
+  await fixture.run(
+    fixture.engine(await fixture.elected()).islands.remove({ backendHash: "island-b" }),
+  );
+  await fixture.until(async () => (await problems(fixture, "a1")).length === 0, 15_000);
 });
 
 test("a copy beside its original is reported everywhere, and gets no vote", async () => {
   const servers = ["b1", "c1", "d1"];
   const hash = (server: string) => hashOf(server === "a1" ? "d1" : server);
-  const rig = await Islands.bootstrapped({ servers, hash });
-  const { config } = await statusOf(rig, "b1");
-  for (const [name, object] of rig.store("d1").objects) rig.store("a1").objects.set(name, object);
-  await rig.run(rig.start("a1"));
-  await rig.clock.advance(12_000);
-  for (const server of rig.running) {
-    expect((await problems(rig, server)).join()).toMatch(/from its copy, at .*a1.test.*; stop the/);
-    expect((await statusOf(rig, server)).config?.voters).toEqual(config?.voters);
+  const fixture = await Islands.bootstrapped({ servers, hash });
+  const { config } = await statusOf(fixture, "b1");
+  for (const [name, object] of fixture.store("d1").objects)
+    fixture.store("a1").objects.set(name, object);
+  await fixture.run(fixture.start("a1"));
+  await fixture.clock.advance(12_000);
+  for (const server of fixture.running) {
+    expect((await problems(fixture, server)).join()).toMatch(
+      /from its copy, at .*a1.test.*; stop the/,
+    );
+    expect((await statusOf(fixture, server)).config?.voters).toEqual(config?.voters);
   }
-  rig.abort("a1");
-  await rig.until(async () => (await problems(rig, "b1")).length === 0, 15_000);
+  fixture.abort("a1");
+  await fixture.until(async () => (await problems(fixture, "b1")).length === 0, 15_000);
 });
 
 test("a server that has left says so, and how it comes back", async () => {
-  const rig = await Islands.bootstrapped({ servers: three });
-  const txnId = rig.txnId();
-  await stage(rig, "c1", txnId);
-  await rig.run(rig.node("c1").leave({}, asServer("c1")));
+  const fixture = await Islands.bootstrapped({ servers: three });
+  const txnId = fixture.txnId();
+  await stage(fixture, "c1", txnId);
+  await fixture.run(fixture.node("c1").leave({}, asServer("c1")));
   const fix = "lockd tc join, or a restart, brings it back";
-  expect(await problems(rig, "c1")).toEqual([`this server has left the cluster; ${fix}`]);
-  expect(await storyOf(rig, "c1", txnId)).toContain(fix);
-  const admit = () => new OneCluster(rig.clock).admit(rig.engine("c1"), {});
+  expect(await problems(fixture, "c1")).toEqual([`this server has left the cluster; ${fix}`]);
+  expect(await storyOf(fixture, "c1", txnId)).toContain(fix);
+  const admit = () => new OneCluster(fixture.clock).admit(fixture.engine("c1"), {});
   await expect(admit()).rejects.toThrow("has left the cluster");
   // A server that stops is no member either, but its standby or its restart will be.
-  await rig.run(rig.node("c1").stop());
+  await fixture.run(fixture.node("c1").stop());
   await admit();
 });

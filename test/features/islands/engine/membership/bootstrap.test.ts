@@ -9,12 +9,12 @@ test.each([
 ])(
   "$servers bootstrap, elect, and commit over $participants",
   async ({ servers, witness, participants }) => {
-    const rig = await Islands.bootstrapped({ servers, witness });
-    expect((await rig.engine("b1").islands.status({})).config?.voters).toHaveLength(3);
-    const { commitOn } = await staged(rig, participants);
-    expect(await versions(rig, participants)).toEqual([0, 0]);
+    const fixture = await Islands.bootstrapped({ servers, witness });
+    expect((await fixture.engine("b1").islands.status({})).config?.voters).toHaveLength(3);
+    const { commitOn } = await staged(fixture, participants);
+    expect(await versions(fixture, participants)).toEqual([0, 0]);
     expect(await commitOn("b1")).toMatchObject({ state: "commit" });
-    expect(await versions(rig, participants)).toEqual([1, 1]);
-    expect(rig.logs.filter(({ level }) => level === "error")).toEqual([]);
+    expect(await versions(fixture, participants)).toEqual([1, 1]);
+    expect(fixture.logs.filter(({ level }) => level === "error")).toEqual([]);
   },
 );
