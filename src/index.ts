@@ -24,8 +24,8 @@ import { parseEndpoints } from "./client/transports/http/endpoints.ts";
 import { HttpLockd } from "./client/transports/http/http-lockd.ts";
 import { withAllCalls } from "./client/transports/own-transport.ts";
 import type { ClientOptions, LockdClient, SessionOptions } from "./client/types.ts";
-import type { BlobSettings } from "./features/shared-log/storage/blobs/blob-settings.ts";
 import { activeTraceContext } from "./platform/trace-context.ts";
+import type { BlobSettings } from "./ports/blob-settings.ts";
 import { expandPath } from "./security/bundle-file.ts";
 import {
   namedBundle,

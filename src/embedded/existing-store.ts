@@ -3,7 +3,7 @@ import { statSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import type { EncryptionOptions } from "../features/encryption/storage/encryption-options.ts";
+import type { EncryptionOptions } from "../ports/encryption-options.ts";
 import type { LogOptions } from "../storage/persistent-store.ts";
 
 export interface StoreTarget {

@@ -2,10 +2,10 @@
 import { failure, LockdApiError, LockdError } from "../api/errors.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { EngineOptions } from "../engine/options.ts";
-import type { EncryptionOptions } from "../features/encryption/storage/encryption-options.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import { SystemClock } from "../platform/clock.ts";
 import type { Clock } from "../ports/clock.ts";
+import type { EncryptionOptions } from "../ports/encryption-options.ts";
 import type { SharedLog } from "../ports/shared-log.ts";
 import type { Store, StoreFailure } from "../ports/store.ts";
 import { silentTelemetry } from "../ports/telemetry.ts";

@@ -5,8 +5,8 @@
  */
 import { failure } from "../api/errors.ts";
 import type { EncryptionMetadata } from "../features/encryption/storage/encryption-metadata.ts";
-import type { EncryptionOptions } from "../features/encryption/storage/encryption-options.ts";
 import { hash } from "../platform/bytes/checksums.ts";
+import type { EncryptionOptions } from "../ports/encryption-options.ts";
 import type { Random } from "../ports/random.ts";
 import { refuseUnreadable, type Store, StoreFailure, type WriteBatch } from "../ports/store.ts";
 import { kindHeldIn } from "./disk/directory-layout.ts";

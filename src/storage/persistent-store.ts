@@ -2,8 +2,8 @@
  * The interface and the options of the stores whose data outlives the process: disk and shared log.
  */
 
-import type { BlobSettings } from "../features/shared-log/storage/blobs/blob-settings.ts";
 import type { LogPorts } from "../features/shared-log/storage/log/log-ports.ts";
+import type { BlobSettings } from "../ports/blob-settings.ts";
 import type { Store } from "../ports/store.ts";
 
 /**

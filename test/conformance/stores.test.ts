@@ -3,7 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { encryptedStore } from "../../src/features/encryption/storage/encrypted-store.ts";
-import type { EncryptionOptions } from "../../src/features/encryption/storage/encryption-options.ts";
+import type { EncryptionOptions } from "../../src/ports/encryption-options.ts";
 import { newRootKey } from "../../src/security/storage-keys.ts";
 import { observedStore } from "../../src/storage/decorators/observed-store.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";

@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { TestContext } from "vitest";
-import type { BlobSettings } from "../../src/features/shared-log/storage/blobs/blob-settings.ts";
 import type { Blobs, ListedBlob } from "../../src/features/shared-log/storage/blobs/blobs.ts";
 import { openBlobs } from "../../src/features/shared-log/storage/blobs/open-blobs.ts";
+import type { BlobSettings } from "../../src/ports/blob-settings.ts";
 import { type LogUrl, parseStoreUrl } from "../../src/storage/store-url.ts";
 import { S3Server } from "./s3-server.ts";
 

@@ -5,8 +5,8 @@
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { UsageError } from "../../api/usage-error.ts";
-import type { BlobSettings } from "../../features/shared-log/storage/blobs/blob-settings.ts";
 import { replaceFile, writing } from "../../platform/files/replace-file.ts";
+import type { BlobSettings } from "../../ports/blob-settings.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { familyOf, readCa } from "../../security/bundle-file.ts";
 import { claimsFrom } from "../../security/claims.ts";

@@ -3,10 +3,10 @@
  */
 import type { HaStatus } from "../../api/observation.ts";
 import type { EngineOptions } from "../../engine/options.ts";
-import type { EncryptionOptions } from "../../features/encryption/storage/encryption-options.ts";
 import type { FanOutSettings, IslandOptions } from "../../features/islands/ports/peers.ts";
-import type { BlobSettings } from "../../features/shared-log/storage/blobs/blob-settings.ts";
 import type { TracingSettings } from "../../features/telemetry/platform/tracing-settings.ts";
+import type { BlobSettings } from "../../ports/blob-settings.ts";
+import type { EncryptionOptions } from "../../ports/encryption-options.ts";
 import type { AccessRules } from "../access.ts";
 import type { ListenerAddress } from "../listener.ts";
 import type { GuardLimits } from "../protection/connection-guard.ts";

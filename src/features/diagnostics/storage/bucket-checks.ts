@@ -1,7 +1,8 @@
 /** The checks of `verify store` for a bucket of S3 or a container of Azure. */
+
+import type { BlobSettings } from "../../../ports/blob-settings.ts";
 import { StoreFailure } from "../../../ports/store.ts";
 import { type AzureUrl, hostnameOf, type S3Url } from "../../../storage/store-url.ts";
-import type { BlobSettings } from "../../shared-log/storage/blobs/blob-settings.ts";
 import type { S3Blobs } from "../../shared-log/storage/blobs/s3-blobs.ts";
 import { contentPrefix } from "../../shared-log/storage/log/body-parts.ts";
 import { leftoverMs, probePrefix, StoreProbe } from "../../shared-log/storage/log/create-once.ts";

@@ -1,11 +1,11 @@
 /** The check `CryptoRoundTrip` of `verify store`; it writes nothing. */
 import { randomBytes } from "node:crypto";
 import { LockdError } from "../../../api/errors.ts";
+import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import { refuseUnreadable, type Store } from "../../../ports/store.ts";
 import type { PersistentStore } from "../../../storage/persistent-store.ts";
 import { isCorrupt } from "../../encryption/storage/data-keys.ts";
 import { encryptedStore, unlock } from "../../encryption/storage/encrypted-store.ts";
-import type { EncryptionOptions } from "../../encryption/storage/encryption-options.ts";
 import { keysOfStore } from "../../encryption/storage/find-keys.ts";
 import { ValueCipher } from "../../encryption/storage/value-cipher.ts";
 

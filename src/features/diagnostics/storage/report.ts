@@ -1,7 +1,7 @@
 /** The report of `verify store`, and how a list of checks is run to fill it. */
 
+import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import type { LogOptions } from "../../../storage/persistent-store.ts";
-import type { EncryptionOptions } from "../../encryption/storage/encryption-options.ts";
 export interface StoreCheck {
   readonly name: string;
   readonly ok: boolean;

@@ -1,9 +1,9 @@
 /** `lockd verify store`: runs the checks in `checks/` that suit the kind of store. */
 
+import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import { openPersistentStore, storeEncryption } from "../../../storage/open.ts";
 import { locationOf } from "../../../storage/store-location.ts";
 import { storeLabel } from "../../../storage/store-url.ts";
-import type { EncryptionOptions } from "../../encryption/storage/encryption-options.ts";
 import { messageOf, type StoreCheck, type StoreReport, type VerifyOptions } from "./report.ts";
 
 export type { StoreCheck, StoreReport, VerifyOptions } from "./report.ts";

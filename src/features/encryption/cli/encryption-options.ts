@@ -5,7 +5,7 @@ import { type LoadedConfig, serverValue, variableOf } from "../../../cli/connect
 import type { SettingValues } from "../../../cli/serve/settings.ts";
 import { defaultServerBundle, expandHome } from "../../../platform/files/home-directory.ts";
 import { firstGiven, parseSwitch } from "../../../platform/values.ts";
-import type { EncryptionOptions } from "../storage/encryption-options.ts";
+import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 
 /** A server passes its bundle, which may also be the default one. @throws UsageError */
 export function encryptionOptionsOf(

@@ -6,8 +6,8 @@ import type { LoadedConfig } from "../../../cli/connection/config-file.ts";
 import type { ConnectInput, Variables } from "../../../cli/connection/mode.ts";
 import { expandHome } from "../../../platform/files/home-directory.ts";
 import { firstGiven } from "../../../platform/values.ts";
+import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import { isSeparate } from "../../../security/separate-files.ts";
-import type { EncryptionOptions } from "../storage/encryption-options.ts";
 import { commandEncryption } from "./encryption-options.ts";
 
 interface InlineKeys {

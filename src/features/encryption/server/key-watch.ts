@@ -3,9 +3,9 @@
  * compares the two, to warn of a store that would not open after a restart.
  */
 import { reasonOf } from "../../../api/usage-error.ts";
+import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import type { StoreEncryption } from "../../../ports/store-encryption.ts";
 import type { Telemetry } from "../../../ports/telemetry.ts";
-import type { EncryptionOptions } from "../storage/encryption-options.ts";
 
 const sys = "storage.backend.core";
 

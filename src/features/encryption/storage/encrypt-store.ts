@@ -4,6 +4,7 @@
  * left. So the command can be killed at any instant and run again.
  */
 import { failure } from "../../../api/errors.ts";
+import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import { listLimitMax } from "../../../ports/store.ts";
 import type { StorageKeys } from "../../../security/storage-keys.ts";
 import { openPersistentStore, storeEncryption } from "../../../storage/open.ts";
@@ -18,7 +19,6 @@ import {
   withActiveKey,
   withOnlyActiveKey,
 } from "./encryption-metadata.ts";
-import type { EncryptionOptions } from "./encryption-options.ts";
 import { keyById, keysFor, keysOfStore, searchKeys } from "./find-keys.ts";
 import { Reencryption, type ReencryptionCounts } from "./reencryption.ts";
 

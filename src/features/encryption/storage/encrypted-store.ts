@@ -1,4 +1,5 @@
 import { failure } from "../../../api/errors.ts";
+import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import {
   type BatchStep,
   type ObjectPage,
@@ -24,7 +25,6 @@ import {
   withActiveKey,
   withOnlyActiveKey,
 } from "./encryption-metadata.ts";
-import type { EncryptionOptions } from "./encryption-options.ts";
 import { keyById, keysFor, keysForNewStore, keysOfStore } from "./find-keys.ts";
 import { Reencryption } from "./reencryption.ts";
 import { ValueCipher } from "./value-cipher.ts";

@@ -5,6 +5,7 @@ import path from "node:path";
 import { failure } from "../../../api/errors.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { UsageError } from "../../../api/usage-error.ts";
+import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import {
   expandPath,
   readBundleFile,
@@ -17,7 +18,6 @@ import { isSeparate } from "../../../security/separate-files.ts";
 import { type RootKey, type StorageKeys, storageKeysIn } from "../../../security/storage-keys.ts";
 import { derivedKey } from "./data-keys.ts";
 import type { EncryptionMetadata } from "./encryption-metadata.ts";
-import type { EncryptionOptions } from "./encryption-options.ts";
 
 interface BundleContent {
   readonly source: string;

@@ -3,11 +3,11 @@
  */
 import { failure, LockdError } from "../../../api/errors.ts";
 import { withoutToken } from "../../../platform/text.ts";
+import type { BlobSettings } from "../../../ports/blob-settings.ts";
 import { type OpenStoreOptions, openStore } from "../../../storage/open.ts";
 import { locationOf } from "../../../storage/store-location.ts";
 import { type LogUrl, type PostgresUrl, parseStoreUrl } from "../../../storage/store-url.ts";
 import { azureAccess } from "../../shared-log/storage/blobs/azure-access.ts";
-import type { BlobSettings } from "../../shared-log/storage/blobs/blob-settings.ts";
 import type { Witness } from "../ports/peers.ts";
 import { voterLocation } from "./voter-location.ts";
 

@@ -6,9 +6,9 @@ import { randomUUID } from "node:crypto";
 import { realpathSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../../api/or-undefined.ts";
+import type { BlobSettings } from "../../../ports/blob-settings.ts";
 import type { StoreLocation } from "../../../storage/store-location.ts";
 import { azureAccess } from "../../shared-log/storage/blobs/azure-access.ts";
-import type { BlobSettings } from "../../shared-log/storage/blobs/blob-settings.ts";
 
 /** All of these lead to the same bucket; a load balancer at AWS does not. */
 const s3OfAws = /^(?!.*\.elb\.)(.*\.)?s3([.-].*)?\.amazonaws\.com(\.cn)?$/;

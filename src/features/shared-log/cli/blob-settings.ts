@@ -11,7 +11,7 @@ import {
 } from "../../../cli/serve/settings.ts";
 import { expandHome } from "../../../platform/files/home-directory.ts";
 import { parseSize, parseTimeLimit } from "../../../platform/values.ts";
-import type { BlobSettings, RetryPolicy } from "../storage/blobs/blob-settings.ts";
+import type { BlobSettings, RetryPolicy } from "../../../ports/blob-settings.ts";
 
 /** The vendors' own variables are left to the adapters, which get `env`. @throws UsageError */
 export function blobSettingsOf(settings: SettingValues, env: NodeJS.ProcessEnv): BlobSettings {

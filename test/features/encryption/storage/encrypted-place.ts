@@ -5,7 +5,7 @@ import path from "node:path";
 import { expect, onTestFinished } from "vitest";
 import type { Lockd } from "../../../../src/api/lockd.ts";
 import { LocalLockd } from "../../../../src/embedded/local-lockd.ts";
-import type { EncryptionOptions } from "../../../../src/features/encryption/storage/encryption-options.ts";
+import type { EncryptionOptions } from "../../../../src/ports/encryption-options.ts";
 import { newRootKey, type StorageKeys } from "../../../../src/security/storage-keys.ts";
 import { TestCa } from "../../../support/certificates.ts";
 import { bytesOf } from "../../backup/engine/restored-store.ts";

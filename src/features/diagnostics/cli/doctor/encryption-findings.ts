@@ -3,8 +3,8 @@ import { LockdError } from "../../../../api/errors.ts";
 import { orUndefined } from "../../../../api/or-undefined.ts";
 import { reasonOf } from "../../../../api/usage-error.ts";
 import { shellWord, withoutSecrets } from "../../../../platform/text.ts";
+import type { EncryptionOptions } from "../../../../ports/encryption-options.ts";
 import type { LogOptions } from "../../../../storage/persistent-store.ts";
-import type { EncryptionOptions } from "../../../encryption/storage/encryption-options.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 import { storeSocket } from "./server-findings.ts";
 

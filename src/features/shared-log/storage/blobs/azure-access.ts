@@ -1,8 +1,8 @@
 /** Finds the endpoint and the credentials of an Azure container. Loads no SDK and sends nothing. */
 import path from "node:path";
 import { failure } from "../../../../api/errors.ts";
+import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import type { AzureUrl } from "../../../../storage/store-url.ts";
-import type { BlobSettings } from "./blob-settings.ts";
 
 /** Holds no secret, so all of it may be printed. */
 export interface AzureAccess {

@@ -5,12 +5,12 @@
 import type { Agent } from "node:http";
 import type { ContainerClient, WebResource } from "@azure/storage-blob";
 import { failure } from "../../../../api/errors.ts";
+import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { StoreFailure } from "../../../../ports/store.ts";
 import { type AzureUrl, hostnameOf } from "../../../../storage/store-url.ts";
 import { type AzureAccess, azureAccess } from "./azure-access.ts";
 import { type AzureVerb, azureFailure, errorResponseOf, whyOf } from "./azure-failures.ts";
 import { type AzureSecret, entraId, tokenFile } from "./azure-secret.ts";
-import type { BlobSettings } from "./blob-settings.ts";
 import {
   type BlobBody,
   type BlobPage,

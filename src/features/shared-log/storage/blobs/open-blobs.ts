@@ -1,7 +1,7 @@
 import { failure } from "../../../../api/errors.ts";
 import { reasonOf } from "../../../../api/usage-error.ts";
+import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { type LogUrl, type PostgresUrl, storeLabel } from "../../../../storage/store-url.ts";
-import type { BlobSettings } from "./blob-settings.ts";
 import type { Blobs } from "./blobs.ts";
 
 /**

@@ -7,9 +7,9 @@ import type {
   ServiceInputTypes as In,
   ServiceOutputTypes as Out,
 } from "@aws-sdk/client-s3";
+import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { StoreFailure } from "../../../../ports/store.ts";
 import type { S3Url } from "../../../../storage/store-url.ts";
-import type { BlobSettings } from "./blob-settings.ts";
 import {
   type BlobBody,
   type BlobPage,

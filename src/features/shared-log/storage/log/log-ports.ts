@@ -1,8 +1,9 @@
 /** What the shared log needs from outside, and the times that its rules rest on. */
+
+import type { RetryPolicy } from "../../../../ports/blob-settings.ts";
 import type { MachineClock } from "../../../../ports/clock.ts";
 import type { Random } from "../../../../ports/random.ts";
 import type { Telemetry } from "../../../../ports/telemetry.ts";
-import type { RetryPolicy } from "../blobs/blob-settings.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 
 export interface LogTimes {

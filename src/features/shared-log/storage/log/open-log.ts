@@ -1,5 +1,6 @@
 /** Opens the shared log of a URL, with this machine's clock and cache. */
 import { failure } from "../../../../api/errors.ts";
+import type { RetryPolicy } from "../../../../ports/blob-settings.ts";
 import { LogOwned, StoreFailure } from "../../../../ports/store.ts";
 import { silentTelemetry } from "../../../../ports/telemetry.ts";
 import type {
@@ -7,7 +8,6 @@ import type {
   PersistentStoreOptions,
 } from "../../../../storage/persistent-store.ts";
 import type { LogUrl } from "../../../../storage/store-url.ts";
-import type { RetryPolicy } from "../blobs/blob-settings.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
 import { openReplica } from "./cache/cached-replica.ts";

@@ -16,8 +16,8 @@ import {
   encodeMetadata,
   newMetadata,
 } from "../../../../../src/features/encryption/storage/encryption-metadata.ts";
-import type { EncryptionOptions } from "../../../../../src/features/encryption/storage/encryption-options.ts";
 import { keysFor } from "../../../../../src/features/encryption/storage/find-keys.ts";
+import type { EncryptionOptions } from "../../../../../src/ports/encryption-options.ts";
 import { openPersistentStore, openStore } from "../../../../../src/storage/open.ts";
 import {
   at,

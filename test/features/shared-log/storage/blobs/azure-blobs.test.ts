@@ -6,7 +6,7 @@ import { inspect } from "node:util";
 import { describe, expect, type TestContext, test } from "vitest";
 import { freePort } from "../../../../../examples/support/free-port.ts";
 import { azureAccess } from "../../../../../src/features/shared-log/storage/blobs/azure-access.ts";
-import type { BlobSettings } from "../../../../../src/features/shared-log/storage/blobs/blob-settings.ts";
+import type { BlobSettings } from "../../../../../src/ports/blob-settings.ts";
 import { type AzureUrl, parseStoreUrl } from "../../../../../src/storage/store-url.ts";
 import { describeBlobs } from "../../../../conformance/blob-suite.ts";
 import { Sandbox } from "../../../../e2e/sandbox.ts";
