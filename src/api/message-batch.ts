@@ -22,16 +22,14 @@ export const sourceWindowMs = 3_600_000;
  * A message takes one record, and its group, dedupe key and source id one more each. A unique key
  * may also change two earlier messages, and a replace what belongs to one of them.
  */
-export function recordsOf(message: Omit<BatchMessage, "payload">): number {
+export function recordsOf(message: MessageOptions): number {
   const { group, dedupeKey, sourceId, unique, replace } = message;
   const forUnique = (unique ? 3 : 0) + (replace ? 2 : 0);
   return 1 + (group ? 1 : 0) + (dedupeKey ? 1 : 0) + (sourceId ? 1 : 0) + forUnique;
 }
 
-/** A payload with the options of `EnqueueRequest`; durations are milliseconds. */
-export interface BatchMessage {
-  /** At most 8 KiB. The caller must not change the bytes afterwards. */
-  readonly payload: Uint8Array;
+/** The options of `EnqueueRequest`, with durations in milliseconds. */
+export interface MessageOptions {
   readonly payloadContentType?: string | undefined;
   readonly attributes?: Readonly<Record<string, unknown>> | undefined;
   readonly delayMs?: number | undefined;
@@ -46,9 +44,21 @@ export interface BatchMessage {
   readonly sourceId?: string | undefined;
   readonly unique?: string | undefined;
   readonly replace?: boolean | undefined;
+}
+
+/** A payload with the options of `EnqueueRequest`; durations are milliseconds. */
+export interface BatchMessage extends MessageOptions {
+  /** At most 8 KiB. The caller must not change the bytes afterwards. */
+  readonly payload: Uint8Array;
   /** Default: that of the call. */
   readonly correlationId?: string | undefined;
 }
+
+/**
+ * An enqueue as the client and the engine hold it. Only the request for one message has seconds.
+ */
+export type Enqueue = MessageOptions &
+  Pick<MessageBatch, "namespace" | "queue" | "txnId" | "txnLocal">;
 
 export interface MessageBatch {
   readonly namespace?: string | undefined;

@@ -1,5 +1,6 @@
 /** `lockd enqueue --jsonl`: many messages, one JSON object a line. */
 
+import { enqueueOf } from "../../api/enqueue-times.ts";
 import { LockdError } from "../../api/errors.ts";
 import { isJsonObject, JsonText, parseJson, plainJson } from "../../api/json-text.ts";
 import type { LockdCall } from "../../api/lockd.ts";
@@ -155,7 +156,7 @@ async function* workOf(
     for (const { bytes, number } of lines) {
       try {
         const { payload, messageOptions, hasPayload } = parseMessageLine(lineText(bytes), defaults);
-        const request = { ...address, ...messageOptions };
+        const request = enqueueOf({ ...address, ...messageOptions });
         messages.push({ request, payload, call, number, hasPayload });
       } catch (error) {
         yield* batches.split(messages.splice(0));

@@ -1,19 +1,20 @@
 /** Sends many messages in few calls: for `enqueueMany`, concurrent enqueues and `--jsonl`. */
 
 import { isReplayable } from "../../api/bodies.ts";
+import { enqueueRequestOf } from "../../api/enqueue-times.ts";
 import { LockdApiError } from "../../api/errors.ts";
-import { msOfSeconds } from "../../api/exact-seconds.ts";
 import { isValidCorrelationId } from "../../api/header-value.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { BodyIn } from "../../api/lockd.ts";
 import {
   type BatchMessage,
   batchRecordsMax,
+  type Enqueue,
   inlinePayloadBytesMax,
   recordsOf,
 } from "../../api/message-batch.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import type { EnqueueRequest, EnqueueResult, Queues } from "../../api/queues.ts";
+import type { EnqueueResult, Queues } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { systemRandom } from "../../platform/random.ts";
@@ -30,7 +31,7 @@ const optionBytes = 80;
 export const unsupportedMs = 600_000;
 
 export interface OutgoingMessage {
-  readonly request: EnqueueRequest;
+  readonly request: Enqueue;
   readonly payload: BodyIn;
   /** Whether a generated key makes the enqueue repeatable; by default the transport decides. */
   readonly isKeyed?: boolean | undefined;
@@ -87,7 +88,7 @@ export class EnqueueBatches {
     const repeatKey = needsKey ? mintRepeatKey() : undefined;
     const correlationId = message.call.correlationId ?? call.correlationId;
     const own: TransportCall = { ...call, correlationId, repeatKey };
-    return await this.#lockd.queues.enqueue(request, payload, own);
+    return await this.#lockd.queues.enqueue(enqueueRequestOf(request), payload, own);
   }
 
   /**
@@ -167,20 +168,19 @@ function bytesInBatch({ request, payload, call: { correlationId } }: OutgoingMes
 }
 
 function inBatch({ request, payload }: OutgoingMessage, correlationId?: string): BatchMessage {
-  const msOf = (seconds: number | undefined) => seconds && msOfSeconds(seconds);
   return {
     payload: payload as Uint8Array,
     payloadContentType: request.payloadContentType,
     attributes: request.attributes,
-    delayMs: msOf(request.delaySeconds),
-    visibilityMs: msOf(request.visibilityTimeoutSeconds),
-    ttlMs: msOf(request.ttlSeconds),
+    delayMs: request.delayMs,
+    visibilityMs: request.visibilityMs,
+    ttlMs: request.ttlMs,
     maxAttempts: request.maxAttempts,
     maxDeliveries: request.maxDeliveries,
     priority: request.priority,
     group: request.group,
     dedupeKey: request.dedupeKey,
-    dedupeWindowMs: msOf(request.dedupeWindowSeconds),
+    dedupeWindowMs: request.dedupeWindowMs,
     sourceId: request.sourceId,
     unique: request.unique,
     replace: request.replace,

@@ -1,5 +1,5 @@
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
-import type { EnqueueRequest } from "../../api/queues.ts";
+import type { Enqueue } from "../../api/message-batch.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { copyOfError } from "../../api/with-details.ts";
 import {
@@ -11,7 +11,7 @@ import {
 import { copyOfBody, copyOfJson } from "../arguments/copies.ts";
 import { newMessage } from "../arguments/signatures.ts";
 import { jsonBody, streamedBody } from "../calls/body-input.ts";
-import { callOptions, isStreamLost, secondsOf, transportOptions } from "../calls/call-options.ts";
+import { callOptions, isStreamLost, positiveMs, transportOptions } from "../calls/call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts";
 import { ClientBase } from "../client-base.ts";
 import * as results from "../results.ts";
@@ -160,7 +160,7 @@ export function outgoingMessage(
   const { namespace = from.namespace, dedupeKey } = options;
   const isJson = isJsonPayload(given);
   const contentType = contentTypeOf(isJson, options);
-  const request = enqueueRequest(queue, options, { namespace, contentType });
+  const request = checkedEnqueue(queue, options, { namespace, contentType });
   // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
   const payload = isJson ? jsonBody(given) : streamedBody((given ?? "") as BodyInput);
   return { request, payload, isKeyed: dedupeKey !== false, call: from.call };
@@ -229,11 +229,11 @@ function withDefaults(message: NewMessage, common: EnqueueOptions): EnqueueOptio
   return options;
 }
 
-function enqueueRequest(
+function checkedEnqueue(
   queue: string,
   o: EnqueueOptions,
   { namespace, contentType }: EnqueueOptions,
-): EnqueueRequest {
+): Enqueue {
   const { attributes, dedupeKey, maxDeliveries = maxDeliveriesDefault } = o;
   return {
     namespace,
@@ -247,13 +247,17 @@ function enqueueRequest(
     replace: o.replace || undefined,
     txnId: o.txnId,
     txnLocal: o.txnLocal,
-    delaySeconds: secondsOf("delayMs", o.delayMs),
-    visibilityTimeoutSeconds: secondsOf("visibilityMs", o.visibilityMs),
-    ttlSeconds: secondsOf("ttlMs", o.ttlMs),
+    delayMs: wholeMs("delayMs", o.delayMs),
+    visibilityMs: wholeMs("visibilityMs", o.visibilityMs),
+    ttlMs: wholeMs("ttlMs", o.ttlMs),
     payloadContentType: contentType,
     maxDeliveries: maxDeliveries === 0 ? undefined : maxDeliveries,
     dedupeKey: dedupeKey === false ? undefined : dedupeKey,
-    dedupeWindowSeconds: secondsOf("dedupeWindowMs", o.dedupeWindowMs),
-    exact: true,
+    dedupeWindowMs: wholeMs("dedupeWindowMs", o.dedupeWindowMs),
   };
+}
+
+/** Undefined and 0 give undefined. @throws LockdConfigError for any other that is not above 0 */
+function wholeMs(name: string, ms: number | undefined): number | undefined {
+  return ms === undefined || ms === 0 ? undefined : Math.ceil(positiveMs(name, ms));
 }

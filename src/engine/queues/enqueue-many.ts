@@ -109,22 +109,5 @@ function checkMessage(
     const detail = `a payload of over ${inlinePayloadBytesMax} bytes needs an enqueue of its own`;
     throw failure("invalid_body", detail);
   }
-  return checkEnqueueOptions(target, {
-    exact: true,
-    payloadContentType: one.payloadContentType,
-    attributes: one.attributes,
-    delaySeconds: one.delayMs && one.delayMs / 1_000,
-    visibilityTimeoutSeconds: one.visibilityMs && one.visibilityMs / 1_000,
-    ttlSeconds: one.ttlMs && one.ttlMs / 1_000,
-    maxAttempts: one.maxAttempts,
-    maxDeliveries: one.maxDeliveries,
-    priority: one.priority,
-    group: one.group,
-    dedupeKey: one.dedupeKey,
-    dedupeWindowSeconds: one.dedupeWindowMs && one.dedupeWindowMs / 1_000,
-    sourceId: one.sourceId,
-    unique: one.unique,
-    replace: one.replace,
-    txnId,
-  });
+  return checkEnqueueOptions(target, { ...one, txnId });
 }

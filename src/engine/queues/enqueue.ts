@@ -26,7 +26,7 @@ import {
   type QueueId,
 } from "./message.ts";
 import { writeWithPayload } from "./payload-copies.ts";
-import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts";
+import { type CheckedEnqueue, checkEnqueueRequest, correlationOf } from "./requests.ts";
 import { beginStaging, type StageDependencies, stageMessages } from "./stage-messages.ts";
 import { writeMessages } from "./write-messages.ts";
 
@@ -35,14 +35,14 @@ export interface EnqueueDependencies extends StageDependencies {
   readonly discard: Discard;
 }
 
-/** @throws as checkEnqueue, txn_conflict, store errors */
+/** @throws as checkEnqueueRequest, txn_conflict, store errors */
 export async function enqueue(
   deps: EnqueueDependencies,
   raw: EnqueueRequest,
   body: BodyIn,
   call: LockdCall,
 ): Promise<EnqueueResult> {
-  const request = checkEnqueue(raw, deps.defaultNamespace);
+  const request = checkEnqueueRequest(raw, deps.defaultNamespace);
   const { target, txnId, shared, contentType } = request;
   const joiner = txnId === undefined ? undefined : { txnId, shared, caller: call.caller };
   const staging = joiner && (await beginStaging(deps, target, joiner));

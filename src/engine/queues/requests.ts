@@ -5,12 +5,13 @@
 
 import type { Caller } from "../../api/access.ts";
 import { parseDecimal } from "../../api/decimals.ts";
+import { enqueueOf } from "../../api/enqueue-times.ts";
 import { failure } from "../../api/errors.ts";
 import { type Exact, msOfSeconds } from "../../api/exact-seconds.ts";
 import { acceptedCorrelationId } from "../../api/header-value.ts";
 import { printJson } from "../../api/json-text.ts";
 import { lastErrorOf } from "../../api/last-error.ts";
-import type { BatchAck } from "../../api/message-batch.ts";
+import type { BatchAck, Enqueue } from "../../api/message-batch.ts";
 import { dedupeWindowMsDefault } from "../../api/message-batch.ts";
 import { type Key, normalizeNamespace, normalizeQueue, stateKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
@@ -51,8 +52,7 @@ const priorityMax = 100;
 const groupBytesMax = 128;
 const dedupeKeyBytesMax = 256;
 
-/** Seconds a dedupe key is remembered: default, and longest. */
-const dedupeWindowSecondsDefault = dedupeWindowMsDefault / 1_000;
+/** The longest time for which a dedupe key is remembered. */
 const dedupeWindowSecondsMax = 7 * 24 * 3600;
 
 /** Rows in a listing of queues or dead letters: default and maximum. */
@@ -70,7 +70,7 @@ export function checkQueue(request: api.QueueAddress, defaultNamespace: string):
 }
 
 /** Seconds, with a fraction only if the request sets `exact`; 0 if absent. @throws invalid_body */
-function secondsOf({ exact }: Exact, raw: number | undefined, what: string): number {
+function checkSeconds({ exact }: Exact, raw: number | undefined, what: string): number {
   return exact === true && raw !== undefined && Number.isFinite(raw) ? raw : whole(raw, what);
 }
 
@@ -81,20 +81,17 @@ function whole(raw: number | undefined, what: string): number {
   return raw;
 }
 
-/** Converts seconds to milliseconds, clamped to 0..instantMsMax. */
-function durationMs(seconds: number): number {
-  return Math.min(msOfSeconds(Math.max(0, seconds)), instantMsMax);
+/** Whole milliseconds within 0..instantMsMax; 0 when absent. @throws invalid_body */
+function durationMs(raw: number | undefined, what: string): number {
+  if (Number.isNaN(raw)) throw failure("invalid_body", `${what} must be a number`);
+  return Math.min(Math.round(Math.max(0, raw ?? 0)), instantMsMax);
 }
 
 /** The requested length of a delivery's lease; undefined if there is none. @throws invalid_body */
 function visibilityOf(request: Exact, raw: number | undefined, what: string): Ttl | undefined {
-  const seconds = secondsOf(request, raw, what);
+  const seconds = checkSeconds(request, raw, what);
   if (seconds <= 0) return undefined;
   return requestedTtl(Math.min(msOfSeconds(seconds), leaseEndMsMax), request.exact);
-}
-
-function visibilityTimeoutOf(request: api.DequeueRequest | api.EnqueueRequest): Ttl | undefined {
-  return visibilityOf(request, request.visibilityTimeoutSeconds, "visibility_timeout_seconds");
 }
 
 export type CheckedDequeue = ReturnType<typeof checkDequeue>;
@@ -108,7 +105,7 @@ export function checkDequeue(
   const target = checkQueue(request, defaultNamespace);
   const owner = checkOwner(present(request.owner), caller);
   const txnId = chosenTxnId(request.txnId);
-  const wait = secondsOf(request, request.waitSeconds, "wait_seconds");
+  const wait = checkSeconds(request, request.waitSeconds, "wait_seconds");
   const page = whole(request.pageSize, "page_size");
   return {
     target,
@@ -118,7 +115,11 @@ export function checkDequeue(
     shared: declaresDistributed(request),
     /** If true, the transaction is rolled back before the message is delivered again. */
     txnBound: request.txnBound === true,
-    visibility: visibilityTimeoutOf(request),
+    visibility: visibilityOf(
+      request,
+      request.visibilityTimeoutSeconds,
+      "visibility_timeout_seconds",
+    ),
     /** Undefined: wait forever (the request has 0); 0: do not wait (the request has less). */
     waitMs: wait === 0 ? undefined : msOfSeconds(Math.max(0, wait)),
     pageSize: Math.min(page <= 0 ? 1 : page, deliveryPageMax),
@@ -228,7 +229,8 @@ export function checkNack(request: api.NackRequest, defaultNamespace: string) {
     const which = intent === "defer" ? "a deferred" : "an unseen";
     throw failure("invalid_nack_last_error", `${which} message takes no last_error`);
   }
-  const delayMs = durationMs(secondsOf(request, request.delaySeconds, "delay_seconds"));
+  const delaySeconds = checkSeconds(request, request.delaySeconds, "delay_seconds");
+  const delayMs = durationMs(msOfSeconds(delaySeconds), "delay_seconds");
   requireKnown(settle.claim);
   return { ...settle, delayMs, intent, lastError };
 }
@@ -266,13 +268,24 @@ export type CheckedEnqueue = ReturnType<typeof checkEnqueue>;
  * @throws invalid_namespace, missing_queue, invalid_queue, invalid_txn, invalid_body,
  *   invalid_queue_option
  */
-export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: string) {
+export function checkEnqueue(request: Enqueue, defaultNamespace: string) {
   return checkEnqueueOptions(checkQueue(request, defaultNamespace), request);
 }
 
-export function checkEnqueueOptions(target: QueueId, request: api.EnqueueRequest) {
-  const ttl = secondsOf(request, request.ttlSeconds, "ttl_seconds");
-  const visibility = visibilityTimeoutOf(request);
+/** As {@link checkEnqueue}, for the request of one message, which has seconds. */
+export function checkEnqueueRequest(request: api.EnqueueRequest, defaultNamespace: string) {
+  const target = checkQueue(request, defaultNamespace);
+  checkSeconds(request, request.ttlSeconds, "ttl_seconds");
+  checkSeconds(request, request.visibilityTimeoutSeconds, "visibility_timeout_seconds");
+  checkSeconds(request, request.delaySeconds, "delay_seconds");
+  if (request.dedupeKey)
+    checkSeconds(request, request.dedupeWindowSeconds, "dedupe_window_seconds");
+  return checkEnqueueOptions(target, enqueueOf(request));
+}
+
+export function checkEnqueueOptions(target: QueueId, request: Enqueue) {
+  const ttlMs = durationMs(request.ttlMs, "ttl_ms");
+  const visibilityMs = Math.min(durationMs(request.visibilityMs, "visibility_ms"), leaseEndMsMax);
   const maxAttempts = whole(request.maxAttempts, "max_attempts");
   const maxDeliveries = whole(request.maxDeliveries, "max_deliveries");
   return {
@@ -280,10 +293,10 @@ export function checkEnqueueOptions(target: QueueId, request: api.EnqueueRequest
     /** If set, the message is staged until this transaction commits. */
     txnId: chosenTxnId(request.txnId),
     shared: declaresDistributed(request),
-    delayMs: durationMs(secondsOf(request, request.delaySeconds, "delay_seconds")),
+    delayMs: durationMs(request.delayMs, "delay_ms"),
     /** 0: lives until it is settled. */
-    ttlMs: durationMs(ttl),
-    defaultVisibilityMs: visibility && ceilToSecond(visibility.ms),
+    ttlMs,
+    defaultVisibilityMs: ceilToSecond(visibilityMs) || undefined,
     maxAttempts: maxAttempts <= 0 ? maxAttemptsDefault : Math.min(maxAttempts, attemptsMax),
     maxDeliveries: Math.min(Math.max(0, maxDeliveries), attemptsMax),
     attributes: checkAttributes(request.attributes),
@@ -300,7 +313,7 @@ function option(name: string, rule: string): Error {
   return failure("invalid_queue_option", `${name}: ${rule}`);
 }
 
-function checkAttributes(attributes: api.EnqueueRequest["attributes"] | null) {
+function checkAttributes(attributes: Enqueue["attributes"] | null) {
   if (attributes === undefined || attributes === null) return undefined;
   if (typeof attributes !== "object" || Array.isArray(attributes)) {
     throw failure("invalid_body", "attributes must be a JSON object");
@@ -343,17 +356,17 @@ function checkName(raw: string | undefined, bytesMax: number, what: string): str
   return text;
 }
 
-function checkDedupe(request: api.EnqueueRequest) {
+function checkDedupe(request: Enqueue) {
   const key = checkName(request.dedupeKey, dedupeKeyBytesMax, "dedupe_key");
   if (key === undefined) return undefined;
-  const seconds = secondsOf(request, request.dedupeWindowSeconds, "dedupe_window_seconds");
-  if (seconds > dedupeWindowSecondsMax) {
+  const windowMs = durationMs(request.dedupeWindowMs, "dedupe_window_ms");
+  if (windowMs > msOfSeconds(dedupeWindowSecondsMax)) {
     throw option("dedupe_window_seconds", `at most ${dedupeWindowSecondsMax} (7 days)`);
   }
-  return { key, windowMs: msOfSeconds(seconds <= 0 ? dedupeWindowSecondsDefault : seconds) };
+  return { key, windowMs: windowMs || dedupeWindowMsDefault };
 }
 
-function checkUnique({ unique, replace = false }: api.EnqueueRequest) {
+function checkUnique({ unique, replace = false }: Enqueue) {
   const key = checkName(unique, dedupeKeyBytesMax, "unique");
   if (key !== undefined) return { key, replace };
   if (unique !== undefined) throw option("unique", "must not be empty");
@@ -361,7 +374,7 @@ function checkUnique({ unique, replace = false }: api.EnqueueRequest) {
   return undefined;
 }
 
-function checkSourceId({ sourceId, txnId }: api.EnqueueRequest): string | undefined {
+function checkSourceId({ sourceId, txnId }: Enqueue): string | undefined {
   const id = checkName(sourceId, dedupeKeyBytesMax, "source_id");
   if (id === undefined || present(txnId) === "") return id;
   throw option("source_id", "not allowed in a transaction");

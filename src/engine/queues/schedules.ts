@@ -299,13 +299,9 @@ function checkDefinition(
   defaultNamespace: string,
 ): StoredDefinition {
   const attributes = checkAttributes(request);
-  const visibilityTimeoutSeconds = secondsOf(request.visibilityMs, "visibility_ms");
-  const times = {
-    exact: true,
-    visibilityTimeoutSeconds,
-    ttlSeconds: secondsOf(request.ttlMs, "ttl_ms"),
-  };
-  const options = checkEnqueue({ ...request, ...times }, defaultNamespace);
+  checkDuration(request.visibilityMs, "visibility_ms");
+  checkDuration(request.ttlMs, "ttl_ms");
+  const options = checkEnqueue(request, defaultNamespace);
   const { payload = "" } = request;
   if (Buffer.byteLength(payload) > schedulePayloadBytesMax) {
     throw failure("invalid_schedule", `the payload has more than ${schedulePayloadBytesMax} bytes`);
@@ -333,8 +329,8 @@ function checkDefinition(
 }
 
 /** @throws invalid_schedule */
-function secondsOf(ms: number | undefined, what: string): number | undefined {
-  if (ms === undefined || (ms >= 0 && Number.isFinite(ms))) return ms && ms / 1_000;
+function checkDuration(ms: number | undefined, what: string): void {
+  if (ms === undefined || (ms >= 0 && Number.isFinite(ms))) return;
   throw failure("invalid_schedule", `${what} must be 0 or more milliseconds`);
 }
 
