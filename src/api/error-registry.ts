@@ -470,19 +470,19 @@ export const errorRegistry = {
     "these options of a watch or overview cannot be combined",
     "see `lockd help watch` and docs/guides/watching.md for what can be combined",
   ),
-  // The fence guard; no server sends these.
+  // `lockd fence check`; no server sends these.
   fencing_token_stale: local(
     exitCodes.leaseLost,
-    "somebody else has acquired the key since: the guard has seen a newer token",
+    "somebody else has acquired the key since: the fence file has seen a newer token",
     "stop the work this lease guarded; acquire again for a new token",
   ),
   fence_key_mismatch: local(
     exitCodes.conflict,
-    "the guard has seen tokens of another key",
-    "guard one file with one key, or delete the guard when the key was changed on purpose",
+    "the fence file has seen tokens of another key",
+    "use one key for one file, or delete the fence file if the key was changed on purpose",
   ),
   fence_unusable: localUnavailable(
-    "the guard could not be read or written; nothing was changed",
+    "the fence file could not be read or written; nothing was changed",
     "check path, permissions and space, and that it is not a network file system",
   ),
   // Queues.

@@ -26,7 +26,7 @@ import { describeMessage, type MessageLocator, type QueueId } from "./message.ts
 import type { MessageRead } from "./message-records.ts";
 import { type CheckedDequeue, checkBatchAck, checkQueue, type DeliveryClaim } from "./requests.ts";
 import { ack } from "./transitions.ts";
-import type { Offer } from "./waiting-consumers.ts";
+import type { Assignment } from "./waiting-consumers.ts";
 
 /** A subscription that gets its next message in the response. */
 interface Recipient {
@@ -159,19 +159,19 @@ class AckWriter {
     const queue = this.#queue;
     if (idle.length === 0 || queue.head() !== undefined) return async () => {};
     const payloadBytesMax = this.#bytesLeft / idle.length;
-    const offers = new Map<Recipient, Offer | undefined>();
+    const assignments = new Map<Recipient, Assignment | undefined>();
     const leaves = idle.map((recipient) => {
       const demand = { request: recipient.request, payloadBytesMax };
-      return queue.consumers.join(demand, (offer) => offers.set(recipient, offer));
+      return queue.consumers.join(demand, (assignment) => assignments.set(recipient, assignment));
     });
     return async () => {
       for (const leave of leaves) leave();
       // Candidates return to the queue, whose first ones are taken next.
-      for (const offer of offers.values()) {
-        if (typeof offer === "string") queue.setAside(offer, untouched);
+      for (const assignment of assignments.values()) {
+        if (typeof assignment === "string") queue.setAside(assignment, untouched);
       }
-      for (const [recipient, offer] of offers) {
-        if (typeof offer === "object") assign(recipient, await offer.delivery);
+      for (const [recipient, assignment] of assignments) {
+        if (typeof assignment === "object") assign(recipient, await assignment.delivery);
         this.#bytesLeft -= recipient.delivery?.payloadBytes ?? 0;
       }
     };

@@ -11,7 +11,7 @@ import { type DeliveryDependencies, deliverTo } from "./deliver.ts";
 import { candidateRetryMs, type LiveQueue } from "./live-queue.ts";
 import { type CheckedDequeue, checkDequeue } from "./requests.ts";
 import type { Obstacle } from "./transitions.ts";
-import type { Offer, WaitOptions } from "./waiting-consumers.ts";
+import type { Assignment, WaitOptions } from "./waiting-consumers.ts";
 
 export interface ConsumerDependencies extends DeliveryDependencies {
   readonly defaultNamespace: string;
@@ -132,14 +132,17 @@ export async function take(consumer: Consumer, wait: WaitOptions): Promise<Deliv
     const leftMs = until - clock.monotonicMs();
     if (leftMs < -overtimeMsMax) break;
     const waitMs = wait.waitMs === undefined ? undefined : Math.max(0, leftMs);
-    const offer = await nextOffer(consumer, position, { signal, waitMs });
-    if (offer === undefined) break;
-    const isCandidate = typeof offer === "string";
-    if (isCandidate && (hasLeft() || queue.known.payloadBytes(offer) > consumer.payloadBytesMax)) {
-      queue.setAside(offer, untouched);
+    const assignment = await nextAssignment(consumer, position, { signal, waitMs });
+    if (assignment === undefined) break;
+    const isCandidate = typeof assignment === "string";
+    if (
+      isCandidate &&
+      (hasLeft() || queue.known.payloadBytes(assignment) > consumer.payloadBytesMax)
+    ) {
+      queue.setAside(assignment, untouched);
       throw hasLeft() ? signal?.reason : tooLong();
     }
-    const delivery = await (isCandidate ? tryCandidate(consumer, offer) : offer.delivery);
+    const delivery = await (isCandidate ? tryCandidate(consumer, assignment) : assignment.delivery);
     if (delivery === "failed") failures += 1;
     else if (delivery !== undefined) {
       if (!hasLeft()) return delivery;
@@ -208,11 +211,11 @@ async function fill(
   }
 }
 
-async function nextOffer(
+async function nextAssignment(
   consumer: Consumer,
   position: { readonly ticket: number; hasScanned: boolean },
   wait: WaitOptions,
-): Promise<Offer | undefined> {
+): Promise<Assignment | undefined> {
   const { deps, queue, caller } = consumer;
   if (!queue.isComplete) await queue.load();
   const known = queue.next();

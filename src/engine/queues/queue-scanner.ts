@@ -19,7 +19,7 @@ import type { LiveConfig } from "./queue-config.ts";
 import type { QueueSettings } from "./queue-settings.ts";
 import type { ReadySet } from "./ready-set.ts";
 
-/** Pages of a load after which other calls may run: a store can answer without any I/O. */
+/** Pages of a load after which other calls may run: a store can respond without any I/O. */
 const pagesBetweenPauses = 8;
 
 /** A scan of up to so many pages is simply repeated. */

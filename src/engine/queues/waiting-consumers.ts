@@ -11,7 +11,7 @@ export interface WaitOptions {
 }
 
 /** What ends a wait: the id of a candidate, or a delivery that an enqueue is about to write. */
-export type Offer = string | { readonly delivery: Promise<Delivery | undefined> };
+export type Assignment = string | { readonly delivery: Promise<Delivery | undefined> };
 
 /** What a consumer accepts. */
 interface Demand {
@@ -29,8 +29,8 @@ interface Waiter {
   readonly demand: Demand;
   /** The lowest is served first. A consumer whose candidate was undeliverable keeps its ticket. */
   readonly ticket: number;
-  /** Ends the wait with an offer, or with undefined on timeout. */
-  serve(offer: Offer | undefined): void;
+  /** Ends the wait with an assignment, or with undefined on timeout. */
+  serve(assignment: Assignment | undefined): void;
   fail(error: unknown): void;
 }
 
@@ -60,14 +60,14 @@ export class WaitingConsumers {
   }
 
   /**
-   * Waits for an offer; undefined on timeout.
+   * Waits for an assignment; undefined on timeout.
    * @throws the reason of an aborted signal, the error given to `failAll`
    */
   wait(
     ticket: number,
     { waitMs, signal }: WaitOptions,
     demand: Demand,
-  ): Promise<Offer | undefined> {
+  ): Promise<Assignment | undefined> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
       let deadline: ScheduledCall | undefined;
@@ -80,9 +80,9 @@ export class WaitingConsumers {
       const waiter: Waiter = {
         ticket,
         demand,
-        serve(offer) {
+        serve(assignment) {
           leave();
-          resolve(offer);
+          resolve(assignment);
         },
         fail(error) {
           leave();
@@ -102,11 +102,11 @@ export class WaitingConsumers {
    * Lets a consumer wait without a timer or a signal, until it is served or the returned function
    * is called. It is for short waits: the queue's timer does not learn of it.
    */
-  join(demand: Demand, served: (offer: Offer | undefined) => void): () => void {
+  join(demand: Demand, served: (assignment: Assignment | undefined) => void): () => void {
     const leave = (): void => this.#remove(waiter);
-    const serve = (offer: Offer | undefined): void => {
+    const serve = (assignment: Assignment | undefined): void => {
       leave();
-      served(offer);
+      served(assignment);
     };
     const waiter: Waiter = { ticket: this.ticket(), demand, serve, fail: leave };
     this.#insert(waiter);
