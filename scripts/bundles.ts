@@ -171,8 +171,8 @@ const optionalPeers: Plugin = {
 
 /** Everything that starts as a separate process or thread, except the watchdog. */
 const programs = {
-  "lock-contender": "src/features/diagnostics/storage/lock-contender.ts",
-  "checkpointer-worker": "src/storage/disk/journal/checkpointer-worker.ts",
+  "lock-contender": "src/storage/disk/lock-contender.ts",
+  "checkpointer-worker": "src/features/shared-log/storage/log/cache/checkpointer-worker.ts",
   "index-worker": "src/features/query/storage/index-worker.ts",
   "extending-main": "src/embedded/extending-main.ts",
 };

@@ -15,7 +15,6 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   ports: ["api"],
   "features/islands/ports": ["api", "~engine/records"],
   platform: ["api", "ports"],
-  "platform/files/file-lock.ts": ["api", "ports", "storage/disk/ownership.ts"],
   lql: pure,
   security: ["api", "platform"],
   engine: [...pure, "lql"],

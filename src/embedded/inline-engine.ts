@@ -1,47 +1,46 @@
-/** Opens a store, and an engine over it, in this process. */
-import { failure, LockdApiError, LockdError } from "../api/errors.ts";
+/**
+ * What a process needs to use a store without a server of its own: the link to the store's owner,
+ * and an engine in this process. This file puts core and features together.
+ */
+import type { LockdApiError } from "../api/errors.ts";
+import type { MutateRequest } from "../api/lockd.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { EngineOptions } from "../engine/options.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import { SystemClock } from "../platform/clock.ts";
 import type { Clock } from "../ports/clock.ts";
-import type { EncryptionOptions } from "../ports/encryption-options.ts";
-import type { SharedLog } from "../ports/shared-log.ts";
-import type { Store, StoreFailure } from "../ports/store.ts";
+import { type Store, storeFailureIn } from "../ports/store.ts";
 import { silentTelemetry } from "../ports/telemetry.ts";
-import type { LogOptions } from "../storage/persistent-store.ts";
 import type { StoreUrl } from "../storage/store-url.ts";
 import { InlineSweep } from "./inline-sweep.ts";
+import type { InlineEngine, InlineOptions, LocalLockdOptions, StoreLink } from "./local-options.ts";
+import { OwnerSocket } from "./owner-socket.ts";
 
-/** Settings of an in-process engine; all have defaults. */
-export interface InlineOptions {
-  /** The client's clock. The engine uses it only if it is manual. */
-  readonly clock?: ClientClock | undefined;
-  readonly jsonBytesMax?: number | undefined;
-  readonly defaultTtlSeconds?: number | undefined;
-  readonly maxTtlSeconds?: number | undefined;
-  readonly encryption?: EncryptionOptions | undefined;
-  /** For a store that is a shared log. */
-  readonly log?: Pick<LogOptions, "settings" | "ports" | "stopsAtOwner" | "isCrowded"> | undefined;
-  /** Called with what the user should know, as a sentence. */
-  readonly onNotice?: ((text: string, isWarning?: boolean) => void) | undefined;
-  /** Called with the store's name if it did not exist until now. */
-  readonly onNewStore?: ((label: string) => void) | undefined;
-  /** Called when this process's share of the sweep has failed, which fails no call. */
-  readonly onSweepFailure?: ((error: unknown) => void) | undefined;
+/** Sends no request. @throws invalid_store */
+export async function openLink(
+  options: LocalLockdOptions,
+  clock: ClientClock,
+  onDied: () => void,
+): Promise<StoreLink> {
+  const { store } = options;
+  const { locationOf } = await import("../storage/store-location.ts");
+  const location = await locationOf(store);
+  if (location.kind === "log") {
+    const { linkToLog } = await import("../features/shared-log/embedded/log-link.ts");
+    return linkToLog(location.url, options, clock, (log) =>
+      openInlineEngine(store, { ...options, log }),
+    );
+  }
+  const owner = { ...options.owner, clock };
+  const link =
+    location.kind === "sqlite" ? new OwnerSocket(location.directory, owner, onDied) : undefined;
+  return { link, isLog: false, openEngine: () => openInlineEngine(store, options) };
 }
 
-export interface InlineEngine {
-  readonly lockd: Engine;
-  readonly log: SharedLog | undefined;
-  readonly sweep: InlineSweep;
-  /** Reads to the end of a shared log; to be awaited before each call. @throws store errors */
-  catchUp(): Promise<void>;
-  /**
-   * Runs a call that may change something, and waits until all that its answer rests on is durable.
-   * It may have written nothing, as when another process has already enqueued its message.
-   */
-  confirmed<T>(call: () => Promise<T>): Promise<T>;
+/** Tells whether a mutate may be resent after a lost response, which its expressions decide. */
+export async function repeatCheckOf(request: MutateRequest): Promise<() => boolean> {
+  const { isRepeatableMutate } = await import("../features/query/lql/mutation/repeatable.ts");
+  return () => isRepeatableMutate(request);
 }
 
 const neverSwept = { record: { dueMs: 0 } };
@@ -80,30 +79,11 @@ export async function openInlineEngine(
     const { log } = opened;
     const sweep = new InlineSweep({ engine: lockd, clock, log, dueInMs, onFailure });
     const catchUp = () => code.failures.callStore(async () => log?.catchUp());
-    const confirmed = <T>(call: () => Promise<T>) => (log ? confirmedIn(log, call) : call());
-    return { lockd, log, sweep, catchUp, confirmed };
+    return { lockd, log, sweep, catchUp };
   } catch (error) {
     await opened.close();
     throw error;
   }
-}
-
-async function confirmedIn<T>(log: SharedLog, call: () => Promise<T>): Promise<T> {
-  const before = log.lastOwnFrame();
-  const outcome = call();
-  if (await outcome.then(() => true, isRefusal)) {
-    await log.confirm()?.catch((cause: StoreFailure) => {
-      const outcomeUnknown = log.lastOwnFrame() !== before;
-      throw failure("store_unavailable", cause.message, { cause, outcomeUnknown });
-    });
-  }
-  return await outcome;
-}
-
-/** True for an error that a caller may rely on, such as `already_exists`. Busy promises nothing. */
-function isRefusal(error: unknown): boolean {
-  if (!(error instanceof LockdApiError) || storeFailureIn(error) !== undefined) return false;
-  return error.status > 400 && error.status < 500 && error.code !== "waiting";
 }
 
 function manualClockOf({ clock }: InlineOptions): Clock | undefined {
@@ -235,10 +215,4 @@ export async function finishForDeadOwner(store: string): Promise<void> {
 /** The store was encrypted, or got other keys, after an engine had opened it. */
 export function isRekeyed(error: unknown): error is LockdApiError {
   return storeFailureIn(error)?.kind === "rekeyed";
-}
-
-/** The failure of the store that an engine's error reports, if it does. */
-export function storeFailureIn(error: unknown): StoreFailure | undefined {
-  if (!(error instanceof LockdError) || !(error.cause instanceof Error)) return undefined;
-  return error.cause.name === "StoreFailure" ? (error.cause as StoreFailure) : undefined;
 }

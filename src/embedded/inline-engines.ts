@@ -1,9 +1,6 @@
-import {
-  finishForDeadOwner,
-  type InlineEngine,
-  isRekeyed,
-  storeFailureIn,
-} from "./inline-engine.ts";
+import { storeFailureIn } from "../ports/store.ts";
+import { finishForDeadOwner, isRekeyed } from "./inline-engine.ts";
+import type { InlineEngine } from "./local-options.ts";
 
 /** While a call waits, a shared log is read at least this often, to notice a new owner. */
 const logWatchMs = 1_000;

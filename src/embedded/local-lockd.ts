@@ -37,6 +37,7 @@ import {
   retryStream,
   StreamEnded,
 } from "../client/retry/retry.ts";
+import { repeatCheckOf } from "./inline-engine.ts";
 import type { LocalLockdOptions } from "./local-options.ts";
 import { StoreCaller } from "./store-caller.ts";
 
@@ -123,8 +124,7 @@ export class LocalLockd implements Lockd {
     );
 
   readonly mutate: Lockd["mutate"] = async (request, call) => {
-    const { isRepeatableMutate } = await import("../features/query/lql/mutation/repeatable.ts");
-    const options = { call, isRepeatable: () => isRepeatableMutate(request) };
+    const options = { call, isRepeatable: await repeatCheckOf(request) };
     return await this.#caller.call(keyCalls.mutate, request, options, (lockd, limited) =>
       lockd.mutate(request, limited),
     );

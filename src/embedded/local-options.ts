@@ -1,10 +1,29 @@
-/** The options of `LocalLockd`, and the link to the store's owner that they lead to. */
-
-import type { OwnerAccess } from "../features/shared-log/embedded/owner-prober.ts";
+/** The options of `LocalLockd`, and the two ways to a store that they lead to. */
+import type { Engine } from "../engine/engine.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
-import { type InlineEngine, type InlineOptions, openInlineEngine } from "./inline-engine.ts";
-import type { OwnerLink, OwnerOptions } from "./owner-link.ts";
-import { OwnerSocket } from "./owner-socket.ts";
+import type { EncryptionOptions } from "../ports/encryption-options.ts";
+import type { SharedLog } from "../ports/shared-log.ts";
+import type { StoreOptions } from "../storage/open.ts";
+import type { InlineSweep } from "./inline-sweep.ts";
+import type { OwnerAccess, OwnerLink, OwnerOptions } from "./owner-link.ts";
+
+/** Settings of an in-process engine; all have defaults. */
+export interface InlineOptions {
+  /** The client's clock. The engine uses it only if it is manual. */
+  readonly clock?: ClientClock | undefined;
+  readonly jsonBytesMax?: number | undefined;
+  readonly defaultTtlSeconds?: number | undefined;
+  readonly maxTtlSeconds?: number | undefined;
+  readonly encryption?: EncryptionOptions | undefined;
+  /** For a store that is a shared log. */
+  readonly log?: StoreOptions["log"];
+  /** Called with what the user should know, as a sentence. */
+  readonly onNotice?: ((text: string, isWarning?: boolean) => void) | undefined;
+  /** Called with the store's name if it did not exist until now. */
+  readonly onNewStore?: ((label: string) => void) | undefined;
+  /** Called when this process's share of the sweep has failed, which fails no call. */
+  readonly onSweepFailure?: ((error: unknown) => void) | undefined;
+}
 
 export interface LocalLockdOptions extends InlineOptions {
   /** Store URL: `disk:///var/lib/lockd`, `aws://bucket/prefix`, `mem://`. */
@@ -21,57 +40,23 @@ export interface LocalLockdOptions extends InlineOptions {
   readonly needsPermit?: boolean | undefined;
 }
 
+export interface InlineEngine {
+  readonly lockd: Engine;
+  readonly log: SharedLog | undefined;
+  readonly sweep: InlineSweep;
+  /** Reads to the end of a shared log; to be awaited before each call. @throws store errors */
+  catchUp(): Promise<void>;
+  /**
+   * Runs a call that may change something, and waits until all that its result rests on is durable.
+   * It may have written nothing, as when another process has already enqueued its message.
+   * Only a shared log needs this.
+   */
+  confirmed?<T>(call: () => Promise<T>): Promise<T>;
+}
+
 export interface StoreLink {
   /** Undefined for a store that no server can own. */
   readonly link: OwnerLink | undefined;
   readonly isLog: boolean;
   openEngine(): Promise<InlineEngine>;
-}
-
-/** Sends no request. @throws invalid_store */
-export async function openLink(
-  options: LocalLockdOptions,
-  clock: ClientClock,
-  onDied: () => void,
-): Promise<StoreLink> {
-  const { locationOf } = await import("../storage/store-location.ts");
-  const { store, log = {}, onRoute = () => {}, onNotice = () => {} } = options;
-  const location = await locationOf(store);
-  const owner = { ...options.owner, clock };
-  if (location.kind !== "log") {
-    const link =
-      location.kind === "sqlite" ? new OwnerSocket(location.directory, owner, onDied) : undefined;
-    return { link, isLog: false, openEngine: () => openInlineEngine(store, options) };
-  }
-  const { LogOwnerLink } = await import("../features/shared-log/embedded/log-owner-link.ts");
-  const access: OwnerAccess = async (endpoint) => ({
-    ...owner,
-    ...(await options.ownerAccess?.(endpoint)),
-  });
-  const link = new LogOwnerLink({
-    store,
-    url: location.url,
-    log,
-    clock,
-    access,
-    onRoute,
-    onNotice,
-  });
-  let { needsPermit = false } = options;
-  const open = (isCrowded: boolean): Promise<InlineEngine> =>
-    openInlineEngine(store, {
-      ...options,
-      log: { ...log, isCrowded, stopsAtOwner: !link.wasFree },
-    });
-  const openEngine = async (): Promise<InlineEngine> => {
-    if (!needsPermit) return await open(false);
-    // A later opening may be for a renewal, which must not wait.
-    needsPermit = false;
-    const { openWithPermit, waitQueueOf } = await import(
-      "../features/shared-log/embedded/command-permit.ts"
-    );
-    const queue = await waitQueueOf(location.url, log.settings?.env ?? process.env);
-    return await openWithPermit({ queue, clock, signal: link.closing }, open);
-  };
-  return { link, isLog: true, openEngine };
 }

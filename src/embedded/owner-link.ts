@@ -5,6 +5,9 @@ import type { HttpLockdOptions } from "../client/transports/http/http-options.ts
 /** How to talk to a server that owns the store, wherever it is. */
 export type OwnerOptions = Omit<HttpLockdOptions, "endpoints" | "socketPath" | "owner">;
 
+/** The options for an endpoint. Called only when there is an owner, as it may read bundles. */
+export type OwnerAccess = (endpoint: string) => Promise<OwnerOptions>;
+
 /**
  * What to do about a call that failed at the owner.
  * - `moved`: route it anew at once; the owner may be gone.

@@ -16,15 +16,15 @@ import {
   type StoreCallHistory,
 } from "../client/retry/store-policy.ts";
 import type { HttpLockd } from "../client/transports/http/http-lockd.ts";
+import { InProcessTransport } from "../client/transports/in-process-transport.ts";
 import { OutgoingBody } from "../client/transports/outgoing-body.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import { SystemClock } from "../platform/clock.ts";
 import { withinGrace } from "../platform/pause.ts";
-import { LogOwned } from "../ports/store.ts";
-import { InProcessTransport } from "./in-process-transport.ts";
-import { type InlineEngine, storeFailureIn } from "./inline-engine.ts";
+import { LogOwned, storeFailureIn } from "../ports/store.ts";
+import { openLink } from "./inline-engine.ts";
 import { InlineEngines } from "./inline-engines.ts";
-import { type LocalLockdOptions, openLink, type StoreLink } from "./local-options.ts";
+import type { InlineEngine, LocalLockdOptions, StoreLink } from "./local-options.ts";
 
 /** Milliseconds that a stream gets to yield an item already in flight when the owner changes. */
 const inFlightMs = 50;
@@ -267,7 +267,7 @@ export class StoreCaller {
     if (!isInline(route)) return await attempt(route, options, waitSeconds);
     const run = (limited: LockdCall): Promise<T> => {
       const send = (): Promise<T> => attempt(route.lockd, limited, waitSeconds);
-      return call.changes ? route.confirmed(send) : send();
+      return call.changes && route.confirmed ? route.confirmed(send) : send();
     };
     if (call.waits === undefined) return await this.inline.run(call, options, run);
     const moved = new AbortController();

@@ -2,7 +2,7 @@
 import { controlCharacters } from "../api/control-characters.ts";
 import { LockdApiError, LockdError } from "../api/errors.ts";
 import { neverUnix } from "../api/exact-seconds.ts";
-import { isPostgresUrl, shownPostgresUrl } from "../features/sql/platform/url.ts";
+import { isPostgresUrl, shownPostgresUrl } from "./postgres-url.ts";
 
 /** Replaces each control character by `?`, for a cell or a field whose width matters. */
 export function plainText(text: string): string {

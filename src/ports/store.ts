@@ -4,6 +4,7 @@
  *
  * Names are non-empty UTF-8 strings of at most {@link nameBytesMax} bytes, compared byte by byte.
  */
+import { LockdError } from "../api/errors.ts";
 import type { RecentWrites } from "./recent-writes.ts";
 import type { LogOwner, SharedLog } from "./shared-log.ts";
 import type { StoreEncryption } from "./store-encryption.ts";
@@ -377,4 +378,10 @@ export class LogOwned extends StoreFailure {
     this.owner = owner;
     this.seen = seen;
   }
+}
+
+/** The failure of the store that an engine's error reports, if it does. */
+export function storeFailureIn(error: unknown): StoreFailure | undefined {
+  if (!(error instanceof LockdError) || !(error.cause instanceof Error)) return undefined;
+  return error.cause.name === "StoreFailure" ? (error.cause as StoreFailure) : undefined;
 }

@@ -1,21 +1,21 @@
 /**
- * Start here: opens the store of a URL. Chooses the adapter (`memory/`, `disk/` or `log/`) and
- * wraps it in `encryption/` if the store is encrypted. Servers go through `standby.ts`, which waits
- * until they may own the store.
+ * Start here: opens the store of a URL. This file puts core and features together. It chooses the
+ * adapter (`memory/`, `disk/` or a shared log), and wraps it in encryption if the store has keys.
  */
 import { failure } from "../api/errors.ts";
 import type { EncryptionMetadata } from "../features/encryption/storage/encryption-metadata.ts";
+import type {
+  LogStoreOptions,
+  OpenLogOptions,
+} from "../features/shared-log/storage/log/log-ports.ts";
 import { hash } from "../platform/bytes/checksums.ts";
 import type { EncryptionOptions } from "../ports/encryption-options.ts";
 import type { Random } from "../ports/random.ts";
 import { refuseUnreadable, type Store, StoreFailure, type WriteBatch } from "../ports/store.ts";
+import type { Cipher } from "../ports/store-encryption.ts";
 import { kindHeldIn } from "./disk/directory-layout.ts";
-import type {
-  AccessMode,
-  LogOptions,
-  PersistentStore,
-  PersistentStoreOptions,
-} from "./persistent-store.ts";
+import type { AccessMode, PersistentStore } from "./persistent-store.ts";
+import type { Standby } from "./standby.ts";
 import { locationOf, type StoreLocation, wantsLog } from "./store-location.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
@@ -23,8 +23,7 @@ export type { AccessMode } from "./persistent-store.ts";
 export { networkNotice } from "./store-location.ts";
 
 /** For a caller whose access mode is fixed, such as a standby. */
-export interface StoreOptions
-  extends Pick<PersistentStoreOptions, "log" | "onNotice" | "cas" | "node"> {
+export interface StoreOptions extends Pick<LogStoreOptions, "log" | "onNotice" | "cas" | "node"> {
   readonly encryption?: EncryptionOptions | undefined;
 }
 
@@ -61,11 +60,49 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
 }
 
 /**
+ * Opens a store for a server, which polls the result until it may own the store.
+ * @throws what `prepareLocation` throws
+ */
+export async function openStandby(url: string, options: StoreOptions): Promise<Standby> {
+  const { localStandby, retryWhileOwned } = await import("./standby.ts");
+  const place = await retryWhileOwned(() => prepareLocation(url, options));
+  const { encryption = {} } = options;
+  if (place.kind !== "log") {
+    return await localStandby({
+      url,
+      place,
+      checkKeys: async () =>
+        cipherFor(storeLabel(url), await readEncryptionMetadata(url), encryption),
+      open: (claim) => openStore(url, { ...options, ...claim, accessMode: "exclusive" }),
+    });
+  }
+  const { openLogStandby } = await import("../features/shared-log/storage/log/open-standby.ts");
+  const standby = await openLogStandby(place.url, options, {
+    initialMetadata: () => initialMetadataOf(encryption),
+    cipherFor: (label, metadata) => cipherFor(label, metadata, encryption),
+    wrap: (store) => withEncryption(store, encryption),
+  });
+  return { place, ...standby };
+}
+
+/** Undefined for a plaintext store. @throws what `unlock` throws */
+async function cipherFor(
+  label: string,
+  encryptionMetadata: string | undefined,
+  encryption: EncryptionOptions,
+): Promise<Cipher | undefined> {
+  if (encryptionMetadata === undefined) return undefined;
+  const { unlock } = await import("../features/encryption/storage/encrypted-store.ts");
+  const { ValueCipher } = await import("../features/encryption/storage/value-cipher.ts");
+  const { keysOfStore } = await import("../features/encryption/storage/find-keys.ts");
+  const { rootKeys, metadata } = unlock({ label, encryptionMetadata }, encryption);
+  return new ValueCipher(keysOfStore(rootKeys, metadata));
+}
+
+/**
  * The encryption metadata that a new store gets; undefined for plaintext. @throws invalid_bundle
  */
-export async function initialMetadataOf(
-  encryption: EncryptionOptions,
-): Promise<string | undefined> {
+async function initialMetadataOf(encryption: EncryptionOptions): Promise<string | undefined> {
   if (encryption.disabled === true || !(encryption.keyFile ?? encryption.bundle)?.length)
     return undefined;
   return (await import("../features/encryption/storage/encrypted-store.ts")).metadataForNewStore(
@@ -74,7 +111,7 @@ export async function initialMetadataOf(
 }
 
 /** Wraps the store in encryption if it has encryption metadata; closes the store if that fails. */
-export async function withEncryption(
+async function withEncryption(
   inner: PersistentStore,
   encryption: EncryptionOptions,
 ): Promise<Store> {
@@ -94,7 +131,7 @@ export async function withEncryption(
  */
 export async function openPersistentStore(
   url: string,
-  options: PersistentStoreOptions,
+  options: LogStoreOptions,
 ): Promise<PersistentStore> {
   const location = await locationOf(url);
   try {
@@ -109,7 +146,7 @@ export async function openPersistentStore(
 
 async function openLocation(
   parsed: StoreLocation,
-  options: PersistentStoreOptions,
+  options: LogStoreOptions,
 ): Promise<PersistentStore> {
   if (parsed.kind === "memory") throw failure("invalid_store", "mem:// is never encrypted");
   if (parsed.kind === "log") {
@@ -129,7 +166,7 @@ async function openLocation(
  */
 export async function prepareLocation(
   url: string,
-  options: Pick<PersistentStoreOptions, "log" | "onNotice">,
+  options: Pick<LogStoreOptions, "log" | "onNotice">,
 ): Promise<StoreLocation> {
   const location = await locationOf(url);
   const parsed = parseStoreUrl(url);
@@ -148,7 +185,7 @@ export async function prepareLocation(
 }
 
 /** False also for a memory store. Changes nothing. @throws invalid_store, store_unusable */
-export async function storeExists(url: string, log?: LogOptions): Promise<boolean> {
+export async function storeExists(url: string, log?: OpenLogOptions): Promise<boolean> {
   const location = await locationOf(url);
   if (location.kind === "memory") return false;
   if (location.kind === "sqlite") return kindHeldIn(location.directory) !== undefined;
@@ -162,7 +199,7 @@ export async function storeExists(url: string, log?: LogOptions): Promise<boolea
  */
 export async function storeEncryption(
   url: string,
-  log?: LogOptions,
+  log?: OpenLogOptions,
 ): Promise<EncryptionMetadata | undefined> {
   const metadata = await readEncryptionMetadata(url, log);
   if (metadata === undefined) return undefined;
@@ -172,9 +209,9 @@ export async function storeEncryption(
   );
 }
 
-export async function readEncryptionMetadata(
+async function readEncryptionMetadata(
   url: string,
-  log?: LogOptions,
+  log?: OpenLogOptions,
 ): Promise<string | undefined> {
   const location = await locationOf(url);
   if (location.kind === "memory") return undefined;

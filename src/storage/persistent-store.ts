@@ -2,7 +2,6 @@
  * The interface and the options of the stores whose data outlives the process: disk and shared log.
  */
 
-import type { LogPorts } from "../features/shared-log/storage/log/log-ports.ts";
 import type { BlobSettings } from "../ports/blob-settings.ts";
 import type { Store } from "../ports/store.ts";
 
@@ -12,32 +11,13 @@ import type { Store } from "../ports/store.ts";
  */
 export type AccessMode = "shared" | "exclusive";
 
-/** Options that only a shared log uses. */
+/** What a user can set for a shared log. Other stores ignore it. */
 export interface LogOptions {
   readonly settings?: BlobSettings | undefined;
-  /** Override the ports of this machine. */
-  readonly ports?: Partial<LogPorts> | undefined;
-  /**
-   * Holds the local caches. By default the user's cache directory, and none if `ports` has `blobs`.
-   */
-  readonly cacheDirectory?: string | undefined;
-  /**
-   * Shared mode: fails at once if the newest checkpoint names an owner, so that the caller can use
-   * it.
-   */
-  readonly stopsAtOwner?: boolean | undefined;
-  /** True if the command has waited long for others, so its user is advised to start a server. */
-  readonly isCrowded?: boolean | undefined;
-  /**
-   * Shared mode: the caller awaits `log.catchUp` before each of its calls, so not every read must
-   * poll.
-   */
-  readonly catchesUp?: boolean | undefined;
 }
 
 export interface PersistentStoreOptions {
   readonly accessMode: AccessMode;
-  readonly log?: LogOptions | undefined;
   /** Called with a stable event name for what an operator should know (copied directory, ...). */
   readonly onNotice?: (event: string, fields: Readonly<Record<string, string | number>>) => void;
   /**

@@ -6,19 +6,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { failure, LockdApiError } from "../api/errors.ts";
 import { reasonOf } from "../api/usage-error.ts";
 import type { LogClaim, LogOwner, LogStatus } from "../ports/shared-log.ts";
-import { LogOwned, type Store, StoreFailure } from "../ports/store.ts";
-import type { Cipher } from "../ports/store-encryption.ts";
+import { type Store, StoreFailure } from "../ports/store.ts";
 import type { OwnerClaim } from "./disk/ownership.ts";
-import {
-  initialMetadataOf,
-  openStore,
-  prepareLocation,
-  readEncryptionMetadata,
-  type StoreOptions,
-  withEncryption,
-} from "./open.ts";
 import { locationOf, type StoreLocation } from "./store-location.ts";
-import { type LogUrl, storeLabel } from "./store-url.ts";
+import { storeLabel } from "./store-url.ts";
 
 /** Describes the store's owner, when that is another process. */
 export interface Occupied {
@@ -67,10 +58,11 @@ function isOwned(error: unknown): error is LockdApiError {
   return error instanceof LockdApiError && error.code === "store_owned";
 }
 
-async function locationAtStart(url: string, options: StoreOptions): Promise<StoreLocation> {
+/** Repeats the conversion of a store to a shared log while another process owns the store. */
+export async function retryWhileOwned<T>(convert: () => Promise<T>): Promise<T> {
   for (let waitedMs = 0; ; waitedMs += convertEveryMs) {
     try {
-      return await prepareLocation(url, options);
+      return await convert();
     } catch (error) {
       if (!isOwned(error)) throw error;
       if (waitedMs >= convertWaitMs) {
@@ -82,10 +74,18 @@ async function locationAtStart(url: string, options: StoreOptions): Promise<Stor
   }
 }
 
-/** @throws what `prepareLocation` throws */
-export async function openStandby(url: string, options: StoreOptions): Promise<Standby> {
-  const place = await locationAtStart(url, options);
-  if (place.kind === "log") return { place, ...(await openLogStandby(place.url, options)) };
+/** The store that a standby waits for, as `open.ts` provides it. */
+interface LocalStore {
+  readonly url: string;
+  readonly place: Exclude<StoreLocation, { kind: "log" }>;
+  /** Throws if this process lacks the store's key. */
+  checkKeys(): Promise<unknown>;
+  /** Opens it in exclusive mode. @throws store_owned while another process owns it */
+  open(claim: Pick<LogClaim, "cas" | "node">): Promise<Store>;
+}
+
+/** The standby of a store in memory or on a local disk. */
+export async function localStandby({ url, place, checkKeys, open }: LocalStore): Promise<Standby> {
   const indicator =
     place.kind === "sqlite"
       ? new (await import("./disk/ownership.ts")).StandbyIndicator(place.directory)
@@ -94,7 +94,7 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
   return {
     place,
     async check() {
-      await cipherFor(storeLabel(url), await readEncryptionMetadata(url), options);
+      await checkKeys();
     },
     async take({ cas, node }) {
       if ((await locationOf(url)).kind === "log") {
@@ -103,7 +103,7 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
       }
       refuseIfReplaced?.();
       try {
-        const store = await openStore(url, { ...options, accessMode: "exclusive", cas, node });
+        const store = await open({ cas, node });
         indicator?.clear();
         return { store };
       } catch (error) {
@@ -136,82 +136,4 @@ async function sameStoreCheck(directory: string): Promise<() => void> {
       throw new StoreFailure("replaced", `${reasonOf(error)}; ${advice}`);
     }
   };
-}
-
-async function openLogStandby(url: LogUrl, options: StoreOptions): Promise<Omit<Standby, "place">> {
-  const [{ openNode, openError }, { LogStandby }, { verifyAtStart }, { hasFrame }] =
-    await Promise.all([
-      import("../features/shared-log/storage/log/open-log.ts"),
-      import("../features/shared-log/storage/log/log-standby.ts"),
-      import("../features/shared-log/storage/log/create-once.ts"),
-      import("../features/shared-log/storage/log/read-frames.ts"),
-    ]);
-  const { encryption = {} } = options;
-  const initialMetadata = () => initialMetadataOf(encryption);
-  const node = await openNode(url, { ...options, accessMode: "exclusive", initialMetadata });
-  const standby = new LogStandby(node, node.beforeCreate);
-  const failed = (error: unknown) => Promise.reject(openError(error));
-  const interrupted = new AbortController();
-  let unlockedMetadata: string | undefined;
-  let cipher: Cipher | undefined;
-
-  function interrupt(): void {
-    interrupted.abort();
-    standby.stop();
-  }
-
-  async function readAndUnlock(): Promise<void> {
-    const { label, position } = await standby.follow();
-    cipher = await cipherFor(label, position.keyNote, options);
-    unlockedMetadata = position.keyNote;
-  }
-
-  async function take(claim: LogClaim) {
-    // A server that lacks a new storage key must not claim the log and so block those that have it.
-    if (node.replica.position.keyNote !== unlockedMetadata) await readAndUnlock();
-    const taken = await standby.take(claim);
-    if (!(taken instanceof LogOwned)) return { store: await withEncryption(taken, encryption) };
-    const { message: detail, seen } = taken;
-    const owner: Occupied["owner"] = {
-      ...taken.owner,
-      hasFrame: (number, signal) =>
-        hasFrame(node.requests, { number, writer: taken.owner.writer }, signal),
-    };
-    return { detail, owner, node: owner.node, cas: owner.cas, freeInMs: seen?.freeInMs };
-  }
-
-  return {
-    writer: node.writer,
-    check: (leaseMs) =>
-      verifyAtStart(node, { leaseMs, signal: interrupted.signal })
-        .then(readAndUnlock)
-        .catch(failed),
-    take: (claim) => take(claim).catch(failed),
-    peek(name) {
-      // After a change of keys, the next poll unlocks the store again.
-      if (node.replica.position.keyNote !== unlockedMetadata) return undefined;
-      const bytes = node.replica.get(name)?.bytes;
-      return bytes && (cipher?.decrypt(name, bytes) ?? bytes);
-    },
-    status: () => standby.status(),
-    interrupt,
-    async close() {
-      interrupt();
-      await node.close();
-    },
-  };
-}
-
-/** Undefined for a plaintext store. @throws what `unlock` throws */
-async function cipherFor(
-  label: string,
-  encryptionMetadata: string | undefined,
-  { encryption = {} }: StoreOptions,
-): Promise<Cipher | undefined> {
-  if (encryptionMetadata === undefined) return undefined;
-  const { unlock } = await import("../features/encryption/storage/encrypted-store.ts");
-  const { ValueCipher } = await import("../features/encryption/storage/value-cipher.ts");
-  const { keysOfStore } = await import("../features/encryption/storage/find-keys.ts");
-  const { rootKeys, metadata } = unlock({ label, encryptionMetadata }, encryption);
-  return new ValueCipher(keysOfStore(rootKeys, metadata));
 }

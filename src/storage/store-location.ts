@@ -22,9 +22,7 @@ export async function locationOf(text: string): Promise<StoreLocation> {
   if (url.kind !== "disk") return { kind: "log", url };
   refuseMisreadPercent(text, url.directory);
   if (existsSync(convertingDirectoryOf(url.directory))) {
-    await (await import("../features/shared-log/storage/convert-to-log.ts")).finishConversion(
-      url.directory,
-    );
+    await (await import("./disk/finish-conversion.ts")).finishConversion(url.directory);
   }
   const kind = kindHeldIn(url.directory) ?? ((await wantsLog(url)) ? "log" : "sqlite");
   return kind === "log" ? { kind, url } : { kind, directory: url.directory };

@@ -2,7 +2,7 @@
 import { LockdConfigError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { isPostgresUrl } from "../../features/sql/platform/url.ts";
+import { isPostgresUrl } from "../../platform/postgres-url.ts";
 import { withoutSecrets, withoutToken } from "../../platform/text.ts";
 import { firstGiven } from "../../platform/values.ts";
 import type { IslandAddress } from "../../runner/txn/keys-file.ts";

@@ -6,7 +6,7 @@ import { asLines } from "../../cli/output/plain-text.ts";
 import { defaultListenFor } from "../../cli/serve/listener-options.ts";
 import { maskedSettings, readSettings } from "../../cli/serve/settings.ts";
 import { namedDatabase } from "../../features/sql/cli/postgres.ts";
-import { shownPostgresUrl } from "../../features/sql/platform/url.ts";
+import { shownPostgresUrl } from "../../platform/postgres-url.ts";
 import { withoutSecrets } from "../../platform/text.ts";
 import { firstGiven } from "../../platform/values.ts";
 

@@ -5,9 +5,9 @@ import { readdirSync, rmSync, statSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../ports/store.ts";
-import { OwnerLock } from "../../storage/disk/ownership.ts";
 import { heldByText } from "./lock-holder.ts";
 import { makeDirectory } from "./make-directory.ts";
+import { ProcessLock } from "./process-lock.ts";
 import { unwritable, writing } from "./replace-file.ts";
 import { retryWhileBusy } from "./sqlite-failure.ts";
 
@@ -28,7 +28,7 @@ export async function withFileLock<T>(directory: string, change: () => Promise<T
   const file = path.join(directory, name);
   const held = new StoreFailure("unavailable", `${file} is locked`);
   const lock = await retryWhileBusy(
-    () => OwnerLock.tryTake(directory, name) ?? Promise.reject(held),
+    () => ProcessLock.tryTake(file) ?? Promise.reject(held),
     (error, elapsedMs) => error === held && elapsedMs < lockWaitMsMax,
   ).catch((error: Error) => {
     if (error !== held) throw unwritable(file, error.cause ?? error);

@@ -11,7 +11,7 @@ import type { RevokingCluster } from "../../engine/revocations/revoked-serials.t
 import { watchKeys } from "../../features/encryption/server/key-watch.ts";
 import type { IslandOptions } from "../../features/islands/ports/peers.ts";
 import type { Blobs } from "../../features/shared-log/storage/blobs/blobs.ts";
-import { isPostgresUrl } from "../../features/sql/platform/url.ts";
+import { isPostgresUrl } from "../../platform/postgres-url.ts";
 import type { BlobSettings } from "../../ports/blob-settings.ts";
 import type { MachineClock } from "../../ports/clock.ts";
 import type { EncryptionOptions } from "../../ports/encryption-options.ts";
@@ -63,7 +63,7 @@ export async function openServedStandby(context: NodeContext) {
     measures?.count("lockd.storage.retries", 1, { lockd_storage_operation: verb });
   const ports = { telemetry, onRetry, machine: clock, ...(blobs && { blobs }) };
   const log = { settings: loggedSettings(options.blobs, telemetry), ports };
-  const { openStandby } = await import("../../storage/standby.ts");
+  const { openStandby } = await import("../../storage/open.ts");
   const onNotice = noticesTo(telemetry);
   const standby = await openStandby(options.storeUrl, { onNotice, encryption, log });
   return revocationsOf(context)?.following(standby) ?? standby;

@@ -53,9 +53,8 @@ export async function isLockIgnored(
   try {
     // That saves starting a second process.
     if (isListed(databaseLock(path.join(directory, "owner.db")))) return false;
-    return await (
-      await import("../../features/diagnostics/storage/disk-checks.ts")
-    ).anotherProcessGetsLock(directory);
+    await using other = new (await import("./contender.ts")).Contender();
+    return (await other.call({ kind: "take", directory })) === true;
   } catch (error) {
     // A program that has bundled lockd, or may not start processes, cannot find out.
     onNotice?.("storage.disk.locks_unchecked", { directory, reason: String(error) });

@@ -11,6 +11,7 @@ import {
   whyUnreliableForSqlite,
 } from "../../platform/files/file-systems.ts";
 import { writeNewFile } from "../../platform/files/inherited-access.ts";
+import type { ProcessLock } from "../../platform/files/process-lock.ts";
 import { syncDirectory } from "../../platform/files/replace-file.ts";
 import {
   codeOf,
@@ -194,7 +195,7 @@ export async function withOwnership(
   use: (rows: SqliteRows) => Promise<void>,
 ): Promise<void> {
   let rows: SqliteRows | undefined;
-  let lock: OwnerLock | undefined;
+  let lock: ProcessLock | undefined;
   try {
     refuseLostDatabase(directory);
     rows = await openRows({ path: path.join(directory, "lockd.db") });

@@ -6,12 +6,9 @@
  */
 import { existsSync, statSync } from "node:fs";
 import path from "node:path";
-import type Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { checkOf, databaseLock, type LockCheck } from "../../platform/files/own-locks.ts";
-import { openPrivateLock } from "../../platform/files/private-database.ts";
-import { codeOf, storeFailureOf } from "../../platform/files/sqlite-failure.ts";
+import { ProcessLock } from "../../platform/files/process-lock.ts";
 import { StoreFailure } from "../../ports/store.ts";
 import { withReserve } from "./reserve.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
@@ -28,54 +25,25 @@ export interface OwnerClaim {
   readonly node?: string | undefined;
 }
 
-/** The lock that says a process is alive; held until `release` or the end of the process. */
-export class OwnerLock {
-  readonly #db: Database.Database;
-  #check: LockCheck | null | undefined;
-
-  private constructor(db: Database.Database) {
-    this.#db = db;
-  }
-
+/** A lock in a store's directory, by default the owner's. On a full disk it uses the reserve. */
+export const OwnerLock = {
   /** The lock, or undefined when another holder is alive. @throws StoreFailure */
-  static tryTake(directory: string, name = "owner.db"): OwnerLock | undefined {
-    const file = path.join(directory, name);
-    let db: Database.Database | undefined;
-    try {
-      const opened = openPrivateLock(file, { timeout: 0 });
-      db = opened;
-      withReserve(directory, () => opened.exec("BEGIN EXCLUSIVE"));
-      return new OwnerLock(db);
-    } catch (error) {
-      db?.close();
-      if (codeOf(error).startsWith("SQLITE_BUSY")) return undefined;
-      throw storeFailureOf(error, file);
-    }
-  }
+  tryTake(directory: string, name = "owner.db"): ProcessLock | undefined {
+    return withReserve(directory, () => ProcessLock.tryTake(path.join(directory, name)));
+  },
 
   /** True if nobody holds the lock. @throws StoreFailure */
-  static isFree(directory: string, name?: string): boolean {
+  isFree(directory: string, name?: string): boolean {
     const lock = OwnerLock.tryTake(directory, name);
     lock?.release();
     return lock !== undefined;
-  }
-
-  /** True if a program has dropped the lock by reading its file, where the system tells. */
-  isLost(): boolean {
-    if (this.#check === undefined) this.#check = checkOf([databaseLock(this.#db.name)]) ?? null;
-    return this.#check?.isHeld() === false;
-  }
-
-  release(): void {
-    this.#check?.close();
-    this.#db.close();
-  }
-}
+  },
+};
 
 /** A lock that a standby holds, so that the owner can tell that one waits. It is only a hint. */
 export class StandbyIndicator {
   readonly #directory: string;
-  #lock: OwnerLock | undefined;
+  #lock: ProcessLock | undefined;
 
   constructor(directory: string) {
     this.#directory = directory;

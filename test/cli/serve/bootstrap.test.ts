@@ -13,8 +13,7 @@ import { configConflictsOf } from "../../../src/cli/serve/config-conflicts.ts";
 import { serveOptionsOf } from "../../../src/cli/serve/serve-options.ts";
 import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
 import { openTelemetry } from "../../../src/platform/telemetry.ts";
-import { openStore, storeEncryption } from "../../../src/storage/open.ts";
-import { openStandby } from "../../../src/storage/standby.ts";
+import { openStandby, openStore, storeEncryption } from "../../../src/storage/open.ts";
 import { at, inspect, issue, run, textAt, useAuthPlace } from "../auth/auth-sandbox.ts";
 
 useAuthPlace();

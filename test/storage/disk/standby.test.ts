@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { openStandby } from "../../../src/storage/standby.ts";
+import { openStandby } from "../../../src/storage/open.ts";
 
 const claim = { node: "a", endpoints: [], leaseMs: 10_000, cas: [] };
 

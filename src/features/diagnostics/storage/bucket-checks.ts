@@ -2,7 +2,7 @@
 
 import type { BlobSettings } from "../../../ports/blob-settings.ts";
 import { StoreFailure } from "../../../ports/store.ts";
-import { type AzureUrl, hostnameOf, type S3Url } from "../../../storage/store-url.ts";
+import { type AzureUrl, hostnameOf, type S3Url } from "../../../storage/url-parts.ts";
 import type { S3Blobs } from "../../shared-log/storage/blobs/s3-blobs.ts";
 import { contentPrefix } from "../../shared-log/storage/log/body-parts.ts";
 import { leftoverMs, probePrefix, StoreProbe } from "../../shared-log/storage/log/create-once.ts";

@@ -1,7 +1,5 @@
 /** The checks of `verify store` for a directory; all probes are removed again. */
-import { type ChildProcess, fork } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { once } from "node:events";
 import { statSync } from "node:fs";
 import { mkdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import path from "node:path";
@@ -25,7 +23,7 @@ import {
   unless,
 } from "../../../platform/files/sqlite-failure.ts";
 import { tagOf } from "../../../storage/common/entry-frame.ts";
-import { programFile } from "../../../storage/common/worker-thread.ts";
+import { Contender } from "../../../storage/disk/contender.ts";
 import { DirectoryMutex } from "../../../storage/disk/directory-mutex.ts";
 import { refuseGaps } from "../../../storage/disk/journal/recovery.ts";
 import { segmentsIn } from "../../../storage/disk/journal/segment-format.ts";
@@ -34,7 +32,6 @@ import { diskSpaceOf, heldBytesMin, sizeOrZero } from "../../../storage/disk/res
 import { checkVersion } from "../../../storage/disk/rows-schema.ts";
 import { SqliteRows } from "../../../storage/disk/sqlite-rows.ts";
 import { deniedPart } from "../../../storage/disk/store-directory.ts";
-import type { ContenderRequest, ContenderResponse, ContenderValue } from "./lock-contender.ts";
 import { type NamedCheck, runChecks, type StoreCheck, StoreUnfitError } from "./report.ts";
 
 /** A larger difference between the file system's clock and ours is reported. */
@@ -208,47 +205,8 @@ function checkDatabase(file: string): number {
   }
 }
 
-/** Milliseconds within which the other process has to respond, its start included. */
-const responseMsMax = 15_000;
-
 /** Milliseconds within which the lock of a killed process has to be free. */
 const releaseMsMax = 5_000;
-
-/** The other process: started by the first request, and killed at the end. */
-class Contender {
-  #child: ChildProcess | undefined;
-
-  async call(request: ContenderRequest): Promise<ContenderValue> {
-    this.#child ??= fork(programFile("lock-contender", import.meta.url), {
-      stdio: ["ignore", "ignore", "ignore", "ipc"],
-      execArgv: ["--no-warnings"],
-    });
-    const signal = AbortSignal.timeout(responseMsMax);
-    const responded = once(this.#child, "message", { signal });
-    const ended = once(this.#child, "exit", { signal }).then(() => {
-      throw new Error("the second process ended by itself");
-    });
-    ended.catch(() => {});
-    this.#child.send(request);
-    const [response] = (await Promise.race([responded, ended])) as [ContenderResponse];
-    if ("error" in response) throw new Error(`in a second process: ${response.error}`);
-    return response.value;
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    const child = this.#child;
-    if (child === undefined || child.exitCode !== null || child.signalCode !== null) return;
-    const ended = once(child, "exit");
-    child.kill("SIGKILL");
-    await ended;
-  }
-}
-
-/** For a caller that holds the owner's lock of the directory. */
-export async function anotherProcessGetsLock(directory: string): Promise<boolean> {
-  await using other = new Contender();
-  return (await other.call({ kind: "take", directory })) === true;
-}
 
 /** Checks that a lock excludes a second process, and is freed on release and on a kill. */
 async function checkLocks(directory: string): Promise<undefined> {

@@ -1,7 +1,7 @@
 /** The report of `verify store`, and how a list of checks is run to fill it. */
 
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
-import type { LogOptions } from "../../../storage/persistent-store.ts";
+import type { OpenLogOptions } from "../../shared-log/storage/log/log-ports.ts";
 export interface StoreCheck {
   readonly name: string;
   readonly ok: boolean;
@@ -92,7 +92,7 @@ export interface StoreReport {
 /** All but `encryption` is only for shared logs. */
 export interface VerifyOptions {
   readonly encryption?: EncryptionOptions | undefined;
-  readonly log?: LogOptions | undefined;
+  readonly log?: OpenLogOptions | undefined;
   /** The lease time of the servers, which has to allow for the store's clocks. */
   readonly leaseMs?: number | undefined;
   readonly msMax?: number | undefined;

@@ -7,8 +7,8 @@ import { failure } from "../../../api/errors.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import { listLimitMax } from "../../../ports/store.ts";
 import type { StorageKeys } from "../../../security/storage-keys.ts";
-import { openPersistentStore, storeEncryption } from "../../../storage/open.ts";
-import type { LogOptions, PersistentStore } from "../../../storage/persistent-store.ts";
+import { openPersistentStore, type StoreOptions, storeEncryption } from "../../../storage/open.ts";
+import type { PersistentStore } from "../../../storage/persistent-store.ts";
 import { parseStoreUrl, storeLabel } from "../../../storage/store-url.ts";
 import {
   decodeMetadata,
@@ -24,7 +24,7 @@ import { Reencryption, type ReencryptionCounts } from "./reencryption.ts";
 
 interface EncryptOptions {
   readonly encryption: EncryptionOptions;
-  readonly log?: LogOptions | undefined;
+  readonly log?: StoreOptions["log"];
   /** The store has no data of users, so nothing old is worth waiting for. */
   readonly isEmpty?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;

@@ -15,15 +15,14 @@ import {
 import { closedError } from "../../../api/transport-call.ts";
 import { withDetails } from "../../../api/with-details.ts";
 import type { HttpLockd } from "../../../client/transports/http/http-lockd.ts";
-import { storeFailureIn } from "../../../embedded/inline-engine.ts";
-import type { OwnerFailure, OwnerLink } from "../../../embedded/owner-link.ts";
+import type { OwnerAccess, OwnerFailure, OwnerLink } from "../../../embedded/owner-link.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { pause } from "../../../platform/pause.ts";
 import type { LogOwner } from "../../../ports/shared-log.ts";
-import { LogOwned, type Store, StoreFailure } from "../../../ports/store.ts";
-import type { LogOptions } from "../../../storage/persistent-store.ts";
+import { LogOwned, type Store, StoreFailure, storeFailureIn } from "../../../ports/store.ts";
 import type { LogUrl } from "../../../storage/store-url.ts";
-import { type OwnerAccess, OwnerProber } from "./owner-prober.ts";
+import type { OpenLogOptions } from "../storage/log/log-ports.ts";
+import { OwnerProber } from "./owner-prober.ts";
 
 /** Pause between two polls of the log, and the shorter one when the log is about to be free. */
 const pollMs = 500;
@@ -51,7 +50,7 @@ const noServer = "no server runs on the store, through which a command would nee
 export interface LogLinkOptions {
   readonly store: string;
   readonly url: LogUrl;
-  readonly log: LogOptions;
+  readonly log: OpenLogOptions;
   readonly clock: ClientClock;
   readonly access: OwnerAccess;
   readonly onRoute: (text: string) => void;

@@ -2,14 +2,11 @@
 import { LockdTransportError, NodePassiveError } from "../../../api/errors.ts";
 import type { HttpLockd } from "../../../client/transports/http/http-lockd.ts";
 import type { NamedOwner } from "../../../client/transports/http/http-options.ts";
-import type { OwnerOptions } from "../../../embedded/owner-link.ts";
+import type { OwnerAccess } from "../../../embedded/owner-link.ts";
 import type { LogOwner } from "../../../ports/shared-log.ts";
 
 /** Timeout of one probe. */
 const reachMsMax = 5_000;
-
-/** The options for an endpoint. Called only when there is an owner, as it may read bundles. */
-export type OwnerAccess = (endpoint: string) => Promise<OwnerOptions>;
 
 export interface ReachedOwner {
   readonly owner: LogOwner;

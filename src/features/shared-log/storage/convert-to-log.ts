@@ -9,39 +9,25 @@
  */
 
 import { randomUUID } from "node:crypto";
-import { existsSync } from "node:fs";
-import { rename, rm, rmdir } from "node:fs/promises";
+import { rm, rmdir } from "node:fs/promises";
 import path from "node:path";
-import Database from "better-sqlite3";
 import { entriesOf } from "../../../platform/files/atomic-file.ts";
-import { writeNewFile } from "../../../platform/files/inherited-access.ts";
 import { makeStorePart } from "../../../platform/files/make-directory.ts";
 import { syncDirectory } from "../../../platform/files/replace-file.ts";
-import { codeOf, retryWhileBusy, storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
+import { retryWhileBusy } from "../../../platform/files/sqlite-failure.ts";
 import { BulkWriter } from "../../../ports/bulk-writer.ts";
 import { listLimitMax, type Store, StoreFailure } from "../../../ports/store.ts";
 import { ContentFiles } from "../../../storage/disk/content-files.ts";
-import { convertingDirectoryOf, logDirectoryOf } from "../../../storage/disk/directory-layout.ts";
+import { convertingDirectoryOf } from "../../../storage/disk/directory-layout.ts";
+import { finishConversion } from "../../../storage/disk/finish-conversion.ts";
 import { withOwnership } from "../../../storage/disk/open-disk-store.ts";
-import { reserveFileName } from "../../../storage/disk/reserve.ts";
-import { retiredDatabase, successorIn, successorKey } from "../../../storage/disk/rows-schema.ts";
+import { successorKey } from "../../../storage/disk/rows-schema.ts";
 import type { SqliteRows } from "../../../storage/disk/sqlite-rows.ts";
-import type { PersistentStoreOptions } from "../../../storage/persistent-store.ts";
 import { FileBlobs } from "./blobs/file-blobs.ts";
-import { openError, openLogStore } from "./log/open-log.ts";
+import type { LogStoreOptions } from "./log/log-ports.ts";
+import { openLogStore } from "./log/open-log.ts";
 
-/** The files that only the SQLite store used. */
-const leftovers = [
-  "lockd.db-wal",
-  "lockd.db-shm",
-  "lockd.sock",
-  "journal",
-  "content",
-  "index",
-  reserveFileName,
-];
-
-type ConvertOptions = Pick<PersistentStoreOptions, "log" | "onNotice">;
+type ConvertOptions = Pick<LogStoreOptions, "log" | "onNotice">;
 
 /** @throws store_owned, store_unusable, store_version_unknown, store errors */
 export async function convertToLog(directory: string, options: ConvertOptions): Promise<void> {
@@ -132,48 +118,5 @@ async function copy(rows: SqliteRows, content: ContentFiles, store: Store) {
     return counts;
   } finally {
     await writer.idle();
-  }
-}
-
-/**
- * Moves the log into place and deletes the old files if the database is retired, else does nothing.
- * Any number of processes may do this at once.
- * @throws store_unusable if the log cannot be moved into place
- */
-export async function finishConversion(directory: string): Promise<void> {
-  const converting = convertingDirectoryOf(directory);
-  const root = logDirectoryOf(directory);
-  const file = path.join(directory, "lockd.db");
-  try {
-    if (!existsSync(root)) {
-      const name = await retryWhileBusy(() => readSuccessor(file));
-      if (name === undefined) return;
-      await rename(path.join(converting, name), root);
-    }
-    await syncDirectory(directory);
-    // A new file, since a process on another machine may not notice a change within the old one.
-    const fresh = path.join(converting, randomUUID());
-    await writeNewFile(fresh, retiredDatabase());
-    await rename(fresh, file);
-    for (const target of [...leftovers.map((name) => path.join(directory, name)), converting]) {
-      await rm(target, { recursive: true, force: true });
-    }
-  } catch (error) {
-    // With the log in place, the rest only frees space, and the next process tries again.
-    if (!existsSync(root)) throw openError(storeFailureOf(error, directory));
-  }
-}
-
-function readSuccessor(file: string): string | undefined {
-  let db: Database.Database | undefined;
-  try {
-    db = new Database(file, { fileMustExist: true, timeout: 0 });
-    return successorIn(db);
-  } catch (error) {
-    if (codeOf(error).startsWith("SQLITE_BUSY")) throw storeFailureOf(error, file);
-    // Opening the store reports what is wrong with its database.
-    return undefined;
-  } finally {
-    db?.close();
   }
 }

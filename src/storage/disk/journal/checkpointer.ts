@@ -3,12 +3,21 @@
  * first. The journal uses it, and so does the local cache of a shared log.
  */
 
+import assert from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { CacheJob } from "../../../features/shared-log/storage/log/cache/cache-file.ts";
+import type { MessagePort } from "node:worker_threads";
 import { storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
 import { StoreFailure } from "../../../ports/store.ts";
-import { findProgram, openThread, programFile, WorkerClient } from "../../common/worker-thread.ts";
-import type { ShrinkProgress } from "../shrink.ts";
+import {
+  findProgram,
+  openThread,
+  programFile,
+  serveRequests,
+  WorkerClient,
+} from "../../common/worker-thread.ts";
+import { type ShrinkProgress, workerLimits } from "../shrink.ts";
+import { SqliteRows } from "../sqlite-rows.ts";
+import { checkpointSegment } from "./recovery.ts";
 import { type JournalFiles, recycleSegment } from "./segment-file.ts";
 
 /** With this many sealed segments waiting, writers wait too. That bounds the overlay. */
@@ -126,10 +135,10 @@ export function isTransient({ kind }: StoreFailure): boolean {
   return kind === "full" || kind === "unavailable";
 }
 
-/** `move` checkpoints a segment file of the journal. */
-export type CheckpointerRequest =
+/** `move` checkpoints a segment file of the journal; `cache` carries the job of `perform`. */
+type CheckpointerRequest<Job> =
   | { readonly kind: "move"; readonly file: string }
-  | { readonly kind: "cache"; readonly job: CacheJob }
+  | { readonly kind: "cache"; readonly job: Job }
   | { readonly kind: "shrink" }
   | { readonly kind: "stop" };
 
@@ -146,14 +155,36 @@ export function hasCheckpointerProgram(): boolean {
   return findProgram(program, import.meta.url) !== undefined;
 }
 
-/** Runs checkpoints one after the other in a worker thread. */
-export class Checkpointer {
-  readonly #thread: WorkerClient<CheckpointerRequest>;
+/**
+ * The worker's side of `Checkpointer`.
+ * @param perform runs the jobs of a database that is not written from the journal
+ */
+export function serveCheckpoints<Job>(
+  port: MessagePort,
+  { databasePath }: { readonly databasePath: string },
+  perform?: (rows: SqliteRows, job: Job) => unknown,
+): void {
+  // Opened by the first request, so that a busy database fails that request and it is retried.
+  let rows: SqliteRows | undefined;
+  serveRequests(port, databasePath, (request: CheckpointerRequest<Job>) => {
+    if (request.kind === "stop") return rows?.close();
+    rows ??= SqliteRows.open({ path: databasePath });
+    if (request.kind === "move") return checkpointSegment(request.file, rows);
+    if (request.kind === "shrink") return rows.shrink(workerLimits);
+    assert(perform !== undefined, "jobs go to a worker that can perform them");
+    return perform(rows, request.job);
+  });
+}
 
-  constructor(databasePath: string) {
+/** Runs checkpoints one after the other in a worker thread. */
+export class Checkpointer<Job = never> {
+  readonly #thread: WorkerClient<CheckpointerRequest<Job>>;
+
+  /** @param moduleUrl a module that has its own `checkpointer-worker.ts` beside it, for its jobs */
+  constructor(databasePath: string, moduleUrl = import.meta.url) {
     const options = { data: { databasePath }, heapMegabytes };
     this.#thread = new WorkerClient(
-      (died) => openThread(programFile(program, import.meta.url), options, died),
+      (died) => openThread(programFile(program, moduleUrl), options, died),
       (reason) => new StoreFailure("failed", `the journal's worker failed: ${reason}`),
     );
   }
@@ -168,9 +199,8 @@ export class Checkpointer {
     return (await this.#thread.call({ kind: "shrink" })) as ShrinkProgress;
   }
 
-  /** For a database that is the cache of a shared log. @throws StoreFailure */
-  perform(job: CacheJob): Promise<unknown> {
-    const transfer = job.kind === "take" ? [job.frame.buffer as ArrayBuffer] : [];
+  /** Resolves with the job's result. @throws StoreFailure */
+  perform(job: Job, transfer: ArrayBuffer[] = []): Promise<unknown> {
     return this.#thread.call({ kind: "cache", job }, transfer);
   }
 

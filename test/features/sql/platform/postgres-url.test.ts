@@ -6,7 +6,7 @@ import {
   hostsOf,
   isDurableWithoutFsync,
   parsePostgresUrl,
-} from "../../../../src/features/sql/platform/url.ts";
+} from "../../../../src/platform/postgres-url.ts";
 import { withoutSecrets, withoutToken } from "../../../../src/platform/text.ts";
 
 test.for([

@@ -147,7 +147,7 @@ async function databaseFindings(input: ConnectInput): Promise<Finding[]> {
   if (database === undefined) return [];
   try {
     const { inspectPostgres } = await import("../../../sql/client/postgres/inspect.ts");
-    const { isDurableWithoutFsync } = await import("../../../sql/platform/url.ts");
+    const { isDurableWithoutFsync } = await import("../../../../platform/postgres-url.ts");
     const found = await inspectPostgres(await poolOf(database), {
       isDurableWithoutFsync: isDurableWithoutFsync(database.url),
     });

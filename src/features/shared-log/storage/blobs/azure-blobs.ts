@@ -7,7 +7,7 @@ import type { ContainerClient, WebResource } from "@azure/storage-blob";
 import { failure } from "../../../../api/errors.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { StoreFailure } from "../../../../ports/store.ts";
-import { type AzureUrl, hostnameOf } from "../../../../storage/store-url.ts";
+import { type AzureUrl, hostnameOf } from "../../../../storage/url-parts.ts";
 import { type AzureAccess, azureAccess } from "./azure-access.ts";
 import { type AzureVerb, azureFailure, errorResponseOf, whyOf } from "./azure-failures.ts";
 import { type AzureSecret, entraId, tokenFile } from "./azure-secret.ts";

@@ -8,13 +8,13 @@ import { Socket } from "node:net";
 import type { Pool, PoolClient, QueryResultRow } from "pg";
 import { UsageError } from "../../../../api/usage-error.ts";
 import { ExactReads } from "../../../../platform/bytes/exact-reads.ts";
+import { isDurableWithoutFsync } from "../../../../platform/postgres-url.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { StoreFailure, type StoreFailureKind } from "../../../../ports/store.ts";
 import { type PostgresUrl, storeLabel } from "../../../../storage/store-url.ts";
 import { diagnose, sqlState } from "../../../sql/platform/failures.ts";
 import { openPool } from "../../../sql/platform/pool.ts";
 import { duplicateStates, literal } from "../../../sql/platform/statements.ts";
-import { isDurableWithoutFsync } from "../../../sql/platform/url.ts";
 import {
   type BlobBody,
   type BlobPage,

@@ -16,7 +16,7 @@ import type { LogStatus } from "../../../../ports/shared-log.ts";
 import { LogOwned, StoreFailure } from "../../../../ports/store.ts";
 import { RecentNames } from "../../../../storage/common/recent-names.ts";
 import type { Blob, Got } from "../blobs/blobs.ts";
-import { FailoverGuard, stillHas } from "./failover-guard.ts";
+import { FailoverGuard, stillHas } from "./failover-checks.ts";
 import {
   continues,
   decodeLogFrame,

@@ -1,6 +1,6 @@
 /** A writer's background work after its frames: checkpoints and garbage collection. */
 import { sizeOfBody } from "../blobs/blobs.ts";
-import { stillHas } from "./failover-guard.ts";
+import { stillHas } from "./failover-checks.ts";
 import type { LogBodies } from "./log-bodies.ts";
 import type { LogPosition } from "./log-frame.ts";
 import type { LogHandle } from "./log-handle.ts";

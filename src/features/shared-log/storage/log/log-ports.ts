@@ -1,9 +1,10 @@
-/** What the shared log needs from outside, and the times that its rules rest on. */
+/** What the shared log needs from outside, its options, and the times that its rules rest on. */
 
 import type { RetryPolicy } from "../../../../ports/blob-settings.ts";
 import type { MachineClock } from "../../../../ports/clock.ts";
 import type { Random } from "../../../../ports/random.ts";
 import type { Telemetry } from "../../../../ports/telemetry.ts";
+import type { LogOptions, PersistentStoreOptions } from "../../../../storage/persistent-store.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 
 export interface LogTimes {
@@ -44,4 +45,29 @@ export interface LogPorts {
   readonly ownerCheckpointFactor?: number | undefined;
   /** Called for each retry of a request, with its verb. */
   readonly onRetry?: ((verb: string) => void) | undefined;
+}
+
+export interface OpenLogOptions extends LogOptions {
+  /** Override the ports of this machine. */
+  readonly ports?: Partial<LogPorts> | undefined;
+  /**
+   * Holds the local caches. By default the user's cache directory, and none if `ports` has `blobs`.
+   */
+  readonly cacheDirectory?: string | undefined;
+  /**
+   * Shared mode: fails at once if the newest checkpoint names an owner, so that the caller can use
+   * it.
+   */
+  readonly stopsAtOwner?: boolean | undefined;
+  /** True if the command has waited long for others, so its user is advised to start a server. */
+  readonly isCrowded?: boolean | undefined;
+  /**
+   * Shared mode: the caller awaits `log.catchUp` before each of its calls, so not every read must
+   * poll.
+   */
+  readonly catchesUp?: boolean | undefined;
+}
+
+export interface LogStoreOptions extends PersistentStoreOptions {
+  readonly log?: OpenLogOptions | undefined;
 }

@@ -3,10 +3,7 @@ import { failure } from "../../../../api/errors.ts";
 import type { RetryPolicy } from "../../../../ports/blob-settings.ts";
 import { LogOwned, StoreFailure } from "../../../../ports/store.ts";
 import { silentTelemetry } from "../../../../ports/telemetry.ts";
-import type {
-  PersistentStore,
-  PersistentStoreOptions,
-} from "../../../../storage/persistent-store.ts";
+import type { PersistentStore } from "../../../../storage/persistent-store.ts";
 import type { LogUrl } from "../../../../storage/store-url.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
@@ -14,7 +11,7 @@ import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
 import type { LogFrame, LogPosition } from "./log-frame.ts";
 import type { LogHandle, LogNode } from "./log-handle.ts";
-import { type LogPorts, logTimes } from "./log-ports.ts";
+import { type LogPorts, type LogStoreOptions, logTimes, type OpenLogOptions } from "./log-ports.ts";
 import { LogRequests } from "./log-requests.ts";
 import { LogStandby, unwrapOutcomeUnknown } from "./log-standby.ts";
 import { LogStore } from "./log-store.ts";
@@ -45,7 +42,7 @@ export interface OpenNode extends LogNode {
 
 async function openRequests(
   url: LogUrl,
-  options: PersistentStoreOptions["log"],
+  options: OpenLogOptions | undefined,
 ): Promise<LogRequests> {
   const { settings = {}, ports: overrides } = options ?? {};
   const [{ SystemClock }, { systemRandom }, { pause }] = await Promise.all([
@@ -69,7 +66,7 @@ async function openRequests(
 }
 
 /** Sends no request yet. @throws invalid_store */
-export async function openNode(url: LogUrl, options: PersistentStoreOptions): Promise<OpenNode> {
+export async function openNode(url: LogUrl, options: LogStoreOptions): Promise<OpenNode> {
   const requests = await openRequests(url, options.log);
   const { ports } = requests;
   const host = ports.blobs.chosenEndpoint;
@@ -96,11 +93,7 @@ export async function openNode(url: LogUrl, options: PersistentStoreOptions): Pr
 }
 
 /** The cache is replaced next, so this is the only chance to warn. */
-function warnOfLostFrames(
-  blobs: Blobs,
-  lost: LogPosition,
-  { onNotice }: PersistentStoreOptions,
-): void {
+function warnOfLostFrames(blobs: Blobs, lost: LogPosition, { onNotice }: LogStoreOptions): void {
   const store = blobs.label;
   const advice =
     blobs.confirm === undefined
@@ -118,7 +111,7 @@ function warnOfLostFrames(
 /** @throws StoreFailure; LogOwned if a server is in the way */
 export async function openLogStore(
   url: LogUrl,
-  options: PersistentStoreOptions,
+  options: LogStoreOptions,
 ): Promise<PersistentStore> {
   const node = await openNode(url, options);
   try {
@@ -136,7 +129,7 @@ export async function openLogStore(
   }
 }
 
-async function openAsCommand(node: OpenNode, options: PersistentStoreOptions): Promise<LogStore> {
+async function openAsCommand(node: OpenNode, options: LogStoreOptions): Promise<LogStore> {
   const { stopsAtOwner, isCrowded, catchesUp = false } = options.log ?? {};
   const store = node.requests.ports.blobs.label;
   let isAdvised = false;
@@ -189,18 +182,18 @@ async function openExclusively(node: OpenNode): Promise<LogStore> {
 }
 
 /** Undefined for a plaintext store, and where there is none. @throws StoreFailure */
-export function readLogMetadata(url: LogUrl, options: PersistentStoreOptions["log"]) {
+export function readLogMetadata(url: LogUrl, options: OpenLogOptions | undefined) {
   return readLog(url, options, (handle) => handle.position.keyNote);
 }
 
 /** The server that owns the log, unless its lease has ended. @throws StoreFailure */
-export function readLogOwner(url: LogUrl, options: PersistentStoreOptions["log"]) {
+export function readLogOwner(url: LogUrl, options: OpenLogOptions | undefined) {
   return readLog(url, options, (handle) => handle.liveOwner()?.owner);
 }
 
 async function readLog<Result>(
   url: LogUrl,
-  options: PersistentStoreOptions["log"],
+  options: OpenLogOptions | undefined,
   read: (handle: LogHandle) => Result,
 ): Promise<Result> {
   const node = await openNode(url, { accessMode: "shared", log: options });
@@ -212,7 +205,7 @@ async function readLog<Result>(
 }
 
 /** True if the store has been created. Changes nothing. @throws StoreFailure */
-export async function logExists(url: LogUrl, options: PersistentStoreOptions["log"]) {
+export async function logExists(url: LogUrl, options: OpenLogOptions | undefined) {
   const node = await openNode(url, { accessMode: "shared", log: options });
   try {
     if ((await checkReachable(node, undefined)).newest > 0) return true;
@@ -227,7 +220,7 @@ export async function logExists(url: LogUrl, options: PersistentStoreOptions["lo
 /** `hasFrame` for a log that is not open. @throws StoreFailure */
 export async function logHasFrame(
   url: LogUrl,
-  options: PersistentStoreOptions["log"],
+  options: OpenLogOptions | undefined,
   frame: Pick<LogFrame, "number" | "writer">,
   signal: AbortSignal,
 ): Promise<boolean> {

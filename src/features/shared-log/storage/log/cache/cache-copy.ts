@@ -60,9 +60,9 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   readonly #overlay: Overlay;
   readonly #records: OverlaidRows;
   readonly #queue: CheckpointQueue<CacheSegment>;
-  readonly #segmentWorker: Checkpointer;
+  readonly #segmentWorker: Checkpointer<CacheJob>;
   /** A second thread, because segments must be written while a log checkpoint is made. */
-  readonly #checkpointWorker: Checkpointer;
+  readonly #checkpointWorker: Checkpointer<CacheJob>;
   readonly #onDamage: (cause: StoreFailure) => StoreFailure;
   readonly #hasThreads = hasCheckpointerProgram();
   /** The segment that is being filled: the last write of each name. */
@@ -98,8 +98,8 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     this.position = this.#state.mark;
     this.#overlay = new Overlay(this.position.seq);
     this.#records = new OverlaidRows(checksummedRows(rows), this.#overlay, "the shared log");
-    this.#segmentWorker = new Checkpointer(rows.path);
-    this.#checkpointWorker = new Checkpointer(rows.path);
+    this.#segmentWorker = new Checkpointer(rows.path, import.meta.url);
+    this.#checkpointWorker = new Checkpointer(rows.path, import.meta.url);
     this.#queue = new CheckpointQueue({
       checkpoint: (segment) => this.#writeSegment(segment),
       onCheckpointed: ({ entries, to }) => {
@@ -258,7 +258,8 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     this.#isWorkerStarted ||= this.#hasThreads && this.#closed === undefined;
     try {
       this.#refuseLostLocks();
-      await (this.#isWorkerStarted ? this.#segmentWorker.perform(job) : this.#performHere(job));
+      if (!this.#isWorkerStarted) await this.#performHere(job);
+      else await this.#segmentWorker.perform(job, [job.frame.buffer as ArrayBuffer]);
       // If the file was deleted, the worker may have written to a new file of the same name.
       const isSame = existsSync(this.#rows.path) && stateOf(this.#rows).moves === to.moves;
       if (!isSame) throw this.#replacedError();

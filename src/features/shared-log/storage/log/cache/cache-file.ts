@@ -48,14 +48,14 @@ export interface CacheState {
  * Work for the checkpointer's thread. `take` writes a segment; `checkpoint` encodes a log
  * checkpoint.
  */
-export type CacheJob =
-  | {
-      readonly kind: "take";
-      readonly frame: Uint8Array;
-      readonly from: CacheState;
-      readonly to: CacheState;
-    }
-  | CheckpointJob;
+export type CacheJob = SegmentJob | CheckpointJob;
+
+interface SegmentJob {
+  readonly kind: "take";
+  readonly frame: Uint8Array;
+  readonly from: CacheState;
+  readonly to: CacheState;
+}
 
 interface CheckpointJob {
   readonly kind: "checkpoint";
@@ -72,7 +72,7 @@ export interface WrittenCheckpoint {
 export function segmentJob(
   entries: readonly JournalEntry[],
   states: { readonly from: CacheState; readonly to: CacheState },
-): CacheJob {
+): SegmentJob {
   return { kind: "take", frame: encodeFrame(entries, salt), ...states };
 }
 

@@ -5,9 +5,9 @@
  */
 import type { LogCache } from "../../../../../ports/shared-log.ts";
 import { StoreFailure } from "../../../../../ports/store.ts";
-import type { PersistentStoreOptions } from "../../../../../storage/persistent-store.ts";
 import type { LogUrl } from "../../../../../storage/store-url.ts";
 import type { LogPosition } from "../log-frame.ts";
+import type { LogStoreOptions } from "../log-ports.ts";
 import { MemoryReplica, type RecordBlocks, type Replica } from "../replica.ts";
 import type { CacheCopy } from "./cache-copy.ts";
 import {
@@ -29,7 +29,7 @@ const databaseBytesMin = 256 * 1024;
 const slotsMax = 16;
 
 /** Never fails: without a usable cache, the replica is in memory. */
-export async function openReplica(url: LogUrl, options: PersistentStoreOptions): Promise<Replica> {
+export async function openReplica(url: LogUrl, options: LogStoreOptions): Promise<Replica> {
   const { cacheDirectory, ports, settings } = options.log ?? {};
   // If the caller supplies the blobs, the URL does not identify the store, so no cache can be
   // chosen.
@@ -47,7 +47,7 @@ export async function openReplica(url: LogUrl, options: PersistentStoreOptions):
 class CachedReplica implements Replica {
   onLost: Replica["onLost"];
   readonly #store: string;
-  readonly #options: PersistentStoreOptions;
+  readonly #options: LogStoreOptions;
   readonly #isCommand: boolean;
   #records: Omit<Replica, "replace"> = new MemoryReplica();
   #files: FileCache | undefined;
@@ -55,7 +55,7 @@ class CachedReplica implements Replica {
   #erasing: Promise<void> = Promise.resolve();
   #closed: Promise<void> | undefined;
 
-  constructor(store: string, options: PersistentStoreOptions) {
+  constructor(store: string, options: LogStoreOptions) {
     this.#store = store;
     this.#options = options;
     this.#isCommand = options.accessMode === "shared";
@@ -179,7 +179,7 @@ class CachedReplica implements Replica {
 }
 
 /** Only a server reports this, because it then needs memory for the whole store. */
-function reportUnusable({ accessMode, onNotice }: PersistentStoreOptions, reason: string): void {
+function reportUnusable({ accessMode, onNotice }: LogStoreOptions, reason: string): void {
   if (accessMode === "shared") return;
   const advice = "all records are kept in memory; set LOCKD_CACHE_DIR to a local directory";
   onNotice?.("storage.log.cache_unusable", { reason, advice });

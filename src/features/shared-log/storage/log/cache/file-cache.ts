@@ -15,6 +15,7 @@ import {
   type LockCheck,
   sharedMemoryLock,
 } from "../../../../../platform/files/own-locks.ts";
+import type { ProcessLock } from "../../../../../platform/files/process-lock.ts";
 import { storeFailureOf } from "../../../../../platform/files/sqlite-failure.ts";
 import { StoreFailure } from "../../../../../ports/store.ts";
 import { isLockIgnored } from "../../../../../storage/disk/lock-support.ts";
@@ -109,9 +110,9 @@ const unusedMsMax = 30 * 24 * 60 * 60 * 1000;
 /** One slot of a store's cache, held under a lock that ends with the process. */
 class CacheSlot {
   readonly directory: string;
-  readonly #lock: OwnerLock;
+  readonly #lock: ProcessLock;
 
-  private constructor(directory: string, lock: OwnerLock) {
+  private constructor(directory: string, lock: ProcessLock) {
     this.directory = directory;
     this.#lock = lock;
   }
@@ -133,7 +134,7 @@ class CacheSlot {
   /** Undefined if another process holds it. */
   static async tryTake(directory: string): Promise<CacheSlot | undefined> {
     makeDirectory(directory, 0o700);
-    let lock: OwnerLock | undefined;
+    let lock: ProcessLock | undefined;
     try {
       lock = OwnerLock.tryTake(directory);
     } catch (error) {

@@ -1,7 +1,7 @@
-import type { LockdCall } from "../api/lockd.ts";
-import { limitedSignal } from "../client/calls/call-options.ts";
-import type { ClientClock } from "../platform/client-ports.ts";
-import { keepAwake, untilAborted } from "../platform/pause.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { keepAwake, untilAborted } from "../../platform/pause.ts";
+import { limitedSignal } from "../calls/call-options.ts";
 
 interface InlineCallInfo {
   readonly operation: string;

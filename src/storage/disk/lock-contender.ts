@@ -1,12 +1,12 @@
 /**
- * A child process that competes with `verify store` for locks and writes. Within one process SQLite
+ * A child process that competes with its parent for locks and writes. Within one process SQLite
  * isolates two connections by itself, whether or not the file system's locks work.
  */
 
-import { retryWhileBusy } from "../../../platform/files/sqlite-failure.ts";
-import type { VersionTag } from "../../../ports/store.ts";
-import { OwnerLock } from "../../../storage/disk/ownership.ts";
-import { SqliteRows } from "../../../storage/disk/sqlite-rows.ts";
+import { retryWhileBusy } from "../../platform/files/sqlite-failure.ts";
+import type { VersionTag } from "../../ports/store.ts";
+import { OwnerLock } from "./ownership.ts";
+import { SqliteRows } from "./sqlite-rows.ts";
 
 export type ContenderRequest =
   /** Takes the owner's lock of a directory and keeps it. Responds with whether it was free. */

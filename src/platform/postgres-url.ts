@@ -1,6 +1,6 @@
 /** PostgreSQL's connection URLs. No message quotes one that is wrong: it may hold a password. */
-import { orUndefined } from "../../../api/or-undefined.ts";
-import { UsageError } from "../../../api/usage-error.ts";
+import { orUndefined } from "../api/or-undefined.ts";
+import { UsageError } from "../api/usage-error.ts";
 
 export function isPostgresUrl(text: string): boolean {
   return /^\s*postgres(ql)?:\/\//i.test(text);

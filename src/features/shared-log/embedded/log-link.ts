@@ -1,0 +1,63 @@
+/** How a process without a server of its own uses a shared log: through its owner, or itself. */
+import { failure, LockdApiError } from "../../../api/errors.ts";
+import type {
+  InlineEngine,
+  LocalLockdOptions,
+  StoreLink,
+} from "../../../embedded/local-options.ts";
+import type { OwnerAccess } from "../../../embedded/owner-link.ts";
+import type { ClientClock } from "../../../platform/client-ports.ts";
+import type { SharedLog } from "../../../ports/shared-log.ts";
+import { type StoreFailure, storeFailureIn } from "../../../ports/store.ts";
+import type { LogUrl } from "../../../storage/store-url.ts";
+import type { OpenLogOptions } from "../storage/log/log-ports.ts";
+import { LogOwnerLink } from "./log-owner-link.ts";
+
+/** Sends no request. */
+export function linkToLog(
+  url: LogUrl,
+  options: LocalLockdOptions,
+  clock: ClientClock,
+  openInline: (log: OpenLogOptions) => Promise<InlineEngine>,
+): StoreLink {
+  const { store, log = {}, onRoute = () => {}, onNotice = () => {} } = options;
+  const access: OwnerAccess = async (endpoint) => ({
+    ...options.owner,
+    clock,
+    ...(await options.ownerAccess?.(endpoint)),
+  });
+  const link = new LogOwnerLink({ store, url, log, clock, access, onRoute, onNotice });
+  let { needsPermit = false } = options;
+  const open = async (isCrowded: boolean): Promise<InlineEngine> => {
+    const engine = await openInline({ ...log, isCrowded, stopsAtOwner: !link.wasFree });
+    const opened = engine.log;
+    return opened ? { ...engine, confirmed: (call) => confirmedIn(opened, call) } : engine;
+  };
+  const openEngine = async (): Promise<InlineEngine> => {
+    if (!needsPermit) return await open(false);
+    // A later opening may be for a renewal, which must not wait.
+    needsPermit = false;
+    const { openWithPermit, waitQueueOf } = await import("./command-permit.ts");
+    const queue = await waitQueueOf(url, log.settings?.env ?? process.env);
+    return await openWithPermit({ queue, clock, signal: link.closing }, open);
+  };
+  return { link, isLog: true, openEngine };
+}
+
+async function confirmedIn<T>(log: SharedLog, call: () => Promise<T>): Promise<T> {
+  const before = log.lastOwnFrame();
+  const outcome = call();
+  if (await outcome.then(() => true, isRefusal)) {
+    await log.confirm()?.catch((cause: StoreFailure) => {
+      const outcomeUnknown = log.lastOwnFrame() !== before;
+      throw failure("store_unavailable", cause.message, { cause, outcomeUnknown });
+    });
+  }
+  return await outcome;
+}
+
+/** True for an error that a caller may rely on, such as `already_exists`. Busy promises nothing. */
+function isRefusal(error: unknown): boolean {
+  if (!(error instanceof LockdApiError) || storeFailureIn(error) !== undefined) return false;
+  return error.status > 400 && error.status < 500 && error.code !== "waiting";
+}
