@@ -46,8 +46,8 @@ export async function repeatCheckOf(request: MutateRequest): Promise<() => boole
 const neverSwept = { record: { dueMs: 0 } };
 
 /**
- * Opens a store in shared mode and an engine over it. Engine and store code is loaded only here, so
- * that a program that talks to a server never pays for it.
+ * Opens a store in multi-process mode and an engine over it. Engine and store code is loaded only
+ * here, so that a program that talks to a server never pays for it.
  * @throws invalid_store, store_unusable, store_version_unknown
  */
 export async function openInlineEngine(

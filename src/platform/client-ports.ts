@@ -29,7 +29,7 @@ export interface CommonOptions {
   failureRetries?: number | undefined;
   /**
    * Timeout in milliseconds for closing and for automatic releases. Default 5000; for releases
-   * with several endpoints or a shared store 20 000, which outlasts a takeover.
+   * with several endpoints or a shared log 20 000, which outlasts a takeover.
    */
   closeTimeoutMs?: number | undefined;
   /** Timeout in milliseconds of one keepalive, capped at `closeTimeoutMs`. Default 5000. */

@@ -54,7 +54,7 @@ export interface SharedLog {
    */
   catchUp(): Promise<void> | undefined;
   /**
-   * Await this before an answer that promises something although it wrote nothing, such as "that
+   * Await this before a response that promises something although it wrote nothing, such as "that
    * message is already queued". A database can show another process's frame that a failover would
    * still lose. Afterwards all that was read is durable. Returns undefined if that is so already.
    * @throws StoreFailure, as a rejection; "outdated" if it is lost

@@ -6,8 +6,8 @@ import type { BlobSettings } from "../ports/blob-settings.ts";
 import type { Store } from "../ports/store.ts";
 
 /**
- * How a store is used: `shared` by several short-lived processes, or `exclusive` by one server
- * that owns it. A memory store is always exclusive.
+ * How a store is used: by several processes without a server (`shared`, the multi-process mode),
+ * or by one server that owns it (`exclusive`). A memory store is always exclusive.
  */
 export type AccessMode = "shared" | "exclusive";
 

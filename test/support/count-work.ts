@@ -11,7 +11,7 @@ import { Router } from "../../src/server/router.ts";
 import { WebSocketCall } from "../../src/server/websocket/call.ts";
 import { FrameEncoder } from "../../src/storage/common/entry-frame.ts";
 import { SegmentFile } from "../../src/storage/disk/journal/segment-file.ts";
-import { SharedStore } from "../../src/storage/disk/multi-process-store.ts";
+import { MultiProcessStore } from "../../src/storage/disk/multi-process-store.ts";
 import { RowsConnection } from "../../src/storage/disk/rows-connection.ts";
 import { SqliteRows } from "../../src/storage/disk/sqlite-rows.ts";
 import { startRealServer } from "./real-server.ts";
@@ -91,7 +91,7 @@ function noWork(): { calls: string[]; syncs: number; records: number; promises: 
 async function open(mode: Mode): Promise<LockdClient> {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-work-"));
   // The watch for other processes' commits reads on a timer, and so in every cycle on a slow disk.
-  const watch = vi.spyOn(SharedStore.prototype, "watch").mockReturnValue({ close() {} });
+  const watch = vi.spyOn(MultiProcessStore.prototype, "watch").mockReturnValue({ close() {} });
   const server = mode === "served" ? await startRealServer({ directory }) : undefined;
   const client = server
     ? createClient({ endpoints: server.url })

@@ -23,7 +23,7 @@ const accessOf = { nothing: () => undefined, owner: ownerAccessIn, access: acces
 
 /**
  * Creates a directory and its missing parents. Avoids Node's `recursive` option, which loops
- * forever below a directory that exists but answers mkdir with ENOENT, as /proc does.
+ * forever below a directory that exists but fails mkdir with ENOENT, as /proc does.
  * @returns the topmost directory that was missing, if any
  * @throws file system errors
  */

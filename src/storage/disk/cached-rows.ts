@@ -1,7 +1,7 @@
 /**
- * The records that a process in shared mode has read or written last. Others may write at any time,
- * so the cache is used only inside a transaction, after `validate` has asked SQLite whether they
- * did. Preconditions are never checked against it.
+ * The records that a process in multi-process mode has read or written last. Others may write at
+ * any time, so the cache is used only inside a transaction, after `validate` has asked SQLite
+ * whether they did. Preconditions are never checked against it.
  */
 import type {
   ApplyResult,
@@ -69,9 +69,9 @@ export class CachedRows implements ReadRows {
   readonly lastSeq = (): number => this.rows.lastSeq();
 
   /** As `SqliteRows.applyBatches`. After a failed commit, the next `validate` empties the cache. */
-  applyBatches(batches: readonly WriteBatch[], guard: () => void): ApplyResult[] {
+  applyBatches(batches: readonly WriteBatch[], check: () => void): ApplyResult[] {
     const results = this.rows.applyBatches(batches, () => {
-      guard();
+      check();
       this.validate();
     });
     this.#commits += 1;

@@ -1,8 +1,8 @@
 /**
- * Tells a process in shared mode that the database has changed. The file system reports a write to
- * SQLite's WAL, but the commit becomes visible only after its sync, and nothing reports that. So an
- * event of the file system only makes the checks of the database's version frequent. While they
- * are, events are not asked for: on a busy store each would wake every process.
+ * Tells a process in multi-process mode that the database has changed. The file system reports a
+ * write to SQLite's WAL, but the commit becomes visible only after its sync, and nothing reports
+ * that. So an event of the file system only makes the checks of the database's version frequent.
+ * While they are, events are not asked for: on a busy store each would wake every process.
  */
 import { type FSWatcher, watch } from "node:fs";
 import path from "node:path";

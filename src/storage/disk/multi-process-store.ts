@@ -1,8 +1,8 @@
 /**
- * The disk store in shared access mode: several processes use one SQLite file, and preconditions
- * are checked in SQL. Write batches that arrive in one iteration of the event loop, or while the
- * database is busy, become one commit. Likewise reads share one transaction, which begins after the
- * last of them was requested, so that none of them is stale.
+ * The disk store in multi-process access mode: several processes use one SQLite file, and
+ * preconditions are checked in SQL. Write batches that arrive in one iteration of the event loop,
+ * or while the database is busy, become one commit. Likewise reads share one transaction, which
+ * begins after the last of them was requested, so that none of them is stale.
  */
 
 // Not the global one: programs replace that in their tests.
@@ -72,9 +72,9 @@ class Groups<Request, Result> {
   }
 }
 
-interface SharedStoreDependencies {
+interface MultiProcessStoreDependencies {
   readonly directory: string;
-  readonly rows: SharedRows;
+  readonly rows: MultiProcessRows;
   readonly content: ContentFiles;
   /** As it was when the store was opened. */
   readonly encryptionMetadata: string | undefined;
@@ -85,14 +85,14 @@ interface SharedStoreDependencies {
   readonly takeOver: () => Promise<boolean>;
 }
 
-export class SharedStore extends DiskStore {
+export class MultiProcessStore extends DiskStore {
   readonly capabilities: StoreCapabilities = {
     exclusive: false,
     watch: true,
     cheapConflicts: true,
   };
   protected readonly keeper: SpaceKeeper;
-  readonly #dependencies: SharedStoreDependencies;
+  readonly #dependencies: MultiProcessStoreDependencies;
   readonly #journal: JournalReader;
   #encryptionMetadata: string | undefined;
   readonly #reads = new Groups<Read, unknown>((group) =>
@@ -103,7 +103,7 @@ export class SharedStore extends DiskStore {
   #cache: CachedRows | undefined;
   #failed: StoreFailure | undefined;
 
-  constructor(dependencies: SharedStoreDependencies) {
+  constructor(dependencies: MultiProcessStoreDependencies) {
     super(dependencies);
     this.#dependencies = dependencies;
     this.#encryptionMetadata = dependencies.encryptionMetadata;
@@ -315,7 +315,7 @@ export class SharedStore extends DiskStore {
  * The database connection of a process that does not own its store. If a full disk has no space for
  * SQLite's shared memory, each read opens the database exclusively instead.
  */
-export class SharedRows {
+export class MultiProcessRows {
   readonly path: string;
   #rows: SqliteRows | undefined;
 
@@ -327,7 +327,7 @@ export class SharedRows {
 
   /** For writing. @throws StoreFailure "full" while there is no space */
   open(): SqliteRows {
-    this.#rows ??= SqliteRows.open({ path: this.path, isShared: true });
+    this.#rows ??= SqliteRows.open({ path: this.path, isMultiProcess: true });
     return this.#rows;
   }
 
@@ -340,7 +340,11 @@ export class SharedRows {
       // The copy that has cost the connection its locks may also have filled the disk.
       if (!(error instanceof StoreFailure) || error.kind !== "full") throw error;
     }
-    const brief = SqliteRows.open({ path: this.path, locksExclusively: true, isShared: true });
+    const brief = SqliteRows.open({
+      path: this.path,
+      locksExclusively: true,
+      isMultiProcess: true,
+    });
     try {
       return brief.inReadTransaction(() => use(brief));
     } finally {

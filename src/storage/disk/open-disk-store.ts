@@ -26,7 +26,7 @@ import { ContentFiles } from "./content-files.ts";
 import { DirectoryMutex } from "./directory-mutex.ts";
 import { segmentsIn } from "./journal/segment-format.ts";
 import { refuseFailingLocks, requireFileLocking } from "./lock-support.ts";
-import { SharedRows, SharedStore } from "./multi-process-store.ts";
+import { MultiProcessRows, MultiProcessStore } from "./multi-process-store.ts";
 import {
   clearClaim,
   OwnerLock,
@@ -42,7 +42,7 @@ import { locksLost } from "./watched-database.ts";
 type OpenDiskOptions = PersistentStoreOptions & { readonly directory: string };
 
 /**
- * Opens a disk store, shared or exclusive, after recovering what a dead owner left behind.
+ * Opens a disk store in either access mode, after recovering what a dead owner left behind.
  * @throws store_unusable, store_owned, store_version_unknown
  */
 export async function openDiskStore(options: OpenDiskOptions): Promise<PersistentStore> {
@@ -58,7 +58,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
     if (!existsSync(file)) refuseFailingLocks(directory);
     // On a nearly full disk SQLite cannot create its side files. Open the database for each use.
     if (options.accessMode === "shared" && existsSync(file) && !hasFreeSpace(file, freeBytesMin)) {
-      return await sharedStore(directory, new SharedRows(file, undefined));
+      return await multiProcessStore(directory, new MultiProcessRows(file, undefined));
     }
     // Other processes may be creating, closing or recovering the database at this moment.
     const rows = await openRows({ path: file, encryptionMetadata });
@@ -68,7 +68,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
       if (wasCopiedHere) options.onNotice?.("storage.disk.copied", { directory });
       return options.accessMode === "exclusive"
         ? await openOwned(options, rows)
-        : await openShared(options, rows);
+        : await openMultiProcess(options, rows);
     } catch (error) {
       rows.close();
       throw error;
@@ -91,7 +91,7 @@ function openRows(options: Parameters<typeof SqliteRows.open>[0]): Promise<Sqlit
     () => {
       attempt += 1;
       if (attempt === lockCheckAttempt) refuseFailingLocks(path.dirname(options.path));
-      return SqliteRows.open({ ...options, isShared: true });
+      return SqliteRows.open({ ...options, isMultiProcess: true });
     },
     ({ kind, cause }, elapsedMs) =>
       kind === "read_only" && codeOf(cause).startsWith("SQLITE_") && elapsedMs < deniedMsMax,
@@ -120,7 +120,7 @@ export async function readDiskMetadata(directory: string): Promise<string | unde
   }
 }
 
-async function openShared(
+async function openMultiProcess(
   { directory }: OpenDiskOptions,
   rows: SqliteRows,
 ): Promise<PersistentStore> {
@@ -129,16 +129,19 @@ async function openShared(
   if (claim !== undefined || segmentsIn(directory).length > 0) {
     await recoverFromDeadOwner(directory, () => rows).catch(ignoreDiskFull);
   }
-  return sharedStore(directory, new SharedRows(rows.path, rows));
+  return multiProcessStore(directory, new MultiProcessRows(rows.path, rows));
 }
 
-async function sharedStore(directory: string, rows: SharedRows): Promise<PersistentStore> {
+async function multiProcessStore(
+  directory: string,
+  rows: MultiProcessRows,
+): Promise<PersistentStore> {
   const content = new ContentFiles(directory);
   const takeOver = (): Promise<boolean> => recoverFromDeadOwner(directory, () => rows.open());
   const encryptionMetadata = await retryWhileBusy(() =>
     rows.read((some) => some.encryptionMetadata()),
   );
-  return new SharedStore({ directory, rows, content, encryptionMetadata, takeOver });
+  return new MultiProcessStore({ directory, rows, content, encryptionMetadata, takeOver });
 }
 
 /** Ignores a full disk: a dead owner's journal is then read in place instead of recovered. */

@@ -1,8 +1,8 @@
 /**
  * Ownership of a store directory. At most one process owns it, in exclusive access mode. The owner
  * holds the lock on `owner.db`, which the operating system releases when it dies. It also writes a
- * claim into the database, which every write in shared mode checks inside its own transaction. So
- * an owner and a shared writer can never both write.
+ * claim into the database, which every write in multi-process mode checks inside its own
+ * transaction. So an owner and such a writer can never both write.
  */
 import { existsSync, statSync } from "node:fs";
 import path from "node:path";
@@ -78,7 +78,7 @@ export function clearClaim(rows: SqliteRows): void {
   rows.setMeta(claimKey, undefined);
 }
 
-/** For use inside a write transaction in shared mode. @throws StoreFailure "owned" */
+/** For use inside a write transaction in multi-process mode. @throws StoreFailure "owned" */
 export function refuseWhenOwned(rows: SqliteRows): void {
   const claim = readClaim(rows);
   if (claim === undefined) return;

@@ -1,7 +1,7 @@
 /**
- * The SQLite connection below `SqliteRows`, and its transactions. A shared connection may be in a
- * user's program, which can drop the process's file locks at any time. It checks them before and
- * after each transaction, and reconnects when they are gone.
+ * The SQLite connection below `SqliteRows`, and its transactions. A multi-process connection may be
+ * in a user's program, which can drop the process's file locks at any time. It checks them before
+ * and after each transaction, and reconnects when they are gone.
  */
 import { dirname } from "node:path";
 import Database from "better-sqlite3";
@@ -39,7 +39,7 @@ export interface ConnectionOptions {
   /** Reads under an exclusive lock, which needs no shared memory and therefore no free space. */
   readonly locksExclusively?: boolean;
   /** True if other processes may write the database. */
-  readonly isShared?: boolean;
+  readonly isMultiProcess?: boolean;
   /** Makes a new database that of an encrypted store. */
   readonly encryptionMetadata?: string | undefined;
 }
@@ -63,15 +63,16 @@ export class RowsConnection {
   commits = 0;
   reconnects = 0;
   readonly #options: ConnectionOptions;
-  /** Undefined unless the connection is shared and has not been closed. */
+  /** Undefined unless the connection is multi-process and has not been closed. */
   #mutex: DirectoryMutex | undefined;
   #connected: Connected;
 
   /** Opens or creates the database. @throws StoreFailure, store_version_unknown */
   constructor(options: ConnectionOptions) {
-    const { path, isShared } = options;
+    const { path, isMultiProcess } = options;
     this.#options = options;
-    if (isShared === true) this.#mutex = onFile(path, () => new DirectoryMutex(dirname(path)));
+    if (isMultiProcess === true)
+      this.#mutex = onFile(path, () => new DirectoryMutex(dirname(path)));
     this.#connected = this.#open();
     this.refuseIfReplaced = sameFileCheck(path);
   }
@@ -199,7 +200,7 @@ export class RowsConnection {
   }
 
   #connect(): Connected {
-    const { path, readonly, locksExclusively, isShared, encryptionMetadata } = this.#options;
+    const { path, readonly, locksExclusively, isMultiProcess, encryptionMetadata } = this.#options;
     let db: Database.Database | undefined;
     try {
       if (locksExclusively === true) {
@@ -219,7 +220,7 @@ export class RowsConnection {
         refuseReadOnly(writable);
         return prepared(writable);
       };
-      return isShared === true ? watchLocks(db, prepare, () => this.close()) : prepare();
+      return isMultiProcess === true ? watchLocks(db, prepare, () => this.close()) : prepare();
     } catch (error) {
       db?.close();
       throw codeOf(error) === "store_version_unknown" ? error : storeFailureOf(error, path);

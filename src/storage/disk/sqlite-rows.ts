@@ -144,13 +144,13 @@ export class SqliteRows {
 
   /**
    * Applies write batches in one durable transaction, each all or nothing.
-   * @param guard throws to refuse them, inside the transaction
-   * @throws StoreFailure when certainly nothing was written; CommitOutcomeUnknown; what `guard`
+   * @param check throws to refuse them, inside the transaction
+   * @throws StoreFailure when certainly nothing was written; CommitOutcomeUnknown; what `check`
    * throws
    */
-  applyBatches(batches: readonly WriteBatch[], guard: () => void): ApplyResult[] {
+  applyBatches(batches: readonly WriteBatch[], check: () => void): ApplyResult[] {
     return this.#connection.write(() => {
-      guard();
+      check();
       return writeBatches(this.#statements, batches, this.lastSeq());
     }, freeBytesMin);
   }
@@ -195,15 +195,15 @@ export class SqliteRows {
 
   /**
    * Asks all processes to note their commits, unless they will do so for long anyway.
-   * @param guard throws to refuse, inside the transaction
+   * @param check throws to refuse, inside the transaction
    */
-  requestNotes(guard: () => void): void {
+  requestNotes(check: () => void): void {
     const left = this.inReadTransaction(
       () => this.#call(() => notedUntil(this.#statements)) - this.lastSeq(),
     );
     if (left > notedWritesMax / 2) return;
     this.#write(() => {
-      guard();
+      check();
       this.#statements.setMeta.run(notedUntilKey, this.lastSeq() + notedWritesMax);
     });
   }
@@ -249,11 +249,11 @@ export class SqliteRows {
 
   /**
    * Writes the encryption metadata durably. The first write changes the database's format.
-   * @param guard throws to refuse it, inside the transaction
+   * @param check throws to refuse it, inside the transaction
    */
-  setEncryptionMetadata(metadata: string, guard: () => void): void {
+  setEncryptionMetadata(metadata: string, check: () => void): void {
     this.#write(() => {
-      guard();
+      check();
       if (this.#format === 1) changeToEncrypted(this.#db);
       this.#statements.setMeta.run(encryptionMetaKey, metadata);
     });
@@ -271,10 +271,10 @@ export class SqliteRows {
     });
   }
 
-  /** Makes the database unusable, durably. @param guard throws to refuse, inside the transaction */
-  retire(guard: () => void): void {
+  /** Makes the database unusable, durably. @param check throws to refuse, inside the transaction */
+  retire(check: () => void): void {
     this.#write(() => {
-      guard();
+      check();
       changeToRetired(this.#db, this.#format);
     });
   }

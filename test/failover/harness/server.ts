@@ -112,7 +112,9 @@ export class Server {
       if (this.state !== "down") {
         const lastLines = this.log().trimEnd().split("\n").slice(-5).join("\n");
         // A server refuses to start while its store is silent, as Azurite can be on a busy machine.
-        const isSilent = /^lockd: store_unusable: .* did not answer within/m.test(lastLines);
+        const isSilent = /^lockd: store_unusable: .* did not (answer|respond) within/m.test(
+          lastLines,
+        );
         const message = `${this.name} ended by itself with ${code ?? signal}:\n${lastLines}`;
         this.crash = new Error(message, isSilent ? { cause: waitFailure("the store") } : {});
       }

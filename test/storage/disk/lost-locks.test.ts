@@ -155,7 +155,7 @@ describe("while the program is idle", () => {
   });
 
   test("a store that was deleted meanwhile is not created again", () => {
-    const rows = SqliteRows.open({ path: file, isShared: true });
+    const rows = SqliteRows.open({ path: file, isMultiProcess: true });
     onTestFinished(() => rows.close());
     readFilesIn();
     rmSync(file);

@@ -110,7 +110,7 @@ export class Connector {
       });
     } catch (error) {
       const hasNoTls = reasonOf(error).includes("does not support SSL");
-      // 28000 is what a `hostnossl` line answers. A CA that the user has named is not given up.
+      // 28000 is the response of a `hostnossl` line. A CA that the user has named is not given up.
       const mayFallBack =
         hasNoTls ||
         sqlState(error) === "28000" ||

@@ -33,7 +33,7 @@ export function sqlState(error: unknown): string | undefined {
 
 /**
  * What the patterns below are matched against: `CODE message`, with `NO_CODE` for an error that has
- * none. The message is needed because poolers and drivers often send no exact code.
+ * none. The message is needed because poolers and drivers often send no precise code.
  */
 function signatureOf(error: unknown): string {
   const { code, message = "" } = innermost(error);

@@ -48,7 +48,7 @@ function synchronousReplication(row: ReplicationRow): Replication {
   const available = Number(row.hidden === "true" ? row.connected : row.counted);
   if (available < Number(count)) {
     return {
-      text: `commits wait for ${standbys}, but ${available} can answer, so writes hang`,
+      text: `commits wait for ${standbys}, but ${available} can respond, so writes hang`,
       fix: "start the standbys, or correct synchronous_standby_names",
     };
   }

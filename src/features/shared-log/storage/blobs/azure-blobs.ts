@@ -141,7 +141,7 @@ class AzureBlobs implements Blobs {
       const { contentRange, readableStreamBody } = result;
       const bytes = await progress.download(readableStreamBody as AsyncIterable<Buffer>);
       const size = range === undefined ? bytes.length : Number(contentRange?.split("/")[1]);
-      if (Number.isNaN(size)) throw new NoResponseError("the answer ignores the range");
+      if (Number.isNaN(size)) throw new NoResponseError("the response ignores the range");
       const written = timeOf(result.createdOn ?? result.lastModified);
       return { at: timeOf(result.date), blob: { bytes, size, written } };
     };
@@ -164,7 +164,7 @@ class AzureBlobs implements Blobs {
           }));
         return { at: timeOf(date), blobs, next: continuationToken || undefined };
       }
-      throw new NoResponseError("the answer holds no list");
+      throw new NoResponseError("the response holds no list");
     };
     return this.#request("list", read, (at) => ({ at, blobs: [], next: undefined }), signal);
   }
@@ -290,6 +290,6 @@ class AzureBlobs implements Blobs {
 
 function timeOf(date: Date | undefined): number {
   const ms = date?.getTime() ?? Number.NaN;
-  if (Number.isNaN(ms)) throw new NoResponseError("the answer tells no time");
+  if (Number.isNaN(ms)) throw new NoResponseError("the response tells no time");
   return ms;
 }

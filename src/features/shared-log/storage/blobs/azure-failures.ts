@@ -70,7 +70,9 @@ export function whyOf(error: unknown): string {
   if (error instanceof NoResponseError) return error.message;
   const response = errorResponseOf(error);
   if (response !== undefined) return `${response.status} ${response.code}`.trim();
-  return wordOf((error as SdkError | undefined)?.code) || "the request or its answer was malformed";
+  return (
+    wordOf((error as SdkError | undefined)?.code) || "the request or its response was malformed"
+  );
 }
 
 /** @param secret is read only for a token's times and rights, and never quoted */
@@ -84,7 +86,7 @@ export function azureFailure(
   if (error instanceof NoResponseError && error.isMisaddressed)
     return new StoreFailure("failed", what);
   // A 502 or 504 without an Azure code comes from a gateway, so it counts as no response. The
-  // failure gets no `retryAfterMs`, which would say that Azure itself answered and is busy.
+  // failure gets no `retryAfterMs`, which would say that Azure itself responded and is busy.
   if (response === undefined || /^50[24]$/.test(whyOf(error))) {
     return new StoreFailure("unavailable", what);
   }

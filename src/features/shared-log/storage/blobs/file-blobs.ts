@@ -265,7 +265,7 @@ export class FileBlobs implements Blobs {
   }
 
   #timeoutError(limitMs: number): StoreFailure {
-    return new StoreFailure("unavailable", `${this.label} did not answer in ${limitMs / 1000} s`);
+    return new StoreFailure("unavailable", `${this.label} did not respond in ${limitMs / 1000} s`);
   }
 
   #failure(error: unknown): StoreFailure {
@@ -283,14 +283,14 @@ async function readBlob(file: string, range: ByteRange | undefined): Promise<Blo
     // Nobody may act on a blob that a power cut could still take away.
     if (found.nlink > 1) await syncDirectory(path.dirname(file)).catch(unless("EROFS", "EINVAL"));
     const { from, length } = range ?? { from: 0, length: found.size };
-    const bytes = await readExactly(handle, from, Math.max(0, Math.min(length, found.size - from)));
+    const bytes = await readFully(handle, from, Math.max(0, Math.min(length, found.size - from)));
     return { bytes, size: found.size, written: timeOf(found) };
   } finally {
     await handle.close();
   }
 }
 
-async function readExactly(handle: FileHandle, from: number, length: number): Promise<Buffer> {
+async function readFully(handle: FileHandle, from: number, length: number): Promise<Buffer> {
   const bytes = Buffer.allocUnsafe(length);
   for (let at = 0; at < length; ) {
     const { bytesRead } = await handle.read(bytes, at, length - at, from + at);

@@ -302,7 +302,7 @@ export class PostgresBlobs implements Blobs {
         return result;
       } catch (error) {
         // The error may come from a server that crashed after it committed the write. If the
-        // session still answers, there was no crash, so the error means that nothing was written.
+        // session still responds, there was no crash, so the error means that nothing was written.
         const { rows } = await client.query(sql.serverSql).catch(() => Promise.reject(error));
         mayHaveWritten = false;
         const { at } = this.#accept(rows[0]);

@@ -23,7 +23,7 @@ export const pieceBytes = 256 * 1024;
 
 /** The request may have landed, or may still land. */
 export class NoResponseError extends Error {
-  override readonly name = "NoAnswer";
+  override readonly name = "NoResponse";
   /** The address or its certificate is wrong, unless the host has responded before. */
   isMisaddressed = false;
 }
@@ -80,7 +80,7 @@ export function withTimeouts<T>(
   // After this process was paused, timers fire before a waiting response is read. So wait for one
   // more round of I/O.
   const timer = setTimeout(() => {
-    const why = `no answer for ${Math.round(stallMs / 100) / 10} s`;
+    const why = `no response for ${Math.round(stallMs / 100) / 10} s`;
     timeoutCheck = setImmediate(() => reject(new NoResponseError(why)));
   }, stallMs);
   const onProgress = (): void => {

@@ -107,7 +107,7 @@ export class S3Blobs implements Blobs {
       const at = Date.parse(headers.date ?? "");
       // Another kind of success promises too little, but the object may be there.
       if (status !== 200) return { made: false, why: `the status ${status}` };
-      return at > 0 ? { made: true, at } : { made: false, why: "the answer has no Date header" };
+      return at > 0 ? { made: true, at } : { made: false, why: "the response has no Date header" };
     } catch (error) {
       if (signal?.aborted) return { made: false, why: "the request was aborted" };
       if (!(error instanceof StoreFailure) || error.kind !== "unavailable") throw error;
@@ -135,7 +135,7 @@ export class S3Blobs implements Blobs {
     if (body.length === Number(to) + 1 - range.from) {
       return { at, blob: { bytes: body, size: Number(size), written } };
     }
-    throw new StoreFailure("unavailable", `${this.label}: the answer was cut off`);
+    throw new StoreFailure("unavailable", `${this.label}: the response was cut off`);
   }
 
   async list(
@@ -296,11 +296,11 @@ export class S3Blobs implements Blobs {
   ): Promise<ParsedResponse<Output>> {
     const sent = request.command(progress);
     let response: S3Response | undefined;
-    let isAnswered = false;
+    let hasResponded = false;
     sent.middlewareStack.add(
       (next) => async (args) => {
         const result = await next(args);
-        isAnswered = true;
+        hasResponded = true;
         const raw = result.response as HttpResponse;
         const { statusCode: status, headers, body: stream } = raw;
         const { socket } = stream;
@@ -323,8 +323,8 @@ export class S3Blobs implements Blobs {
       if (response !== undefined) return { ...response, error: error as Error };
       if (error instanceof NoResponseError) throw error;
       // The handler reports every failure of the network as a NoResponseError.
-      if (!isAnswered) throw notSent(this.label, error);
-      throw new NoResponseError(`no whole answer (${(error as Error).message})`);
+      if (!hasResponded) throw notSent(this.label, error);
+      throw new NoResponseError(`no whole response (${(error as Error).message})`);
     }
   }
 
@@ -335,7 +335,7 @@ export class S3Blobs implements Blobs {
   }
 
   #malformed(lacking: string): StoreFailure {
-    const why = `${this.location.endpoint} answered without ${lacking}; check that it serves S3`;
+    const why = `${this.location.endpoint} responded without ${lacking}; check that it serves S3`;
     return new StoreFailure("failed", `${this.label}: ${why}`);
   }
 }

@@ -177,7 +177,7 @@ function handlerOf(location: S3Location) {
         // Node.js has refused to make the request, for example for one of its headers.
         if (error instanceof TypeError) throw error;
         const failed = abortSignal.aborted
-          ? new NoResponseError(`${request.hostname} did not answer`)
+          ? new NoResponseError(`${request.hostname} did not respond`)
           : noResponseErrorOf(error, proxy?.hostname ?? request.hostname, "AWS_CA_BUNDLE");
         if (location.kind === "s3" && /^the host [^.]+ is unknown/.test(failed.message)) {
           failed.message += "; s3:// takes HOST/BUCKET, and a bucket of AWS is aws://BUCKET";

@@ -56,7 +56,7 @@ export function explainError(
   if (status < 300 && (verb === "create" || !/<html/i.test(response.body.toString()))) {
     return {
       ...transient,
-      why: `the answer has the status ${status}, but holds an error or is cut off`,
+      why: `the response has the status ${status}, but holds an error or is cut off`,
     };
   }
   if (status === 507 || /Quota|StorageFull/.test(code)) {
@@ -103,7 +103,7 @@ export function explainError(
   }
   if (status === 407) return failed("the proxy in HTTP_PROXY wants a user and a password");
   if (code === "")
-    return failed(`${location.endpoint} does not answer like S3; check host and port`);
+    return failed(`${location.endpoint} does not respond like S3; check host and port`);
   const message = (error?.message ?? "").slice(0, 300).replace(/\.$/, "");
   if (status !== 401 && status !== 403) return failed(message);
   const kind = verb === "create" || verb === "delete" ? "read_only" : "failed";

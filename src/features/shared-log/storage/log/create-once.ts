@@ -105,7 +105,7 @@ export class StoreProbe {
 
   /** Has a time limit of its own, since it also follows an abort. @throws StoreFailure */
   async remove(more: readonly string[] = []): Promise<void> {
-    const text = `no answer within ${deleteMsMax / 1000} s`;
+    const text = `no response within ${deleteMsMax / 1000} s`;
     const { timer, signal } = this.#requests.deadline(deleteMsMax, text);
     await this.#requests.delete([...this.names, ...more], signal).finally(() => timer.cancel());
   }

@@ -24,7 +24,7 @@ export function stillHas({ number, id }: KnownFrame): Condition {
   return number === 0 ? {} : { same: { name: numberedName(framePrefix, number), contains: id } };
 }
 
-export class FailoverGuard {
+export class FailoverChecks {
   lastOwnFrame = 0;
   readonly #requests: LogRequests;
   readonly #signal: AbortSignal;
@@ -40,7 +40,7 @@ export class FailoverGuard {
     this.#signal = signal;
   }
 
-  /** False for a service that needs no guard. */
+  /** False for a service that never fails over. */
   get isActive(): boolean {
     return this.#requests.ports.blobs.confirm !== undefined;
   }

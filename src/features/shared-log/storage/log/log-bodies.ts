@@ -88,7 +88,7 @@ export class LogBodies {
       const upload = { id, signal, onPart, memory: this.#memory };
       const parts = await writeParts(node.requests, upload, source);
       ended.throwIfAborted();
-      this.#handle.guard.noteUploaded(partNames(id, count));
+      this.#handle.failover.noteUploaded(partNames(id, count));
       this.#deferredWrites.set(bodyPrefix + name, json(parts));
       await this.#limitDeferredWrites();
       return { size: parts.size };

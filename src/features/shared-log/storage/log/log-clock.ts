@@ -1,7 +1,7 @@
 /**
  * The clock of a shared log. It advances with the machine's uptime and is corrected by the times in
  * the store's responses, so that machines agree to within a second however their own clocks are
- * set. A machine whose wall clock agrees with those responses keeps its exact time.
+ * set. A machine whose wall clock agrees with those responses keeps its own, finer time.
  */
 import type { Clock, Instant, MachineClock, Monotonic } from "../../../../ports/clock.ts";
 

@@ -10,13 +10,13 @@
  *
  * A frame that the store has lost also looks like the tail, and only a listing shows the frames
  * after the gap. A handle lists the frames when it opens, when it has not polled for a while, and
- * before it claims the log. `FailoverGuard` deals with a service that loses its newest frames.
+ * before it claims the log. `FailoverChecks` deals with a service that loses its newest frames.
  */
 import type { LogStatus } from "../../../../ports/shared-log.ts";
 import { LogOwned, StoreFailure } from "../../../../ports/store.ts";
 import { RecentNames } from "../../../../storage/common/recent-names.ts";
 import type { Blob, Got } from "../blobs/blobs.ts";
-import { FailoverGuard, stillHas } from "./failover-checks.ts";
+import { FailoverChecks, stillHas } from "./failover-checks.ts";
 import {
   continues,
   decodeLogFrame,
@@ -85,7 +85,7 @@ export class OutcomeUnknown extends Error {
 export class LogHandle {
   readonly node: LogNode;
   readonly initialListing: InitialListing;
-  readonly guard: FailoverGuard;
+  readonly failover: FailoverChecks;
   /** Of the frames that this handle has applied. No other one changes the replica meanwhile. */
   readonly recent = new RecentNames();
   /** The newest checkpoint that this node knows of. */
@@ -103,7 +103,7 @@ export class LogHandle {
   constructor(node: LogNode, initialListing: InitialListing) {
     this.node = node;
     this.initialListing = initialListing;
-    this.guard = new FailoverGuard(node.requests, this.ended);
+    this.failover = new FailoverChecks(node.requests, this.ended);
     this.checkpoint = initialListing.checkpoint;
     this.#confirmedAt = initialListing.at;
     this.#tailSeenUpMs = node.requests.clock.upMs();
@@ -160,7 +160,7 @@ export class LogHandle {
         this.refuseStale(at);
         if (holds === false) throw await this.#endAfterLoss();
         // One round may have read from both sides of a failover. The next round's check tells.
-        if (blob && holds === undefined && this.guard.isActive && !this.#isNext(blob)) break;
+        if (blob && holds === undefined && this.failover.isActive && !this.#isNext(blob)) break;
         if (blob !== undefined) this.#applyStored(blob);
         else if (
           highestListed > this.position.number ||
@@ -186,7 +186,7 @@ export class LogHandle {
    */
   async append(draft: FrameDraft): Promise<boolean> {
     const { requests, replica, writer } = this.node;
-    const when = this.guard.conditionAfter(this.position);
+    const when = this.failover.conditionAfter(this.position);
     const hasLeaseExpired = this.msSinceTail() > (this.position.owner?.leaseMs ?? Infinity);
     if (draft.kind === "claim" || hasLeaseExpired) await this.#refuseGap();
     await replica.waitForCapacity();
@@ -222,7 +222,7 @@ export class LogHandle {
         const error = requests.notCreatedError(name, created);
         throw created.isRefused ? this.end(error) : error;
       });
-      if (isCommitted) this.guard.noteCommitted(frame, when);
+      if (isCommitted) this.failover.noteCommitted(frame, when);
       return isCommitted;
     } catch (error) {
       if (!isSent) throw error;
@@ -235,7 +235,7 @@ export class LogHandle {
   /** As `SharedLog.confirm`. */
   confirm(): Promise<void> | undefined {
     const { position } = this;
-    return this.guard.confirm(position)?.then(async (isThere) => {
+    return this.failover.confirm(position)?.then(async (isThere) => {
       if (!isThere) throw await this.#endAfterLoss(position);
     });
   }
@@ -289,7 +289,7 @@ export class LogHandle {
   /** The next handle continues with what the store has. */
   async #endAfterLoss(lost = this.position): Promise<StoreFailure> {
     this.node.onFramesLost?.(lost);
-    await this.guard.markLoss(lost);
+    await this.failover.markLoss(lost);
     return this.end(new StoreFailure("outdated", `${this.label} has lost frame ${lost.number}`));
   }
 
@@ -323,7 +323,7 @@ export class LogHandle {
    * Reads the next frame again after a later one was seen: it was either created meanwhile, or is
    * lost.
    */
-  async #getSkippedFrame(mayBeSetBack = this.guard.isActive): Promise<Blob> {
+  async #getSkippedFrame(mayBeSetBack = this.failover.isActive): Promise<Blob> {
     const name = numberedName(framePrefix, this.position.number + 1);
     const options = { signal: this.ended, check: stillHas(this.position) };
     const { at, blob, holds } = await this.node.requests.get(name, undefined, options);

@@ -55,15 +55,15 @@ export interface OpenLogOptions extends LogOptions {
    */
   readonly cacheDirectory?: string | undefined;
   /**
-   * Shared mode: fails at once if the newest checkpoint names an owner, so that the caller can use
-   * it.
+   * Multi-process mode: fails at once if the newest checkpoint names an owner, so that the caller
+   * can use it.
    */
   readonly stopsAtOwner?: boolean | undefined;
   /** True if the command has waited long for others, so its user is advised to start a server. */
   readonly isCrowded?: boolean | undefined;
   /**
-   * Shared mode: the caller awaits `log.catchUp` before each of its calls, so not every read must
-   * poll.
+   * Multi-process mode: the caller awaits `log.catchUp` before each of its calls, so not every read
+   * must poll.
    */
   readonly catchesUp?: boolean | undefined;
 }

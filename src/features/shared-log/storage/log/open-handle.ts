@@ -86,7 +86,7 @@ export async function checkReachable(
   { requests }: Pick<LogNode, "requests">,
   outer: AbortSignal | undefined,
 ) {
-  const detail = `${requests.ports.blobs.label} did not answer within ${reachMsMax / 1000} s`;
+  const detail = `${requests.ports.blobs.label} did not respond within ${reachMsMax / 1000} s`;
   const { timer, signal } = requests.deadline(reachMsMax, detail, outer);
   try {
     const onBusy = (): void => timer.cancel();
@@ -169,8 +169,8 @@ async function reportLostFrames(
   if ((await idOfFrame(cached.number)) === cached.id) return;
   onFramesLost(cached);
   // A new store in the place of an old one begins its tokens anew, as it would elsewhere.
-  if (handle.guard.isActive && (newest?.storeId ?? (await idOfFrame(1))) === cached.storeId)
-    await handle.guard.markLoss(cached);
+  if (handle.failover.isActive && (newest?.storeId ?? (await idOfFrame(1))) === cached.storeId)
+    await handle.failover.markLoss(cached);
 }
 
 type CheckpointHead = Awaited<ReturnType<typeof readHead>>;

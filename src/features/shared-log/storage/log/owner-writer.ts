@@ -147,7 +147,7 @@ export class OwnerWriter extends LogWriter {
   }
 
   #passiveError(
-    why = this.handle.node.requests.lastFailure ?? "the store does not answer",
+    why = this.handle.node.requests.lastFailure ?? "the store does not respond",
   ): StoreFailure {
     return new StoreFailure("passive", `this server does not own ${this.handle.label}: ${why}`);
   }

@@ -35,7 +35,7 @@ test("a slow download goes on, and one that stands still is ended", async () => 
   expect([run.outcome, run.signal.aborted]).toEqual(["", false]);
   await vi.advanceTimersByTimeAsync(1_000);
   await vi.waitUntil(() => run.outcome);
-  expect([run.outcome, run.signal.aborted]).toEqual(["no answer for 4 s", true]);
+  expect([run.outcome, run.signal.aborted]).toEqual(["no response for 4 s", true]);
 });
 
 test("no request lasts longer than ten minutes", async () => {

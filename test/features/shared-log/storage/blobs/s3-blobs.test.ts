@@ -193,7 +193,7 @@ describe("permanent failures name their fix", () => {
     [{ status: 400, code: "ExpiredToken" }, "failed", "has expired; get a new one"],
     [{ status: 307, code: "TemporaryRedirect" }, "failed", "name that region's host"],
     [{ status: 403, code: "AccessDenied" }, "read_only", "encryption, set LOCKD_S3_SSE"],
-    [{ status: 404, body: "<html>" }, "failed", "does not answer like S3"],
+    [{ status: 404, body: "<html>" }, "failed", "does not respond like S3"],
   ] as const)("%j", async ([fault, kind, text], context) => {
     const { s3, blobs } = await bucket(context);
     s3.before = () => fault;
