@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { decodeString, foldCase } from "../../../src/platform/json/decode-string.ts";
+import { decodeString, foldCase } from "../../../src/features/query/platform/json/decode-string.ts";
 import { closingQuoteFrom, stringCut, ValueSkip } from "../../../src/platform/json/scan-json.ts";
 import { fc } from "../../support/seeded-fc.ts";
 

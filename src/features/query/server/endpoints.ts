@@ -12,7 +12,7 @@ import {
   type QueryEnd,
   type QueryRequest,
 } from "../../../api/queries.ts";
-import { parseKeepingDigits } from "../../../platform/json/parse-keeping-digits.ts";
+import { parseKeepingDigits } from "../platform/json/parse-keeping-digits.ts";
 import { jsonOf, plainRoute, routesOf } from "../../../server/endpoints/from-table.ts";
 import type { Exchange } from "../../../server/http/exchange.ts";
 import { nonBlank, type Query } from "../../../server/http/query-string.ts";

@@ -2,7 +2,7 @@
  * Translates a selector into index lookups: for each required clause, the terms of which a matching
  * document has at least one. Pure, and independent of how the index is stored.
  */
-import { isJsonNumber } from "../../../platform/json/decimal.ts";
+import { isJsonNumber } from "../platform/json/decimal.ts";
 import type { Path } from "../lql/path.ts";
 import type {
   CheckedSelector,

@@ -3,7 +3,7 @@ import { LockdApiError } from "../../../../src/api/errors.ts";
 import { checkSelector } from "../../../../src/features/query/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../../src/features/query/lql/selector/parse-selector.ts";
 import { selectorOfParameters } from "../../../../src/features/query/lql/selector/selector-parameters.ts";
-import { parseKeepingDigits } from "../../../../src/platform/json/parse-keeping-digits.ts";
+import { parseKeepingDigits } from "../../../../src/features/query/platform/json/parse-keeping-digits.ts";
 import { printSelector } from "../../../support/print-selector.ts";
 
 function failureOf(run: () => unknown): LockdApiError {

@@ -5,7 +5,7 @@ import {
 } from "../../../../src/features/query/lql/match/compile-selector.ts";
 import { checkSelector } from "../../../../src/features/query/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../../src/features/query/lql/selector/parse-selector.ts";
-import { parseKeepingDigits } from "../../../../src/platform/json/parse-keeping-digits.ts";
+import { parseKeepingDigits } from "../../../../src/features/query/platform/json/parse-keeping-digits.ts";
 import { documentD, matchingCases, tableOfD } from "./matching-tables.ts";
 
 const matches = (text: string, document: string, now = 0): boolean =>

@@ -5,12 +5,12 @@ import {
   type ExactDecimal,
   parseExactDecimal,
   plainDecimal,
-} from "../../../../platform/json/decimal.ts";
+} from "../../platform/json/decimal.ts";
 import {
   decodeString,
   foldCase,
   type StringSpan,
-} from "../../../../platform/json/decode-string.ts";
+} from "../../platform/json/decode-string.ts";
 import type {
   Clause,
   Comparator,

@@ -1,5 +1,5 @@
 /** Compiles a selector into a matcher that tests documents without parsing them. */
-import { ChunkedInput } from "../../../../platform/json/chunked-input.ts";
+import { ChunkedInput } from "../../platform/json/chunked-input.ts";
 import { checkSelector } from "../selector/check-selector.ts";
 import type { CheckedSelector, Clause, Selector } from "../selector/selector.ts";
 import { compileClause } from "./clause-test.ts";

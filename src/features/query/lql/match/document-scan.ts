@@ -5,7 +5,7 @@
  * skipped or searched chunk by chunk.
  */
 
-import { decodeString } from "../../../../platform/json/decode-string.ts";
+import { decodeString } from "../../platform/json/decode-string.ts";
 import {
   byteClasses,
   closeBraceByte,

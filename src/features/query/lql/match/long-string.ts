@@ -1,5 +1,5 @@
 /** Searches a string that is too long to buffer, chunk by chunk. */
-import { foldCase } from "../../../../platform/json/decode-string.ts";
+import { foldCase } from "../../platform/json/decode-string.ts";
 import type { LongTest } from "./clause-test.ts";
 import type { Evaluation } from "./evaluation.ts";
 import type { NodeTest } from "./path-automaton.ts";

@@ -1,6 +1,6 @@
 /** Lexical helpers for mutation expressions: quotes, braces, separators and values. */
 import { LqlSyntaxError } from "../../../../api/errors.ts";
-import { isJsonNumber } from "../../../../platform/json/decimal.ts";
+import { isJsonNumber } from "../../platform/json/decimal.ts";
 
 /** A substring of the caller's input, with its offset for error messages. */
 export interface Piece {

@@ -9,8 +9,8 @@
  * memory (`built-value.ts`). Edits before that one matter only for the errors they may raise.
  */
 import { failure } from "../../../../api/errors.ts";
-import { ChunkedInput } from "../../../../platform/json/chunked-input.ts";
-import { decodeString } from "../../../../platform/json/decode-string.ts";
+import { ChunkedInput } from "../../platform/json/chunked-input.ts";
+import { decodeString } from "../../platform/json/decode-string.ts";
 import {
   closeBracketByte as closeArray,
   closeBraceByte as closeObject,

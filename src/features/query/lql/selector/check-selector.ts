@@ -1,6 +1,6 @@
 /** Validates the JSON form of a selector, and converts it to a tree. */
 import { failure } from "../../../../api/errors.ts";
-import { canonicalNumber, isJsonNumber } from "../../../../platform/json/decimal.ts";
+import { canonicalNumber, isJsonNumber } from "../../platform/json/decimal.ts";
 import { parsePath, pathRule } from "../path.ts";
 import { parseTemporal, temporalMacro } from "../temporal.ts";
 import {

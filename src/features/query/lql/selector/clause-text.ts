@@ -1,7 +1,7 @@
 /** Splits selector text into expressions, and reads the brace body of a clause as JSON. */
 
 import { LqlSyntaxError } from "../../../../api/errors.ts";
-import { canonicalNumber } from "../../../../platform/json/decimal.ts";
+import { canonicalNumber } from "../../platform/json/decimal.ts";
 import { closingQuote, unquoted } from "../mutation/lql-text.ts";
 import { checkFlag, listOfText, membersOf, unknownMember } from "./check-selector.ts";
 import { SelectorFault, shown, type TermName } from "./selector.ts";

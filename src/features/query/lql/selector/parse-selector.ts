@@ -1,5 +1,5 @@
 import type { LqlSyntaxError } from "../../../../api/errors.ts";
-import { canonicalNumber } from "../../../../platform/json/decimal.ts";
+import { canonicalNumber } from "../../platform/json/decimal.ts";
 import { parseTemporal } from "../temporal.ts";
 import { checkClause } from "./check-selector.ts";
 import {

@@ -1,5 +1,5 @@
-import { failure } from "../../api/errors.ts";
-import { stringEnd } from "../../api/json-text.ts";
+import { failure } from "../../../../api/errors.ts";
+import { stringEnd } from "../../../../api/json-text.ts";
 import { canonicalNumber } from "./decimal.ts";
 
 /** The limit on numbers that are kept digit by digit: each is slow, and may grow to a kilobyte. */

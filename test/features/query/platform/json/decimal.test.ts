@@ -4,8 +4,8 @@ import {
   compareDecimals,
   isJsonNumber,
   parseExactDecimal,
-} from "../../../src/platform/json/decimal.ts";
-import { fc } from "../../support/seeded-fc.ts";
+} from "../../../../../src/features/query/platform/json/decimal.ts";
+import { fc } from "../../../../support/seeded-fc.ts";
 
 function compare(a: string, b: string): number {
   const [x, y] = [parseExactDecimal(a), parseExactDecimal(b)];
