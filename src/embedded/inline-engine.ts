@@ -67,7 +67,10 @@ export async function openInlineEngine(
     ...(onNotice && { onNotice: (_event, { message }) => message && onNotice(String(message)) }),
   });
   try {
-    await code.tokens.raiseTokensAfterLoss(opened);
+    if (opened.log !== undefined) {
+      const tokens = await import("../features/shared-log/engine/raise-tokens.ts");
+      await tokens.raiseTokensAfterLoss(opened);
+    }
     const clock =
       manualClockOf(options) ??
       (await code.clocks.openClock({ store: opened, machine: new SystemClock() }));
@@ -94,7 +97,6 @@ function manualClockOf({ clock }: InlineOptions): Clock | undefined {
 async function loadEngineCode() {
   const urls = await import("../storage/store-url.ts");
   const sweeps = await import("../engine/sweep/shared-sweep.ts");
-  const tokens = await import("../features/backup/engine/raise-tokens.ts");
   const [engine, clocks, limits, stores, random, indexing, marks, failures] = await Promise.all([
     import("../engine/engine.ts"),
     import("../engine/store-clock/store-clock.ts"),
@@ -116,7 +118,6 @@ async function loadEngineCode() {
     failures,
     urls,
     sweeps,
-    tokens,
   };
 }
 

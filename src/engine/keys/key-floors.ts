@@ -6,10 +6,18 @@
  * them. So a process that looked at the floors before a deletion cannot create the key after it.
  */
 import { isQueueKey } from "../../api/names.ts";
+import type { NamedObject } from "../../ports/store.ts";
 import { put, type View, type Write } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
-import { absentRecord, type KeyRecord, keyOfRecordName, namespaceOfRecord } from "./key-record.ts";
+import {
+  absentRecord,
+  type KeyRecord,
+  keyOfRecordName,
+  namespaceOfRecord,
+  recordPrefix,
+} from "./key-record.ts";
+import { keyCodec } from "./record-codec.ts";
 
 /** The names of the fields are part of the stored format. */
 interface Floors {
@@ -45,4 +53,10 @@ export class KeyFloors {
   #ref(namespace: string): Ref<Floors> {
     return { kind: this.#kind, name: floorsPrefix + namespace };
   }
+}
+
+/** The token of a key, or the floor of a namespace; else 0. @throws StoreFailure "corrupt" */
+export function tokenIn({ name, bytes }: Pick<NamedObject, "name" | "bytes">): number {
+  if (name.startsWith(floorsPrefix)) return floorsCodec.decode(name, bytes).value.token;
+  return name.startsWith(recordPrefix) ? keyCodec.decode(name, bytes).value.fencingToken : 0;
 }

@@ -87,7 +87,9 @@ async function prepareStore(
   // The bundle may be unreadable by the time of a takeover; a plaintext store does not need it.
   logEncryption(rawStore, await bundleHasKey(options.encryption).catch(() => false), telemetry);
   const store = await observers.store(rawStore);
-  await (await import("../../features/backup/engine/raise-tokens.ts")).raiseTokensAfterLoss(store);
+  await (await import("../../features/shared-log/engine/raise-tokens.ts")).raiseTokensAfterLoss(
+    store,
+  );
   const onStep = (ms: number): void =>
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
   const clock = await openClock({ store, machine, onStep });

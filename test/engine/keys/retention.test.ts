@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { floorsCodec } from "../../../src/engine/keys/key-floors.ts";
 import { readRestoreMark, tokenJumpMin } from "../../../src/engine/records/store-mark.ts";
-import { raiseTokensAfterLoss } from "../../../src/features/backup/engine/raise-tokens.ts";
+import { raiseTokensAfterLoss } from "../../../src/features/shared-log/engine/raise-tokens.ts";
 import { batchStepsMax, lockOutName, type Store } from "../../../src/ports/store.ts";
 import { backupOf, restored } from "../../features/backup/engine/restored-store.ts";
 import { NaiveIndex } from "../../support/naive-index.ts";

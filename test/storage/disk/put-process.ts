@@ -9,7 +9,7 @@ import { SqliteRows } from "../../../src/storage/disk/sqlite-rows.ts";
 const [directory = "", name = "", kind] = process.argv.slice(2);
 try {
   const file = path.join(directory, "lockd.db");
-  const rows = SqliteRows.open({ path: file, isShared: kind !== "released" });
+  const rows = SqliteRows.open({ path: file, isMultiProcess: kind !== "released" });
   const step = { kind: "put", name, bytes: Buffer.from(name), when: { kind: "any" } } as const;
   rows.applyBatches([[step]], () => kind === "stopped" && process.kill(process.pid, "SIGSTOP"));
   if (kind === "killed") process.kill(process.pid, "SIGKILL");

@@ -7,7 +7,7 @@ import type { RestoreResult } from "../../../api/backups.ts";
 import { failure } from "../../../api/errors.ts";
 import { shown } from "../../../api/names.ts";
 import { keyCasePrefix } from "../../../engine/keys/key-case.ts";
-import { floorsPrefix } from "../../../engine/keys/key-floors.ts";
+import { floorsPrefix, tokenIn } from "../../../engine/keys/key-floors.ts";
 import { configCodec, configPrefix } from "../../../engine/keys/namespace-settings.ts";
 import { Records } from "../../../engine/records/records.ts";
 import {
@@ -34,7 +34,7 @@ import {
   readParts,
   unlessAbandoned,
 } from "./backup-format.ts";
-import { isUndecided, kindOf, type NamedBytes, tokenIn, txnIn } from "./stored-kinds.ts";
+import { isUndecided, kindOf, type NamedBytes, txnIn } from "./stored-kinds.ts";
 
 interface OpenBackup {
   readonly frames: FrameReader;

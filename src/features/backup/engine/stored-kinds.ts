@@ -181,12 +181,6 @@ export function txnIn({ name, bytes }: NamedBytes): TxnRecord | undefined {
   return name.startsWith(txnPrefix) ? decodeTxn(name, bytes) : undefined;
 }
 
-/** The token of a key, or the floor of a namespace; else 0. @throws StoreFailure "corrupt" */
-export function tokenIn({ name, bytes }: NamedBytes): number {
-  if (name.startsWith(floorsPrefix)) return floorsCodec.decode(name, bytes).value.token;
-  return name.startsWith(recordPrefix) ? keyCodec.decode(name, bytes).value.fencingToken : 0;
-}
-
 /** True if other islands may commit the transaction that a restore rolls back. */
 export function isUndecided(txn: TxnRecord, { otherIslands }: BackupHeader): boolean {
   return txn.shared === true && txn.state === "pending" && otherIslands !== false;

@@ -12,7 +12,6 @@ import {
   type QueryEnd,
   type QueryRequest,
 } from "../../../api/queries.ts";
-import { parseKeepingDigits } from "../platform/json/parse-keeping-digits.ts";
 import { jsonOf, plainRoute, routesOf } from "../../../server/endpoints/from-table.ts";
 import type { Exchange } from "../../../server/http/exchange.ts";
 import { nonBlank, type Query } from "../../../server/http/query-string.ts";
@@ -21,6 +20,7 @@ import { lentChunks } from "../../../server/http/response-streams.ts";
 import { checkOutline } from "../../../server/json-outline.ts";
 import { checkLimits } from "../../../server/request-json.ts";
 import { selectorOfParameters } from "../lql/selector/selector-parameters.ts";
+import { parseKeepingDigits } from "../platform/json/parse-keeping-digits.ts";
 
 const trailerNames = "X-Lockd-Query-Cursor, X-Lockd-Query-Index-Seq, X-Lockd-Query-Metadata";
 

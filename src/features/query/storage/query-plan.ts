@@ -2,7 +2,7 @@
  * Translates a selector into index lookups: for each required clause, the terms of which a matching
  * document has at least one. Pure, and independent of how the index is stored.
  */
-import { isJsonNumber } from "../platform/json/decimal.ts";
+
 import type { Path } from "../lql/path.ts";
 import type {
   CheckedSelector,
@@ -19,6 +19,7 @@ import {
   temporalMacro,
   temporalOfMacro,
 } from "../lql/temporal.ts";
+import { isJsonNumber } from "../platform/json/decimal.ts";
 import { foldText, type TermKind, termKinds, termNumber, termSeconds, termText } from "./term.ts";
 
 /** One way to find a document below the paths of a clause. `part` searches for a substring. */

@@ -4,9 +4,10 @@
  * doubles) but preserve equality and order. So a lookup may return false positives, which the
  * matcher filters out, but never misses a match.
  */
+
+import { secondsPerDay, type Temporal } from "../lql/temporal.ts";
 import { isJsonNumber } from "../platform/json/decimal.ts";
 import { foldCase } from "../platform/json/decode-string.ts";
-import { secondsPerDay, type Temporal } from "../lql/temporal.ts";
 
 /** UTF-16 units of text kept in a term: enough to tell texts apart and to find prefixes. */
 const termUnitsMax = 64;

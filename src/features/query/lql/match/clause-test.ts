@@ -6,11 +6,7 @@ import {
   parseExactDecimal,
   plainDecimal,
 } from "../../platform/json/decimal.ts";
-import {
-  decodeString,
-  foldCase,
-  type StringSpan,
-} from "../../platform/json/decode-string.ts";
+import { decodeString, foldCase, type StringSpan } from "../../platform/json/decode-string.ts";
 import type {
   Clause,
   Comparator,

@@ -5,7 +5,6 @@
  * skipped or searched chunk by chunk.
  */
 
-import { decodeString } from "../../platform/json/decode-string.ts";
 import {
   byteClasses,
   closeBraceByte,
@@ -23,6 +22,7 @@ import {
   tokenFrom,
   ValueSkip,
 } from "../../../../platform/json/scan-json.ts";
+import { decodeString } from "../../platform/json/decode-string.ts";
 import { NumberValue, StringValue } from "./clause-test.ts";
 import type { Evaluation } from "./evaluation.ts";
 import { LongString } from "./long-string.ts";

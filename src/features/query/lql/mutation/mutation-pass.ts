@@ -9,8 +9,6 @@
  * memory (`built-value.ts`). Edits before that one matter only for the errors they may raise.
  */
 import { failure } from "../../../../api/errors.ts";
-import { ChunkedInput } from "../../platform/json/chunked-input.ts";
-import { decodeString } from "../../platform/json/decode-string.ts";
 import {
   closeBracketByte as closeArray,
   closeBraceByte as closeObject,
@@ -23,6 +21,8 @@ import {
   scalarEndFrom,
   ValueSkip,
 } from "../../../../platform/json/scan-json.ts";
+import { ChunkedInput } from "../../platform/json/chunked-input.ts";
+import { decodeString } from "../../platform/json/decode-string.ts";
 import {
   type BuiltValue,
   createdMembers,

@@ -4,7 +4,7 @@
  * token cannot change under its lease, so this lifts the floor above all keys, in one write.
  */
 
-import { floorsPrefix } from "../../../engine/keys/key-floors.ts";
+import { floorsPrefix, tokenIn } from "../../../engine/keys/key-floors.ts";
 import { recordPrefix } from "../../../engine/keys/key-record.ts";
 import {
   raiseTokenFloor,
@@ -13,7 +13,6 @@ import {
 } from "../../../engine/records/store-mark.ts";
 import { callStore, scanPages, unlessDamaged } from "../../../engine/store-failure.ts";
 import { listLimitMax, type Store } from "../../../ports/store.ts";
-import { tokenIn } from "./stored-kinds.ts";
 
 /** To be awaited before an engine opens on the store. @throws store errors */
 export async function raiseTokensAfterLoss(store: Store): Promise<void> {
