@@ -2,28 +2,23 @@
  * lockd for programs: exclusive leases with fencing tokens and JSON state with compare-and-swap,
  * over a store on this machine (`openLockd`) or over servers (`createClient`). Importing it opens
  * nothing; engine, store and HTTP code are loaded when they are first needed.
+ *
+ * This file puts the exports of core and features together.
  */
 
 import type { BundleOptions, CertificateOptions, Credentials } from "./api/credentials.ts";
-import { LockdConfigError } from "./api/errors.ts";
+import { LockdConfigError, LockdError } from "./api/errors.ts";
 import type { Transport } from "./api/lockd.ts";
 import { checkOptions, invalidOption, isObject } from "./client/arguments/argument-checks.ts";
 import { atCaller } from "./client/arguments/checked-calls.ts";
-import {
-  bundleOptions,
-  certificateOptions,
-  clientOptions,
-  type OptionKinds,
-  sessionOptions,
-} from "./client/arguments/signatures.ts";
+import type { DrainListener } from "./client/calls/client-base.ts";
+import { type SessionOptions, warnProgram } from "./client/calls/client-options.ts";
+import type { OptionKinds } from "./client/calls/signatures.ts";
 import { clientOver } from "./client/client.ts";
-import type { DrainListener } from "./client/client-base.ts";
-import { warnProgram } from "./client/client-options.ts";
-import { needClientNode, needNativeNode } from "./client/old-node.ts";
 import { parseEndpoints } from "./client/transports/http/endpoints.ts";
 import { HttpLockd } from "./client/transports/http/http-lockd.ts";
 import { withAllCalls } from "./client/transports/own-transport.ts";
-import type { ClientOptions, LockdClient, SessionOptions } from "./client/types.ts";
+import type { ClientOptions, LockdClient } from "./client/types.ts";
 import { activeTraceContext } from "./platform/trace-context.ts";
 import type { BlobSettings } from "./ports/blob-settings.ts";
 import { expandPath } from "./security/bundle-file.ts";
@@ -47,10 +42,9 @@ export type * as wire from "./api/lockd.ts";
 export type * as queueWire from "./api/queues.ts";
 export * from "./client/calls/error-tests.ts";
 export { withCorrelation } from "./client/client.ts";
+export { runConsumers, startConsumers } from "./client/consumers/consumer-group.ts";
+export type * from "./client/consumers/consumer-types.ts";
 export * from "./client/free-functions.ts";
-export { Document, type DocumentInput } from "./client/leases/document.ts";
-export { runConsumers, startConsumers } from "./client/queue/consumer-group.ts";
-export type * from "./client/queue/consumer-types.ts";
 export { PermanentError } from "./client/queue/permanent-error.ts";
 export type * from "./client/queue/queue-types.ts";
 export type * from "./client/queue/schedule-types.ts";
@@ -62,6 +56,8 @@ export {
 export { parseRetryAfter } from "./client/transports/http/response-error.ts";
 export type * from "./client/txn/txn-types.ts";
 export type * from "./client/types.ts";
+export type { TcApi } from "./features/islands/client/tc-calls.ts";
+export { Document, type DocumentInput } from "./features/query/client/document.ts";
 export type * from "./features/query/client/query-types.ts";
 export { matchSelector } from "./features/query/lql/match/compile-selector.ts";
 export {
@@ -92,6 +88,44 @@ export type { BlobSettings, Transport };
 
 /** What `openLockd` and `createClient` return; another name for `LockdClient`. */
 export type Lockd = LockdClient;
+
+const bundleOptions = {
+  bundlePath: "text",
+  bundlePathExpand: "flag",
+  bundlePem: "any",
+  serverName: "text",
+} as const satisfies OptionKinds<BundleOptions>;
+
+const certificateOptions = {
+  ...bundleOptions,
+  tlsCertPath: "text",
+  tlsKeyPath: "text",
+  tlsCaPath: "text",
+} as const satisfies OptionKinds<CertificateOptions>;
+
+const sessionOptions = {
+  namespace: "text",
+  forUpdateTimeoutMs: "ms",
+  drainAware: "flag",
+  logger: "any",
+  failureRetries: "number",
+  closeTimeoutMs: "ms",
+  keepAliveTimeoutMs: "ms",
+  clock: "object",
+  random: "object",
+} as const satisfies OptionKinds<SessionOptions>;
+
+const clientOptions = {
+  ...sessionOptions,
+  ...certificateOptions,
+  endpoints: "any",
+  shuffle: "flag",
+  disableMtls: "flag",
+  wire: "text",
+  httpTimeoutMs: "ms",
+  traceContext: "function",
+  transport: "object",
+} as const satisfies OptionKinds<ClientOptions>;
 
 /**
  * Creates a client for one or more servers, or for your own transport. It connects at its first
@@ -274,4 +308,26 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
     throw error;
   }
   return client;
+}
+
+/** The Node-API version that the embedded database is built for. */
+const nativeVersionMin = 10;
+
+/**
+ * Refuses an old Node.js before it fails in an obscure way. Tests for features instead of a
+ * version, because most releases of Node.js 22 can talk to a server.
+ * @throws node_too_old
+ */
+function needClientNode(): void {
+  const needed: unknown[] = [process.getBuiltinModule, Promise.withResolvers];
+  if (needed.includes(undefined)) throw tooOld();
+}
+
+/** On an older Node.js the database would crash with a segfault. @throws node_too_old */
+function needNativeNode(): void {
+  if (Number(process.versions.napi) < nativeVersionMin) throw tooOld();
+}
+
+function tooOld(): LockdError {
+  return new LockdError("node_too_old", `lockd needs Node.js >= 22.19, this is ${process.version}`);
 }

@@ -52,11 +52,26 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   testing: [...base, "index.ts"],
 };
 
-/** Folders inside one layer, highest first. A folder never imports an earlier one. */
+/**
+ * Folders inside one layer, highest first. A folder never imports an earlier one. The longest
+ * matching name counts, so a layer's own name stands for its other files.
+ */
 const orders: readonly (readonly string[])[] = [
   ["route", "decide", "apply"].map((step) => `engine/transactions/${step}`),
   ["transactions", "queues", "keys", "records"].map((folder) => `engine/${folder}`),
   ["commit", "consensus", "membership"].map((folder) => `engine/${folder}`),
+  // Consumers hand the whole client to their handlers, so they stand above it.
+  [
+    "/consumers",
+    "",
+    "/txn",
+    "/queue",
+    "/leases",
+    "/transports",
+    "/retry",
+    "/calls",
+    "/arguments",
+  ].map((folder) => `client${folder}`),
 ];
 
 /** The path that a feature's file would have in the core. */
@@ -80,10 +95,15 @@ function isAllowed(folder: string, target: string, mayBeLazy: boolean): boolean 
   );
 }
 
+/** The longest of the folders that holds the file. */
+function folderOf(file: string, folders: readonly string[]): string | undefined {
+  return folders.filter((one) => isIn(file, one)).sort((a, b) => b.length - a.length)[0];
+}
+
 function pointsUp(file: string, target: string): boolean {
   return orders.some((order) => {
     const [from = -1, to = -1] = [file, target].map((one) =>
-      order.findIndex((folder) => isIn(one, folder)),
+      order.indexOf(folderOf(one, order) ?? ""),
     );
     return to !== -1 && to < from;
   });
@@ -94,9 +114,7 @@ export function importFindings(modules: readonly SourceModule[]): Finding[] {
   for (const { file, imports } of modules.filter(({ file }) => file.startsWith("src/"))) {
     // An entry file offers parts of several layers; `feature-rules.ts` says who may import it.
     if (isIn(file, "entry.ts")) continue;
-    const [folder] = Object.keys(allowed)
-      .filter((one) => isIn(file, one))
-      .sort((a, b) => b.length - a.length);
+    const folder = folderOf(file, Object.keys(allowed));
     if (folder === undefined) {
       findings.push({ file, line: 1, rule: "layers", message: "its folder has no import rule" });
       continue;

@@ -11,11 +11,7 @@ const parametersMax = 4;
 const columnsMax = 100;
 
 /** Tables and generated files: one entry a line says more than a split would. */
-const tableFiles = new Set([
-  "src/api/error-registry.ts",
-  "src/api/operations/queues.ts",
-  "src/client/arguments/signatures.ts",
-]);
+const tableFiles = new Set(["src/api/error-registry.ts", "src/api/operations/queues.ts"]);
 
 /** An import of one long path cannot be broken. */
 const unbreakable = /^(import|export|} from) .*;$/;

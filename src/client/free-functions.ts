@@ -2,7 +2,7 @@
 import { v7 } from "uuid";
 import { atCaller } from "./arguments/checked-calls.ts";
 import type { BodyInput, Call } from "./calls/call-types.ts";
-import { internalsOf } from "./client-base.ts";
+import { checkClient } from "./calls/client-base.ts";
 import type {
   AcquireRequest,
   CasOptions,
@@ -133,7 +133,7 @@ export async function keepAliveLease(
 /** Runs a function once under a lease, like `client.withLease`. */
 export function withLease<T>(client: LockdClient, ...call: LeaseWork<T>): Promise<T> {
   try {
-    if (typeof client?.acquire !== "function") internalsOf(client, "withLease");
+    if (typeof client?.acquire !== "function") checkClient(client, "withLease");
     if (typeof client.withLease === "function") return client.withLease(...call);
     return withAcquired(client, leaseCall(client, "withLease", call));
   } catch (error) {

@@ -4,7 +4,7 @@ import { deciderName, settleAdvice } from "../../src/api/deciders.ts";
 import { forcibleLease } from "../../src/cli/lease/forcible-lease.ts";
 import { wouldDecide } from "../../src/cli/txn/decide.ts";
 import { explanationText, listText, settleNotes } from "../../src/cli/txn/txn-output.ts";
-import { txnInfo, txnStory } from "../../src/client/results.ts";
+import { txnInfo, txnStory } from "../../src/client/txn/txn-calls.ts";
 import { probeKey, probeTransactions } from "../../src/features/diagnostics/cli/check/probes.ts";
 import { doubtText } from "../../src/tui/view/stuck.ts";
 import { decider, hold, prepare, send, txnId } from "../engine/transactions/prepared-steps.ts";

@@ -1,7 +1,6 @@
 /** Each test changes an argument right after the call, before anything can have been sent. */
 import { expect, onTestFinished, test } from "vitest";
-import { clientOver } from "../../src/client/client.ts";
-import { internalsOf } from "../../src/client/client-base.ts";
+import { clientOver, internalsOf } from "../../src/client/client.ts";
 import type { LeaseSession, LockdClient, Transaction } from "../../src/client/types.ts";
 import { openTestLockd } from "../../src/testing/testing.ts";
 import { founded } from "../features/islands/client/islands-fixture.ts";

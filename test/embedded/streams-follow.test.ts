@@ -2,7 +2,7 @@
 import { setTimeout as pause } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { clientOver } from "../../src/client/client.ts";
-import { startConsumers } from "../../src/client/queue/consumer-group.ts";
+import { startConsumers } from "../../src/client/consumers/consumer-group.ts";
 import type { LockdClient } from "../../src/client/types.ts";
 import { startRealServer } from "../support/real-server.ts";
 import { until } from "../support/until.ts";

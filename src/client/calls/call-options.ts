@@ -11,7 +11,6 @@ import {
 import { msOfSeconds } from "../../api/exact-seconds.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import type { AcquireRequest } from "../leases/lease-types.ts";
 import type { Call, CallOptions } from "./call-types.ts";
 
 /** The TTL of a lease if the caller names none. */
@@ -46,8 +45,11 @@ export function secondsOf(name: string, milliseconds: number | undefined): numbe
   return protocolSeconds(name, milliseconds);
 }
 
+/** How long a call waits for a key or a message. */
+export type WaitMs = number | "forever" | "none" | undefined;
+
 /** In the library 0 means "do not wait". In the protocol that is -1, and 0 means "forever". */
-export function blockSeconds(waitMs: AcquireRequest["waitMs"]): number {
+export function blockSeconds(waitMs: WaitMs): number {
   if (waitMs === undefined || waitMs === "forever" || waitMs === Infinity) return 0;
   return waitMs === "none" || waitMs === 0 ? -1 : protocolSeconds("waitMs", waitMs);
 }

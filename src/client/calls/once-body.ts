@@ -4,7 +4,6 @@ import { chunksOf } from "../../api/bodies.ts";
 import type { BodyOut, StateResult } from "../../api/lockd.ts";
 import { utf8Text } from "../../platform/bytes/buffers.ts";
 import { lenientText } from "../../platform/bytes/text-encoding.ts";
-import type { StateSnapshot } from "../leases/lease-types.ts";
 import type { OnceBody } from "./call-types.ts";
 
 export class BodyUsed extends TypeError {}
@@ -99,7 +98,7 @@ function ownCopy(bytes: Uint8Array): Uint8Array {
 }
 
 /** A state as callers see it. */
-export class Snapshot extends ReadOnceBody implements StateSnapshot {
+export class Snapshot extends ReadOnceBody {
   readonly exists: boolean;
   readonly etag: string;
   readonly version: number;

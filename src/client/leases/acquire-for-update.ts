@@ -3,10 +3,11 @@
 import { LeaseLostError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import { closedError } from "../../api/transport-call.ts";
 import { callOptions, isTransient, limitedSignal } from "../calls/call-options.ts";
+import type { Call, CallOptions } from "../calls/call-types.ts";
+import type { ClientBase } from "../calls/client-base.ts";
 import { Snapshot } from "../calls/once-body.ts";
 import { asUnknown } from "../calls/outcome.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
-import type { ClientBase } from "../client-base.ts";
 import { backoffPauseMs } from "../retry/backoff.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { AttemptFailed, hintMsOf, isPassive } from "../retry/failures.ts";
@@ -18,9 +19,9 @@ import {
   retry,
   retryAfter,
 } from "../retry/retry.ts";
-import type { AcquireRequest, Call, CallOptions, StateSnapshot, UpdateContext } from "../types.ts";
 import { acquireLease } from "./acquire.ts";
 import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
+import type { AcquireRequest, StateSnapshot, UpdateContext } from "./lease-types.ts";
 import { releaseLease, wasCommitted } from "./release.ts";
 import { Session, SessionWithState } from "./session.ts";
 import { StateCalls } from "./state-calls.ts";

@@ -13,7 +13,7 @@ import { acquiredKey, droppedPrefixText, hasNamespacePrefix, shownKey } from "..
 import { closedError, type TransportCall, withoutRetries } from "../../api/transport-call.ts";
 import { blockSeconds, checkOwner, protocolSeconds } from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
-import type { ClientBase } from "../client-base.ts";
+import type { ClientBase } from "../calls/client-base.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
 import { HeldLease, type LeaseHost } from "./held-lease.ts";
 import type { AcquireRequest } from "./lease-types.ts";

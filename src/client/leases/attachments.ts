@@ -4,15 +4,11 @@ import type { AttachmentInfo as ProtocolAttachment } from "../../api/attachments
 import { LockdConfigError, LockdTransportError, SessionClosedError } from "../../api/errors.ts";
 import type { BodyOut, BodyOutStream } from "../../api/lockd.ts";
 import { guard } from "../arguments/checked-calls.ts";
-import {
-  attachmentSignatures,
-  readerSignatures,
-  synchronousMethods,
-} from "../arguments/signatures.ts";
 import { streamedBody } from "../calls/body-input.ts";
 import type { Call } from "../calls/call-types.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
-import { attachmentInfo } from "../results.ts";
+import { dateOf, withoutEmpty } from "../calls/results.ts";
+import { callParameter, type Signatures } from "../calls/signatures.ts";
 import type { HeldLease } from "./held-lease.ts";
 import type {
   AttachmentBody,
@@ -21,6 +17,28 @@ import type {
   AttachmentSelector,
   AttachmentStore,
 } from "./lease-types.ts";
+
+const selectorParameters = [["selector", "object"], callParameter] as const;
+
+const readerSignatures = {
+  list: [callParameter],
+  retrieve: selectorParameters,
+  retrieveAll: [callParameter],
+} as const satisfies Signatures<AttachmentReader>;
+
+const attachOptions = {
+  name: "text",
+  body: "body",
+  contentType: "text",
+  maxBytes: "number",
+  preventOverwrite: "flag",
+} as const;
+
+const attachmentSignatures = {
+  attach: [["attachment", attachOptions], callParameter],
+  delete: selectorParameters,
+  deleteAll: [callParameter],
+} as const satisfies Signatures<AttachmentStore, keyof AttachmentReader>;
 
 /** Lists attachments, and verifies them while they download. `wrap` may wrap each body. */
 export function attachmentReader(
@@ -53,7 +71,7 @@ export function attachmentReader(
       }
     },
   };
-  return guard(reader, readerSignatures, synchronousMethods);
+  return guard(reader, readerSignatures, ["retrieveAll"]);
 }
 
 /** Attachments under a session's lease. Bodies still open when the session ends are closed. */
@@ -176,4 +194,11 @@ export function verifiedBody(body: BodyOut, info: ProtocolAttachment): BodyOutSt
     [Symbol.asyncIterator]: checked,
     close: () => (body instanceof Uint8Array ? Promise.resolve() : body.close()),
   };
+}
+
+function attachmentInfo(info: ProtocolAttachment): AttachmentInfo {
+  const { id, name, size, sha256, contentType, createdAtUnix, updatedAtUnix } = info;
+  const createdAt = dateOf(createdAtUnix || undefined);
+  const updatedAt = dateOf(updatedAtUnix || undefined);
+  return { id, name, size, ...withoutEmpty({ sha256, contentType, createdAt, updatedAt }) };
 }

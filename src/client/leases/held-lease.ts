@@ -9,7 +9,7 @@ import { withDetails } from "../../api/with-details.ts";
 import { untilAborted } from "../../platform/pause.ts";
 import { callOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
-import type { ResolvedSessionOptions } from "../client-options.ts";
+import type { ResolvedSessionOptions } from "../calls/client-options.ts";
 import { clockDriftFraction, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
 
 /** The parts of a client that a lease uses. */

@@ -15,18 +15,20 @@ import { type ReplaceRequest, type ReplaceResult, replacedBytesMax } from "../..
 import { hasCapitals, hasNamespacePrefix } from "../../api/names.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { utf8Text } from "../../platform/bytes/buffers.ts";
+import { RecentMap } from "../../platform/bytes/recent-map.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { jsonBody } from "../calls/body-input.ts";
 import { callOptions, isTransient, transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
+import type { ClientBase, ClientShared } from "../calls/client-base.ts";
 import { asUnknown, mayHaveTakenEffect } from "../calls/outcome.ts";
-import type { ClientBase } from "../client-base.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
-import type { ModifyOptions } from "../types.ts";
+import { KeyTurns } from "./key-turns.ts";
 import { clockDriftFraction } from "./lease-keeper.ts";
-import type { SeenState } from "./modifications.ts";
+import type { AcquireRequest } from "./lease-types.ts";
 import type { Session } from "./session.ts";
 import { leaseCall, withLease } from "./with-lease.ts";
 
@@ -36,6 +38,13 @@ const abortGraceMs = 1_000;
 
 /** How long a server that does not know `replace` is not asked again; it may be upgraded. */
 const oldServerMs = 60_000;
+
+/** The options of `modify`. */
+export interface ModifyOptions {
+  namespace?: string | undefined;
+  /** Wait for a held key: ms, "forever" (default) or "none" (0 means the same). */
+  waitMs?: AcquireRequest["waitMs"];
+}
 
 type Committed = Pick<ReplaceResult, "version" | "stateEtag">;
 
@@ -49,9 +58,36 @@ interface OpenRequest {
   readonly wallMs: number;
 }
 
+/** The state of a key as this client has seen it last. */
+interface SeenState {
+  readonly version: number;
+  readonly etag: string | undefined;
+  /** The JSON; undefined if there is no state, or if it is too large for a `replace`. */
+  readonly text: string | undefined;
+  /** The id with which this client has committed the version, until a request takes it over. */
+  id?: string | undefined;
+}
+
+const statesBytesMax = 4 * 1024 * 1024;
+
+/** What the calls of `modify` in one client share. */
+export class Modifications {
+  readonly turns: KeyTurns;
+  readonly states = new RecentMap<SeenState>(statesBytesMax, ({ text = "" }) => 200 + text.length);
+  /** Until this time the server counts as one that does not know `replace`. */
+  oldServerUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(clock: ClientClock) {
+    this.turns = new KeyTurns(clock);
+  }
+}
+
+/** The part of a client that `modify` uses. */
+type ModifyHost = ClientBase<ClientShared & { readonly modifications: Modifications }>;
+
 /** One call of `modify`. */
 export class Modification {
-  readonly #client: ClientBase;
+  readonly #client: ModifyHost;
   readonly #namespace: string;
   readonly #key: string;
   readonly #name: string;
@@ -62,7 +98,7 @@ export class Modification {
   /** The JSON of the new state, once that is committed. */
   #committed: string | undefined;
 
-  constructor(client: ClientBase, key: string, change: Change, o: Call<ModifyOptions> | undefined) {
+  constructor(client: ModifyHost, key: string, change: Change, o: Call<ModifyOptions> | undefined) {
     if (key.trim() === "") throw invalidOption("modify(key, change, options?): the key is empty");
     const { namespace = client.namespace, waitMs } = callOptions(o);
     this.#client = client;

@@ -1,15 +1,26 @@
 import { ServerDrainingError } from "../../api/errors.ts";
 import { guard } from "../arguments/checked-calls.ts";
-import { sessionSignatures } from "../arguments/signatures.ts";
 import { callOptions, protocolSeconds } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
+import { call, type Signatures } from "../calls/signatures.ts";
 import { attachmentStore } from "./attachments.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
 import { type Hold, LeaseKeeper, meansLeaseLost } from "./lease-keeper.ts";
-import type { AttachmentStore, LeaseSession, StateSnapshot, UpdateSession } from "./lease-types.ts";
+import type {
+  AttachmentStore,
+  LeaseSession,
+  StateAccess,
+  StateSnapshot,
+  UpdateSession,
+} from "./lease-types.ts";
 import { releaseLease } from "./release.ts";
 import { clearlyShortenedTo, warnOfShort } from "./short-lease.ts";
 import { StateCalls } from "./state-calls.ts";
+
+const sessionSignatures = {
+  keepAlive: [["options?", { ttlMs: "ms", ...call }]],
+  release: [["options?", { rollback: "flag", ...call }]],
+} as const satisfies Signatures<LeaseSession, keyof StateAccess | "close">;
 
 /** Milliseconds by which a lease may look shorter than it is, as servers may round its end. */
 const roundingMs = 2_000;

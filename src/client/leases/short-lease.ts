@@ -9,7 +9,7 @@ import type { Lockd } from "../../api/lockd.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import type { ResolvedSessionOptions } from "../client-options.ts";
+import type { ResolvedSessionOptions } from "../calls/client-options.ts";
 import { roundedMs } from "./lease-keeper.ts";
 
 /** Timeout of the status request, whose result is only needed for a warning. */

@@ -1,29 +1,28 @@
+import assert from "node:assert";
 import { LockdConfigError, StateNotFoundError } from "../../api/errors.ts";
 import type {
   BodyIn,
   CasConditions,
+  DescribeResult,
   StateResult,
   UpdateResult as Updated,
   UpdateRequest,
 } from "../../api/lockd.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import {
-  mutateLocal,
-  mutationInput,
-  openLocalFile,
-  withAbsoluteFiles,
-} from "../../features/query/client/mutate-local.ts";
 import { guard } from "../arguments/checked-calls.ts";
 import { copyOfBody } from "../arguments/copies.ts";
-import { stateSignatures } from "../arguments/signatures.ts";
 import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "../calls/body-input.ts";
 import { callOptions } from "../calls/call-options.ts";
 import type { BodyInput, Call } from "../calls/call-types.ts";
+import type { Mutator } from "../calls/mutator.ts";
 import { Snapshot } from "../calls/once-body.ts";
 import { asUnknown, mayHaveTakenEffect } from "../calls/outcome.ts";
+import { dateOf, withoutEmpty } from "../calls/results.ts";
+import { call, callParameter, type Signatures } from "../calls/signatures.ts";
 import { type HeldLease, isOwnConflict } from "./held-lease.ts";
 import type {
   CasOptions,
+  KeyDescription,
   MutateLocalOptions,
   MutateOptions,
   StateAccess,
@@ -32,6 +31,39 @@ import type {
   UpdateResult,
 } from "./lease-types.ts";
 import { releaseLease } from "./release.ts";
+
+const casOptions = { ifEtag: "text", ifVersion: "any", ...call } as const;
+const change = { ...casOptions, queryHidden: "flag" } as const;
+const update = ["options?", { ...change, expectedSha256: "text", expectedBytes: "any" }] as const;
+const local = { ...change, baseDir: "text", openFile: "function", useFetchedCas: "flag" } as const;
+const updateParameters = [["body", "body"], update] as const;
+const saveParameters = [["value", "any"], update] as const;
+
+const stateSignatures = {
+  get: [callParameter],
+  getBytes: [callParameter],
+  load: [callParameter],
+  loadOr: [["fallback", "any"], callParameter],
+  update: updateParameters,
+  updateBytes: updateParameters,
+  updateStream: updateParameters,
+  updateAndRelease: updateParameters,
+  save: saveParameters,
+  saveAndRelease: saveParameters,
+  mutate: [
+    ["lql", "any"],
+    ["options?", change],
+  ],
+  mutateLocal: [
+    ["lql", "any"],
+    ["options?", local],
+  ],
+  updateMetadata: [
+    ["metadata", { queryHidden: "flag" }],
+    ["options?", casOptions],
+  ],
+  remove: [["options?", casOptions]],
+} as const satisfies Signatures<StateAccess>;
 
 /** Reads and changes the state under a lease. Changes are conditional on the last seen state. */
 export class StateCalls implements StateAccess {
@@ -130,7 +162,7 @@ export class StateCalls implements StateAccess {
 
   async mutate(lql: string | readonly string[], o?: Call<MutateOptions>): Promise<UpdateResult> {
     const { lease } = this;
-    const { expressions: mutations } = mutationInput(lql, "refuse");
+    const mutations = mutatorOf(lease).expressions(lql);
     return await lease.change("mutate", o, async () => {
       const { queryHidden, ...cas } = callOptions(o);
       const request = { ...lease.address(), ...conditions(cas, lease), mutations, queryHidden };
@@ -144,21 +176,18 @@ export class StateCalls implements StateAccess {
   ): Promise<UpdateResult> {
     const { lease } = this;
     const { baseDir, openFile, useFetchedCas = true, queryHidden, ...cas } = callOptions(o);
-    const parsed = mutationInput(lql, "allow").mutations;
-    const mutations = openFile === undefined ? withAbsoluteFiles(parsed, baseDir) : parsed;
+    const mutate = mutatorOf(lease).local(lql, { baseDir, openFile });
     return await lease.change("mutate", o, async () => {
-      const local = {
+      const target = {
         lease: lease.address(),
-        mutations,
         queryHidden,
-        openFile: openFile ?? openLocalFile,
         conditions: (fetched: StateResult) => {
           lease.sawToken(fetched.fencingToken);
           if (fetched.exists) lease.sawState(fetched);
           return conditions(cas, useFetchedCas ? fetched : {});
         },
       };
-      return recordStaged(lease, await mutateLocal(lease.lockd, local, lease.transportOptions(o)));
+      return recordStaged(lease, await mutate(lease.lockd, target, lease.transportOptions(o)));
     });
   }
 
@@ -249,6 +278,11 @@ export async function documentOf<T>(state: StateSnapshot, key: string): Promise<
   throw new StateNotFoundError("state_not_found", message, { operation: "load" });
 }
 
+function mutatorOf({ options: { mutator } }: HeldLease): Mutator {
+  assert(mutator !== undefined, "the lease of a session belongs to a client with a mutator");
+  return mutator;
+}
+
 async function withReplayableBody<T>(
   body: BodyInput,
   o: Call<UpdateOptions> | undefined,
@@ -282,4 +316,18 @@ function recordStaged(lease: HeldLease, result: Updated): UpdateResult {
   lease.sawToken(result.fencingToken);
   lease.stagedState({ version: newVersion, etag: newStateEtag });
   return { newVersion, newStateEtag, bytes, ...metadata };
+}
+
+export function keyDescription(result: DescribeResult): KeyDescription {
+  const { namespace, key, version, owner, leaseId, expiresAtUnix, updatedAtUnix } = result;
+  return {
+    namespace,
+    key,
+    version,
+    stateEtag: result.stateEtag ?? "",
+    ...withoutEmpty({ owner, leaseId, decider: result.decider }),
+    ...withoutEmpty({ expiresAt: dateOf(expiresAtUnix), updatedAt: dateOf(updatedAtUnix) }),
+    ...result.metadata,
+    raw: withoutEmpty({ expiresAtUnix, updatedAtUnix }),
+  };
 }

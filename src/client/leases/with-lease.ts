@@ -7,7 +7,6 @@ import { acquiredKey, normalizeKey } from "../../api/names.ts";
 import { closedError } from "../../api/transport-call.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import { checkOptions, invalidOption, isObject, mismatch } from "../arguments/argument-checks.ts";
-import { leaseOptions } from "../arguments/signatures.ts";
 import {
   callOptions,
   defaultOwner,
@@ -15,16 +14,33 @@ import {
   ttlMsDefault,
 } from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
+import type { ClientBase } from "../calls/client-base.ts";
 import { isBusy, isLeaseLost } from "../calls/error-tests.ts";
-import type { ClientBase } from "../client-base.ts";
+import { backoffOptions, inNamespace, inTxn, type OptionKinds } from "../calls/signatures.ts";
 import { giveUp, type RetryDecision, retry, retryAtOnce } from "../retry/retry.ts";
-import type { LockdClient } from "../types.ts";
 import { acquireLease } from "./acquire.ts";
 import type { AcquireRequest, Busy, Holder, LeaseOptions, LeaseSession } from "./lease-types.ts";
 import { Session } from "./session.ts";
 
 /** Attempts for a key that is busy at each acquire, but free again when its holder is looked up. */
 const attemptsMax = 3;
+
+export const leaseOptions = {
+  // Checked where the namespace is known, which it may begin with.
+  key: "text",
+  owner: "text",
+  ttlMs: "ms",
+  waitMs: "wait",
+  slots: "number",
+  ifNotExists: "flag",
+  idempotencyKey: "text",
+  autoKeepAlive: "flag",
+  backoff: { ...backoffOptions, failureRetries: "number" },
+  retryHandler: "flag",
+  ...inTxn,
+  ...inNamespace,
+} as const satisfies OptionKinds<AcquireRequest> &
+  OptionKinds<CallOptions> & { retryHandler: "flag" };
 
 const leaseOptionNames = Object.keys(leaseOptions) as (keyof LeaseArguments)[];
 
@@ -179,7 +195,10 @@ export async function tryWithLease<T>(
 /**
  * `withLease` for a client that lacks it: a test double, or one from release 0.1.0 of this library.
  */
-export async function withAcquired<T>(client: LockdClient, call: WorkCall<T>): Promise<T> {
+export async function withAcquired<T>(
+  client: { acquire(request: AcquireRequest, o: CallOptions): Promise<LeaseSession> },
+  call: WorkCall<T>,
+): Promise<T> {
   const session = await client.acquire({ ...call.request, autoKeepAlive: true }, call.options);
   return await runOnce(session, call);
 }

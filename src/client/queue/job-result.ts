@@ -2,9 +2,8 @@
 import { batchedResultBytesMax, storableResult } from "../../api/job-outcomes.ts";
 import type { JsonText } from "../../api/json-text.ts";
 import type { Delivery } from "../../api/queues.ts";
-import { warnProgram } from "../client-options.ts";
+import { type ClientLogger, warnProgram } from "../calls/client-options.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
-import type { ClientLogger } from "../types.ts";
 
 /** How the library reports a result that it has dropped. */
 export function resultWarning(logger: ClientLogger): (text: string) => void {

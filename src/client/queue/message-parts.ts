@@ -2,7 +2,7 @@ import type { Delivery, Queues } from "../../api/queues.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { CallingClient } from "../calls/call-options.ts";
-import type { ResolvedSessionOptions } from "../client-options.ts";
+import type { ResolvedSessionOptions } from "../calls/client-options.ts";
 
 /** Extends a message's lease in the background; stopped while other calls change the message. */
 export interface Extender {

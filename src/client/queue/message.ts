@@ -9,7 +9,6 @@ import type {
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { guard } from "../arguments/checked-calls.ts";
-import { messageSignatures } from "../arguments/signatures.ts";
 import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import { isRetryable } from "../calls/error-tests.ts";
@@ -37,6 +36,7 @@ import {
 } from "./message-fields.ts";
 import type { Extender, MessageHost, MessageInfo } from "./message-parts.ts";
 import { type Failure, isPermanent } from "./permanent-error.ts";
+import { messageSignatures } from "./queue-signatures.ts";
 import { QueueState } from "./queue-state.ts";
 import type { QueueMessage } from "./queue-types.ts";
 import { redeliveryPauseMs } from "./retry-pauses.ts";

@@ -10,13 +10,13 @@ import { closedError } from "../../api/transport-call.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { anySignal, callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { Call, InNamespace } from "../calls/call-types.ts";
+import type { ClientBase } from "../calls/client-base.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
-import type { ClientBase } from "../client-base.ts";
-import * as results from "../results.ts";
 import { deadLetterSteps, shownMessage } from "./bulk-calls.ts";
 import { shownJob, waitForJob } from "./job-outcomes.ts";
 import { JobResult, resultWarning } from "./job-result.ts";
 import { copyOfLastError, damagedLetters, visibilityOf } from "./message-fields.ts";
+import * as results from "./queue-results.ts";
 import type { MessageIds, QueueAdmin } from "./queue-types.ts";
 import { withSkippedLetters } from "./skipped-letters.ts";
 

@@ -9,12 +9,10 @@ import {
   isObject,
 } from "../arguments/argument-checks.ts";
 import { copyOfBody, copyOfJson } from "../arguments/copies.ts";
-import { newMessage } from "../arguments/signatures.ts";
 import { jsonBody, streamedBody } from "../calls/body-input.ts";
 import { callOptions, isStreamLost, positiveMs, transportOptions } from "../calls/call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts";
-import { ClientBase } from "../client-base.ts";
-import * as results from "../results.ts";
+import { ClientBase } from "../calls/client-base.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import {
   giveUp,
@@ -27,6 +25,9 @@ import type { OutgoingMessage } from "./enqueue-batches.ts";
 import { type Message, receivedMessage } from "./message.ts";
 import { consumerFields, maxDeliveriesDefault } from "./message-fields.ts";
 import { queueAdmin } from "./queue-admin.ts";
+import * as results from "./queue-results.ts";
+import type { QueueShared } from "./queue-shared.ts";
+import { newMessage } from "./queue-signatures.ts";
 import type {
   DequeueOptions,
   EnqueueOptions,
@@ -46,7 +47,7 @@ const watchPauseMs = 100;
 
 type Handler = (m: QueueMessage, signal: AbortSignal) => Promise<void>;
 
-export class QueueCalls extends ClientBase implements QueueClient {
+export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
   readonly queues = queueAdmin(this);
 
   readonly enqueue: QueueClient["enqueue"] = async (queue, payload, o) => {

@@ -2,7 +2,6 @@
 import { LockdApiError, LockdConfigError, LockdTransportError } from "../../api/errors.ts";
 import type { ClientRandom } from "../../platform/client-ports.ts";
 import { isProxyResponse } from "../retry/failures.ts";
-import type { RestartPolicy } from "./consumer-types.ts";
 
 /**
  * Milliseconds after the first failure of a message, their growth, and the longest pause: its five
@@ -19,6 +18,22 @@ const redeliveryJitter = 0.2;
 export function redeliveryPauseMs(failures: number, random: ClientRandom): number {
   const grown = redeliveryMsFirst * redeliveryGrowth ** (failures - 1);
   return Math.min(redeliveryMsMax, grown * (1 + random.fraction() * redeliveryJitter));
+}
+
+/** The backoff with which a consumer reopens its subscription after failures. */
+export interface RestartPolicy {
+  /** Consecutive failures that are retried without a pause. Default: 3. */
+  immediateRetries: number;
+  /** First pause after those. Default: 250. */
+  baseMs: number;
+  /** Factor by which each pause grows. Default: 2. */
+  multiplier: number;
+  /** Longest pause. Default: 30 000. */
+  maxMs: number;
+  /** Most that is randomly added to or taken from a pause. Default: a fifth of the pause. */
+  jitterMs: number;
+  /** Consecutive failures to tolerate before giving up; 0 (default) for no limit. */
+  maxFailures: number;
 }
 
 /** Without `jitterMs`, the jitter is a fraction of each pause. */

@@ -4,17 +4,17 @@ import type { DequeueRequest } from "../../api/queues.ts";
 import { closedError } from "../../api/transport-call.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import { anySignal, isStreamLost, limitedSignal, secondsOf } from "../calls/call-options.ts";
+import type { CallOptions } from "../calls/call-types.ts";
+import { checkedNamespace } from "../calls/client-options.ts";
 import { timeLimit } from "../calls/common-options.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
-import type { ClientBase } from "../client-base.ts";
-import { checkedNamespace } from "../client-options.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
-import type { CallOptions } from "../types.ts";
 import { Consumer, idlePauseMs } from "./consumer.ts";
 import { loopExtender } from "./extending-thread.ts";
 import { type Message, receivedMessage } from "./message.ts";
 import { consumerFields } from "./message-fields.ts";
+import type { QueueHost } from "./queue-shared.ts";
 import type { HandlerOptions, QueueMessage, SubscribeOptions } from "./queue-types.ts";
 
 /** Milliseconds before a subscription is reopened: just enough to avoid a busy loop. */
@@ -32,7 +32,7 @@ export interface SubscriptionConfig {
 
 /** @throws LockdConfigError */
 export function subscriptionConfig(
-  client: ClientBase,
+  client: QueueHost,
   queue: string,
   o: SubscribeOptions & HandlerOptions & CallOptions,
 ): SubscriptionConfig {
@@ -61,7 +61,7 @@ export function subscriptionConfig(
  * prefetched messages.
  */
 export function messages(
-  client: ClientBase,
+  client: QueueHost,
   { request, call, onCloseDelayMs }: SubscriptionConfig,
 ): AsyncGenerator<Message> {
   const waits = (request.waitSeconds ?? 0) >= 0;
@@ -99,7 +99,7 @@ export function messages(
  * or the call is aborted, the handler under way is awaited.
  */
 export async function handleAll(
-  client: ClientBase,
+  client: QueueHost,
   terms: SubscriptionConfig,
   handler: (m: QueueMessage, signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
@@ -166,7 +166,7 @@ interface HandlerLimits {
  * a drain was stopped. Never rejects.
  */
 export async function handleMessage(
-  client: ClientBase,
+  client: QueueHost,
   message: Message,
   { stopped, limitMs, abandonsAtStop, txSignal, drainOver }: HandlerLimits,
   run: (signal: () => AbortSignal) => Promise<void>,

@@ -4,28 +4,75 @@
  * while the decision is recorded but not yet applied everywhere.
  */
 
+import assert from "node:assert";
 import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
+import { normalizeKey } from "../../api/names.ts";
 import type { DecideRequest, Transactions, TxnResult, TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import type { ClusterMember } from "../../features/islands/client/one-cluster.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { pause } from "../../platform/pause.ts";
 import { encodeXid } from "../../platform/xid.ts";
 import { isTransient } from "../calls/call-options.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../calls/outcome.ts";
+import type { HeldLease } from "../leases/held-lease.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
 
-/**
- * Milliseconds for a commit over islands, which may have to wait for voters, or for servers of
- * 0.2.0 to elect a leader.
- */
-export const islandsCommitMsMax = 90_000;
+/** An island, as a distributed decision names it. */
+export interface Island {
+  readonly clusterId: string;
+  readonly backendHash: string;
+}
 
-/** How long the first island has to respond before the request goes to the others too. */
-const headStartMs = 1_000;
+/** A release, ack or nack that may decide the transaction. */
+export type ReleaseOrAck = (call: TransportCall) => Promise<unknown>;
+
+/** What a transaction holds on one store. */
+export interface StoreParticipants {
+  readonly transactions: Transactions;
+  /** Undefined in a local transaction, and for an island to which nothing was sent. */
+  readonly member: Island | undefined;
+  readonly leases: readonly HeldLease[];
+  /** Participants besides the leases: messages, and keys whose acquire has an unknown outcome. */
+  readonly others: readonly KeyAddress[];
+  /** The acks of its deliveries for a commit, or their nacks for a rollback. */
+  readonly settlements: readonly ReleaseOrAck[];
+}
+
+export interface DecisionRequest {
+  readonly txnId: string;
+  readonly state: Outcome;
+  /** The store of the transaction's own client comes first. */
+  readonly holdings: readonly StoreParticipants[];
+  readonly clock: ClientClock;
+  readonly call: TransportCall;
+  /** Milliseconds for all attempts together. */
+  readonly msMax: number;
+  /** Releases every key. A decision by release or ack leaves the unchanged ones held. */
+  releaseAll(rollback: boolean, waitMs: number): Promise<void>;
+}
+
+/** Decides a transaction on one store, as {@link decideWithRetries} does. */
+export function decideLocal(decision: DecisionRequest): Promise<TxnState> {
+  const {
+    txnId,
+    state,
+    holdings: [store],
+    clock,
+    call,
+    msMax,
+  } = decision;
+  assert(store !== undefined, "a transaction has a store of its own");
+  const request = { txnId, state, txnLocal: true, participants: participantsOf(store) };
+  return decideWithRetries({ transactions: store.transactions, clock, request, call, msMax });
+}
+
+export function participantsOf({ leases, others }: StoreParticipants): readonly KeyAddress[] {
+  // A grant has the key as it was asked for, and servers of 0.3.0 do not fold a participant.
+  const held = leases.map(({ info }) => ({ ...info, key: normalizeKey(info.key, !info.folded) }));
+  return [...held, ...others].map(({ namespace, key }) => ({ namespace, key }));
+}
 
 export interface DecideOptions {
   readonly transactions: Pick<Transactions, "decide">;
@@ -71,123 +118,13 @@ export async function decideWithRetries(decision: DecideOptions): Promise<TxnSta
 }
 
 /** The server has responded to a decision without an outcome. */
-class StillPending extends Error {
+export class StillPending extends Error {
   override readonly name = "StillPending";
 }
 
-function requireOutcome(state: TxnState): Outcome {
+export function requireOutcome(state: TxnState): Outcome {
   if (state === "pending") throw new StillPending("the transaction is still pending");
   return state;
-}
-
-/** What one island holds of a transaction. */
-export interface IslandPart {
-  readonly transactions: Pick<Transactions, "decide">;
-  /** From `OneCluster.admit`. */
-  readonly member: ClusterMember;
-  /** All keys that are to be released, and at least one participant with staged changes. */
-  readonly participants: readonly KeyAddress[];
-}
-
-export interface DistributedDecideOptions extends Pick<DecideOptions, "clock" | "call" | "msMax"> {
-  readonly txnId: string;
-  readonly state: Outcome;
-  /** The request goes to the first of these first. */
-  readonly parts: readonly IslandPart[];
-}
-
-/**
- * As `decideWithRetries`, for a distributed transaction. A request without a response stays open
- * while other islands are tried: it may be waiting for a participant that is down.
- * @throws LockdTransportError with `outcomeUnknown`. Any other error means that every island
- *   refused the request before it reached the voters.
- */
-export async function decideOverIslands(decision: DistributedDecideOptions): Promise<Outcome> {
-  const { clock, parts, txnId, state } = decision;
-  const [over, first] = [new AbortController(), new AbortController()];
-  const running: RunningDecision = { ...decision, signal: over.signal, failures: [], first };
-  const timer = clock.schedule(decision.msMax, () => over.abort());
-  const headStartOver = AbortSignal.any([over.signal, first.signal]);
-  const headStart = pause(clock, headStartMs, headStartOver).catch(() => {});
-  try {
-    return await Promise.any(
-      parts.map(async (part, index) => {
-        if (index > 0) await headStart;
-        return await decideAtIsland(part, running);
-      }),
-    );
-  } catch {
-    const { failures } = running;
-    if (!over.signal.aborted && failures.every(isRefusal)) throw failures[0];
-    throw outcomeUnknownError({ txnId, state }, failures.at(-1));
-  } finally {
-    timer.cancel();
-    over.abort();
-  }
-}
-
-interface RunningDecision extends DistributedDecideOptions {
-  /** Aborts when the time is up, or another island has answered. */
-  readonly signal: AbortSignal;
-  /** Aborted by the first failure. */
-  readonly first: AbortController;
-  readonly failures: unknown[];
-}
-
-async function decideAtIsland(
-  { transactions, member }: IslandPart,
-  running: RunningDecision,
-): Promise<Outcome> {
-  const { txnId, state, parts, clock, call, signal, msMax } = running;
-  // A new leader knows of no participant that the request does not name.
-  const participants = parts.flatMap(({ participants, member: { backendHash } }) =>
-    participants.map(({ namespace, key }) => ({ namespace, key, backendHash })),
-  );
-  // The cluster's id keeps a store that was emptied or replaced meanwhile from deciding alone.
-  const request = { txnId, participants, txnLocal: false, clusterId: member.clusterId };
-  const limited = { ...call, signal, timeoutMs: msMax };
-  const decide = async (wanted: Outcome): Promise<TxnState> =>
-    (await transactions.decide({ ...request, state: wanted }, limited)).state;
-  const attempt = async (): Promise<Outcome> => {
-    signal.throwIfAborted();
-    return requireOutcome(await decide(state).catch((error) => confirmedOutcome(error, decide)));
-  };
-  const policy: RetryPolicy = (error, failures) => {
-    if (signal.aborted) return giveUp(signal.reason);
-    if (error instanceof StillPending) return retryAfter(updatePauseMs(failures));
-    running.failures.push(error);
-    running.first.abort();
-    return leavesOutcomeOpen(error) ? retryAfter(updatePauseMs(failures)) : giveUp(error);
-  };
-  return await retry(attempt, { clock, signal, policy });
-}
-
-/**
- * The outcome that a failed decision states. A conflict states the island's own record, which a
- * restore or an operator may have set against the votes. Such an island refuses both outcomes, so
- * the stated one is requested too, as a check.
- * @throws if the island's response does not show the outcome
- */
-async function confirmedOutcome(
-  error: unknown,
-  decide: (wanted: Outcome) => Promise<TxnState>,
-): Promise<TxnState> {
-  const stated = statedOutcome(error);
-  if (stated === undefined) throw error;
-  if (!isConflict(error)) return stated;
-  return await decide(stated).catch((second: unknown) => {
-    if (isRefusal(second) || isConflict(second)) throw error;
-    // A participant that cannot apply the outcome yet does not change it.
-    const isOfParticipant = second instanceof LockdApiError && second.code === lostMessageCode;
-    if (isOfParticipant || statedOutcome(second) === stated) return stated;
-    throw second;
-  });
-}
-
-const lostMessageCode = "queue_message_lease_mismatch";
-
-function isConflict(error: unknown): boolean {
-  return error instanceof LockdApiError && error.code === "txn_conflict";
 }
 
 /** True if the request surely did not reach the voters. */
@@ -204,7 +141,7 @@ export function leavesOutcomeOpen(error: unknown): boolean {
 /** Codes that leave the outcome open, although their status is not 5xx. */
 const openCodes: ReadonlySet<string> = new Set(["txn_pending", "tc_not_leader", "cas_mismatch"]);
 
-function outcomeUnknownError(
+export function outcomeUnknownError(
   { txnId, state }: Pick<DecideOptions["request"], "txnId" | "state">,
   cause: unknown,
 ): LockdTransportError {

@@ -7,6 +7,7 @@ import { failure, type LockdApiError, LockdConfigError } from "../../api/errors.
 import { untilAborted } from "../../platform/pause.ts";
 import { callOptions, limitedSignal } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
+import { call, type OptionKinds } from "../calls/signatures.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
 import { tooBusyError } from "../leases/acquire-for-update.ts";
 import type { HeldLease } from "../leases/held-lease.ts";
@@ -15,6 +16,21 @@ import { backoffPauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
 import { type RunningTransaction, type RunOptions, runOptions } from "./running-transaction.ts";
 import type { TransactionOptions } from "./txn-types.ts";
+
+const transactionOptions = {
+  owner: "text",
+  ttlMs: "ms",
+  waitMs: "wait",
+  retries: "number",
+  islands: "flag",
+  ...call,
+} as const satisfies OptionKinds<TransactionOptions>;
+
+/** The parameters of `client.transaction`, and of a database's. */
+export const transactionParameters = [
+  ["work", "function"],
+  ["options?", transactionOptions],
+] as const;
 
 /** `begin` starts one run. */
 export async function runTransaction<T, Tx extends RunningTransaction>(

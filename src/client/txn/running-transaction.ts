@@ -8,33 +8,21 @@ import {
 } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { TxnState } from "../../api/transactions.ts";
-import { OneCluster } from "../../features/islands/client/one-cluster.ts";
-import type { StoreTransaction } from "../../features/sql/client/participants.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { guard } from "../arguments/checked-calls.ts";
-import { copyOfTree } from "../arguments/copies.ts";
-import { transactionSignatures } from "../arguments/signatures.ts";
-import {
-  anySignal,
-  callOptions,
-  defaultOwner,
-  positiveMs,
-  transportOptions,
-  ttlMsDefault,
-} from "../calls/call-options.ts";
-import type { Call, CallOptions } from "../calls/call-types.ts";
+import { defaultOwner, positiveMs, transportOptions, ttlMsDefault } from "../calls/call-options.ts";
+import type { CallOptions } from "../calls/call-types.ts";
+import { type ClientShared, checkClient } from "../calls/client-base.ts";
 import { isRetryable } from "../calls/error-tests.ts";
 import { asUnknown } from "../calls/outcome.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
-import { type ClientBase, type ClientShared, internalsOf } from "../client-base.ts";
 import { type HeldLease, isOwnConflict } from "../leases/held-lease.ts";
-import { copyOfMessage, copyOfMessages, type QueueCalls } from "../queue/queue-calls.ts";
-import type { Transaction } from "../types.ts";
-import { decideTransaction } from "./decision.ts";
+import type { QueueCalls } from "../queue/queue-calls.ts";
+import type { QueueShared } from "../queue/queue-shared.ts";
 import { assertFinished } from "./failed-calls.ts";
-import { islandsCommitMsMax, isRefusal, mintTxnId } from "./own-txn.ts";
+import { type DecisionRequest, decideLocal, isRefusal, mintTxnId } from "./own-txn.ts";
 import { transactionOverError } from "./transaction-messages.ts";
 import { type TransactionContext, TransactionPart, WaitBudget } from "./transaction-part.ts";
+import type { DistributedCommit, StoreTransaction } from "./txn-ports.ts";
 import type { TransactionCalls, TransactionOptions } from "./txn-types.ts";
 
 /** Codes, besides the retryable ones, after which a new run may succeed. */
@@ -50,8 +38,15 @@ const rerunCodes: ReadonlySet<string> = new Set([
 /** Milliseconds for finding out whether a commit was recorded; a restart of a server takes less. */
 const commitMsMax = 30_000;
 
+/** The state of a client, as its transactions see it. */
+interface TxnShared extends QueueShared {
+  /** Set if the client can find islands by their names. */
+  readonly islands?: object | undefined;
+}
+
 /** The options of one run of a transaction, with defaults filled in. */
-export interface RunOptions extends Omit<TransactionContext, "cluster" | "isOver" | "unfinished"> {
+export interface RunOptions
+  extends Omit<TransactionContext, "distributed" | "isOver" | "unfinished"> {
   readonly attempt: number;
   readonly islands: boolean;
 }
@@ -81,7 +76,7 @@ export function runOptions(
 }
 
 /** One run of a transaction's body. It is open until `commit` or `rollBack` is called. */
-export class RunningTransaction implements Transaction {
+export class RunningTransaction implements TransactionCalls {
   readonly txnId: string;
   readonly attempt: number;
   readonly signal: AbortSignal;
@@ -90,20 +85,16 @@ export class RunningTransaction implements Transaction {
   readonly #context: TransactionContext;
   readonly #home: TransactionPart;
   readonly #byClient = new Map<ClientShared, TransactionPart>();
-  /** By the names in `tx.on`: an island stays the same for the whole run. */
-  readonly #byName = new Map<string, Promise<TransactionPart>>();
-  /** The lookups of enqueues in flight, which the commit waits for as it does for any enqueue. */
-  readonly #enqueueLookups = new Set<Promise<unknown>>();
   #over = false;
 
-  constructor(client: QueueCalls, context: RunOptions) {
-    const { clock } = client.options;
+  /** Without `distributed`, the transaction is local. */
+  constructor(client: QueueCalls, context: RunOptions, distributed?: DistributedCommit) {
     this.txnId = context.txnId;
     this.attempt = context.attempt;
     this.signal = context.signal;
     this.#context = {
       ...context,
-      cluster: context.islands ? new OneCluster(clock) : undefined,
+      distributed,
       isOver: () => this.#over,
       unfinished: new Set(),
     };
@@ -128,26 +119,29 @@ export class RunningTransaction implements Transaction {
     return this.#home.held.length > 0 || this.#home.messages.hasEnqueued;
   }
 
-  readonly acquire: Transaction["acquire"] = (key, o) => this.#home.acquire(key, o);
+  readonly acquire: TransactionCalls["acquire"] = (key, o) => this.#home.acquire(key, o);
 
-  readonly acquireAll: Transaction["acquireAll"] = (keys, o) => this.#home.acquireAll(keys, o);
+  readonly acquireAll: TransactionCalls["acquireAll"] = (keys, o) => this.#home.acquireAll(keys, o);
 
-  readonly dequeue: Transaction["dequeue"] = (queue, o) => this.#home.dequeue(queue, o);
+  readonly dequeue: TransactionCalls["dequeue"] = (queue, o) => this.#home.dequeue(queue, o);
 
-  readonly dequeueWithState: Transaction["dequeueWithState"] = (queue, o) =>
+  readonly dequeueWithState: TransactionCalls["dequeueWithState"] = (queue, o) =>
     this.#home.dequeueWithState(queue, o);
 
-  readonly enqueue: Transaction["enqueue"] = (queue, payload, o) =>
+  readonly enqueue: TransactionCalls["enqueue"] = (queue, payload, o) =>
     this.#home.enqueue(queue, payload, o);
 
-  readonly enqueueMany: Transaction["enqueueMany"] = (queue, messages, o) =>
+  readonly enqueueMany: TransactionCalls["enqueueMany"] = (queue, messages, o) =>
     this.#home.enqueueMany(queue, messages, o);
 
-  readonly on: Transaction["on"] = (client) => {
-    if (typeof client === "string") return this.#onNamed(client);
-    const other: ClientBase = internalsOf(client, "tx.on");
-    if (this.#context.cluster !== undefined || other.shared === this.#home.client.shared) {
-      return this.#partOf(other as QueueCalls);
+  /** Takes an island's name, or a client of any copy of this library. */
+  readonly on = (island: string | object): TransactionCalls => {
+    if (typeof island === "string") return this.#onNamed(island);
+    checkClient(island, "tx.on");
+    const [other, own] = [island as QueueCalls, this.#home.client];
+    if (this.#context.distributed !== undefined || other.shared === own.shared) {
+      other.options.mutator ??= own.options.mutator;
+      return this.#partOf(other);
     }
     const message = "tx.on takes another client only in a transaction with { islands: true }";
     throw new LockdConfigError("invalid_option", message);
@@ -155,7 +149,8 @@ export class RunningTransaction implements Transaction {
 
   /** Closes the transaction to the body. @throws when a key or message is lost */
   async checkCommit(): Promise<void> {
-    if (this.#enqueueLookups.size > 0) await Promise.all(this.#enqueueLookups);
+    const lookups = this.#context.distributed?.enqueueLookups;
+    if (lookups?.size) await Promise.all(lookups);
     this.#over = true;
     await this.#each((part) => part.assertHeld());
     assertFinished(this.txnId, this.#context.unfinished);
@@ -178,7 +173,7 @@ export class RunningTransaction implements Transaction {
         await this.#each((part) => part.releaseAll());
         return;
       }
-      const msMax = this.#context.cluster === undefined ? commitMsMax : islandsCommitMsMax;
+      const msMax = this.#context.distributed?.commitMsMax ?? commitMsMax;
       this.mayHaveCommitted = true;
       const state = await this.#decide("commit", msMax).catch((error: unknown) => {
         throw isRefusal(error) || error instanceof LockdConfigError ? error : asUnknown(error);
@@ -200,7 +195,7 @@ export class RunningTransaction implements Transaction {
     try {
       if (this.#parts.some(({ isDirty, hasUnconfirmedKeys }) => isDirty || hasUnconfirmedKeys)) {
         const { mayBeAcked } = this.#home.messages;
-        this.mayHaveCommitted = this.#context.cluster !== undefined || mayBeAcked;
+        this.mayHaveCommitted = this.#context.distributed !== undefined || mayBeAcked;
         const state = await this.#decide("rollback", msMax);
         this.mayHaveCommitted = state === "commit" || mayBeAcked;
         return state;
@@ -246,66 +241,19 @@ export class RunningTransaction implements Transaction {
   }
 
   #onNamed(name: string): TransactionCalls {
-    const { client } = this.#home;
-    const { islands } = client.shared;
-    if (this.#context.cluster === undefined || islands === undefined) {
+    const { islands }: TxnShared = this.#home.client.shared;
+    const { distributed } = this.#context;
+    if (distributed === undefined || islands === undefined) {
       const needed = islands ? "a transaction with { islands: true }" : "a client of createClient";
       throw new LockdConfigError(
         "invalid_option",
         `tx.on takes an island's name only in ${needed}`,
       );
     }
-    const lookUp = async (o: Call<object> | undefined): Promise<TransactionPart> => {
-      this.assertOpen("on");
-      const { signal, correlationId } = this.#context;
-      const options = { correlationId, ...callOptions(o) };
-      const call = transportOptions(client, {
-        ...options,
-        signal: anySignal(options.signal, signal),
-      });
-      const other = await islands.reach(name, call);
-      other.useNamespace(client.namespace);
-      return this.#partOf(other as ClientBase as QueueCalls);
-    };
-    const part = (o: Call<object> | undefined): Promise<TransactionPart> => {
-      const found = this.#byName.get(name) ?? lookUp(o);
-      this.#byName.set(name, found);
-      found.catch(() => this.#byName.delete(name));
-      return found;
-    };
-    const send = async <T>(
-      o: Call<object> | undefined,
-      to: (part: TransactionPart) => Promise<T>,
-    ) => {
-      const found = part(o);
-      this.#enqueueLookups.add(found);
-      try {
-        return await to(await found);
-      } finally {
-        this.#enqueueLookups.delete(found);
-      }
-    };
-    const calls: TransactionCalls = {
-      acquire: async (given, o) => {
-        const key = copyOfTree(given);
-        return await (await part(o)).acquire(key, o);
-      },
-      acquireAll: async (given, o) => {
-        const keys = copyOfTree(given);
-        return await (await part(o)).acquireAll(keys, o);
-      },
-      dequeue: async (queue, o) => await (await part(o)).dequeue(queue, o),
-      dequeueWithState: async (queue, o) => await (await part(o)).dequeueWithState(queue, o),
-      enqueue: async (queue, payload, o) => {
-        const message = copyOfMessage(payload, callOptions(o));
-        return await send(o, (found) => found.enqueue(queue, ...message));
-      },
-      enqueueMany: async (queue, given, o) => {
-        const messages = copyOfMessages(given, callOptions(o));
-        return await send(o, (found) => found.enqueueMany(queue, ...messages));
-      },
-    };
-    return guard(calls, transactionSignatures);
+    return distributed.onNamed(name, {
+      assertOpen: (operation) => this.assertOpen(operation),
+      partOf: (client) => this.#partOf(client),
+    });
   }
 
   #partOf(client: QueueCalls): TransactionPart {
@@ -321,18 +269,18 @@ export class RunningTransaction implements Transaction {
   async #decide(state: Outcome, msMax: number): Promise<TxnState> {
     await this.#each(({ messages }) => messages.beforeDecision());
     const { client } = this.#home;
-    const { txnId, correlationId, cluster } = this.#context;
+    const { txnId, correlationId, distributed } = this.#context;
     try {
-      return await decideTransaction({
+      const decision: DecisionRequest = {
         txnId,
         state,
-        txnLocal: cluster === undefined,
         holdings: this.#parts.map((part) => part.holdings(state)),
         clock: client.options.clock,
         call: transportOptions(client, { correlationId }),
         msMax,
         releaseAll: (rollback) => this.#each((part) => part.releaseAll(rollback || undefined)),
-      });
+      };
+      return await (distributed?.decide(decision) ?? decideLocal(decision));
     } catch (error) {
       // Without the right to decide, at least free the keys rather than let them expire.
       if (error instanceof ForbiddenError) await this.#each((part) => part.releaseAll(true));

@@ -18,8 +18,8 @@ import type {
   QueueMessage,
   StatefulMessage,
 } from "../queue/queue-types.ts";
-import type { ReleaseOrAck } from "./decision.ts";
 import { assertFinished, hadNoEffect, lostDequeueError, type Unfinished } from "./failed-calls.ts";
+import type { ReleaseOrAck } from "./own-txn.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
 
 /** A delivery older than this fraction of its lease time is extended before a commit. */

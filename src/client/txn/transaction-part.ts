@@ -10,32 +10,44 @@ import {
   normalizeNamespace,
 } from "../../api/names.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import type { ClusterMember, OneCluster } from "../../features/islands/client/one-cluster.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { checkOptions } from "../arguments/argument-checks.ts";
 import { guard } from "../arguments/checked-calls.ts";
-import { leaseOptions, transactionSignatures } from "../arguments/signatures.ts";
-import { anySignal, callOptions, transportOptions } from "../calls/call-options.ts";
+import { anySignal, callOptions, transportOptions, type WaitMs } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
+import type { Signatures } from "../calls/signatures.ts";
 import { acquireLease, isKeyOf } from "../leases/acquire.ts";
 import { type HeldLease, isOutcomeUnknown } from "../leases/held-lease.ts";
-import type { AcquireRequest, LeaseOptions, UpdateResult } from "../leases/lease-types.ts";
+import type { LeaseOptions, UpdateResult } from "../leases/lease-types.ts";
 import { Session } from "../leases/session.ts";
-import { checkNamespace } from "../leases/with-lease.ts";
+import { checkNamespace, leaseOptions } from "../leases/with-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
-import type { StoreParticipants } from "./decision.ts";
+import { dequeueOptions, queue, queueSignatures } from "../queue/queue-signatures.ts";
+import type { Island, StoreParticipants } from "./own-txn.ts";
 import {
   type RunContext,
   TransactionMessages,
   transactionOverError,
 } from "./transaction-messages.ts";
+import type { DistributedCommit } from "./txn-ports.ts";
 import type { TransactionAcquire, TransactionCalls, TransactionKey } from "./txn-types.ts";
+
+const anyOptions = ["options?", "object"] as const;
+
+export const transactionSignatures = {
+  acquire: [["key", "any"], anyOptions],
+  acquireAll: [["keys", "list"], anyOptions],
+  enqueue: queueSignatures.enqueue,
+  enqueueMany: queueSignatures.enqueueMany,
+  dequeue: [queue, ["options?", dequeueOptions]],
+  dequeueWithState: [queue, ["options?", dequeueOptions]],
+} as const satisfies Signatures<TransactionCalls>;
 
 export interface TransactionContext extends RunContext {
   readonly correlationId: string | undefined;
   readonly budget: WaitBudget;
   /** Undefined if the transaction is local. */
-  readonly cluster: OneCluster | undefined;
+  readonly distributed: DistributedCommit | undefined;
 }
 
 type KeyRequest = TransactionAcquire & { readonly namespace: string };
@@ -48,7 +60,7 @@ export class TransactionPart implements TransactionCalls {
   readonly client: QueueCalls;
   readonly messages: TransactionMessages;
   /** The client's island, in a distributed transaction. It is set before anything is sent. */
-  member: ClusterMember | undefined;
+  member: Island | undefined;
   readonly #context: TransactionContext;
   readonly #taken = new Map<string, Promise<TransactionSession>>();
   /** By folded name, the names in `#taken` that differ only in case or by a namespace prefix. */
@@ -60,7 +72,7 @@ export class TransactionPart implements TransactionCalls {
   constructor(client: QueueCalls, context: TransactionContext) {
     this.client = client;
     this.#context = context;
-    const admit = context.cluster && ((call: TransportCall) => this.#admit(call));
+    const admit = context.distributed && ((call: TransportCall) => this.#admit(call));
     const clusterId = () => this.member?.clusterId;
     this.messages = new TransactionMessages(client, { ...context, admit, clusterId });
     guard<TransactionPart>(this, transactionSignatures);
@@ -228,17 +240,17 @@ export class TransactionPart implements TransactionCalls {
     { signal, ...call }: CallOptions,
   ): Promise<TransactionSession> {
     this.#assertOpen("acquire");
-    const { owner, ttlMs, txnId, correlationId, budget, cluster } = this.#context;
+    const { owner, ttlMs, txnId, correlationId, budget, distributed } = this.#context;
     const { owner: by = owner, ttlMs: heldMs = ttlMs } = request;
     const requested = {
       ...request,
       owner: by,
       ttlMs: heldMs,
       txnId,
-      txnLocal: cluster === undefined,
+      txnLocal: distributed === undefined,
     };
     const options = { correlationId, ...call, signal: anySignal(signal, this.#context.signal) };
-    if (cluster !== undefined) {
+    if (distributed !== undefined) {
       await this.#admit(transportOptions(this.client, options));
       this.#assertOpen("acquire");
     }
@@ -268,12 +280,7 @@ export class TransactionPart implements TransactionCalls {
   }
 
   async #admit(call: TransportCall): Promise<void> {
-    const { lockd } = this.client;
-    this.member = await this.#context.cluster?.admit(
-      lockd,
-      call,
-      "the store of one of its clients",
-    );
+    this.member = await this.#context.distributed?.admit(this.client.lockd, call);
   }
 
   /** Releases an unchanged key without deciding the transaction, or rolls a changed one back. */
@@ -330,8 +337,6 @@ function notAllowedError(what: string): LockdConfigError {
   const message = `a key of a transaction is not ${what} by itself: return from its body, or throw`;
   return new LockdConfigError("invalid_option", message);
 }
-
-type WaitMs = AcquireRequest["waitMs"];
 
 /** The time that the acquires of one transaction may wait, all together. */
 export class WaitBudget {

@@ -1,12 +1,40 @@
 import { LockdConfigError } from "../../api/errors.ts";
-import type { ApplyRequest } from "../../api/transactions.ts";
+import type {
+  ApplyRequest,
+  TxnExplanation,
+  TxnParticipantStatus,
+  TxnSummary,
+} from "../../api/transactions.ts";
 import { copyOfTree } from "../arguments/copies.ts";
 import { transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
-import type { ClientBase } from "../client-base.ts";
-import { txnInfo, txnStory, withoutEmpty } from "../results.ts";
+import type { ClientBase } from "../calls/client-base.ts";
+import { dateOf, withoutEmpty } from "../calls/results.ts";
+import { callParameter, type Signatures } from "../calls/signatures.ts";
 import { decideById } from "./by-id.ts";
-import type { TcApi, TxnApi, TxnApplied, TxnDecision } from "./txn-types.ts";
+import type {
+  TxnApi,
+  TxnApplied,
+  TxnDecision,
+  TxnInfo,
+  TxnParticipantInfo,
+  TxnStory,
+} from "./txn-types.ts";
+
+const decisionParameters = [["decision", "object"], callParameter] as const;
+const ofTxn = [["txnId", "text"], callParameter] as const;
+
+export const txnSignatures = {
+  prepare: decisionParameters,
+  commit: decisionParameters,
+  rollback: decisionParameters,
+  applyCommit: decisionParameters,
+  applyRollback: decisionParameters,
+  resolve: decisionParameters,
+  replay: ofTxn,
+  explain: ofTxn,
+  list: [["request?", "object"], callParameter],
+} as const satisfies Signatures<TxnApi>;
 
 /** `client.txn`: the calls on transactions that are known by their ids. */
 export function txnCalls(client: ClientBase): TxnApi {
@@ -56,22 +84,38 @@ function requestOf({ txnId, expiresAt, ...same }: TxnApplied): ApplyRequest {
   return { txnId: checkedId(txnId), participants, expiresAtUnix, tcTerm, targetBackendHash };
 }
 
-/** `client.tc`: the calls on the cluster of islands. */
-export function tcCalls(client: ClientBase): TcApi {
-  const { lockd } = client;
-  const call = (o: Call | undefined) => transportOptions(client, o);
+export function txnInfo(txn: TxnSummary): TxnInfo {
   return {
-    islands: async (o) => await lockd.islands.status({}, call(o)),
-    vote: async (r, o) => await lockd.islands.nameVoters(r, call(o)),
-    leader: async (o) => await lockd.cluster.leader({}, call(o)),
-    leaseAcquire: async (r, o) => await lockd.cluster.acquireLead(r, call(o)),
-    leaseRenew: async (r, o) => await lockd.cluster.renewLead(r, call(o)),
-    leaseRelease: async (r, o) => await lockd.cluster.releaseLead(r, call(o)),
-    clusterAnnounce: async (r, o) => await lockd.cluster.announce(r, call(o)),
-    clusterLeave: async (o) => await lockd.cluster.leave({}, call(o)),
-    clusterList: async (o) => await lockd.cluster.members({}, call(o)),
-    rmRegister: async (r, o) => await lockd.cluster.register(r, call(o)),
-    rmUnregister: async (r, o) => await lockd.cluster.unregister(r, call(o)),
-    rmList: async (o) => await lockd.cluster.registry({}, call(o)),
+    txnId: txn.txnId,
+    state: txn.state,
+    participants: txn.participants.map(txnParticipant),
+    createdAt: dateOf(txn.createdAtUnix),
+    updatedAt: dateOf(txn.updatedAtUnix),
+    expiresAt: dateOf(txn.expiresAtUnix),
+    inDoubt: txn.inDoubt,
+    shared: txn.shared === true,
+    ...withoutEmpty({ decider: txn.decider, fingerprint: txn.fingerprint, waitsFor: txn.waitsFor }),
   };
+}
+
+export function txnStory(txn: TxnExplanation): TxnStory {
+  return {
+    txnId: txn.txnId,
+    state: txn.state,
+    record: txn.record,
+    story: txn.story,
+    ...withoutEmpty({ decider: txn.decider, fingerprint: txn.fingerprint, waitsFor: txn.waitsFor }),
+    participants: txn.participants.map(({ now, owner, leaseExpiresAtUnix, ...participant }) => ({
+      ...txnParticipant(participant),
+      now,
+      ...withoutEmpty({ owner, leaseExpiresAt: dateOf(leaseExpiresAtUnix) }),
+    })),
+    ...withoutEmpty({ createdAt: dateOf(txn.createdAtUnix), decidedAt: dateOf(txn.decidedAtUnix) }),
+    expiresAt: dateOf(txn.expiresAtUnix),
+  };
+}
+
+function txnParticipant(participant: TxnParticipantStatus): TxnParticipantInfo {
+  const { namespace, key, backendHash, applied } = participant;
+  return { namespace, key, applied, ...withoutEmpty({ backendHash }) };
 }

@@ -1,6 +1,4 @@
-/** The library's public types for transactions and for the cluster of islands. */
-import type * as cluster from "../../api/cluster.ts";
-import type * as islands from "../../api/islands.ts";
+/** The library's public types for transactions. */
 import type {
   DamagedTxn,
   ResolveResult,
@@ -235,31 +233,4 @@ export interface TransactionCalls {
     messages: readonly NewMessage[],
     o?: Call<TransactionEnqueue>,
   ): Promise<EnqueuedInTransaction[]>;
-}
-
-/**
- * The cluster of islands, for operators' tools and resource managers. Times are Unix milliseconds.
- * All calls but `islands` need a certificate that is trusted to coordinate. Those that change the
- * cluster's members or the registry need a server's certificate.
- */
-export interface TcApi {
-  /** The islands, voters and leader as the server sees them. */
-  islands(o?: Call): Promise<islands.IslandsStatus>;
-  /** Names the voters: an odd number of islands and witnesses. Ask the leader. */
-  vote(r: islands.VotersRequest, o?: Call): Promise<islands.ConfigResult>;
-  leader(o?: Call): Promise<cluster.LeaderInfo>;
-  leaseAcquire(r: cluster.LeaderLeaseRequest, o?: Call): Promise<cluster.LeaderGrant>;
-  leaseRenew(r: cluster.LeaderRenewRequest, o?: Call): Promise<cluster.LeaderGrant>;
-  leaseRelease(r: cluster.LeaderReleaseRequest, o?: Call): Promise<{ released: true }>;
-  clusterAnnounce(r: { selfEndpoint: string }, o?: Call): Promise<cluster.AnnounceResult>;
-  clusterLeave(o?: Call): Promise<cluster.Members>;
-  clusterList(o?: Call): Promise<cluster.MemberList>;
-  rmRegister(r: ResourceManager, o?: Call): Promise<cluster.Backend>;
-  rmUnregister(r: ResourceManager, o?: Call): Promise<cluster.Backend>;
-  rmList(o?: Call): Promise<cluster.Registry>;
-}
-
-interface ResourceManager {
-  backendHash: string;
-  endpoint: string;
 }

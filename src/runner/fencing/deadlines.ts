@@ -6,7 +6,7 @@
 
 import { LockdError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { resolveSessionOptions } from "../../client/client-options.ts";
+import { resolveSessionOptions } from "../../client/calls/client-options.ts";
 import type { LeaseHost } from "../../client/leases/held-lease.ts";
 import {
   type Hold,

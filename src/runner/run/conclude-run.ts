@@ -4,7 +4,7 @@ import { ForbiddenError, LockdError } from "../../api/errors.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import { exitCodeOf, reasonOf } from "../../api/usage-error.ts";
 import { closeTimeoutMsDefault } from "../../client/calls/common-options.ts";
-import { islandsCommitMsMax } from "../../client/txn/own-txn.ts";
+import { islandsCommitMsMax } from "../../features/islands/client/distributed-decision.ts";
 import { describeFailure } from "../../platform/text.ts";
 import type { RunClock } from "../fencing/deadlines.ts";
 import type { SupervisionResult } from "../fencing/supervisor.ts";

@@ -8,7 +8,7 @@ import type { PoolClient } from "pg";
 import { apiErrorOf, failure, LockdError } from "../../api/errors.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { SerialQueue } from "../../client/leases/held-lease.ts";
-import type { StoreTransaction } from "../../features/sql/client/participants.ts";
+import type { StoreTransaction } from "../../client/txn/txn-ports.ts";
 import type { Recovery } from "../../features/sql/client/recovery.ts";
 import { SqlTransaction } from "../../features/sql/client/sql-transaction.ts";
 import { databaseFailure, sqlState } from "../../features/sql/platform/failures.ts";

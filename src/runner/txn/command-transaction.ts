@@ -16,11 +16,6 @@ import {
   meansLeaseLost,
 } from "../../client/leases/lease-keeper.ts";
 import {
-  type CommitOptions,
-  DelegatedTransaction,
-  type HeldKeys,
-} from "../../client/txn/delegated-transaction.ts";
-import {
   type FencedLease,
   keeperOf,
   killAt,
@@ -29,6 +24,11 @@ import {
 } from "../fencing/deadlines.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
 import type { CommandSql } from "../sql/command-sql.ts";
+import {
+  type CommitOptions,
+  DelegatedTransaction,
+  type HeldKeys,
+} from "./delegated-transaction.ts";
 import {
   type IslandAddress,
   keysFileName,

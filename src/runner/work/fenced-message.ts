@@ -1,10 +1,10 @@
 /** The library's `Message` with the lease timing of self-fencing. */
 import type { Delivery, Queues } from "../../api/queues.ts";
 import { callOptions } from "../../client/calls/call-options.ts";
+import type { ClientLogger } from "../../client/calls/client-options.ts";
 import type { Hold } from "../../client/leases/lease-keeper.ts";
 import { Message } from "../../client/queue/message.ts";
 import { extendMsMax, meansMessageLost } from "../../client/queue/message-fields.ts";
-import type { ClientLogger } from "../../client/types.ts";
 import { systemClientRandom } from "../../platform/client-ports.ts";
 import {
   type FencedLease,

@@ -6,7 +6,6 @@ import { isOutcomeUnknown } from "../../client/leases/held-lease.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { isRefusal } from "../../client/queue/reconnect.ts";
 import { isServerTooOld } from "../../client/transports/http/old-servers.ts";
-import { rolledBackBy } from "../../client/txn/delegated-transaction.ts";
 import { sqlState } from "../../features/sql/platform/failures.ts";
 import { describeFailure } from "../../platform/text.ts";
 import { killAt } from "../fencing/deadlines.ts";
@@ -14,6 +13,7 @@ import { type HaltReason, type StopReason, supervise } from "../fencing/supervis
 import type { Watchdog } from "../fencing/watchdog.ts";
 import { LimitedChild, type TimeLimit } from "../run/time-limit.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
+import { rolledBackBy } from "../txn/delegated-transaction.ts";
 import type { FencedMessage } from "./fenced-message.ts";
 import { MessageCommand, type MessageCommandDependencies } from "./message-command.ts";
 

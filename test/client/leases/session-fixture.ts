@@ -1,7 +1,8 @@
 import { apiErrorOf, LockdTransportError } from "../../../src/api/errors.ts";
+import type { DrainListener } from "../../../src/client/calls/client-base.ts";
+import type { SessionOptions } from "../../../src/client/calls/client-options.ts";
 import { clientOver } from "../../../src/client/client.ts";
-import type { DrainListener } from "../../../src/client/client-base.ts";
-import type { LockdClient, SessionOptions } from "../../../src/client/types.ts";
+import type { LockdClient } from "../../../src/client/types.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import { ProbedLockd } from "../../support/probed-lockd.ts";
 import { testEngine } from "../../support/test-engine.ts";

@@ -1,7 +1,7 @@
 /** Workers ack in batches, and by themselves when a batch fails. */
 import { expect, onTestFinished, test } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import { advanceUntil, queueFixture } from "./queue-fixture.ts";
 
 async function backlog(count: number) {

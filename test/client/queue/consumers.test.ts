@@ -1,8 +1,11 @@
 /** The consumer runtime. */
 import { describe, expect, test } from "vitest";
 import { apiErrorOf, failure, LockdConfigError } from "../../../src/api/errors.ts";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
-import type { ConsumerConfig, ConsumerFailure } from "../../../src/client/queue/consumer-types.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
+import type {
+  ConsumerConfig,
+  ConsumerFailure,
+} from "../../../src/client/consumers/consumer-types.ts";
 import { restartPauseMs, restartPolicy } from "../../../src/client/queue/retry-pauses.ts";
 import { failureOf } from "../transports/http/http-fixture.ts";
 import { advanceUntil, peek, queueFixture } from "./queue-fixture.ts";

@@ -1,8 +1,11 @@
 /** `group.drain`: handlers finish, and those that do not are run again. */
 import { describe, expect, test } from "vitest";
 import { LockdTransportError } from "../../../src/api/errors.ts";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
-import type { ConsumerConfig, ConsumerContext } from "../../../src/client/queue/consumer-types.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
+import type {
+  ConsumerConfig,
+  ConsumerContext,
+} from "../../../src/client/consumers/consumer-types.ts";
 import { createClient } from "../../../src/index.ts";
 import { pause } from "../../../src/platform/pause.ts";
 import { openTestLockd } from "../../../src/testing/testing.ts";

@@ -1,6 +1,9 @@
 /** What a consumer does with a failed job, and with a message that its handler never saw. */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import type { ConsumerConfig, ConsumerFailure } from "../../../src/client/queue/consumer-types.ts";
+import type {
+  ConsumerConfig,
+  ConsumerFailure,
+} from "../../../src/client/consumers/consumer-types.ts";
 import { PermanentError, startConsumers } from "../../../src/index.ts";
 import { databaseFixture } from "../../features/sql/client/fixture.ts";
 import { all, queueFixture } from "./queue-fixture.ts";

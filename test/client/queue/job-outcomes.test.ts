@@ -1,7 +1,7 @@
 /** Results of handlers, and waiting for jobs, through the library. */
 import { expect, test } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import { databaseFixture } from "../../features/sql/client/fixture.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { advanceUntil, all, queueFixture } from "./queue-fixture.ts";

@@ -1,8 +1,8 @@
 /** Messages stay with their handlers, whatever becomes of an extension. */
 import { expect, test } from "vitest";
 import { LockdTransportError } from "../../../src/api/errors.ts";
-import type { InternalClient } from "../../../src/client/client-base.ts";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import type { InternalClient } from "../../../src/client/client.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import { advanceUntil, all, queueFixture } from "./queue-fixture.ts";
 
 test("a brief outage of the server does not lose a message", async () => {

@@ -1,6 +1,6 @@
 /** Operating a queue through the library. */
 import { expect, test } from "vitest";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import { advanceUntil, all, peek, queueFixture } from "./queue-fixture.ts";
 
 test("peek, show, pause, setRate, purgeMessages and resume", async () => {

@@ -3,7 +3,7 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 import { apiErrorOf, failure, LockdTransportError } from "../../../src/api/errors.ts";
 import type { Queues } from "../../../src/api/queues.ts";
 import { printDeliveries } from "../../../src/cli/queue/receive.ts";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import { Outages } from "../../../src/client/queue/reconnect.ts";
 import { restartPauseMs, restartPolicy } from "../../../src/client/queue/retry-pauses.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";

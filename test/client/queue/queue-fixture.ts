@@ -1,8 +1,9 @@
 import { expect } from "vitest";
 import type { ServedLockd } from "../../../src/api/lockd.ts";
 import type { Queues } from "../../../src/api/queues.ts";
+import type { SessionOptions } from "../../../src/client/calls/client-options.ts";
 import { clientOver } from "../../../src/client/client.ts";
-import type { LockdClient, SessionOptions } from "../../../src/client/types.ts";
+import type { LockdClient } from "../../../src/client/types.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import { testEngine } from "../../support/test-engine.ts";
 

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { describe, expect, test } from "vitest";
 import { LockdConfigError } from "../../../src/api/errors.ts";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import { connect } from "../../../src/index.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { failureOf } from "../transports/http/http-fixture.ts";

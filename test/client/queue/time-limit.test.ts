@@ -2,8 +2,8 @@
 import { once } from "node:events";
 import { expect, test } from "vitest";
 import { LockdTimeoutError } from "../../../src/api/errors.ts";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
-import type { ConsumerConfig } from "../../../src/client/queue/consumer-types.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
+import type { ConsumerConfig } from "../../../src/client/consumers/consumer-types.ts";
 import { peek, queueFixture } from "./queue-fixture.ts";
 
 const forever = () => new Promise<never>(() => {});

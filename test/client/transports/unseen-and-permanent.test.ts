@@ -1,7 +1,7 @@
 /** Rates with prefetch through a server, and the nack's newer intents at an older one. */
 import { describe, expect, onTestFinished, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
-import type { ConsumerFailure } from "../../../src/client/queue/consumer-types.ts";
+import type { ConsumerFailure } from "../../../src/client/consumers/consumer-types.ts";
 import { createClient, PermanentError, startConsumers } from "../../../src/index.ts";
 import { patient } from "../../conformance/lockd-suite.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

@@ -1,7 +1,7 @@
 /** `tx.enqueueMany`: all of its messages appear with the commit, once, or none of them. */
 import { expect, test } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import type { NewMessage, QueueMessage } from "../../../src/client/queue/queue-types.ts";
 import type { LockdClient, Transaction } from "../../../src/client/types.ts";
 import { pause } from "../../../src/platform/pause.ts";

@@ -8,13 +8,13 @@ import type { Troubles } from "./troubles.ts";
 
 export const databaseSources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src"),
-  roots: ["engine/engine", "features/sql/client/database", "client/queue/consumer-group"],
+  roots: ["engine/engine", "features/sql/client/database", "client/consumers/consumer-group"],
   isCopied: (file) =>
     /^(engine\/(engine$|transactions\/)|client\/txn\/running-|features\/sql\/client\/)/.test(
       file,
     ) ||
     file.startsWith("features/islands/engine/commit/") ||
-    /^client\/queue\/(consumer-group|consumer-worker|subscription)$/.test(file),
+    /^client\/(consumers\/consumer-(group|worker)|queue\/subscription)$/.test(file),
 };
 
 export interface DatabaseMutant {

@@ -1,7 +1,7 @@
 /** One run of programs that commit rows, keys and messages together through all faults. */
 import crypto from "node:crypto";
 import { clientOver } from "../../../src/client/client.ts";
-import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import { Engine } from "../../../src/engine/engine.ts";
 import { openDatabase } from "../../../src/features/sql/client/database.ts";
 import { Chaos } from "../chaos.ts";

@@ -1,6 +1,6 @@
 /** What the programs of one run share: two stores, the databases, the network and the oracle. */
 import type { clientOver } from "../../../src/client/client.ts";
-import type { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import type { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import type { openDatabase } from "../../../src/features/sql/client/database.ts";
 import { MemoryDatabase, type ServerTransaction } from "../../support/memory-database.ts";

@@ -72,7 +72,13 @@ export interface ResolvedHttpOptions
     >,
     Pick<
       HttpLockdOptions,
-      "onDraining" | "traceContext" | "credentials" | "owner" | "commandRetries" | "logger"
+      | "onDraining"
+      | "traceContext"
+      | "credentials"
+      | "owner"
+      | "commandRetries"
+      | "logger"
+      | "onExpiring"
     > {
   readonly endpoints: readonly Endpoint[];
   /** `httpTimeoutMs`, but with the default of a single endpoint; see `Operation.timeout`. */
@@ -110,6 +116,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
     backoff: { ...common.backoff, ...options.backoff },
     onDraining: options.onDraining,
     logger: options.logger,
+    onExpiring: options.onExpiring,
     owner: options.owner,
     commandRetries: options.commandRetries,
     traceContext: options.traceContext,

@@ -1,6 +1,6 @@
+import type { Credentials } from "../../../api/credentials.ts";
 import { LockdConfigError, LockdTransportError } from "../../../api/errors.ts";
 import { callerCorrelationId } from "../../../api/header-value.ts";
-import { islandCalls } from "../../../api/operations/islands.ts";
 import type {
   AnyOperation,
   Operation,
@@ -12,7 +12,6 @@ import { anySignal } from "../../calls/call-options.ts";
 import { pollGapMsMin } from "../../retry/long-polls.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream } from "../../retry/retry.ts";
 import type { RetrySettings } from "../../retry/server-call.ts";
-import { CertificateWatch } from "./certificate-watch.ts";
 import { type CallScope, EndpointSender } from "./endpoint-sender.ts";
 import {
   type HttpLockdOptions,
@@ -30,50 +29,51 @@ interface ItemStream<Item> extends AsyncIterable<Item> {
   close?(): Promise<void>;
 }
 
+/** The certificate that a caller presents. */
+export interface PresentedCertificate {
+  readonly credentials: () => Credentials;
+  /** Reads the files again. */
+  readonly reload: () => void;
+}
+
+/** Looks after that certificate in the background. */
+export interface CertificateKeeper {
+  /** Called with each call, which it neither delays nor fails. */
+  check(): void;
+  /** Undefined if there is nothing to wait for. Never rejects. */
+  close(timeoutMs: number): Promise<void> | undefined;
+}
+
+/** Returns undefined if the certificate needs no keeper. */
+export type CertificateKeeperOf = (
+  options: ResolvedHttpOptions,
+  presented: PresentedCertificate,
+) => CertificateKeeper | undefined;
+
 /** Makes the calls of the operation table at a set of servers, and ends them when it is closed. */
 export class RemoteCaller {
   readonly options: ResolvedHttpOptions;
   readonly #shared: RemoteCallDependencies;
   readonly #closing = new AbortController();
-  readonly #certificate: CertificateWatch | undefined;
+  readonly #certificate: CertificateKeeper | undefined;
   #closed: Promise<void> | undefined;
 
   /** Makes no request. @throws LockdConfigError */
-  constructor(provided: HttpLockdOptions) {
+  constructor(provided: HttpLockdOptions, keeperOf?: CertificateKeeperOf) {
     const options = resolveHttpOptions(provided);
     const closing = this.#closing.signal;
     const sender = new EndpointSender(options, closing);
     const settings = retrySettingsOf(options);
     this.options = options;
     this.#shared = { options, settings, sender, closing, pollSecondsMax: Infinity };
-    this.#certificate = this.#watchCertificate(provided);
-  }
-
-  #watchCertificate(provided: HttpLockdOptions): CertificateWatch | undefined {
-    const { credentials: first, onExpiring: warn } = provided;
-    const { connections } = this.#shared.sender;
-    const endpoints = this.options.endpoints
-      .map(({ url }) => url)
-      .filter((url) => url.startsWith("https:"));
-    if (first === undefined || warn === undefined || endpoints.length === 0) return undefined;
-    const credentials = () => connections.credentials ?? first;
-    // A caller of its own, because this one may be closing by then.
-    const members = async (signal: AbortSignal): Promise<readonly string[]> => {
-      const own = {
-        httpLibrary: "node",
-        wire: "never",
-        failureRetries: 0,
-        closeTimeoutMs: 1,
-      } as const;
-      const caller = new RemoteCaller({ ...own, endpoints, credentials: credentials(), clock });
-      const asked = caller.call(islandCalls.status, {}, { signal });
-      const { members, islands } = await asked.finally(() => caller.close());
-      // An island that is cut off from this one is no member, but may respond to the client.
-      return [...new Set([...members, ...islands.flatMap((one) => one.endpoints ?? [])])];
-    };
-    const { clock } = this.options;
-    const reload = () => connections.renew(true);
-    return new CertificateWatch({ clock, endpoints, credentials, members, reload, warn });
+    const { credentials: first } = provided;
+    const { connections } = sender;
+    this.#certificate =
+      first &&
+      keeperOf?.(options, {
+        credentials: () => connections.credentials ?? first,
+        reload: () => connections.renew(true),
+      });
   }
 
   /** Ends waiting calls, gives the others `closeTimeoutMs` to finish, then aborts them. */

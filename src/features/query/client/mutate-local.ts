@@ -6,14 +6,8 @@ import { stat } from "node:fs/promises";
 import { homedir } from "node:os";
 import { isAbsolute, join, resolve } from "node:path";
 import { LockdConfigError } from "../../../api/errors.ts";
-import type {
-  CasConditions,
-  LeaseAddress,
-  Lockd,
-  LockdCall,
-  StateResult,
-  UpdateResult,
-} from "../../../api/lockd.ts";
+import type { Lockd, LockdCall, StateResult, UpdateResult } from "../../../api/lockd.ts";
+import type { MutationTarget, Mutator } from "../../../client/calls/mutator.ts";
 import { spoolBody } from "../../../platform/files/body-spool.ts";
 import {
   applyMutations,
@@ -25,13 +19,20 @@ import { splitExpressions } from "../lql/mutation/lql-text.ts";
 import type { Mutation } from "../lql/mutation/mutation.ts";
 import { parseMutations } from "../lql/mutation/parse-mutations.ts";
 
-export interface MutateLocal {
-  readonly lease: LeaseAddress;
+/** What `mutate` and `mutateLocal` of the library's sessions use. */
+export const lqlMutator: Mutator = {
+  expressions: (lql) => mutationInput(lql, "refuse").expressions,
+  local(lql, { baseDir, openFile }) {
+    const parsed = mutationInput(lql, "allow").mutations;
+    const mutations = openFile === undefined ? withAbsoluteFiles(parsed, baseDir) : parsed;
+    return (lockd, target, call) =>
+      mutateLocal(lockd, { ...target, mutations, openFile: openFile ?? openLocalFile }, call);
+  },
+};
+
+export interface MutateLocal extends MutationTarget {
   readonly mutations: readonly Mutation[];
   readonly openFile: OpenFile;
-  /** The conditions of the update, once the state was read. */
-  readonly conditions: (fetched: StateResult) => CasConditions;
-  readonly queryHidden?: boolean | undefined;
 }
 
 /** Streams the state through the mutations, and stages the result. */

@@ -12,9 +12,16 @@ import { copyOfTree } from "../../../client/arguments/copies.ts";
 import { callOptions, transportOptions } from "../../../client/calls/call-options.ts";
 import type { Call } from "../../../client/calls/call-types.ts";
 import { ReadOnceBody } from "../../../client/calls/once-body.ts";
+import { withoutEmpty } from "../../../client/calls/results.ts";
+import {
+  call,
+  callParameter,
+  inNamespace,
+  type OptionKinds,
+  type Signatures,
+} from "../../../client/calls/signatures.ts";
 import { secondsOrNone } from "../../../client/queue/queue-admin.ts";
 import { QueueCalls } from "../../../client/queue/queue-calls.ts";
-import { withoutEmpty } from "../../../client/results.ts";
 import { parseSelector } from "../lql/selector/parse-selector.ts";
 import type {
   DocumentRows,
@@ -28,6 +35,33 @@ import type {
 const queryAllPageDefault = 1_000;
 
 type QueryWithReturn = QueryRequest & { return?: "keys" | "documents" | undefined };
+
+const queryOptions = {
+  lql: "text",
+  selector: "object",
+  namespace: "namespace",
+  limit: "number",
+  cursor: "text",
+  engine: "text",
+  refresh: "text",
+  fields: "object",
+} as const satisfies OptionKinds<QueryRequest>;
+
+const optionalNamespace = ["namespace?", "namespace"] as const;
+
+export const querySignatures = {
+  query: [["request?", { ...queryOptions, return: "text" }], callParameter],
+  queryAll: [["request", { ...queryOptions, pageSize: "number" }], callParameter],
+  flushIndex: [optionalNamespace, ["options?", { mode: "text", ...call }]],
+  getNamespaceConfig: [optionalNamespace, callParameter],
+  updateNamespaceConfig: [
+    [
+      "config",
+      { preferredEngine: "text", fallbackEngine: "text", keys: "text", retentionMs: "any" },
+    ],
+    ["options?", { ifMatch: "text", ...inNamespace }],
+  ],
+} as const satisfies Signatures<QueryMethods>;
 
 export class QueryCalls extends QueueCalls implements QueryMethods {
   query(r: QueryRequest & { return: "documents" }, o?: Call): Promise<DocumentRows>;

@@ -1,6 +1,5 @@
 import { invalidOption } from "../../../client/arguments/argument-checks.ts";
 import { guard } from "../../../client/arguments/checked-calls.ts";
-import { sqlSignatures } from "../../../client/arguments/signatures.ts";
 import type { QueueCalls } from "../../../client/queue/queue-calls.ts";
 import { RunningTransaction, type RunOptions } from "../../../client/txn/running-transaction.ts";
 import type { TxnState } from "../../../client/txn/txn-types.ts";
@@ -9,6 +8,8 @@ import { CommittedWithoutSql } from "./participants.ts";
 import type { ResourceManager } from "./ports.ts";
 import type { Recovery } from "./recovery.ts";
 import { SqlTransaction } from "./sql-transaction.ts";
+
+const sqlSignatures = { sql: [["work", "function"]] } as const;
 
 /** A database together with the client that has opened it. */
 export interface OpenedDatabase<Handle> {
@@ -122,6 +123,7 @@ export class RunningDatabaseTransaction<Handle>
     }
     if (client.shared === this.#database.client.shared) return this;
     this.assertOpen("on");
+    client.options.mutator ??= this.#database.client.options.mutator;
     const transaction =
       this.#others.get(client.shared) ??
       new RunningTransaction(client, { ...this.#options, txnId: this.sqlTransaction.nextId() });

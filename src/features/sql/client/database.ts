@@ -2,21 +2,31 @@ import { isDecider } from "../../../api/deciders.ts";
 import { closedError } from "../../../api/transport-call.ts";
 import { invalidOption } from "../../../client/arguments/argument-checks.ts";
 import { guard } from "../../../client/arguments/checked-calls.ts";
-import { databaseSignatures } from "../../../client/arguments/signatures.ts";
-import { warnOfPooler } from "../../../client/client-options.ts";
+import { type ClientLogger, warnProgram } from "../../../client/calls/client-options.ts";
 import type { QueueCalls } from "../../../client/queue/queue-calls.ts";
-import { runTransaction } from "../../../client/txn/run-transaction.ts";
+import { runTransaction, transactionParameters } from "../../../client/txn/run-transaction.ts";
 import type { RunOptions } from "../../../client/txn/running-transaction.ts";
-import type { ClientLogger, Database } from "../../../client/types.ts";
+import type { Database } from "../../../client/types.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
-import { MessageTransactions } from "./message-transactions.ts";
+import { DatabaseMessages } from "./message-transactions.ts";
 import { Forwarder } from "./outbox/forwarder.ts";
 import { outboxWarnings } from "./outbox/outbox-advice.ts";
-import { rowOf } from "./outbox/outbox-rows.ts";
+import { outboxEnqueue, rowOf } from "./outbox/outbox-rows.ts";
 import type { OutboxTable, WithOutbox } from "./outbox/outbox-table.ts";
 import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
-import { isPool, type PostgresPool } from "./postgres/driver.ts";
+import { isPool, type PostgresPool, type PostgresSource } from "./postgres/driver.ts";
 import { Recovery } from "./recovery.ts";
+
+const databaseSignatures = {
+  enqueue: [
+    ["transaction", "any"],
+    ["queue", "queue"],
+    ["payload", "payload"],
+    ["options?", outboxEnqueue],
+  ],
+  transaction: transactionParameters,
+  with: [["pool", "any"]],
+} as const;
 
 /** Opens a database for a client, and settles what waits for it. */
 export async function openDatabase<Handle>(
@@ -30,6 +40,23 @@ export async function openDatabase<Handle>(
   const database = new ClientDatabase(client, adapter);
   await Promise.all([database.recovery.start(), database.forwarder?.start()]);
   return database;
+}
+
+/** As {@link openDatabase}, for PostgreSQL through a pool or a driver. */
+export async function openPostgres(
+  client: QueueCalls,
+  source: PostgresSource,
+): Promise<Database<unknown>> {
+  const { postgresAdapter } = await import("./postgres/adapter.ts");
+  const adapter = await postgresAdapter(source);
+  const { sharedPoolerWarning, sharesPooler } = await import("./postgres/pooler.ts");
+  if (await sharesPooler(source, client.options.place?.()))
+    warnOfPooler(client, sharedPoolerWarning);
+  return await openDatabase(client, adapter);
+}
+
+function warnOfPooler({ options }: QueueCalls, message: string): void {
+  warnProgram(options.logger, "client.database.pooler", message);
 }
 
 class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle> {
@@ -71,8 +98,8 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
     );
 
   /** For one worker of a consumer. */
-  messageTransactions(): MessageTransactions<Handle> {
-    return new MessageTransactions(this);
+  messageTransactions(): DatabaseMessages<Handle> {
+    return new DatabaseMessages(this);
   }
 
   async with<Other>(source: object): Promise<ResourceManager<Other>> {
@@ -82,7 +109,7 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
     }
     if (isPool(source)) {
       const { furtherPoolerWarning, isBehindPooler } = await import("./postgres/pooler.ts");
-      if (await isBehindPooler(source)) warnOfPooler(this.client.options, furtherPoolerWarning);
+      if (await isBehindPooler(source)) warnOfPooler(this.client, furtherPoolerWarning);
     }
     this.managers.add(manager);
     await this.recovery.add(manager);

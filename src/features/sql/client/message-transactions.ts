@@ -4,18 +4,12 @@ import type { Message } from "../../../client/queue/message.ts";
 import { meansMessageLost } from "../../../client/queue/message-fields.ts";
 import type { SubscribeOptions } from "../../../client/queue/queue-types.ts";
 import { runOptions } from "../../../client/txn/running-transaction.ts";
+import type { HandlerFailure, MessageTransactions } from "../../../client/txn/txn-ports.ts";
 import { untilAborted } from "../../../platform/pause.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
 
-/** Why a handler did not finish. `failed` is false if that is not the message's fault. */
-export interface HandlerFailure {
-  readonly failed: boolean;
-  readonly error: unknown;
-}
-
-export class MessageTransactions<Handle> {
+export class DatabaseMessages<Handle> implements MessageTransactions {
   readonly #database: OpenedDatabase<Handle>;
-  /** The transaction of the latest message. */
   #tx: RunningDatabaseTransaction<Handle> | undefined;
   #mustPause = false;
 
@@ -27,12 +21,11 @@ export class MessageTransactions<Handle> {
     return this.#tx;
   }
 
-  /** True after a failure that the next message would meet too, until the database has worked. */
   get mustPause(): boolean {
     return this.#mustPause;
   }
 
-  /** Dequeues one message at a time. A subscription would put them all into one transaction. */
+  /** A subscription would put all messages into one transaction. */
   async *messages(
     queue: string,
     options: SubscribeOptions,
@@ -62,10 +55,6 @@ export class MessageTransactions<Handle> {
     }
   }
 
-  /**
-   * Commits the message's transaction, or returns the message and rolls back.
-   * @throws the reason if the commit fails
-   */
   async settle(message: Message, failure: HandlerFailure | undefined): Promise<void> {
     const tx = this.#tx;
     if (tx === undefined) throw new Error("no message was dequeued");

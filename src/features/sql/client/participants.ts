@@ -6,10 +6,9 @@
 import { deciderName, takeOverAdvice } from "../../../api/deciders.ts";
 import { failure, LockdApiError } from "../../../api/errors.ts";
 import type { Outcome } from "../../../api/islands.ts";
-import type { KeyAddress } from "../../../api/keys.ts";
-import type { Transactions, TxnResult, TxnState } from "../../../api/transactions.ts";
-import type { TransportCall } from "../../../api/transport-call.ts";
+import type { TxnResult, TxnState } from "../../../api/transactions.ts";
 import { decideWithRetries } from "../../../client/txn/own-txn.ts";
+import type { StoreTransaction } from "../../../client/txn/txn-ports.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import type { OutcomeRow, ResourceManager, ResourceTransaction } from "./ports.ts";
 
@@ -37,15 +36,6 @@ export interface Participant {
    * look-up inserted `rollback`. The result is undefined if the participant cannot tell.
    */
   report(state: Outcome, fingerprint?: string): Promise<Outcome | undefined>;
-}
-
-/** A local transaction on one store. */
-export interface StoreTransaction {
-  readonly txnId: string;
-  readonly transactions: Pick<Transactions, "decide">;
-  /** Its keys, the unchanged ones too, and the messages that it has taken. */
-  readonly participants?: readonly KeyAddress[];
-  readonly call?: TransportCall;
 }
 
 export function storeParticipant(

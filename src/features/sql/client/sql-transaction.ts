@@ -16,13 +16,13 @@ import { reasonOf } from "../../../api/usage-error.ts";
 import { updatePauseMs } from "../../../client/retry/backoff.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../../../client/retry/retry.ts";
 import { transactionOverError } from "../../../client/txn/transaction-messages.ts";
+import type { StoreTransaction } from "../../../client/txn/txn-ports.ts";
 import { watchForDeadlocks } from "./deadlocks.ts";
 import {
   CommittedWithoutSql,
   databaseParticipant,
   type Participant,
   participantId,
-  type StoreTransaction,
   soleParticipant,
   storeParticipant,
 } from "./participants.ts";

@@ -1,6 +1,11 @@
 import { errorEntry } from "../../../api/error-registry.ts";
 import { LockdApiError } from "../../../api/errors.ts";
-import type { ChangeEvent, ChangesRequest, Observation } from "../../../api/observation.ts";
+import type {
+  ChangeEvent,
+  ChangesRequest,
+  Observation,
+  OverviewRequest,
+} from "../../../api/observation.ts";
 import { closedError } from "../../../api/transport-call.ts";
 import {
   anySignal,
@@ -8,7 +13,13 @@ import {
   isTransient,
   transportOptions,
 } from "../../../client/calls/call-options.ts";
-import type { ClientBase } from "../../../client/client-base.ts";
+import type { ClientBase } from "../../../client/calls/client-base.ts";
+import {
+  call,
+  callParameter,
+  type OptionKinds,
+  type Signatures,
+} from "../../../client/calls/signatures.ts";
 import { doublingPauses } from "../../../client/retry/backoff.ts";
 import {
   giveUp,
@@ -91,6 +102,32 @@ function duplicateFilter(): (event: ChangeEvent) => boolean {
     return true;
   };
 }
+
+const changesOptions = {
+  namespace: "namespace",
+  key: "text",
+  prefix: "text",
+  queue: "queue",
+  txnId: "text",
+  after: "text",
+  fromVersion: "any",
+} as const satisfies OptionKinds<Omit<ChangesRequest, "slotWaiter">>;
+
+const overviewOptions = {
+  namespaces: "list",
+  after: "text",
+  limit: "number",
+  order: "text",
+  filter: "text",
+} as const satisfies OptionKinds<OverviewRequest>;
+
+export const observationSignatures = {
+  overview: [["request?", overviewOptions], callParameter],
+  events: [
+    ["request?", changesOptions],
+    ["options?", { onInterruption: "function", ...call }],
+  ],
+} as const satisfies Signatures<ObservationApi>;
 
 export function observationOf(client: ClientBase): ObservationApi {
   return {

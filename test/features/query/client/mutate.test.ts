@@ -5,7 +5,7 @@ import path from "node:path";
 import { afterAll, describe, expect, it } from "vitest";
 import { ConflictError, LqlSyntaxError } from "../../../../src/api/errors.ts";
 import { mutate } from "../../../../src/client/free-functions.ts";
-import { Document } from "../../../../src/client/leases/document.ts";
+import { Document } from "../../../../src/features/query/client/document.ts";
 import { lostAnswer, request, sessionFixture } from "../../../client/leases/session-fixture.ts";
 import {
   failureOf,

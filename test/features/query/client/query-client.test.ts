@@ -6,9 +6,9 @@ import {
   LockdTransportError,
   LqlSyntaxError,
 } from "../../../../src/api/errors.ts";
-import { Document } from "../../../../src/client/leases/document.ts";
 import { HttpLockd } from "../../../../src/client/transports/http/http-lockd.ts";
 import type { LockdClient } from "../../../../src/client/types.ts";
+import { Document } from "../../../../src/features/query/client/document.ts";
 import { createClient } from "../../../../src/index.ts";
 import { failureOf, serve } from "../../../client/transports/http/http-fixture.ts";
 import { type RealServer, startRealServer } from "../../../support/real-server.ts";

@@ -1,6 +1,6 @@
 /** Consumers whose handlers run in a transaction with a database. */
 import { expect, test } from "vitest";
-import { startConsumers } from "../../../../src/client/queue/consumer-group.ts";
+import { startConsumers } from "../../../../src/client/consumers/consumer-group.ts";
 import { sessionFixture } from "../../../client/leases/session-fixture.ts";
 import { databaseFixture } from "./fixture.ts";
 

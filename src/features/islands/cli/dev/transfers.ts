@@ -3,9 +3,10 @@ import assert from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
 import { beginningOfBody } from "../../../../api/bodies.ts";
 import type { AcquireResult, Lockd } from "../../../../api/lockd.ts";
-import { decideOverIslands, type IslandPart, mintTxnId } from "../../../../client/txn/own-txn.ts";
+import { mintTxnId } from "../../../../client/txn/own-txn.ts";
 import { SystemClock } from "../../../../platform/clock.ts";
 import { plural } from "../../../../platform/text.ts";
+import { decideOverIslands, type IslandPart } from "../../client/distributed-decision.ts";
 import { OneCluster } from "../../client/one-cluster.ts";
 
 /** The balance of an account that has no state yet. */

@@ -9,11 +9,10 @@
 import { LockdApiError } from "../../../../api/errors.ts";
 import type { Lockd } from "../../../../api/lockd.ts";
 import type { TransportCall } from "../../../../api/transport-call.ts";
-import type { StorePlace } from "../../../../client/client-options.ts";
+import type { ClientLogger, StorePlace } from "../../../../client/calls/client-options.ts";
 import { EnqueueBatches, type Producer } from "../../../../client/queue/enqueue-batches.ts";
 import { CallLimit } from "../../../../client/retry/call-limit.ts";
 import { mintTxnId } from "../../../../client/txn/own-txn.ts";
-import type { ClientLogger } from "../../../../client/types.ts";
 import type { ClientClock } from "../../../../platform/client-ports.ts";
 import { keepAwake, withinGrace } from "../../../../platform/pause.ts";
 import { describeFailure } from "../../../../platform/text.ts";

@@ -4,13 +4,17 @@ import { callerCorrelationId } from "../../../../api/header-value.ts";
 import { sourceWindowMs } from "../../../../api/message-batch.ts";
 import { orUndefined } from "../../../../api/or-undefined.ts";
 import { invalidOption, isObject } from "../../../../client/arguments/argument-checks.ts";
-import { outboxEnqueue } from "../../../../client/arguments/signatures.ts";
 import type { OutgoingMessage } from "../../../../client/queue/enqueue-batches.ts";
 import { outgoingMessage } from "../../../../client/queue/queue-calls.ts";
+import { enqueueOptions } from "../../../../client/queue/queue-signatures.ts";
 import type { EnqueueOptions, Payload } from "../../../../client/queue/queue-types.ts";
 import { checkEnqueue } from "../../../../engine/queues/requests.ts";
 import { readAll } from "../../../../platform/bytes/chunks.ts";
 import { type ClaimedRow, type OutboxRow, outboxBytesMax } from "./outbox-table.ts";
+
+const { txnId: _txnId, txnLocal: _txnLocal, ...ownEnqueue } = enqueueOptions;
+
+export const outboxEnqueue = { ...ownEnqueue, correlationId: "text" } as const;
 
 /** Rows keep the options under the library's names, which no release changes. */
 type StoredOptions = EnqueueOptions & { readonly correlationId?: string | undefined };

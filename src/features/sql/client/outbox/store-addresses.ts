@@ -3,7 +3,7 @@
  * store's id: while lockd is down at its start, or with a server of 0.3.0.
  */
 import { hostname } from "node:os";
-import type { StorePlace } from "../../../../client/client-options.ts";
+import type { StorePlace } from "../../../../client/calls/client-options.ts";
 import { parseEndpoints } from "../../../../client/transports/http/endpoints.ts";
 import { parseStoreUrl, storeLabel } from "../../../../storage/store-url.ts";
 

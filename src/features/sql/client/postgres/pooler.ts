@@ -2,7 +2,7 @@
  * Finds the set-ups in which a pooler can stall commits. lockd keeps a connection free in the
  * program's pool, but cannot do so in a pooler, nor learn how many connections that has.
  */
-import type { StorePlace } from "../../../../client/client-options.ts";
+import type { StorePlace } from "../../../../client/calls/client-options.ts";
 import { answerMsMax, connectionsOf, PoolConnections, type Row } from "./connections.ts";
 import { isPool, type PostgresPool, type PostgresSource } from "./driver.ts";
 

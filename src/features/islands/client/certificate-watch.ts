@@ -1,9 +1,16 @@
 /** Renews a client's certificate in the background when that is due, or warns of its end. */
 import type { Credentials } from "../../../api/credentials.ts";
-import type { RenewalOptions } from "../../../features/islands/client/renew-bundle.ts";
+import { islandCalls } from "../../../api/operations/islands.ts";
+import {
+  type CertificateKeeper,
+  type CertificateKeeperOf,
+  type PresentedCertificate,
+  RemoteCaller,
+} from "../../../client/transports/http/remote-caller.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { within } from "../../../ports/clock.ts";
 import { enrolledUri, expiryWarningMs, renewalDueMs } from "../../../security/certificate.ts";
+import type { RenewalOptions } from "./renew-bundle.ts";
 
 /** A client that makes no calls, such as an idle consumer, looks at the date this often. */
 const checkIntervalMs = 60_000;
@@ -16,15 +23,37 @@ const warnAgainMs = 24 * 3_600_000;
 /** How long a client that closes waits for a renewal; a short command has no other chance. */
 const finishMsMax = 3_000;
 
-interface Dependencies extends Pick<RenewalOptions, "endpoints" | "members"> {
+interface Dependencies extends Pick<RenewalOptions, "endpoints" | "members">, PresentedCertificate {
   readonly clock: ClientClock;
-  readonly credentials: () => Credentials;
-  /** Reads the files again. */
-  readonly reload: () => void;
   readonly warn: (message: string) => void;
 }
 
-export class CertificateWatch {
+/** Watches the certificate of a client that has asked for that by `onExpiring`. */
+export const watchCertificate: CertificateKeeperOf = (options, presented) => {
+  const { clock, onExpiring: warn } = options;
+  const endpoints = options.endpoints
+    .map(({ url }) => url)
+    .filter((url) => url.startsWith("https:"));
+  if (warn === undefined || endpoints.length === 0) return undefined;
+  // A caller of its own, because the client's may be closing by then.
+  const members = async (signal: AbortSignal): Promise<readonly string[]> => {
+    const own = {
+      httpLibrary: "node",
+      wire: "never",
+      failureRetries: 0,
+      closeTimeoutMs: 1,
+    } as const;
+    const credentials = presented.credentials();
+    const caller = new RemoteCaller({ ...own, endpoints, credentials, clock });
+    const asked = caller.call(islandCalls.status, {}, { signal });
+    const { members, islands } = await asked.finally(() => caller.close());
+    // An island that is cut off from this one is no member, but may respond to the client.
+    return [...new Set([...members, ...islands.flatMap((one) => one.endpoints ?? [])])];
+  };
+  return new CertificateWatch({ ...presented, clock, endpoints, members, warn });
+};
+
+class CertificateWatch implements CertificateKeeper {
   readonly #deps: Dependencies;
   readonly #closing = new AbortController();
   #due: { readonly of: Credentials; readonly atMs: number } | undefined;
@@ -37,7 +66,6 @@ export class CertificateWatch {
     this.#deps = deps;
   }
 
-  /** Called with each call, which it neither delays nor fails. */
   check(): void {
     const { clock, credentials } = this.#deps;
     this.#timer ??= CertificateWatch.#checkLater(clock, new WeakRef(this));
@@ -48,7 +76,6 @@ export class CertificateWatch {
     this.#running = this.#attempt(current, nowMs).catch(() => {});
   }
 
-  /** Undefined if there is nothing to wait for. Never rejects. */
   close(timeoutMs: number): Promise<void> | undefined {
     this.#timer?.cancel();
     const running = this.#running;
@@ -70,7 +97,7 @@ export class CertificateWatch {
   }
 
   async #attempt(credentials: Credentials, nowMs: number): Promise<void> {
-    const { renewOrExplain } = await import("../../../features/islands/client/renew-bundle.ts");
+    const { renewOrExplain } = await import("./renew-bundle.ts");
     const options = { ...this.#deps, nowMs, retryMs, signal: this.#closing.signal };
     const warning = await renewOrExplain(credentials, options);
     this.#deps.reload();

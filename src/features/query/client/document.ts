@@ -1,8 +1,8 @@
-import { applyToBytes } from "../../features/query/lql/mutation/apply-mutations.ts";
-import { parseMutations } from "../../features/query/lql/mutation/parse-mutations.ts";
-import { utf8Text } from "../../platform/bytes/buffers.ts";
-import { jsonBody, plainJsonBytes } from "../calls/body-input.ts";
-import type { OnceBody } from "../calls/call-types.ts";
+import { jsonBody, plainJsonBytes } from "../../../client/calls/body-input.ts";
+import type { OnceBody } from "../../../client/calls/call-types.ts";
+import { utf8Text } from "../../../platform/bytes/buffers.ts";
+import { applyToBytes } from "../lql/mutation/apply-mutations.ts";
+import { parseMutations } from "../lql/mutation/parse-mutations.ts";
 
 /** What a document can be made from: a state, a row of a query, JSON as bytes or text, a value. */
 export type DocumentInput = OnceBody | { readonly doc: OnceBody } | Uint8Array | string | object;

@@ -1,9 +1,10 @@
 import { checkArguments, checkOptions, invalidOption } from "../arguments/argument-checks.ts";
 import { atCaller } from "../arguments/checked-calls.ts";
-import { call, consumerOptions } from "../arguments/signatures.ts";
 import { callOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
-import { type InternalClient, internalsOf } from "../client-base.ts";
+import { backoffOptions, call, type OptionKinds } from "../calls/signatures.ts";
+import { type InternalClient, internalsOf } from "../client.ts";
+import { consumeOptions } from "../queue/queue-signatures.ts";
 import type { LockdClient } from "../types.ts";
 import { BatchedAcks } from "./batched-acks.ts";
 import type { ConsumerConfig, ConsumerGroup } from "./consumer-types.ts";
@@ -11,6 +12,24 @@ import { ConsumerWorker } from "./consumer-worker.ts";
 import { GroupSignals } from "./group-signals.ts";
 import { warnOfEnd } from "./group-warnings.ts";
 import { checkRetryDelay } from "./job-failures.ts";
+
+const consumerOptions = {
+  queue: "text",
+  name: "text",
+  namespace: "text",
+  withState: "flag",
+  handler: "function",
+  settle: "text",
+  database: "any",
+  workers: "number",
+  retryDelayMs: "any",
+  limitMs: "ms",
+  subscribe: { ...consumeOptions, prefetch: "number" },
+  restart: { ...backoffOptions, immediateRetries: "number", maxFailures: "number" },
+  onStart: "function",
+  onStop: "function",
+  onError: "function",
+} as const satisfies OptionKinds<ConsumerConfig>;
 
 /**
  * Starts consumers that run until they are stopped.

@@ -1,13 +1,18 @@
 /**
  * The library's public types for `startConsumers` and `runConsumers`. Durations are milliseconds.
  */
-import type { ClientLogger, Database, DatabaseTransaction, LockdClient } from "../types.ts";
+
+import type { ClientLogger } from "../calls/client-options.ts";
 import type {
   HandlerOptions,
   QueueMessage,
   QueueStateHandle,
   SubscribeOptions,
-} from "./queue-types.ts";
+} from "../queue/queue-types.ts";
+import type { RestartPolicy } from "../queue/retry-pauses.ts";
+import type { Database, DatabaseTransaction, LockdClient } from "../types.ts";
+
+export type { RestartPolicy };
 
 /** What a consumer's handler receives for each message. */
 export interface ConsumerContext {
@@ -47,22 +52,6 @@ export interface ConsumerFailure extends ConsumerEvent {
   readonly message?: QueueMessage;
   /** Milliseconds until the next try; 0 if it is immediate or there is none. */
   readonly restartInMs: number;
-}
-
-/** The backoff with which a consumer reopens its subscription after failures. */
-export interface RestartPolicy {
-  /** Consecutive failures that are retried without a pause. Default: 3. */
-  immediateRetries: number;
-  /** First pause after those. Default: 250. */
-  baseMs: number;
-  /** Factor by which each pause grows. Default: 2. */
-  multiplier: number;
-  /** Longest pause. Default: 30 000. */
-  maxMs: number;
-  /** Most that is randomly added to or taken from a pause. Default: a fifth of the pause. */
-  jitterMs: number;
-  /** Consecutive failures to tolerate before giving up; 0 (default) for no limit. */
-  maxFailures: number;
 }
 
 /** One queue, its handler, and how many workers run it. */

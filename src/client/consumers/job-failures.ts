@@ -2,11 +2,11 @@
 import { escapeControls } from "../../api/control-characters.ts";
 import { LockdConfigError } from "../../api/errors.ts";
 import { beginningOf, errorInfo } from "../../api/last-error.ts";
-import type { ClientBase } from "../client-base.ts";
-import { warnProgram } from "../client-options.ts";
+import type { ClientBase } from "../calls/client-base.ts";
+import { warnProgram } from "../calls/client-options.ts";
+import type { Message } from "../queue/message.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
 import type { ConsumerConfig } from "./consumer-types.ts";
-import type { Message } from "./message.ts";
 
 /** Characters of a handler's error in a warning. */
 const warnedLengthMax = 1_000;

@@ -7,11 +7,11 @@ import { ackBatchMax } from "../../api/message-batch.ts";
 import type { AckManyResult, Delivery } from "../../api/queues.ts";
 import { untilAborted } from "../../platform/pause.ts";
 import { limitedSignal, transportOptions } from "../calls/call-options.ts";
-import type { ClientBase } from "../client-base.ts";
-import { type Batched, Batcher } from "./batcher.ts";
-import { giveBack } from "./deliveries.ts";
-import { unsupportedMs } from "./enqueue-batches.ts";
-import type { Message } from "./message.ts";
+import { type Batched, Batcher } from "../queue/batcher.ts";
+import { giveBack } from "../queue/deliveries.ts";
+import { unsupportedMs } from "../queue/enqueue-batches.ts";
+import type { Message } from "../queue/message.ts";
+import type { QueueHost } from "../queue/queue-shared.ts";
 
 /** Milliseconds for which a response is awaited after the workers have given it up. */
 const lateResponseMs = 30_000;
@@ -19,13 +19,13 @@ const lateResponseMs = 30_000;
 type Member = Batched<Message, Delivery | undefined>;
 
 export class BatchedAcks {
-  readonly #client: ClientBase;
+  readonly #client: QueueHost;
   readonly #stopped: AbortSignal;
   readonly #batcher: Batcher<Message, Delivery | undefined>;
   #unsupportedUntilMs: number | undefined;
 
   /** For the messages of one queue. Once `stopped` has aborted, no next ones are asked for. */
-  constructor(client: ClientBase, stopped: AbortSignal) {
+  constructor(client: QueueHost, stopped: AbortSignal) {
     this.#client = client;
     this.#stopped = stopped;
     this.#batcher = new Batcher(client.options.clock, (group) => {

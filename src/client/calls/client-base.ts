@@ -1,21 +1,13 @@
 /** The internals of a client that its sessions, consumers and transactions share. */
 
-import { LockdConfigError } from "../api/errors.ts";
-import { callerCorrelationId } from "../api/header-value.ts";
-import type { Lockd } from "../api/lockd.ts";
-import { closedError, type TransportCall } from "../api/transport-call.ts";
-import type { ClusterIslands } from "../features/islands/client/cluster-islands.ts";
-import { BusyMap, BusySet } from "../platform/bytes/busy-map.ts";
-import type { ClientClock } from "../platform/client-ports.ts";
-import { callOptions, defaultOwner, transportOptions } from "./calls/call-options.ts";
-import type { Call } from "./calls/call-types.ts";
+import { LockdConfigError } from "../../api/errors.ts";
+import { callerCorrelationId } from "../../api/header-value.ts";
+import type { Lockd } from "../../api/lockd.ts";
+import { closedError, type TransportCall } from "../../api/transport-call.ts";
+import { BusyMap, BusySet } from "../../platform/bytes/busy-map.ts";
+import { callOptions, defaultOwner, transportOptions } from "./call-options.ts";
+import type { Call } from "./call-types.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
-import { Modifications } from "./leases/modifications.ts";
-import { enqueueBatcher } from "./queue/batched-enqueues.ts";
-import { EnqueueBatches } from "./queue/enqueue-batches.ts";
-import type { Message } from "./queue/message.ts";
-import type { Extender } from "./queue/message-parts.ts";
-import type { LockdClient } from "./types.ts";
 
 /** Called with the URL of a server that says it is about to shut down. */
 export type DrainListener = (endpoint: string) => void;
@@ -35,15 +27,10 @@ interface OpenSession {
   abandon(reason: unknown): Promise<void>;
 }
 
-/** Extends the leases of messages outside the event loop, which a handler may block. */
-export interface BackgroundExtenders {
-  /** True once an extender had to use the event loop, because the thread's file was not found. */
-  readonly isMissing: boolean;
-  extender(message: Message, clock: ClientClock, lost: (error: unknown) => void): Extender;
-  close(): Promise<void>;
-}
-
-/** The state that a client shares with the views that `withCorrelation` makes of it. */
+/**
+ * The state that a client shares with the views that `withCorrelation` makes of it. Each folder
+ * above this one declares what it adds.
+ */
 export class ClientShared {
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
@@ -54,15 +41,7 @@ export class ClientShared {
   readonly tokens = new BusyMap<string, number>();
   /** Run when the client closes, to stop consumers and event streams. */
   readonly closers = new BusySet<() => Promise<void>>();
-  /** Undefined where no worker thread can be used. */
-  readonly extending: BackgroundExtenders | undefined;
-  readonly enqueues: EnqueueBatches;
-  /** Other installed versions of this library use the batcher by this name. */
-  readonly gatheredEnqueues: ReturnType<typeof enqueueBatcher>;
-  readonly modifications: Modifications;
   readonly warned = new Set<string>();
-  /** The islands for `tx.on(name)`; undefined for a client without endpoints. */
-  islands: ClusterIslands<InternalClient> | undefined;
   namespace: string;
   defaultOwner: string | undefined;
   stickyLeaseId: string | undefined;
@@ -70,18 +49,10 @@ export class ClientShared {
   /** True once `close` has stopped the consumers; new calls are then refused. */
   isOver = false;
 
-  constructor(
-    open: (onDraining: DrainListener) => Lockd,
-    options: ResolvedSessionOptions,
-    extending?: BackgroundExtenders,
-  ) {
+  constructor(open: (onDraining: DrainListener) => Lockd, options: ResolvedSessionOptions) {
     this.options = options;
-    this.extending = extending;
     this.namespace = options.namespace;
     this.lockd = open((endpoint) => this.#onDraining(endpoint));
-    this.modifications = new Modifications(options.clock);
-    this.enqueues = new EnqueueBatches(this.lockd, options.clock);
-    this.gatheredEnqueues = enqueueBatcher(this.enqueues, options.clock);
   }
 
   #onDraining(endpoint: string): void {
@@ -97,14 +68,14 @@ export class ClientShared {
 }
 
 /** The base class of a client: its transport, its options and its open sessions. */
-export class ClientBase {
-  readonly shared: ClientShared;
+export class ClientBase<Shared extends ClientShared = ClientShared> {
+  readonly shared: Shared;
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
   /** Sent with every call that has none of its own. */
   readonly correlationId: string | undefined;
 
-  constructor(shared: ClientShared, correlationId: string | undefined) {
+  constructor(shared: Shared, correlationId: string | undefined) {
     this.shared = shared;
     this.lockd = shared.lockd;
     this.options = shared.options;
@@ -168,16 +139,13 @@ export class ClientBase {
   }
 }
 
-/** A client together with its internals. */
-export type InternalClient = LockdClient & ClientBase;
-
 /**
- * Gives access to a client's internals. Avoids `instanceof`, as the client may come from another
- * copy of this library; the members of `ClientBase` must therefore keep their names.
- * @throws LockdConfigError for any other object
+ * Refuses an object that is no client. Avoids `instanceof`, as the client may come from another
+ * copy of this library; the members of `ClientBase` and of its `shared` must keep their names.
+ * @throws LockdConfigError
  */
-export function internalsOf(client: LockdClient, caller: string): InternalClient {
-  if ("carrierCall" in Object(client)) return client as InternalClient;
+export function checkClient(client: object, caller: string): void {
+  if ("carrierCall" in Object(client)) return;
   const hint = client instanceof Promise ? ": await openLockd" : " as its first argument";
   throw new LockdConfigError("invalid_option", `${caller} needs a client of this library${hint}`);
 }

@@ -1,40 +1,40 @@
 /** One worker of `startConsumers`: its subscription, its handler's runs, and its restarts. */
 import { hostname } from "node:os";
 import { LockdError } from "../../api/errors.ts";
-import type { MessageTransactions } from "../../features/sql/client/message-transactions.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { BodyUsed } from "../calls/once-body.ts";
-import type { InternalClient } from "../client-base.ts";
-import { isServerTooOld } from "../transports/http/old-servers.ts";
-import type { BatchedAcks } from "./batched-acks.ts";
-import { Consumer } from "./consumer.ts";
-import type { ConsumerConfig, ConsumerEvent } from "./consumer-types.ts";
-import type { WorkerSignals } from "./group-signals.ts";
-import { warnOfOutage } from "./group-warnings.ts";
-import { useRetryDelay, warnOfFailure, warnOfUnreadPayload } from "./job-failures.ts";
-import { type Message, receivedMessage } from "./message.ts";
-import type { SubscribeOptions } from "./queue-types.ts";
+import type { InternalClient } from "../client.ts";
+import { Consumer } from "../queue/consumer.ts";
+import { type Message, receivedMessage } from "../queue/message.ts";
+import type { SubscribeOptions } from "../queue/queue-types.ts";
 import {
   isFatal,
   type ResolvedRestartPolicy,
   restartPauseMs,
   restartPolicy,
-} from "./retry-pauses.ts";
+} from "../queue/retry-pauses.ts";
 import {
   handleMessage,
   messages,
   type SubscriptionConfig,
   subscriptionConfig,
-} from "./subscription.ts";
+} from "../queue/subscription.ts";
+import { isServerTooOld } from "../transports/http/old-servers.ts";
+import type { MessageTransactions } from "../txn/txn-ports.ts";
+import type { BatchedAcks } from "./batched-acks.ts";
+import type { ConsumerConfig, ConsumerEvent } from "./consumer-types.ts";
+import type { WorkerSignals } from "./group-signals.ts";
+import { warnOfOutage } from "./group-warnings.ts";
+import { useRetryDelay, warnOfFailure, warnOfUnreadPayload } from "./job-failures.ts";
 
 /** @throws LockdConfigError */
 function transactionsOf(
   client: InternalClient,
   { queue, database, settle }: ConsumerConfig,
-): MessageTransactions<unknown> | undefined {
+): MessageTransactions | undefined {
   if (database === undefined) return undefined;
   // The database's code is loaded only by programs that open one.
-  const opened: { client?: InternalClient; messageTransactions(): MessageTransactions<unknown> } =
+  const opened: { client?: InternalClient; messageTransactions(): MessageTransactions } =
     Object(database);
   const consumer = `the consumer of "${queue}"`;
   if (opened.client?.shared !== client.shared) {
@@ -60,7 +60,7 @@ export class ConsumerWorker {
   readonly #subscribeOptions: SubscribeOptions;
   readonly #policy: ResolvedRestartPolicy;
   /** Set for a consumer with a database. */
-  readonly #transactions: MessageTransactions<unknown> | undefined;
+  readonly #transactions: MessageTransactions | undefined;
   readonly #acks: BatchedAcks;
   /** True if the subscription may be waiting for the ack of a message that never arrived. */
   #mustResubscribe = false;

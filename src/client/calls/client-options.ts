@@ -1,19 +1,32 @@
 /** Validates the options of a client and fills in their defaults. */
-import { LockdConfigError } from "../api/errors.ts";
-import type { Complete } from "../platform/client-ports.ts";
-import { type TraceContextSource, usesOpenTelemetry } from "../platform/trace-context.ts";
-import {
-  type ResolvedCommonOptions,
-  resolveCommonOptions,
-  timeLimit,
-} from "./calls/common-options.ts";
-import type { ClientLogger, LockdClient, SessionOptions } from "./types.ts";
+import { LockdConfigError } from "../../api/errors.ts";
+import type { CommonOptions, Complete } from "../../platform/client-ports.ts";
+import { type TraceContextSource, usesOpenTelemetry } from "../../platform/trace-context.ts";
+import { type ResolvedCommonOptions, resolveCommonOptions, timeLimit } from "./common-options.ts";
+import type { Mutator } from "./mutator.ts";
 
 /** Milliseconds for acquire and the first read of acquireForUpdate together. */
 const forUpdateTimeoutMsDefault = 900_000;
 
 /** The timeout of an automatic release that may have to wait for a failover. */
 const failoverReleaseMs = 20_000;
+
+/** Structured events `client.<area>.<event>`; never state, tokens or key material. */
+export interface ClientLogger {
+  debug(event: string, fields?: Readonly<Record<string, unknown>>): void;
+  warn(event: string, fields?: Readonly<Record<string, unknown>>): void;
+}
+
+/** Options of every client, whether it uses a server or a local store. */
+export interface SessionOptions extends CommonOptions {
+  /** Namespace of calls that name none. Default: `default`. */
+  namespace?: string | undefined;
+  /** Limit for the acquire and first read of `acquireForUpdate`, ms. Default: 900 000. */
+  forUpdateTimeoutMs?: number | undefined;
+  /** When a server drains, abort its sessions' signals and release them. Default: true. */
+  drainAware?: boolean | undefined;
+  logger?: ClientLogger | undefined;
+}
 
 /** Where a client sends its calls. */
 export type StorePlace =
@@ -25,8 +38,6 @@ export interface TransportInfo {
   readonly place?: (() => StorePlace) | undefined;
   /** True if another server, or this process, may take over when a server is lost. */
   readonly mayFailOver?: boolean;
-  /** Creates a client of other servers, with the same options and credentials. */
-  readonly clientAt?: ((endpoints: string) => LockdClient) | undefined;
   readonly traceContext?: TraceContextSource | undefined;
 }
 
@@ -40,6 +51,11 @@ export type ResolvedSessionOptions = Complete<SessionOptions> &
     readonly isTraced: () => boolean;
     /** Timeout of an automatic release. */
     readonly releaseTimeoutMs: number;
+    /**
+     * Undefined for the leases of commands, which have no sessions. A client of 0.3.0 lacks it too,
+     * and is given one before this copy of the library makes sessions or messages on it.
+     */
+    mutator?: Mutator | undefined;
   };
 
 const silentLogger: ClientLogger = { debug() {}, warn() {} };
@@ -72,10 +88,6 @@ export function warnProgram(
 ): void {
   if (logger === undefined || logger === silentLogger) process.emitWarning(message, "LockdWarning");
   else logger.warn(event, { message });
-}
-
-export function warnOfPooler({ logger }: ResolvedSessionOptions, message: string): void {
-  warnProgram(logger, "client.database.pooler", message);
 }
 
 /** The normal form of a namespace. @throws LockdConfigError */

@@ -12,15 +12,23 @@ import type { ReleaseRequest } from "../../api/keys.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/names.ts";
 import type { TxnState } from "../../api/transactions.ts";
-import type { StoreTransaction } from "../../features/sql/client/participants.ts";
+import { asUnknown, mayHaveTakenEffect } from "../../client/calls/outcome.ts";
+import type { HeldLease } from "../../client/leases/held-lease.ts";
+import type { QueueMessage } from "../../client/queue/queue-types.ts";
+import { txnState } from "../../client/txn/by-id.ts";
+import {
+  decideLocal,
+  mintTxnId,
+  participantsOf,
+  type StoreParticipants,
+} from "../../client/txn/own-txn.ts";
+import type { StoreTransaction } from "../../client/txn/txn-ports.ts";
+import {
+  decideDistributed,
+  islandsCommitMsMax,
+} from "../../features/islands/client/distributed-decision.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { within } from "../../ports/clock.ts";
-import { asUnknown, mayHaveTakenEffect } from "../calls/outcome.ts";
-import type { HeldLease } from "../leases/held-lease.ts";
-import type { QueueMessage } from "../queue/queue-types.ts";
-import { txnState } from "./by-id.ts";
-import { decideTransaction, participantsOf, type StoreParticipants } from "./decision.ts";
-import { islandsCommitMsMax, mintTxnId } from "./own-txn.ts";
 
 /** Milliseconds for a local commit, with all its attempts. */
 const commitMsMax = 15_000;
@@ -162,9 +170,9 @@ export abstract class DelegatedTransaction {
     const holdings = await this.#holdings(state, options);
     const call = { correlationId: message?.correlationId };
     try {
-      const request = { txnId, state, txnLocal, holdings, clock: this.#clock, call, msMax };
+      const request = { txnId, state, holdings, clock: this.#clock, call, msMax };
       const releaseAll = (rollback: boolean, waitMs: number) => this.#release({ rollback }, waitMs);
-      return await decideTransaction({ ...request, releaseAll });
+      return await (txnLocal ? decideLocal : decideDistributed)({ ...request, releaseAll });
     } catch (error) {
       if (txnLocal) {
         const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";

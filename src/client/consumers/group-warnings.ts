@@ -1,6 +1,6 @@
 /** Process warnings for a program that would otherwise run on, and take no jobs, without a word. */
 import { reasonOf } from "../../api/usage-error.ts";
-import type { ClientBase } from "../client-base.ts";
+import type { ClientBase } from "../calls/client-base.ts";
 
 /** Programs that serve requests often never await `done`. */
 export function warnOfEnd({ options }: ClientBase, name: string, error: unknown): void {

@@ -1,0 +1,39 @@
+/** What a client keeps for its queues, beyond the state of every client. */
+import type { Lockd } from "../../api/lockd.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { type ClientBase, ClientShared, type DrainListener } from "../calls/client-base.ts";
+import type { ResolvedSessionOptions } from "../calls/client-options.ts";
+import { enqueueBatcher } from "./batched-enqueues.ts";
+import { EnqueueBatches } from "./enqueue-batches.ts";
+import type { Message } from "./message.ts";
+import type { Extender } from "./message-parts.ts";
+
+/** Extends the leases of messages outside the event loop, which a handler may block. */
+export interface BackgroundExtenders {
+  /** True once an extender had to use the event loop, because the thread's file was not found. */
+  readonly isMissing: boolean;
+  extender(message: Message, clock: ClientClock, lost: (error: unknown) => void): Extender;
+  close(): Promise<void>;
+}
+
+export class QueueShared extends ClientShared {
+  /** Undefined where no worker thread can be used. */
+  readonly extending: BackgroundExtenders | undefined;
+  readonly enqueues: EnqueueBatches;
+  /** Other installed versions of this library use the batcher by this name. */
+  readonly gatheredEnqueues: ReturnType<typeof enqueueBatcher>;
+
+  constructor(
+    open: (onDraining: DrainListener) => Lockd,
+    options: ResolvedSessionOptions,
+    extending?: BackgroundExtenders,
+  ) {
+    super(open, options);
+    this.extending = extending;
+    this.enqueues = new EnqueueBatches(this.lockd, options.clock);
+    this.gatheredEnqueues = enqueueBatcher(this.enqueues, options.clock);
+  }
+}
+
+/** The part of a client that its subscriptions and consumers use. */
+export type QueueHost = ClientBase<QueueShared>;
