@@ -25,11 +25,7 @@ import type { AcquireRequest, StateSnapshot, UpdateContext } from "./lease-types
 import { releaseLease, wasCommitted } from "./release.ts";
 import { Session, SessionWithState } from "./session.ts";
 import { StateCalls } from "./state-calls.ts";
-
-/** How an attempt ended; `again`: nothing was committed, and a retry may succeed. */
-export type AttemptOutcome<T> =
-  | { readonly kind: "done"; readonly value: T }
-  | { readonly kind: "failed"; readonly error: unknown; readonly again: boolean };
+import { runUnderLease } from "./with-lease.ts";
 
 interface LeaseWithState {
   readonly lease: HeldLease;
@@ -51,20 +47,23 @@ export async function acquireForUpdate<T>(
       const session = client.adopt(new Session(lease, "handler"));
       const work = call.signal && new WorkSignal([call.signal, session.signal]);
       const context = new HandlerContext(session, state, attempt, work);
-      const outcome = await runUnder(session, call.signal, async () => {
-        try {
-          return await handler(context);
-        } finally {
-          work?.end();
-          await state.close();
-        }
-      });
-      if (outcome.kind === "done") return outcome.value;
-      const { error, again } = outcome;
-      // A second run might apply the change twice.
-      if (lease.commitUnknown && lease.dirty) throw asUnknown(error);
-      if (again && lease.keeper?.wasBlocked === true) throw tooBusyError(lease, error);
-      throw again && retryHandler ? new AttemptFailed(error) : error;
+      try {
+        return await runHandler(session, call.signal, async () => {
+          try {
+            return await handler(context);
+          } finally {
+            work?.end();
+            await state.close();
+          }
+        });
+      } catch (thrown) {
+        const mayRerun = thrown instanceof AttemptFailed;
+        const error: unknown = mayRerun ? thrown.failure : thrown;
+        // A second run might apply the change twice.
+        if (lease.commitUnknown && lease.dirty) throw asUnknown(error);
+        if (mayRerun && lease.keeper?.wasBlocked === true) throw tooBusyError(lease, error);
+        throw retryHandler ? thrown : error;
+      }
     });
   } finally {
     limit.done();
@@ -113,42 +112,44 @@ export function tooBusyError({ info, dirty }: HeldLease, cause: unknown): LeaseL
   return new LeaseLostError("lease_expired", message, { cause, staged: dirty });
 }
 
-/** Runs `work` once while renewing the lease, then commits or rolls back. */
-async function runUnder<T>(
+/**
+ * One run of the handler, while the lease is renewed.
+ * @throws AttemptFailed if nothing was committed and another run may succeed
+ */
+function runHandler<T>(
   session: Session,
   signal: AbortSignal | undefined,
-  work: () => Promise<T>,
-): Promise<AttemptOutcome<T>> {
+  handler: () => Promise<T>,
+): Promise<T> {
   const { lease } = session;
   let lost: { readonly error: unknown } | undefined;
   session.startKeepAlive((error) => {
     lost = { error };
   });
-  let result: { readonly value: T } | undefined;
-  let thrown: unknown;
-  try {
-    result = { value: await work() };
-  } catch (error) {
-    thrown = error;
-  }
-  await session.stopKeepAlive();
-  if (result !== undefined && session.isGivenUp) {
-    return { kind: "failed", error: closedError(), again: false };
-  }
-  // The handler has committed already, with updateAndRelease or the like.
-  if (result !== undefined && lease.over) return { kind: "done", value: result.value };
-  if (result !== undefined && signal?.aborted !== true && lost === undefined) {
-    return await commit(session, result.value, signal);
-  }
-  await rollBack(session);
-  if (signal?.aborted === true) return { kind: "failed", error: signal.reason, again: false };
-  // If the handler only reacted to its aborted signal, report the lost lease instead.
-  if (lost !== undefined && (result !== undefined || isCausedBy(thrown, lost.error))) {
-    const again = result !== undefined || isWorthRerun(lost.error);
-    return { kind: "failed", error: lost.error, again };
-  }
-  const again = lease.raisedHere(thrown) && isWorthRerun(thrown);
-  return { kind: "failed", error: thrown, again };
+  return runUnderLease(() => handler().finally(() => session.stopKeepAlive()), {
+    check() {
+      if (session.isGivenUp || lease.over) return;
+      signal?.throwIfAborted();
+      if (lost !== undefined) throw new AttemptFailed(lost.error);
+    },
+    async commit() {
+      if (session.isGivenUp) throw closedError();
+      // The handler may have committed already, with updateAndRelease or the like.
+      if (!lease.over) await commit(session, signal);
+    },
+    async rollBack(thrown) {
+      await rollBack(session);
+      if (signal?.aborted === true) return signal.reason;
+      // If the handler only reacted to its aborted signal, report the lost lease instead.
+      if (lost !== undefined && isCausedBy(thrown, lost.error)) return markedForRerun(lost.error);
+      return lease.raisedHere(thrown) ? markedForRerun(thrown) : thrown;
+    },
+  });
+}
+
+/** Wraps an error after which another run may succeed, and leaves any other as it is. */
+function markedForRerun(error: unknown): unknown {
+  return isWorthRerun(error) ? new AttemptFailed(error) : error;
 }
 
 /** Discards staged changes. False if that failed: the lease will expire anyway. */
@@ -186,11 +187,7 @@ async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Pr
  * to expire. After a commit of unknown outcome, the handler runs again only if a lookup shows that
  * nothing was committed: once the lease has ended, the commit has either happened or never will.
  */
-async function commit<T>(
-  session: Session,
-  value: T,
-  signal?: AbortSignal,
-): Promise<AttemptOutcome<T>> {
+async function commit(session: Session, signal: AbortSignal | undefined): Promise<void> {
   const { lease } = session;
   const { clock, closeTimeoutMs, failureRetries, backoff, random } = lease.options;
   const isUnknown = (error: unknown): boolean => isOutcomeUnknown(error) && lease.dirty;
@@ -204,16 +201,15 @@ async function commit<T>(
   };
   try {
     await retry(() => session.release(), { clock, policy });
-    return { kind: "done", value };
   } catch (error) {
     const isInDoubt = isUnknown(error);
     const hasEnded = error instanceof LeaseLostError || (await rollBack(session));
     const limit = new CallLimit(clock, { timeoutMs: closeTimeoutMs });
     const committed = isInDoubt && (await wasCommitted(lease, limit).catch(() => undefined));
     lease.end();
-    if (committed === true) return { kind: "done", value };
+    if (committed === true) return;
     if (isInDoubt) lease.commitUnknown = committed === undefined || !hasEnded;
-    return { kind: "failed", error, again: !isPassive(error) && isWorthRerun(error) };
+    throw isPassive(error) ? error : markedForRerun(error);
   }
 }
 

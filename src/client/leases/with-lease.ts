@@ -200,7 +200,7 @@ export async function withAcquired<T>(
   call: WorkCall<T>,
 ): Promise<T> {
   const session = await client.acquire({ ...call.request, autoKeepAlive: true }, call.options);
-  return await runOnce(session, call);
+  return await runWork(session, call);
 }
 
 /** Runs the work. If the client closes meanwhile, it aborts the work and waits for the rollback. */
@@ -215,7 +215,7 @@ function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Pr
     await withinGrace(clock, ended, session.signal, closeTimeoutMs);
   });
   lease.atEnd(forget);
-  const running = runOnce(session, call, () => {
+  const running = runWork(session, call, () => {
     if (isClosing) throw closedError();
     return assertStillHeld(session);
   });
@@ -224,25 +224,54 @@ function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Pr
   return running;
 }
 
-/** Runs `work` once while the lease is renewed; commits if it returns, else rolls back. */
-async function runOnce<T>(
+/** The run of `withLease`. It sends one commit, and passes on every error as it is. */
+function runWork<T>(
   session: LeaseSession,
   { options: { signal }, work }: WorkCall<T>,
   check?: () => Promise<void>,
 ): Promise<T> {
   // No `instanceof`: the session may come from another copy of this library.
   if (signal !== undefined && "stopWorkWith" in session) (session as Session).stopWorkWith(signal);
+  return runUnderLease(() => work?.(session) as T | Promise<T>, {
+    check() {
+      signal?.throwIfAborted();
+      return check?.();
+    },
+    commit: () => session.release({ signal }),
+    async rollBack(error) {
+      // If the rollback fails the lease expires anyway; the error of `work` matters more.
+      await session.release({ rollback: true }).catch(() => {});
+      return error;
+    },
+  });
+}
+
+/** How the lease of a piece of work ends. */
+interface LeaseEnding {
+  /** Runs when the work has returned. @throws if its changes must not be committed */
+  check(): Promise<void> | void;
+  /** No rollback follows a failure of this. */
+  commit(): Promise<void>;
+  /** Discards the changes, and returns the error to report in place of `error`. Never rejects. */
+  rollBack(error: unknown): Promise<unknown>;
+}
+
+/**
+ * Runs `work` once under a lease that is being renewed. It commits only if the work has returned
+ * and the check has passed, and otherwise rolls back.
+ */
+export async function runUnderLease<T>(
+  work: () => T | Promise<T>,
+  ending: LeaseEnding,
+): Promise<T> {
   let value: T;
   try {
-    value = await (work?.(session) as T | Promise<T>);
-    signal?.throwIfAborted();
-    await check?.();
+    value = await work();
+    await ending.check();
   } catch (error) {
-    // If the rollback fails the lease expires anyway; the error of `work` matters more.
-    await session.release({ rollback: true }).catch(() => {});
-    throw error;
+    throw await ending.rollBack(error);
   }
-  await session.release({ signal });
+  await ending.commit();
   return value;
 }
 
