@@ -33,7 +33,7 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   "server/node": [...base, "client", "embedded", "~engine", "~storage"],
   "features/islands/server": [...base, "client", "~engine", "~storage"],
   "features/encryption/server": [...base, "~storage"],
-  runner: ["api", "platform", "client"],
+  runner: ["api", "ports", "platform", "client"],
   cli: [...base, "client", "embedded", "runner", "~engine", "~storage", "~server", "~commands"],
   commands: [
     "api",
@@ -52,26 +52,15 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   testing: [...base, "index.ts"],
 };
 
-/**
- * Folders inside one layer, highest first. A folder never imports an earlier one. The longest
- * matching name counts, so a layer's own name stands for its other files.
- */
+/** Folders inside one layer, highest first. A folder never imports an earlier one. */
 const orders: readonly (readonly string[])[] = [
   ["route", "decide", "apply"].map((step) => `engine/transactions/${step}`),
   ["transactions", "queues", "keys", "records"].map((folder) => `engine/${folder}`),
   ["commit", "consensus", "membership"].map((folder) => `engine/${folder}`),
-  // Consumers hand the whole client to their handlers, so they stand above it.
-  [
-    "/consumers",
-    "",
-    "/txn",
-    "/queue",
-    "/leases",
-    "/transports",
-    "/retry",
-    "/calls",
-    "/arguments",
-  ].map((folder) => `client${folder}`),
+  // Consumers hand the whole client to their handlers, so they stand above the files that make it.
+  ["consumers", "*", "txn", "queue", "leases", "transports", "retry", "calls", "arguments"].map(
+    (folder) => `client/${folder}`,
+  ),
 ];
 
 /** The path that a feature's file would have in the core. */
@@ -79,7 +68,9 @@ export function asInCore(file: string): string {
   return file.replace(/^src\/features\/[^/]+\//, "src/");
 }
 
+/** `FOLDER/*` stands for the files directly in that folder of the core. */
 function isIn(file: string, folder: string): boolean {
+  if (folder.endsWith("/*")) return `${path.posix.dirname(file)}/*` === `src/${folder}`;
   return [file, asInCore(file)].some((one) => `${one}/`.startsWith(`src/${folder}/`));
 }
 
@@ -95,15 +86,10 @@ function isAllowed(folder: string, target: string, mayBeLazy: boolean): boolean 
   );
 }
 
-/** The longest of the folders that holds the file. */
-function folderOf(file: string, folders: readonly string[]): string | undefined {
-  return folders.filter((one) => isIn(file, one)).sort((a, b) => b.length - a.length)[0];
-}
-
 function pointsUp(file: string, target: string): boolean {
   return orders.some((order) => {
     const [from = -1, to = -1] = [file, target].map((one) =>
-      order.indexOf(folderOf(one, order) ?? ""),
+      order.findIndex((folder) => isIn(one, folder)),
     );
     return to !== -1 && to < from;
   });
@@ -114,7 +100,9 @@ export function importFindings(modules: readonly SourceModule[]): Finding[] {
   for (const { file, imports } of modules.filter(({ file }) => file.startsWith("src/"))) {
     // An entry file offers parts of several layers; `feature-rules.ts` says who may import it.
     if (isIn(file, "entry.ts")) continue;
-    const folder = folderOf(file, Object.keys(allowed));
+    const [folder] = Object.keys(allowed)
+      .filter((one) => isIn(file, one))
+      .sort((a, b) => b.length - a.length);
     if (folder === undefined) {
       findings.push({ file, line: 1, rule: "layers", message: "its folder has no import rule" });
       continue;

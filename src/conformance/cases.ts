@@ -219,7 +219,7 @@ export const forDecider: Readonly<Record<string, Case>> = {
     const paused = await s.pauseAt("commit");
     const lookUp = () => s.adapter.outcome(s.taken.txnId);
     const early = lookUp().catch(() => undefined);
-    // An adapter that does not wait gets the time to give its wrong answer.
+    // An adapter that does not wait gets the time to give its wrong result.
     await Promise.race([early, sleep(200)]);
     await paused.resume();
     assert.equal((await early) ?? (await lookUp()), "commit");

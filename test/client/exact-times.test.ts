@@ -47,7 +47,7 @@ describe.each(["inline", "never", "first"] as const)("wire: %s", (way) => {
     const short = client.acquire({ ...theirs, waitMs: 200, backoff: { baseMs: 1_000 } });
     short.catch(() => {});
     await waiters();
-    // The client's clock runs. With time left it may ask again, and the engine would never answer.
+    // The client's clock runs. With time left it may ask again, and the engine would never respond.
     await sleep(210);
     await clock.advance(200);
     await expect(short).rejects.toMatchObject({ code: "acquire_timeout" });

@@ -101,7 +101,7 @@ describe("acquireForUpdate", () => {
 
   test.each([
     failure("txn_fanout_failed", "transaction x is committed, but not yet everywhere: b is away"),
-    failure("tc_unavailable", "the voters did not answer"),
+    failure("tc_unavailable", "the voters did not respond"),
     failure("internal_error", "failed after the write"),
   ])("does not run again after a commit that took effect and failed with $code", async (error) => {
     const { client, lockd, run } = counting();
@@ -117,7 +117,7 @@ describe("acquireForUpdate", () => {
     expect(await countOf(client)).toBe(1);
   });
 
-  test("does not run again after the work's own release was not answered", async () => {
+  test("does not run again after the work's own release got no response", async () => {
     const { client, lockd, run } = counting(({ session }) => session.release());
     lockd.lose("release", lostAnswer()).fail("release", lostAnswer(), 3);
     await expect(run()).rejects.toMatchObject(unknown);
@@ -158,7 +158,7 @@ test("a repeated release that finds its lease expired claims neither outcome", a
   await expect(lease.release()).rejects.toMatchObject({ ...unknown, code: "lease_required" });
 });
 
-describe("a message that is gone after an unanswered ack", () => {
+describe("a message that is gone after an ack without a response", () => {
   async function taken(txnId?: string) {
     const fixture = queueFixture();
     const { client } = fixture;

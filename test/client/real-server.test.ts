@@ -100,7 +100,7 @@ describe("client and server", () => {
     expect(error).toMatchObject({ staged: true });
   });
 
-  it("a draining server gets its leases back with the next answer", async () => {
+  it("a draining server gets its leases back with the next response", async () => {
     const session = await client.acquire(request);
     await session.save("kept");
     const stopping = server.server.stop();

@@ -84,9 +84,9 @@ export class BatchedAcks {
     const messages = held.map(({ messageId, leaseId, fencingToken, result }) => {
       return { messageId, leaseId, fencingToken, next, result: result?.json };
     });
-    const isShared = held.every((message) => message.correlationId === correlationId);
+    const hasOneId = held.every((message) => message.correlationId === correlationId);
     const timeoutMs = client.options.closeTimeoutMs + lateResponseMs;
-    const own = transportOptions(client, { timeoutMs, ...(isShared && { correlationId }) });
+    const own = transportOptions(client, { timeoutMs, ...(hasOneId && { correlationId }) });
     const call = { ...own, preferEndpoint: endpoint };
     return (await client.lockd.queues.ackMany?.({ namespace, queue, messages }, call))?.next ?? [];
   }

@@ -42,17 +42,17 @@ const attachmentSignatures = {
 
 /** Lists attachments, and verifies them while they download. `wrap` may wrap each body. */
 export function attachmentReader(
-  access: Pick<HeldLease, "lockd" | "address" | "transportOptions" | "guarded">,
+  access: Pick<HeldLease, "lockd" | "address" | "transportOptions" | "whileOpen">,
   wrap = (body: BodyOutStream) => body,
 ): AttachmentReader {
   const attachments = () => access.lockd.attachments;
   const list = (o?: Call): Promise<AttachmentInfo[]> =>
-    access.guarded("list attachments", async () => {
+    access.whileOpen("list attachments", async () => {
       const found = await attachments().list(access.address(), access.transportOptions(o));
       return found.attachments.map(attachmentInfo);
     });
   const retrieve = (s: AttachmentSelector, o?: Call): Promise<AttachmentBody> =>
-    access.guarded("retrieve an attachment", async () => {
+    access.whileOpen("retrieve an attachment", async () => {
       const request = { ...access.address(), ...checkedSelector(s) };
       const { attachment, body } = await attachments().retrieve(
         request,

@@ -220,7 +220,7 @@ export class HeldLease {
   }
 
   /** Runs a call that needs the lease. */
-  async guarded<T>(operation: string, work: () => Promise<T>, stages = false): Promise<T> {
+  async whileOpen<T>(operation: string, work: () => Promise<T>, stages = false): Promise<T> {
     try {
       if (!this.#over) return await work();
       const { key } = this.info;
@@ -239,7 +239,7 @@ export class HeldLease {
 
   /** Runs a call that stages a change: one at a time, in call order. */
   change<T>(operation: string, o: Call<object> | undefined, work: () => Promise<T>): Promise<T> {
-    return this.changes.run(() => this.guarded(operation, work, true), callOptions(o).signal);
+    return this.changes.run(() => this.whileOpen(operation, work, true), callOptions(o).signal);
   }
 
   /**

@@ -121,7 +121,7 @@ export class Session extends StateCalls implements LeaseSession {
   /** Returns undefined when the lease time is not known to this process. */
   #renew(o?: Call<{ ttlMs?: number | undefined }>, isAutomatic = false): Promise<Hold | undefined> {
     const { lease } = this;
-    return lease.guarded("keep it alive", async () => {
+    return lease.whileOpen("keep it alive", async () => {
       const { ttlMs } = callOptions(o);
       const ttlSeconds =
         ttlMs === undefined ? lease.info.ttlSeconds : protocolSeconds("ttlMs", ttlMs);

@@ -79,7 +79,7 @@ export class StateCalls implements StateAccess {
 
   get(o?: Call): Promise<StateSnapshot> {
     const { lease } = this;
-    return lease.guarded("get", async () => {
+    return lease.whileOpen("get", async () => {
       const call = lease.transportOptions(o);
       const granted = call.signal?.aborted === true ? undefined : lease.takeGrantedState();
       const state = granted ?? (await lease.lockd.get(lease.address(), call));

@@ -12,8 +12,8 @@ type Member = OutgoingMessage & Omit<Batched<never, EnqueueResult>, "request">;
 export function enqueueBatcher(batches: EnqueueBatches, clock: ClientClock) {
   const send = async (batch: Batch<Member>): Promise<void> => {
     const [{ call }] = batch;
-    const isShared = batch.every((one) => one.call.correlationId === call.correlationId);
-    const limit = new CallLimit(clock, isShared ? call : { ...call, correlationId: undefined });
+    const hasOneId = batch.every((one) => one.call.correlationId === call.correlationId);
+    const limit = new CallLimit(clock, hasOneId ? call : { ...call, correlationId: undefined });
     try {
       const results = batch.length === 1 ? undefined : await batches.together(batch, limit.left);
       for (const [at, member] of batch.entries()) {

@@ -1,4 +1,3 @@
-/** What a client keeps for its queues, beyond the state of every client. */
 import type { Lockd } from "../../api/lockd.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { type ClientBase, ClientShared, type DrainListener } from "../calls/client-base.ts";
@@ -16,6 +15,7 @@ export interface BackgroundExtenders {
   close(): Promise<void>;
 }
 
+/** The state of a client that uses queues. */
 export class QueueShared extends ClientShared {
   /** Undefined where no worker thread can be used. */
   readonly extending: BackgroundExtenders | undefined;

@@ -118,5 +118,5 @@ export class SilenceWatch {
 }
 
 export function timeoutAfter(ms: number): Error {
-  return new Error(`no complete answer within ${Math.round(ms)} ms`);
+  return new Error(`no complete response within ${Math.round(ms)} ms`);
 }

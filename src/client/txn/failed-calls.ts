@@ -27,7 +27,7 @@ export function lostDequeueError(
   { queue, cause }: { readonly queue: string; readonly cause: unknown },
 ): LockdError {
   const message =
-    `transaction ${txnId} was rolled back: the answer of a dequeue from ${queue} was lost, and ` +
+    `transaction ${txnId} was rolled back: the response to a dequeue from ${queue} was lost, and ` +
     "with it perhaps a message; run the transaction again";
   return failure("txn_conflict", message, { operation: "commit", cause });
 }

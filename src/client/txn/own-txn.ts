@@ -55,14 +55,8 @@ export interface DecisionRequest {
 
 /** Decides a transaction on one store, as {@link decideWithRetries} does. */
 export function decideLocal(decision: DecisionRequest): Promise<TxnState> {
-  const {
-    txnId,
-    state,
-    holdings: [store],
-    clock,
-    call,
-    msMax,
-  } = decision;
+  const { txnId, state, holdings, clock, call, msMax } = decision;
+  const [store] = holdings;
   assert(store !== undefined, "a transaction has a store of its own");
   const request = { txnId, state, txnLocal: true, participants: participantsOf(store) };
   return decideWithRetries({ transactions: store.transactions, clock, request, call, msMax });

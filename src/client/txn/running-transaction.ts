@@ -140,6 +140,7 @@ export class RunningTransaction implements TransactionCalls {
     checkClient(island, "tx.on");
     const [other, own] = [island as QueueCalls, this.#home.client];
     if (this.#context.distributed !== undefined || other.shared === own.shared) {
+      // A client of 0.3.0 has none, and the keys that we take through it need one.
       other.options.mutator ??= own.options.mutator;
       return this.#partOf(other);
     }

@@ -29,7 +29,7 @@ import {
   type RunClock,
   termAt,
 } from "./deadlines.ts";
-import type { Guard } from "./watchdog.ts";
+import type { LeaseWatch } from "./watchdog.ts";
 
 /**
  * Milliseconds between SIGTERM and SIGKILL when the lease is gone, so that others may hold the key.
@@ -205,7 +205,7 @@ export interface SupervisorDependencies {
   readonly held: FencedLease;
   readonly clock: RunClock;
   readonly child: SupervisedChild;
-  readonly guard: Pick<Guard, "update">;
+  readonly watch: Pick<LeaseWatch, "update">;
   /** Aborts with a `HaltReason`. */
   readonly halted: AbortSignal;
   readonly say: (text: string) => void;
@@ -297,12 +297,12 @@ class Supervisor {
   }
 
   #perform(effect: SupervisorEffect): void {
-    const { child, guard, say } = this.#deps;
+    const { child, watch, say } = this.#deps;
     if (effect.kind === "say") say(effect.text);
     else if (effect.kind === "terminate") child.terminate();
     else if (effect.kind === "kill") child.kill();
     else if (effect.kind === "report_survivors") this.#reportSurvivors(child.survivors());
-    else guard.update({ killAt: effect.killAt });
+    else watch.update({ killAt: effect.killAt });
   }
 
   /** Reports survivors, at most once. */

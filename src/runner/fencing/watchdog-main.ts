@@ -20,7 +20,7 @@ import {
   sendTo,
   terminateTree,
 } from "../process/process-tree.ts";
-import type { GuardedLease, OrphanRenewals, WatchdogMessage } from "./watchdog.ts";
+import type { OrphanRenewals, SupervisedLease, WatchdogMessage } from "./watchdog.ts";
 
 /** Milliseconds between checks whether an unkillable command is still alive. */
 const survivorPollMs = 1_000;
@@ -75,19 +75,19 @@ const clock = new LeaseClock();
 const leases = new Map<string, WatchedLease>();
 
 class WatchedLease {
-  #lease: GuardedLease;
+  #lease: SupervisedLease;
   #tree: ProcessTree;
   #kills = 0;
   #isOrphan = false;
   #timer: NodeJS.Timeout | undefined;
   #keeper: OrphanKeeper | undefined;
 
-  constructor(lease: GuardedLease) {
+  constructor(lease: SupervisedLease) {
     this.#lease = lease;
     this.#tree = { leaseId: lease.leaseId, scope: lease.scope, pid: undefined, seen: new Map() };
   }
 
-  receive(message: Partial<GuardedLease>): void {
+  receive(message: Partial<SupervisedLease>): void {
     this.#lease = { ...this.#lease, ...message };
     const { pid } = message;
     if (pid !== undefined)
@@ -153,7 +153,7 @@ function receive({ sleptMs, isOver, ...message }: WatchdogMessage): void {
   clock.follow(sleptMs);
   const { leaseId } = message;
   // The first line about a lease has all required fields.
-  const lease = leases.get(leaseId) ?? new WatchedLease(message as GuardedLease);
+  const lease = leases.get(leaseId) ?? new WatchedLease(message as SupervisedLease);
   leases.set(leaseId, lease);
   if (isOver === true) lease.forget();
   else lease.receive(message);

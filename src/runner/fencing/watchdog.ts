@@ -12,7 +12,7 @@ import type { OnIsland } from "../txn/keys-file.ts";
 const replacementsMax = 3;
 
 /** What the watchdog knows of a lease; later lines override earlier ones. */
-export interface GuardedLease {
+export interface SupervisedLease {
   readonly leaseId: string;
   readonly scope: ChildScope;
   /** Milliseconds between SIGTERM and SIGKILL after the runner has died. */
@@ -26,7 +26,7 @@ export interface GuardedLease {
 }
 
 /** One line to the watchdog, as JSON. */
-export interface WatchdogMessage extends Partial<GuardedLease> {
+export interface WatchdogMessage extends Partial<SupervisedLease> {
   readonly leaseId: string;
   /** Lets the watchdog's lease clock read the same as ours. */
   readonly sleptMs: number;
@@ -34,8 +34,8 @@ export interface WatchdogMessage extends Partial<GuardedLease> {
   readonly isOver?: boolean;
 }
 
-export interface Guard {
-  update(changes: Partial<GuardedLease>): void;
+export interface LeaseWatch {
+  update(changes: Partial<SupervisedLease>): void;
   done(): void;
 }
 
@@ -54,10 +54,10 @@ function startError(reason: string): LockdError {
   return new LockdError("internal", `the watchdog cannot be started: ${reason}; ${rest}`);
 }
 
-/** Starts a watchdog process, and replaces it if it exits. It guards any number of leases. */
+/** Starts a watchdog process, and replaces it if it exits. It watches any number of leases. */
 export class Watchdog {
   readonly #clock: LeaseClock;
-  readonly #guarded = new Map<string, { lease: GuardedLease; readonly onLost: () => void }>();
+  readonly #watched = new Map<string, { lease: SupervisedLease; readonly onLost: () => void }>();
   #process: ChildProcess;
   #replacements = 0;
   #closed = false;
@@ -77,31 +77,31 @@ export class Watchdog {
    * exiting and is not replaced any more.
    * @throws LockdError if that has happened already
    */
-  guard(lease: GuardedLease, onLost: () => void): Guard {
+  watch(lease: SupervisedLease, onLost: () => void): LeaseWatch {
     if (this.#lost) throw startError("it keeps exiting");
     const { leaseId } = lease;
-    const guarded = { lease, onLost };
-    this.#guarded.set(leaseId, guarded);
+    const watched = { lease, onLost };
+    this.#watched.set(leaseId, watched);
     this.#write(lease);
     return {
       update: (changes) => {
-        guarded.lease = { ...guarded.lease, ...changes };
+        watched.lease = { ...watched.lease, ...changes };
         this.#write({ leaseId, ...changes });
       },
       done: () => {
-        this.#guarded.delete(leaseId);
+        this.#watched.delete(leaseId);
         this.#write({ leaseId, isOver: true });
       },
     };
   }
 
-  /** The watchdog exits once all its guards are done. */
+  /** The watchdog exits once all its watches are done. */
   close(): void {
     this.#closed = true;
     this.#process.stdin?.end();
     // After a short command the watchdog is still starting, which would cost a third of the run's
     // CPU time.
-    if (this.#guarded.size === 0) this.#process.kill("SIGKILL");
+    if (this.#watched.size === 0) this.#process.kill("SIGKILL");
   }
 
   #write(changes: Omit<WatchdogMessage, "sleptMs">): void {
@@ -130,10 +130,10 @@ export class Watchdog {
     try {
       if (this.#replacements > replacementsMax) throw startError("it keeps exiting");
       this.#process = this.#start();
-      for (const { lease } of this.#guarded.values()) this.#write(lease);
+      for (const { lease } of this.#watched.values()) this.#write(lease);
     } catch {
       this.#lost = true;
-      for (const { onLost } of this.#guarded.values()) onLost();
+      for (const { onLost } of this.#watched.values()) onLost();
     }
   }
 }

@@ -22,7 +22,7 @@ import type { WaitReporter } from "./acquire-keys.ts";
 const hourMs = 3_600_000;
 
 /**
- * A run may come early by this fraction of the period, up to two hours. Cron is never exact, and
+ * A run may come early by this fraction of the period, up to two hours. Cron is never precise, and
  * the day on which summer time begins has 23 hours.
  */
 const earlyFraction = 0.1;

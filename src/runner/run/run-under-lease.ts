@@ -11,7 +11,7 @@ import type { LockdCall } from "../../api/lockd.ts";
 import { abortLater } from "../../platform/pause.ts";
 import { killAt, RunClock, renewForStart, termAt } from "../fencing/deadlines.ts";
 import { type HaltReason, supervise } from "../fencing/supervisor.ts";
-import { type Guard, orphanRenewalsOf, Watchdog } from "../fencing/watchdog.ts";
+import { type LeaseWatch, orphanRenewalsOf, Watchdog } from "../fencing/watchdog.ts";
 import { childScope, markedEnvironment, RunningChild } from "../process/child-process.ts";
 import { survivorText } from "../process/process-tree.ts";
 import { SignalRelay } from "../process/signals.ts";
@@ -158,7 +158,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
   const limiting = run.limit && (await import("./time-limit.ts"));
   const halt = new AbortController();
   let watchdog: Watchdog | undefined;
-  let guard: Guard | undefined;
+  let watch: LeaseWatch | undefined;
   let child: RunningChild;
   try {
     await run.lastRun?.recordStart();
@@ -167,7 +167,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     const { main, env } = commandSetup(run, leases);
     const marked = { leaseId: main.leaseId, scope: childScope() };
     watchdog = new Watchdog(clock);
-    guard = watchdog.guard({ ...marked, graceMs: timing.termGraceMs, killAt: killAt(hold) }, () =>
+    watch = watchdog.watch({ ...marked, graceMs: timing.termGraceMs, killAt: killAt(hold) }, () =>
       halt.abort("unguarded" satisfies HaltReason),
     );
     relay.waiting.throwIfAborted();
@@ -176,15 +176,15 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
       const text = `the lease of ${leases.names} was about to expire before the command started`;
       throw failure("self_fenced", text);
     }
-    guard.update({ keeping: orphanRenewalsOf(leases.addresses, timing.ttlSeconds, env) });
+    watch.update({ keeping: orphanRenewalsOf(leases.addresses, timing.ttlSeconds, env) });
     child = await RunningChild.start({
       ...marked,
       command,
       env,
-      onPid: (pid) => guard?.update({ pid }),
+      onPid: (pid) => watch?.update({ pid }),
     });
   } catch (error) {
-    guard?.done();
+    watch?.done();
     watchdog?.close();
     await transaction.rollBack(run.closeTimeoutMs);
     throw error;
@@ -202,9 +202,9 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     halt.abort("key_lost" satisfies HaltReason);
   });
   const limited = limiting && run.limit && new limiting.LimitedChild(child, run.limit, say);
-  const deps = { held: leases, clock, child: limited ?? child, guard, halted: halt.signal, say };
+  const deps = { held: leases, clock, child: limited ?? child, watch, halted: halt.signal, say };
   const supervised = await supervise(deps);
-  guard.done();
+  watch.done();
   watchdog.close();
   await transaction.nested.stop();
   const concluded = concludeRun({ ...run, leases }, supervised, limited?.isOver);

@@ -271,7 +271,7 @@ interface DecideOptions extends CommitOptions {
   readonly coordinator?: Lockd;
 }
 
-/** Asks the server whether the key has staged changes. Without an answer, assumes that it has. */
+/** Asks the server whether the key has staged changes. Without a response, assumes that it has. */
 async function refreshDirty(lease: HeldLease): Promise<void> {
   lease.dirty = true;
   const signal = AbortSignal.timeout(statusMsMax);

@@ -200,7 +200,7 @@ export async function enclosingLease(
   const isRequested = (one: NestedKey, isExact: boolean): boolean =>
     keyName({ ...one, key: literalKey(one) }, isExact) === keyName(request, isExact);
   const alike = keys.filter((one) => one.txnId === request.txnId && isRequested(one, false));
-  // Under the requested spelling, an exact namespace refuses to renew the lease of another key.
+  // Under the requested spelling, a case-sensitive namespace refuses to renew another key's lease.
   const held = alike.findLast((one) => isRequested(one, true)) ?? alike.at(-1);
   if (held === undefined) return undefined;
   const key = acquiredKey(request);

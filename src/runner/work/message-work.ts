@@ -107,11 +107,11 @@ export class MessageWork {
     const { clock, watchdog, limit, permanentExit } = this.#deps;
     const halt = new AbortController();
     const say = (text: string): void => this.#say(text);
-    const guard = watchdog.guard(
+    const watch = watchdog.watch(
       { leaseId, scope: "group", graceMs: timing.termGraceMs, killAt: killAt(held.hold) },
       () => halt.abort("unguarded" satisfies HaltReason),
     );
-    const command = new MessageCommand(this.#deps, held, (pid) => guard.update({ pid }));
+    const command = new MessageCommand(this.#deps, held, (pid) => watch.update({ pid }));
     this.#command = command;
     held.message.isSeen = true;
     // A stop that comes after the command has ended does not change its result.
@@ -122,9 +122,9 @@ export class MessageWork {
       halt.abort("key_lost" satisfies HaltReason);
     });
     const limited = limit && new LimitedChild(command, limit, say);
-    const deps = { held, clock, child: limited ?? command, guard, halted: halt.signal, say };
+    const deps = { held, clock, child: limited ?? command, watch, halted: halt.signal, say };
     const { stopped } = await supervise(deps).finally(async () => {
-      guard.done();
+      watch.done();
       await transaction?.nested.stop();
     });
     const exitCode = await command.exitCode;

@@ -214,7 +214,7 @@ describe("acquireForUpdate", () => {
     expect(await failureOf(advancing(clock, thrown))).toBe(own);
   });
 
-  it.each([true, false])("reruns after a conflict with a lost answer: %s", async (isLost) => {
+  it.each([true, false])("reruns after a conflict with a lost response: %s", async (isLost) => {
     const { client, lockd, clock } = sessionFixture();
     const details = { status: 409, outcomeUnknown: isLost };
     lockd.lose("update", apiErrorOf("version_conflict", "at version 1", details));
@@ -225,7 +225,7 @@ describe("acquireForUpdate", () => {
     expect(await client.loadOr("orders/1", 0)).toBe(isLost ? 1 : 0);
   });
 
-  it("does not run the handler again when a lost answer turns out to be a commit", async () => {
+  it("does not run the handler again when a lost response turns out to be a commit", async () => {
     const { client, lockd, clock } = sessionFixture();
     lockd.lose("release", lostAnswer());
     let runs = 0;
@@ -320,12 +320,12 @@ describe("acquireForUpdate", () => {
     expect(runs).toBe(1);
   });
 
-  /** Increments by `saveAndRelease`, whose commit is answered only after `answerMs`. */
-  function slowCommit(answerMs: number) {
+  /** Increments by `saveAndRelease`, whose commit gets its response only after `responseMs`. */
+  function slowCommit(responseMs: number) {
     const { client, lockd, clock } = sessionFixture();
     lockd.next("update", async ({ call }, through) => {
       const answer = await through();
-      await pause(clock, answerMs, call.signal);
+      await pause(clock, responseMs, call.signal);
       return answer;
     });
     const update = client.acquireForUpdate(request, async (context) => {
@@ -340,7 +340,7 @@ describe("acquireForUpdate", () => {
     expect(await client.load("orders/1")).toBe(1);
   });
 
-  it("reports an unknown outcome when the lease ends while a commit is unanswered", async () => {
+  it("reports an unknown outcome when the lease ends while a commit has no response", async () => {
     const { client, done } = slowCommit(60_000);
     expect(await failureOf(done)).toMatchObject({ code: "lease_expired", outcomeUnknown: true });
     expect(await client.load("orders/1")).toBe(1);

@@ -143,7 +143,7 @@ describe("staged attachments and a lease that is gone", () => {
     expect(await failureOf(session.release())).toMatchObject({ staged: true });
   });
 
-  it("are committed when the release took effect and only its answer was lost", async () => {
+  it("are committed when the release took effect and only its response was lost", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.attachments.attach({ name: "f", body: "mine" });

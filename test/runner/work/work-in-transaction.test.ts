@@ -247,7 +247,7 @@ test("a key that is gone when the command is done: nothing is committed", async 
   await expectNothing(fixture);
 });
 
-test("an unanswered renewal of a key is reported as a definite rollback", async () => {
+test("a renewal of a key without a response is reported as a definite rollback", async () => {
   const fixture = await begin({
     onKeepAlive: () => {
       throw new LockdTransportError("transport", "cut", { outcomeUnknown: true });

@@ -80,7 +80,7 @@ export function notTheOwner(
   if ("kind" in result || (result.status !== 404 && result.status !== 503)) return undefined;
   const error = errorOfResponse(result, {});
   const isOther = error.code === "http_404" || error.detail.includes(ownerPath(writer));
-  if (isOther) return unsentFault(new Error("another server answers at this address"));
+  if (isOther) return unsentFault(new Error("another server responds at this address"));
   return error instanceof NodePassiveError ? unsentFault(error) : undefined;
 }
 

@@ -95,7 +95,7 @@ export class EndpointHealth {
     } else this.probeAgain(endpoint);
     if (state.misses < missesMin || !(await isReplaced(endpoint))) return;
     if (state.misses < missesMin) return;
-    const cause = new Error("the server has stopped answering");
+    const cause = new Error("the server has stopped responding");
     for (const cut of [...state.open]) cut(cause);
   }
 

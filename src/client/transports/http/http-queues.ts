@@ -259,7 +259,7 @@ class StreamedCalls {
     const pair = await onlyPair(await this.#caller.call(deadLetter, request, call, pairsResponse));
     const { letter } = (pair === undefined ? {} : jsonObject(pair.meta)) as { letter?: object };
     if (pair === undefined || letter === undefined) {
-      throw new LockdProtocolError("protocol", "the answer holds no dead letter");
+      throw new LockdProtocolError("protocol", "the response holds no dead letter");
     }
     return { letter: readFields(deadLetter.response, { ...letter }), payload: pair.payload };
   };

@@ -149,7 +149,7 @@ class RunningExchange implements ResponseHandler, Interruptible {
     this.#bytes += chunk.byteLength;
     this.#chunks.push(chunk);
     if (this.#bytes <= collectBytesMax) return;
-    const message = `the answer is longer than ${collectBytesMax} bytes`;
+    const message = `the response is longer than ${collectBytesMax} bytes`;
     this.giveUp(new LockdProtocolError("protocol", message));
   }
 
@@ -173,7 +173,7 @@ class RunningExchange implements ResponseHandler, Interruptible {
     // A reader that closes its stream breaks the connection itself.
     if (this.#started && !(mode.kind === "streaming" && mode.stream.isOver)) this.#watch.lost();
     if (mode.kind === "streaming") {
-      const message = "the answer broke off before its end";
+      const message = "the response broke off before its end";
       mode.stream.fail(new LockdTransportError("truncated", message, { cause }));
       return;
     }

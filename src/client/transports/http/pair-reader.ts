@@ -59,7 +59,7 @@ export class PairReader {
     const type = parseHeaderValue(headerText(headers, "content-type") ?? "");
     const boundary = type?.parameters.get("boundary") ?? "";
     if (type?.main.startsWith("multipart/") !== true || boundary === "") {
-      throw new LockdProtocolError("protocol", "the answer's content type is not multipart");
+      throw new LockdProtocolError("protocol", "the response's content type is not multipart");
     }
     this.#decoder = new MultipartDecoder(boundary, { counted: true });
     this.#parts = new ResponseMultipartReader(chunksOf(body), this.#decoder);
@@ -186,7 +186,7 @@ function expectPart(event: MultipartEvent, wanted: string): void {
   const name = event.kind === "part" ? event.headers.name : undefined;
   if (name === wanted) return;
   const found = name === undefined ? "no part" : `a part "${name.slice(0, 40)}"`;
-  throw new LockdProtocolError("protocol", `the answer has ${found} where "${wanted}" belongs`);
+  throw new LockdProtocolError("protocol", `the response has ${found} where "${wanted}" belongs`);
 }
 
 /** Payloads up to this size are read whole; longer ones are streamed. */

@@ -22,7 +22,10 @@ export type Json = Readonly<Record<string, unknown>>;
 /** The body of a response that must not be a stream. @throws LockdProtocolError */
 export function smallBody({ body }: RawResponse): Uint8Array {
   if (body instanceof Uint8Array) return body;
-  throw new LockdProtocolError("protocol", "the answer is a stream where a document was expected");
+  throw new LockdProtocolError(
+    "protocol",
+    "the response is a stream where a document was expected",
+  );
 }
 
 /** Parses the bytes as one JSON object. @throws LockdProtocolError */
@@ -31,17 +34,17 @@ export function jsonObject(bytes: Uint8Array): Json {
   try {
     value = parseJson(utf8Text(bytes), passThroughFields);
   } catch (cause) {
-    throw new LockdProtocolError("protocol", "the answer is not JSON", { cause });
+    throw new LockdProtocolError("protocol", "the response is not JSON", { cause });
   }
   if (isJsonObject(value)) return value;
-  throw new LockdProtocolError("protocol", "the answer is not a JSON object");
+  throw new LockdProtocolError("protocol", "the response is not a JSON object");
 }
 
 /** Parses the result in a packet; a stream is returned as it is. @throws LockdProtocolError */
 export function readPacket({ response: fields, streams }: PacketForm, packet: unknown): unknown {
   if (packet instanceof PacketStream) return packet;
   if (isJsonObject(packet) && !streams) return readFields(fields, packet);
-  throw new LockdProtocolError("protocol", "the answer is not a JSON object");
+  throw new LockdProtocolError("protocol", "the response is not a JSON object");
 }
 
 /** Parses body and headers; a missing numeric header defaults to the request's value. */
@@ -164,10 +167,10 @@ function readField(json: Json, wire: string, field: Field<unknown>): unknown {
 function oneOf(text: string, wire: string, { allowed, fallback }: Field<unknown>): unknown {
   if (allowed?.includes(text)) return text;
   if (fallback !== undefined) return fallback;
-  throw new LockdProtocolError("protocol", `the answer names an unknown ${wire}: ${text}`);
+  throw new LockdProtocolError("protocol", `the response names an unknown ${wire}: ${text}`);
 }
 
 function wrongType(name: string, wanted: string, value: unknown): LockdProtocolError {
   const found = value === undefined ? "nothing" : typeof value;
-  return new LockdProtocolError("protocol", `the answer's ${name} is not ${wanted} but ${found}`);
+  return new LockdProtocolError("protocol", `the response's ${name} is not ${wanted} but ${found}`);
 }

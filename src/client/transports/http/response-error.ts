@@ -54,7 +54,7 @@ export function errorOfResponse(raw: RawResponse, details: LockdErrorDetails): L
     const body = isText ? utf8Text(bytes.subarray(0, errorBodyBytesMax)) : "";
     const doubt = details.outcomeUnknown ? "; the request may have been carried out" : "";
     const [code, detail] = isPassiveResponse(response)
-      ? ["node_passive", "the answer has no body"]
+      ? ["node_passive", "the response has no body"]
       : [`http_${status}`, describeProxyResponse(response, body) + doubt];
     return apiErrorOf(code, detail, { ...common, body });
   }
@@ -133,7 +133,7 @@ function describeProxyResponse({ status, headers }: ResponseHead, body: string):
   const advice = location
     ? `it redirects to ${shorten(location.split("?", 1)[0] ?? "")}, and clients do not follow`
     : meanings[status];
-  const description = `${who} answered in lockd's place with ${what}${summary && ` "${summary}"`}`;
+  const description = `${who} responded in lockd's place with ${what}${summary && ` "${summary}"`}`;
   return advice === undefined ? description : `${description}; ${advice}`;
 }
 
@@ -146,7 +146,7 @@ export function reasonNotToRead(head: ResponseHead, body: unknown): string | und
   const { headers } = head;
   const coding = headerText(headers, "content-encoding")?.trim().toLowerCase();
   if (coding && coding !== "identity") {
-    return `a proxy has compressed the answer with ${shorten(coding)}, which was not asked for`;
+    return `a proxy has compressed the response with ${shorten(coding)}, which was not asked for`;
   }
   // An attachment may be a web page too, but lockd's responses all have a correlation id.
   if (headers["x-correlation-id"] !== undefined) return undefined;

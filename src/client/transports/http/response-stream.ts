@@ -74,13 +74,13 @@ export class ResponseStream implements BodyOutStream {
     this.#bytes = 0;
     if (this.#end === undefined) {
       this.#settle("complete");
-      this.#source.abort(new Error("the answer was closed before its end"));
+      this.#source.abort(new Error("the response was closed before its end"));
     }
     return Promise.resolve();
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array> {
-    if (this.#taken) throw new TypeError("the body of this answer was read already");
+    if (this.#taken) throw new TypeError("the body of this response was read already");
     this.#taken = true;
     try {
       for (;;) {

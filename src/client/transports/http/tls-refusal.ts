@@ -158,7 +158,7 @@ export function renewalAdvice(credentials: Credentials): string {
     : "get a token with `lockd tc invite --client`, and run `lockd connect TOKEN`";
 }
 
-/** Recognises what lockd servers answer to plain HTTP on a TLS port. */
+/** Recognises how lockd servers respond to plain HTTP on a TLS port. */
 export function plainHttpRefusal(url: string, body: Uint8Array): TlsRefusal | undefined {
   if (!Buffer.from(body).includes("an HTTP request to an HTTPS server")) return undefined;
   return new TlsRefusal(`the server there uses TLS; write ${url.replace(/^http:/, "https:")}`);

@@ -145,5 +145,5 @@ export class WebSocketCall implements Interruptible {
 }
 
 function truncatedError(cause: unknown): Error {
-  return new LockdTransportError("truncated", "the answer broke off before its end", { cause });
+  return new LockdTransportError("truncated", "the response broke off before its end", { cause });
 }

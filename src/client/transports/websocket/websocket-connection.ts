@@ -221,7 +221,7 @@ export class WebSocketConnection implements CallChannel {
     if (this.#open.size === 0 && this.#callsMax > 0) {
       if (this.#silentChecks >= silentChecksMax.idle) this.close();
     } else if (this.#silentChecks > silentChecksMax.busy) {
-      this.destroy(new Error("the server has stopped answering"));
+      this.destroy(new Error("the server has stopped responding"));
     } else if (this.#webSocket.readyState === WebSocket.OPEN) this.#webSocket.ping();
   }
 

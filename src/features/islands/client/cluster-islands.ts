@@ -218,7 +218,7 @@ export class ClusterIslands<Client extends IslandClient> {
 }
 
 /** Rethrows an error; a transport error then begins with the island's name. */
-export function naming(name: string, problem = "does not answer"): (cause: unknown) => never {
+export function naming(name: string, problem = "does not respond"): (cause: unknown) => never {
   return (cause) => {
     if (!(cause instanceof LockdTransportError)) throw cause;
     const message = `island "${plainText(name)}" ${problem}: ${cause.message}`;

@@ -177,7 +177,7 @@ function explainDistrust(error: unknown, { left, islands }: IslandsStatus): neve
 async function checkSelf(own: Lockd, self: string): Promise<IslandsStatus> {
   const status = await statusOf(own).catch((error: unknown) => {
     const { detail } = describeFailure(error);
-    throw failure("tc_not_joined", `the server that is to join does not answer: ${detail}`);
+    throw failure("tc_not_joined", `the server that is to join does not respond: ${detail}`);
   });
   checkIsIsland(status, self);
   if (status.selfEndpoint === self || status.selfEndpoint === "") return status;

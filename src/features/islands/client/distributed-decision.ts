@@ -180,7 +180,7 @@ export async function decideOverIslands(decision: DistributedDecideOptions): Pro
 }
 
 interface RunningDecision extends DistributedDecideOptions {
-  /** Aborts when the time is up, or another island has answered. */
+  /** Aborts when the time is up, or another island has responded. */
   readonly signal: AbortSignal;
   /** Aborted by the first failure. */
   readonly first: AbortController;

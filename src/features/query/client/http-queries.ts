@@ -52,7 +52,7 @@ function checkMode(headers: ResponseHeaders, requested: "keys" | "documents"): v
   const isNamed = mode === "keys" || mode === "documents";
   const found = isNamed ? mode : type.includes("ndjson") ? "documents" : "keys";
   if (found === requested) return;
-  const message = `the answer has ${found} where ${requested} were asked for`;
+  const message = `the response has ${found} where ${requested} were asked for`;
   throw new LockdProtocolError("protocol", message);
 }
 
@@ -83,7 +83,7 @@ function queryEnd(fields: ResponseHeaders): QueryEnd {
  */
 function parseEndLine(line: Uint8Array | undefined): QueryEnd {
   if (line !== undefined) return queryEnd(stringFields({ ...(jsonObject(line).end as object) }));
-  throw new LockdTransportError("truncated", "the answer ended before the end of its page");
+  throw new LockdTransportError("truncated", "the response ended before the end of its page");
 }
 
 function stringFields(fields: Readonly<Record<string, unknown>>): Readonly<Record<string, string>> {
@@ -150,7 +150,7 @@ class HttpDocuments implements QueryDocuments {
     if (!isLost || lastKey === undefined) return queryEnd(trailers);
     const { keys, cursor, indexSeq, metadata } = await this.#keys();
     if (cursor === undefined || keys.at(-1) === lastKey) return { cursor, indexSeq, metadata };
-    const message = "a proxy dropped the end of the answer, and the page has changed since";
+    const message = "a proxy dropped the end of the response, and the page has changed since";
     throw new LockdProtocolError("protocol", message);
   }
 

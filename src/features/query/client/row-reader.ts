@@ -116,9 +116,9 @@ function parseHead(text: string): { ns?: unknown; key?: unknown; ver?: unknown }
 }
 
 function notARow(): LockdProtocolError {
-  return new LockdProtocolError("protocol", "the answer has a line that is not a query row");
+  return new LockdProtocolError("protocol", "the response has a line that is not a query row");
 }
 
 function truncatedError(): LockdTransportError {
-  return new LockdTransportError("truncated", "the answer ended in the middle of a row");
+  return new LockdTransportError("truncated", "the response ended in the middle of a row");
 }

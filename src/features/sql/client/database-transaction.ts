@@ -123,6 +123,7 @@ export class RunningDatabaseTransaction<Handle>
     }
     if (client.shared === this.#database.client.shared) return this;
     this.assertOpen("on");
+    // A client of 0.3.0 has none, and the keys that we take through it need one.
     client.options.mutator ??= this.#database.client.options.mutator;
     const transaction =
       this.#others.get(client.shared) ??

@@ -206,7 +206,7 @@ describe("acquire with the state", () => {
       "x-lockd-returned-state": header,
     });
 
-  it("splits the state off the answer", async () => {
+  it("splits the state off the response", async () => {
     const json = JSON.stringify(leaseResponse);
     const server = await serve([combined(String(size), json + state)]);
     const result = await httpLockdAt(server.url).acquire({ ...request, returnState: true });

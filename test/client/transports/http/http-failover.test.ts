@@ -40,7 +40,7 @@ describe("failover", () => {
   });
 
   it.each([{ kind: "answer", status: 503 } as const, failed(503, "shutdown_draining")])(
-    "moves on from an empty 503 and from a drain answer: %#",
+    "moves on from an empty 503 and from a drain response: %#",
     async (answer) => {
       const a = await serve([answer]);
       const b = await serve([ok(described)]);
@@ -155,7 +155,7 @@ describe("update", () => {
     expect(server.requests).toHaveLength(0);
   });
 
-  it("a conflict after a lost answer is marked as of unknown outcome", async () => {
+  it("a conflict after a lost response is marked as of unknown outcome", async () => {
     const server = await serve([cut, failed(409, "version_conflict", { current_version: 4 })]);
     const error = await failureOf(
       httpLockdAt(server.url).update({ ...lease, ifVersion: 3 }, state),
@@ -219,7 +219,7 @@ describe("update", () => {
     });
   });
 
-  it("repeats a fused update whose answer was lost", async () => {
+  it("repeats a fused update whose response was lost", async () => {
     const released = ok(updateResponse, { "x-lockd-released": "commit" });
     const server = await serve([cut, released]);
     const fused = { ...lease, release: "commit" as const };
@@ -337,7 +337,7 @@ describe("responses that break the protocol", () => {
     expect((await httpLockdAt(server.url).update(lease, state)).newVersion).toBe(4);
   });
 
-  it("says truncated when a short answer breaks off everywhere", async () => {
+  it("says truncated when a short response breaks off everywhere", async () => {
     const server = await serve(() => ({
       kind: "answer",
       body: described,

@@ -261,7 +261,7 @@ describe("other verbs", () => {
     await rm(directory, { recursive: true });
   });
 
-  it("reports drain announcements of every answer, failed ones included", async () => {
+  it("reports drain announcements of every response, failed ones included", async () => {
     const server = await serve([
       failed(403, "lease_expired", {}, { "shutdown-imminent": "no" }),
       failed(403, "lease_expired", {}, { "shutdown-imminent": "Yes" }),

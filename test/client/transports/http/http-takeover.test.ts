@@ -109,7 +109,7 @@ it("does not spend a long stream on a passive server", async () => {
   expect([a.requests.length, b.requests[0]?.body.length]).toEqual([0, 300_000]);
 });
 
-it("sends a short stream again after a passive answer, but not after a lost one", async () => {
+it("sends a short stream again after a passive response, but not after a lost one", async () => {
   const a = await serve([passive]);
   const b = await serve([ok(updateResponse), cut]);
   const lockd = httpLockdAt([a.url, b.url]);

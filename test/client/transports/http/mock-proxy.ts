@@ -14,7 +14,7 @@ export class MockProxy {
   url = "";
   /** Path and body of the requests so far. */
   readonly requests: { readonly path: string; readonly body: string }[] = [];
-  /** The next request for this path is carried out, and then answered with 502. */
+  /** The next request for this path is carried out, and then fails with 502. */
   loses: { readonly path: string; readonly after?: Promise<void> } | undefined;
   /** The next request for this path gets its 502 without being passed on. */
   drops: string | undefined;

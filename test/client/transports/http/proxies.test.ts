@@ -246,7 +246,7 @@ test.each([
   [answer(502, gzipSync("down"), { "content-encoding": "gzip" }), /with 502; it cannot reach/],
   [answer(200, "<title>Sign in</title>"), /a proxy .* a web page.*login/],
   [ok(gzipSync("{}"), { "content-encoding": "gzip" }), /a proxy has compressed .* gzip/],
-])("what a proxy answers is named in one line, and is not content: %#", async (step, words) => {
+])("what a proxy sends is named in one line, and is not content: %#", async (step, words) => {
   const lockd = httpLockdAt((await serve(() => step)).url, { failureRetries: 0 });
   const calls = [
     lockd.get(key),

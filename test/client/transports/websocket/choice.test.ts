@@ -187,7 +187,7 @@ describe("a proxy in the way", () => {
     expect(front.paths).toEqual(["/v1/keepalive"]);
   });
 
-  test("falls silent: a waiter moves to HTTP when its pings go unanswered", async () => {
+  test("falls silent: a waiter moves to HTTP when its pings get no response", async () => {
     const { front, lockd, clock, engine } = await behindFront();
     const held = await engine.acquire(taking);
     const waiting = lockd.acquire(taking);

@@ -134,7 +134,7 @@ test("forgets within a minute a removed island that still takes itself for a mem
 test("returns a silent island only to a caller that asks for that", async () => {
   const { reach, up } = servers();
   up.delete("b");
-  await expect(reach("us")).rejects.toThrow('island "us" does not answer: b is down');
+  await expect(reach("us")).rejects.toThrow('island "us" does not respond: b is down');
   expect(await reach("us", true)).toBe("b");
 });
 

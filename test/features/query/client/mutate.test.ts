@@ -57,7 +57,7 @@ describe("session.mutate", () => {
     expect(lockd.requests("mutate")).toEqual([]);
   });
 
-  it("a lost answer leaves the session with possibly staged work", async () => {
+  it("a lost response leaves the session with possibly staged work", async () => {
     const { client, lockd } = sessionFixture();
     const session = await client.acquire(request);
     lockd.lose("mutate", lostAnswer());

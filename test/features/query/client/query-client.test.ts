@@ -163,7 +163,7 @@ describe("a server that misbehaves", () => {
     await other.close();
   });
 
-  test("requests and answers are mapped to and from the wire", async () => {
+  test("requests and responses are mapped to and from the wire", async () => {
     const metadata = { engine: "index", note: "kept" };
     const scripted = await serve([
       {

@@ -269,7 +269,7 @@ test.concurrent("another server at the owner's address gets nothing to do", asyn
   const { lockd, routes } = program(context, fleet.blobs);
   const acquiring = lockd.acquire(acquireRequest);
   await until(() => routes.length > 0);
-  expect(routes[0]).toContain("another server answers at this address");
+  expect(routes[0]).toContain("another server responds at this address");
   await owner.close();
   await acquiring;
   expect((await outsider.lockd.status(acquireRequest)).held).toBe(false);

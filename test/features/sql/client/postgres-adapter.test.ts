@@ -17,7 +17,7 @@ import {
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 import { until, withGrowingTime } from "../../../support/until.ts";
 
-/** A pool as two functions. Like most drivers, they do not show how `COMMIT` was answered. */
+/** A pool as two functions. Like most drivers, they do not show the response to `COMMIT`. */
 function twoFunctions(pool: pg.Pool): PostgresDriver<pg.PoolClient> {
   pool.on("connect", (client) => client.on("error", () => {}));
   return {
@@ -154,7 +154,7 @@ describe.for([
       proxy.decide = (_, chunk) => (/COMMIT\0|ON CONFLICT/.test(`${chunk}`) ? "stall" : undefined);
       const silent = {
         code: "database_unavailable",
-        message: expect.stringMatching(/has not answered/),
+        message: expect.stringMatching(/has not responded/),
       };
       expect(await failureOf(transaction.commit())).toMatchObject(silent);
       proxy.reset();

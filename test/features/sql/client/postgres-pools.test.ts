@@ -63,7 +63,7 @@ test("a server without TLS is refused only if sslmode requires it", async (conte
   await expect(login(`${url}?sslmode=on`, {})).rejects.toThrow(/sslmode must be one of/);
 });
 
-test("a server that never answers the login is given up", async (context) => {
+test("a server that never responds to the login is given up", async (context) => {
   const { url } = await freshDatabase(context);
   const proxy = await TcpProxy.before(url);
   context.onTestFinished(() => proxy.close());

@@ -7,12 +7,12 @@ import { literal, synchronous, textArray } from "../../platform/statements.ts";
 import type { WithOutbox } from "../outbox/outbox-table.ts";
 import type { DatabaseAdapter, DecidingTransaction, LockWaits, OutcomeRow } from "../ports.ts";
 import {
-  answerMsMax,
   type Connection,
   type Connections,
   connectionsOf,
   openMark,
   type Row,
+  responseMsMax,
 } from "./connections.ts";
 import {
   type ClientOf,
@@ -57,7 +57,7 @@ export function postgresAdapter(
 ): Promise<DatabaseAdapter<unknown> & WithOutbox>;
 export async function postgresAdapter(
   source: PostgresSource,
-  { timeoutMs = answerMsMax, idleMs = 30_000 }: PostgresOptions = {},
+  { timeoutMs = responseMsMax, idleMs = 30_000 }: PostgresOptions = {},
 ): Promise<DatabaseAdapter<unknown> & WithOutbox> {
   const connections = connectionsOf(source, timeoutMs);
   try {

@@ -33,7 +33,7 @@ export interface Connections {
 }
 
 /** Longer than a commit on a slow disk, and short enough to ask twice for an unknown outcome. */
-export const answerMsMax = 15_000;
+export const responseMsMax = 15_000;
 
 /** Closing the connection is as good as a rollback, so that gets only a part of the limit. */
 const rollbackShare = 1 / 5;
@@ -63,7 +63,7 @@ export function connectionsOf(source: PostgresSource, limitMs: number): Connecti
 function within<T>(limitMs: number, work: PromiseLike<T>, hint = (): string => ""): Promise<T> {
   const late = Promise.withResolvers<never>();
   const timer = setTimeout(() => {
-    const text = `PostgreSQL has not answered within ${limitMs / 1000} s${hint()}`;
+    const text = `PostgreSQL has not responded within ${limitMs / 1000} s${hint()}`;
     late.reject(failure("database_unavailable", text));
   }, limitMs);
   return Promise.race([work, late.promise]).finally(() => clearTimeout(timer));
@@ -270,8 +270,8 @@ function overDriver(driver: PostgresDriver<unknown>, limitMs: number): Connectio
     async begin(first = []) {
       const opening = openTransaction(driver, limitMs, onHiddenError);
       const { connection } = await start(opening, [markOpen, ...first]);
-      // PostgreSQL answers COMMIT with a rollback, and without an error, only if the transaction
-      // has failed or ended before. Drivers do not show that answer, so the last statement checks.
+      // PostgreSQL responds to COMMIT with a rollback, and without an error, only if the
+      // transaction has failed or ended before. Drivers hide that, so the last statement checks.
       const commit = async (): Promise<boolean> => {
         const checked = await start(opening, [`SELECT ${openMark} AS open`]).catch((error) => {
           if (sqlState(error) !== failedTransaction) throw error;
@@ -327,8 +327,8 @@ async function openTransaction(
     async run(statements, runMsMax) {
       const results: Row[][] = [];
       for (const text of statements) {
-        const answer = isOver ? over : Promise.race([driver.query(db, text), over]);
-        const rows = await within(runMsMax, answer);
+        const response = isOver ? over : Promise.race([driver.query(db, text), over]);
+        const rows = await within(runMsMax, response);
         if (!Array.isArray(rows)) {
           const message = "the driver's query(db, text) must return the rows as an array";
           throw new LockdConfigError("invalid_option", message);

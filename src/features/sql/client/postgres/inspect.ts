@@ -4,7 +4,7 @@ import { describeFailure, plural } from "../../../../platform/text.ts";
 import { randomXid } from "../../../../platform/xid.ts";
 import { databaseFailure } from "../../platform/failures.ts";
 import { replicationOf, replicationSql } from "../../platform/replication.ts";
-import { answerMsMax, type Connections, connectionsOf, type Row } from "./connections.ts";
+import { type Connections, connectionsOf, type Row, responseMsMax } from "./connections.ts";
 import type { PostgresSource } from "./driver.ts";
 import { outboxFindings } from "./inspect-outbox.ts";
 import { Identity, idOf, refusalOf, setupSql, surveyOf } from "./schema.ts";
@@ -28,7 +28,7 @@ export async function inspectPostgres(
 ): Promise<PostgresFinding[]> {
   const findings: PostgresFinding[] = [];
   try {
-    const connections = connectionsOf(source, answerMsMax);
+    const connections = connectionsOf(source, responseMsMax);
     const found = await surveyOf(connections);
     const [refusal, fix] = refusalOf(found) ?? [];
     if (refusal && fix) return [{ check: "postgres", level: "fail", text: refusal, fix }];

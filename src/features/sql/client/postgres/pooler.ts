@@ -3,7 +3,7 @@
  * program's pool, but cannot do so in a pooler, nor learn how many connections that has.
  */
 import type { StorePlace } from "../../../../client/calls/client-options.ts";
-import { answerMsMax, connectionsOf, PoolConnections, type Row } from "./connections.ts";
+import { connectionsOf, PoolConnections, type Row, responseMsMax } from "./connections.ts";
 import { isPool, type PostgresPool, type PostgresSource } from "./driver.ts";
 
 export const sharedPoolerWarning =
@@ -29,8 +29,8 @@ const session = `SELECT pg_backend_pid()::text AS pid, concat_ws(' ', current_da
 async function poolBehind(source: PostgresSource): Promise<Row[string]> {
   // Another driver does not show whether it is direct.
   if (!isPool(source))
-    return (await connectionsOf(source, answerMsMax).alone([session]))[0]?.[0]?.pool;
-  return await new PoolConnections(source, answerMsMax).borrow(async (connection) => {
+    return (await connectionsOf(source, responseMsMax).alone([session]))[0]?.[0]?.pool;
+  return await new PoolConnections(source, responseMsMax).borrow(async (connection) => {
     const { pid, pool } = (await connection.send(session))[0]?.rows[0] ?? {};
     // At the login a pooler announces a process id of its own making.
     const { processID = pid } = connection.db as { processID?: number };

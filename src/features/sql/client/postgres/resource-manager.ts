@@ -4,7 +4,7 @@ import { failure, LockdConfigError } from "../../../../api/errors.ts";
 import { databaseFailure, sqlState } from "../../platform/failures.ts";
 import { literal, synchronous } from "../../platform/statements.ts";
 import type { ResourceManager, ResourceTransaction } from "../ports.ts";
-import { answerMsMax, PoolConnections, type PooledConnection, type Row } from "./connections.ts";
+import { PoolConnections, type PooledConnection, type Row, responseMsMax } from "./connections.ts";
 import { type ClientOf, isPool, type PostgresPool } from "./driver.ts";
 import { lockWaitsOf, naming } from "./lock-waits.ts";
 import {
@@ -41,7 +41,7 @@ const busyPausesMax = 100;
  */
 export async function postgresResourceManager<Pool extends PostgresPool>(
   pool: Pool,
-  { timeoutMs = answerMsMax } = {},
+  { timeoutMs = responseMsMax } = {},
 ): Promise<ResourceManager<ClientOf<Pool>>> {
   if (!isPool(pool)) {
     const call = "shop.with(new pg.Pool({ connectionString }))";
