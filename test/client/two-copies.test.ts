@@ -3,7 +3,8 @@
  * runner that resets modules. What one copy made works with the other.
  */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import type { LeaseSession, LockdClient } from "../../src/index.ts";
+import type { LeaseSession, LockdClient, ConsumerContext } from "../../src/index.ts";
+import type { InternalClient } from "../../src/client/client.ts";
 
 type Library = typeof import("../../src/index.ts");
 let [first, second]: Library[] = [];
@@ -74,4 +75,18 @@ test("withLease forwards an abort to a session of the other copy", async () => {
     expect(lease.signal.reason).toBe("stop");
   };
   await expect(withLease(lockd, request, work, abort.signal)).rejects.toBe("stop");
+});
+
+test("a state is mutated through a client without a mutator, as that of 0.3.0", async () => {
+  const { startConsumers } = second as Library;
+  await using old = await (first as Library).openLockd({ store: "mem://" });
+  delete (old as InternalClient).options.mutator;
+  await old.enqueue("jobs", "hello");
+  const { promise, resolve } = Promise.withResolvers<unknown>();
+  const handler = async ({ state }: ConsumerContext) => {
+    await state?.mutate("/n++");
+    resolve(await state?.load());
+  };
+  startConsumers(old, [{ queue: "jobs", withState: true, handler, onError: resolve }]);
+  expect(await promise).toEqual({ n: 1 });
 });

@@ -62,7 +62,7 @@ export type StopReason = "lease_lost" | "renewal_overdue" | HaltReason;
 /** Reasons to stop the command that have nothing to do with its own lease. */
 export type HaltReason =
   /** The watchdog keeps exiting, so nothing would stop the child if we died. */
-  | "unguarded"
+  | "unwatched"
   /** A key that the command acquired in its transaction is lost; the caller reports that. */
   | "key_lost";
 
@@ -128,7 +128,7 @@ type Transition = Omit<SupervisorStep, "wakeAt">;
 const stopTexts = {
   lease_lost: "the lease is lost; stopping the command",
   renewal_overdue: "the lease could not be renewed in time; stopping the command",
-  unguarded: "the watchdog cannot be kept running; stopping the command",
+  unwatched: "the watchdog cannot be kept running; stopping the command",
   key_lost: undefined,
 } as const satisfies Record<StopReason, string | undefined>;
 

@@ -168,7 +168,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     const marked = { leaseId: main.leaseId, scope: childScope() };
     watchdog = new Watchdog(clock);
     watch = watchdog.watch({ ...marked, graceMs: timing.termGraceMs, killAt: killAt(hold) }, () =>
-      halt.abort("unguarded" satisfies HaltReason),
+      halt.abort("unwatched" satisfies HaltReason),
     );
     relay.waiting.throwIfAborted();
     // This process may have been paused since the lease was granted.

@@ -109,7 +109,7 @@ export class MessageWork {
     const say = (text: string): void => this.#say(text);
     const watch = watchdog.watch(
       { leaseId, scope: "group", graceMs: timing.termGraceMs, killAt: killAt(held.hold) },
-      () => halt.abort("unguarded" satisfies HaltReason),
+      () => halt.abort("unwatched" satisfies HaltReason),
     );
     const command = new MessageCommand(this.#deps, held, (pid) => watch.update({ pid }));
     this.#command = command;

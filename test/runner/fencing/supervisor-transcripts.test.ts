@@ -55,8 +55,8 @@ function eventOf(
     }
     case "lost":
       return { kind: "stop", reason: "lease_lost" };
-    case "unguarded":
-      return { kind: "stop", reason: "unguarded" };
+    case "unwatched":
+      return { kind: "stop", reason: "unwatched" };
     case "ended":
       return { kind: "child_ended" };
     default:

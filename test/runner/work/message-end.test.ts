@@ -20,7 +20,7 @@ describe("what becomes of a message", () => {
     [{ exitCode: 0, cancelled: true }, "give_back"],
     [{ exitCode: 143, cancelled: true }, "give_back"],
     [{ exitCode: 137, stopped: "renewal_overdue" }, "give_back"],
-    [{ exitCode: 143, stopped: "unguarded" }, "give_back"],
+    [{ exitCode: 143, stopped: "unwatched" }, "give_back"],
     [{ exitCode: 0, stopped: "lease_lost" }, "leave"],
     [{ exitCode: 75, overLimit: "1s" }, "fail"],
     [{ exitCode: undefined, overLimit: "1s" }, "fail"],

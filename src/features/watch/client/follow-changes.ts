@@ -1,25 +1,7 @@
 import { errorEntry } from "../../../api/error-registry.ts";
 import { LockdApiError } from "../../../api/errors.ts";
-import type {
-  ChangeEvent,
-  ChangesRequest,
-  Observation,
-  OverviewRequest,
-} from "../../../api/observation.ts";
-import { closedError } from "../../../api/transport-call.ts";
-import {
-  anySignal,
-  callOptions,
-  isTransient,
-  transportOptions,
-} from "../../../client/calls/call-options.ts";
-import type { ClientBase } from "../../../client/calls/client-base.ts";
-import {
-  call,
-  callParameter,
-  type OptionKinds,
-  type Signatures,
-} from "../../../client/calls/signatures.ts";
+import type { ChangeEvent, ChangesRequest, Observation } from "../../../api/observation.ts";
+import { isTransient } from "../../../client/calls/call-options.ts";
 import { doublingPauses } from "../../../client/retry/backoff.ts";
 import {
   giveUp,
@@ -29,7 +11,6 @@ import {
   StreamEnded,
 } from "../../../client/retry/retry.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
-import type { ObservationApi } from "./observation-types.ts";
 
 /** Milliseconds before a stream of changes is opened again. */
 const followPauseMs = doublingPauses(100, 5_000);
@@ -100,58 +81,5 @@ function duplicateFilter(): (event: ChangeEvent) => boolean {
     if (known !== undefined && known >= version) return false;
     if (known !== undefined || versions.size < followedVersionsMax) versions.set(name, version);
     return true;
-  };
-}
-
-const changesOptions = {
-  namespace: "namespace",
-  key: "text",
-  prefix: "text",
-  queue: "queue",
-  txnId: "text",
-  after: "text",
-  fromVersion: "any",
-} as const satisfies OptionKinds<Omit<ChangesRequest, "slotWaiter">>;
-
-const overviewOptions = {
-  namespaces: "list",
-  after: "text",
-  limit: "number",
-  order: "text",
-  filter: "text",
-} as const satisfies OptionKinds<OverviewRequest>;
-
-export const observationSignatures = {
-  overview: [["request?", overviewOptions], callParameter],
-  events: [
-    ["request?", changesOptions],
-    ["options?", { onInterruption: "function", ...call }],
-  ],
-} as const satisfies Signatures<ObservationApi>;
-
-export function observationOf(client: ClientBase): ObservationApi {
-  return {
-    overview: async (r = {}, o) =>
-      await client.lockd.observation.overview(r, transportOptions(client, o)),
-
-    async *events(r = {}, o) {
-      const { signal, correlationId } = transportOptions(client, o);
-      const { onInterruption } = callOptions(o);
-      // A key, prefix or queue is in the client's namespace unless it says otherwise.
-      const isAddress = (r.key ?? r.prefix ?? r.queue) !== undefined;
-      const request = isAddress ? { ...r, namespace: r.namespace ?? client.namespace } : r;
-      const closing = new AbortController();
-      const forget = client.atClose(async () => closing.abort(closedError()));
-      try {
-        yield* followChanges(client.lockd.observation, request, {
-          clock: client.options.clock,
-          signal: anySignal(signal, closing.signal),
-          correlationId,
-          onInterruption,
-        });
-      } finally {
-        forget();
-      }
-    },
   };
 }

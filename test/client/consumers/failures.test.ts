@@ -6,7 +6,7 @@ import type {
 } from "../../../src/client/consumers/consumer-types.ts";
 import { PermanentError, startConsumers } from "../../../src/index.ts";
 import { databaseFixture } from "../../features/sql/client/fixture.ts";
-import { all, queueFixture } from "./queue-fixture.ts";
+import { all, queueFixture } from "../queue/queue-fixture.ts";
 
 /** A consumer of `q` whose handler throws `error`; `starts` are the seconds at which it ran. */
 async function failing(error: unknown, config: object = {}) {

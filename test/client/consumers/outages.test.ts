@@ -8,7 +8,7 @@ import { Outages } from "../../../src/client/queue/reconnect.ts";
 import { restartPauseMs, restartPolicy } from "../../../src/client/queue/retry-pauses.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
-import { queueFixture } from "./queue-fixture.ts";
+import { queueFixture } from "../queue/queue-fixture.ts";
 
 const away = new LockdTransportError("transport", "connection refused");
 const forbidden = apiErrorOf("namespace_forbidden", "no right", { status: 403 });

@@ -9,8 +9,8 @@ import { LockdConfigError } from "../../../src/api/errors.ts";
 import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import { connect } from "../../../src/index.ts";
 import { startRealServer } from "../../support/real-server.ts";
+import { advanceUntil, all, peek, queueFixture } from "../queue/queue-fixture.ts";
 import { failureOf } from "../transports/http/http-fixture.ts";
-import { advanceUntil, all, peek, queueFixture } from "./queue-fixture.ts";
 
 describe("in this process", () => {
   test("the handler is signalled and awaited, and its message is settled", async () => {

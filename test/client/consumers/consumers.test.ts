@@ -7,8 +7,8 @@ import type {
   ConsumerFailure,
 } from "../../../src/client/consumers/consumer-types.ts";
 import { restartPauseMs, restartPolicy } from "../../../src/client/queue/retry-pauses.ts";
+import { advanceUntil, peek, queueFixture } from "../queue/queue-fixture.ts";
 import { failureOf } from "../transports/http/http-fixture.ts";
-import { advanceUntil, peek, queueFixture } from "./queue-fixture.ts";
 
 const forbidden = apiErrorOf("namespace_forbidden", "no", { status: 403 });
 const broken = apiErrorOf("internal_error", "oops", { status: 500 });

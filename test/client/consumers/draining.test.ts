@@ -12,7 +12,7 @@ import { openTestLockd } from "../../../src/testing/testing.ts";
 import { databaseFixture } from "../../features/sql/client/fixture.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { until } from "../../support/until.ts";
-import { all, peek, queueFixture } from "./queue-fixture.ts";
+import { all, peek, queueFixture } from "../queue/queue-fixture.ts";
 
 const away = new LockdTransportError("transport", "connection refused");
 

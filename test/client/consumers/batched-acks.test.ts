@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
 import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
-import { advanceUntil, queueFixture } from "./queue-fixture.ts";
+import { advanceUntil, queueFixture } from "../queue/queue-fixture.ts";
 
 async function backlog(count: number) {
   const fixture = queueFixture();

@@ -1,0 +1,66 @@
+/** `client.observation`. Commands follow changes without it. */
+import type { ChangesRequest, OverviewRequest } from "../../../api/observation.ts";
+import { closedError } from "../../../api/transport-call.ts";
+import { anySignal, callOptions, transportOptions } from "../../../client/calls/call-options.ts";
+import type { ClientBase } from "../../../client/calls/client-base.ts";
+import {
+  call,
+  callParameter,
+  type OptionKinds,
+  type Signatures,
+} from "../../../client/calls/signatures.ts";
+import { followChanges } from "./follow-changes.ts";
+import type { ObservationApi } from "./observation-types.ts";
+
+const changesOptions = {
+  namespace: "namespace",
+  key: "text",
+  prefix: "text",
+  queue: "queue",
+  txnId: "text",
+  after: "text",
+  fromVersion: "any",
+} as const satisfies OptionKinds<Omit<ChangesRequest, "slotWaiter">>;
+
+const overviewOptions = {
+  namespaces: "list",
+  after: "text",
+  limit: "number",
+  order: "text",
+  filter: "text",
+} as const satisfies OptionKinds<OverviewRequest>;
+
+export const observationSignatures = {
+  overview: [["request?", overviewOptions], callParameter],
+  events: [
+    ["request?", changesOptions],
+    ["options?", { onInterruption: "function", ...call }],
+  ],
+} as const satisfies Signatures<ObservationApi>;
+
+export function observationOf(client: ClientBase): ObservationApi {
+  return {
+    overview: async (r = {}, o) =>
+      await client.lockd.observation.overview(r, transportOptions(client, o)),
+
+    async *events(r = {}, o) {
+      const { signal, correlationId } = transportOptions(client, o);
+      const { onInterruption } = callOptions(o);
+      // A key, prefix or queue is in the client's namespace unless it says otherwise.
+      const isAddress = (r.key ?? r.prefix ?? r.queue) !== undefined;
+      const request = isAddress ? { ...r, namespace: r.namespace ?? client.namespace } : r;
+      const closing = new AbortController();
+      const forget = client.atClose(async () => closing.abort(closedError()));
+      try {
+        yield* followChanges(client.lockd.observation, request, {
+          clock: client.options.clock,
+          signal: anySignal(signal, closing.signal),
+          correlationId,
+          onInterruption,
+        });
+      } finally {
+        forget();
+      }
+    },
+  };
+}
