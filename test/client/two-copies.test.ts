@@ -3,8 +3,9 @@
  * runner that resets modules. What one copy made works with the other.
  */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import type { LeaseSession, LockdClient, ConsumerContext } from "../../src/index.ts";
 import type { InternalClient } from "../../src/client/client.ts";
+import type { ConsumerContext, LeaseSession, LockdClient } from "../../src/index.ts";
+import { centsAt, founded } from "../features/islands/client/islands-fixture.ts";
 
 type Library = typeof import("../../src/index.ts");
 let [first, second]: Library[] = [];
@@ -89,4 +90,13 @@ test("a state is mutated through a client without a mutator, as that of 0.3.0", 
   };
   startConsumers(old, [{ queue: "jobs", withState: true, handler, onError: resolve }]);
   expect(await promise).toEqual({ n: 1 });
+});
+
+test("tx.on takes a client that lacks what one of 0.3.0 lacks", async () => {
+  const { there, transfer } = await founded();
+  const { shared, options } = there.client as InternalClient;
+  Reflect.deleteProperty(shared, "acquires");
+  delete options.mutator;
+  await transfer();
+  expect(await centsAt(there)).toBe(5);
 });

@@ -13,7 +13,7 @@ import { acquiredKey, droppedPrefixText, hasNamespacePrefix, shownKey } from "..
 import { closedError, type TransportCall, withoutRetries } from "../../api/transport-call.ts";
 import { blockSeconds, checkOwner, protocolSeconds } from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
-import type { ClientBase } from "../calls/client-base.ts";
+import type { ClientBase, ClientShared } from "../calls/client-base.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
 import { HeldLease, type LeaseHost } from "./held-lease.ts";
 import type { AcquireRequest } from "./lease-types.ts";
@@ -104,7 +104,9 @@ export async function acquireLease(
     const limited = withoutRetries({ timeoutMs: abandonMsMax });
     await lockd.abandon({ namespace, key, owner, idempotencyKey }, limited).catch(() => {});
   };
-  if (mayAbandon) client.shared.acquires.add(abandon);
+  // A client of 0.3.0, which `tx.on` may be given, keeps no such set.
+  const { acquires }: Partial<ClientShared> = client.shared;
+  if (mayAbandon) acquires?.add(abandon);
   try {
     // The fields are written out, because a spread followed by more fields is slow.
     const request = {
@@ -142,7 +144,7 @@ export async function acquireLease(
     }
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
   } finally {
-    client.shared.acquires.delete(abandon);
+    acquires?.delete(abandon);
   }
 }
 
