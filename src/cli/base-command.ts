@@ -1,14 +1,13 @@
 /** The base class of all commands: it parses flags, connects, and reports failures. */
 import type { Interfaces } from "@oclif/core";
 import { parse } from "@oclif/core/parser";
-import { LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
 import { printJson } from "../api/json-text.ts";
 import { parseSwitch } from "../platform/values.ts";
 import { refuseBytes } from "../runner/process/raw-bytes.ts";
 import { interruption } from "../runner/process/signals.ts";
-import { type Connection, connect } from "./connection/connect.ts";
+import { noteEnvFile } from "./connection/config-file.ts";
+import { type Connection, connect, otherTargetsAdvice } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
-import { noteEnvFile } from "./connection/env-file.ts";
 import type { ConnectInput } from "./connection/mode.ts";
 import { bundleOfTlsFlags } from "./connection/tls-files.ts";
 import { globalFlags } from "./flags.ts";
@@ -33,17 +32,17 @@ type ParserInput = Interfaces.Input<
  * oclif mistakes a value such as `-bash: not found` for a flag. Such values get this prefix while
  * they are parsed; no real argument can contain a NUL.
  */
-const valueGuard = "\0";
+const valuePrefix = "\0";
 
 /**
- * The parsed values without the guard prefix. A repeatable flag always gets a list, although it
+ * The parsed values without that prefix. A repeatable flag always gets a list, although it
  * arrives from the environment as one string.
  */
-function unguardedValues(
+function unprefixedValues(
   parsed: Readonly<Record<string, unknown>>,
   defined: Readonly<Record<string, object>>,
 ): Record<string, unknown> {
-  const bare = (one: unknown) => (typeof one === "string" ? one.replace(valueGuard, "") : one);
+  const bare = (one: unknown) => (typeof one === "string" ? one.replace(valuePrefix, "") : one);
   const entries = Object.entries(parsed).map(([name, value]) => {
     const flag = defined[name];
     const repeatable = flag !== undefined && "multiple" in flag && flag.multiple === true;
@@ -188,16 +187,7 @@ export abstract class BaseCommand {
     if (!asJson && lacksSetting.test(`${report.json.error} ${report.json.detail}`)) {
       noteEnvFile(process.env, /^LOCKD_/);
     }
-    const isSilence = error instanceof LockdTransportError || error instanceof LockdTimeoutError;
-    if (asJson || !isSilence || this.input.typed.has("server")) return;
-    const { otherIslandsAdvice } = await import("../features/islands/cli/other-islands.ts");
-    for (const line of await otherIslandsAdvice(this.input, error).catch(() => [])) note(line);
-  }
-
-  /** For a question about the cluster: `input`, or another island if the one in use is silent. */
-  protected async anyIsland(input: ConnectInput = this.input): Promise<ConnectInput> {
-    const { answeringInput } = await import("../features/islands/cli/other-islands.ts");
-    return await answeringInput(input, { usesOwnServer: this.context.id.startsWith("tc:") });
+    if (!asJson) for (const line of await otherTargetsAdvice(this.input, error)) note(line);
   }
 
   protected async parse<
@@ -213,16 +203,16 @@ export abstract class BaseCommand {
     const { args, strict } = options;
     const input = { context: this, ...options, args, strict, flags: defined };
     const own = ownWords(argv);
-    const guarded = own.map((word) =>
+    const prefixed = own.map((word) =>
       word.replace(/^--([\w-]+)=(?=-\D)/, (head, name: string) =>
-        "options" in (defined[name] ?? {}) ? head : head + valueGuard,
+        "options" in (defined[name] ?? {}) ? head : head + valuePrefix,
       ),
     );
-    const words = [...guarded, ...argv.slice(own.length)];
+    const words = [...prefixed, ...argv.slice(own.length)];
     const parsed = await parse(words, input as unknown as ParserInput);
     const typed = new Set(parsed.raw.flatMap((one) => (one.type === "flag" ? [one.flag] : [])));
     const flags = {
-      ...unguardedValues(parsed.flags, defined),
+      ...unprefixedValues(parsed.flags, defined),
       ...switchesIn(process.env, defined, typed),
     };
     // For a server the three flags are settings, which may also come from its config file.
@@ -257,20 +247,6 @@ export abstract class BaseCommand {
     await this.#connection?.lockd.close();
     this.#connection = connection;
     return this.#connection;
-  }
-
-  /**
-   * Runs `work` once. With `--all-islands` it runs once for each island, and `connect` then reaches
-   * that island.
-   * @param format what `work` prints: `text`, `json`, or `lines` of JSON
-   */
-  protected async onIslands(format: string, work: () => Promise<void>): Promise<void> {
-    if (!this.input.typed.has("all-islands")) return await work();
-    const { runOnAllIslands } = await import("../features/islands/cli/named-islands.ts");
-    await runOnAllIslands(this.input, format, async (input) => {
-      this.input = input;
-      await work();
-    });
   }
 
   /** The command line without `lockd`, with each flag as `--name` or `--name=value`. */

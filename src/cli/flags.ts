@@ -144,6 +144,9 @@ export const allIslandsFlag = Flags.boolean({
 
 export const postgresVariable = "LOCKD_CLIENT_POSTGRES";
 
+/** Turns off the database of the variable or the config file. */
+export const noDatabase = "none";
+
 export const postgresFlag = (description: string) =>
   Flags.string({ description, env: postgresVariable, helpValue: "URL" });
 

@@ -1,12 +1,12 @@
 import { failure } from "../api/errors.ts";
 import { writeFields } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
-import { BaseCommand } from "../cli/base-command.ts";
 import { allIslandsFlag, keyArgs, keyFlags, outputFlag } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
 import { fieldLines, formatOf, writeResult } from "../cli/output/output.ts";
+import { MultiIslandCommand } from "../features/islands/cli/command-parts.ts";
 
-export default class Describe extends BaseCommand {
+export default class Describe extends MultiIslandCommand {
   static override summary = "Show what is known of a key, without a lease";
   static override description =
     "Needs no lease, waits for nobody and changes nothing. Exit code 3: there is no such key. " +

@@ -4,6 +4,7 @@ import { clientConfig, selectMode } from "../cli/connection/mode.ts";
 import { progressFlag } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
 import { progressMode } from "../cli/output/progress.ts";
+import { commandEncryption } from "../cli/store/encryption-options.ts";
 import { logOptionsOf } from "../cli/store/store-options.ts";
 import {
   encryptedJson,
@@ -11,7 +12,6 @@ import {
   encryptTarget,
   refuseUndecrypted,
 } from "../features/encryption/cli/encrypt.ts";
-import { commandEncryption } from "../features/encryption/cli/encryption-options.ts";
 
 export default class Encrypt extends BaseCommand {
   static override summary = "Encrypt a plaintext store, or finish a rotation of its key";

@@ -1,5 +1,5 @@
-import { BaseCommand } from "../cli/base-command.ts";
 import { note } from "../cli/output/output.ts";
+import { MultiIslandCommand } from "../features/islands/cli/command-parts.ts";
 import {
   noteEnd,
   printKeys,
@@ -10,7 +10,7 @@ import {
 import { oddTimeNote } from "../features/query/client/odd-times.ts";
 import { QueryPages } from "../features/query/client/query-pages.ts";
 
-export default class Query extends BaseCommand {
+export default class Query extends MultiIslandCommand {
   static override summary = "Find keys, or whole documents, by what is in them";
   static override usage = "query SELECTOR... [FLAGS]";
   static override description =

@@ -7,7 +7,7 @@ import { noteWriter } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { runFlags, runKeys, runOptionsOf, splitCommand } from "../cli/run/run-options.ts";
 import { defaultOwner } from "../client/calls/call-options.ts";
-import { namedDatabase } from "../features/sql/cli/postgres.ts";
+import { runnerDatabase } from "../features/sql/cli/postgres.ts";
 
 export default class Run extends BaseCommand {
   static override summary = "Run a command while holding a key";
@@ -45,13 +45,17 @@ export default class Run extends BaseCommand {
     const { startRun } = await import("../cli/run/start-run.ts");
     const acquire = { ...options.acquire, owner: flags.owner ?? defaultOwner() };
     const run = { ...options, command, keys, acquire };
+    const overIslands = flags.islands || keys.some(({ islandName }) => islandName !== undefined);
+    const islands = overIslands
+      ? await import("../features/islands/cli/runner-islands.ts")
+      : undefined;
     process.exitCode = await startRun(run, {
       connection,
       input: this.input,
       call: this.call,
-      database: await namedDatabase(this.input),
+      database: await runnerDatabase(this.input),
       env: clientEnvironment(flags, env),
-      overIslands: flags.islands || keys.some(({ islandName }) => islandName !== undefined),
+      withIslands: islands?.withIslands,
       say: noteWriter(flags.quiet, "lockd run"),
       sayWaiting: noteWriter(flags.quiet || flags.json, "lockd run"),
     }).catch(async (error: unknown) => {

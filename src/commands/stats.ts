@@ -1,12 +1,12 @@
 import { writeFields } from "../api/operations/fields.ts";
 import { queueCalls } from "../api/operations/queues.ts";
-import { BaseCommand } from "../cli/base-command.ts";
 import { withQueueTarget } from "../cli/connection/exported-target.ts";
 import { allIslandsFlag, outputFlag } from "../cli/flags.ts";
 import { fieldLines, formatOf, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";
+import { MultiIslandCommand } from "../features/islands/cli/command-parts.ts";
 
-export default class Stats extends BaseCommand {
+export default class Stats extends MultiIslandCommand {
   static override summary = "Show a queue's first message and its waiting consumers";
   static override description = "Changes nothing. For message counts see `lockd queue ls`.";
   static override hiddenAliases = ["queue:stats", "q:stats"];

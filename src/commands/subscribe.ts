@@ -6,7 +6,7 @@ import { printDeliveries } from "../cli/queue/receive.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { workFlags, workOptionsOf } from "../cli/work/work-options.ts";
-import { namedDatabase } from "../features/sql/cli/postgres.ts";
+import { runnerDatabase } from "../features/sql/cli/postgres.ts";
 
 export default class Subscribe extends BaseCommand {
   static override summary = "Print messages as they come, or run a shell command for each";
@@ -35,7 +35,7 @@ export default class Subscribe extends BaseCommand {
     const waitSeconds = waitSecondsOf(flags, "forever");
     const idleExit = waitSeconds === 0 ? undefined : `${Math.max(0, waitSeconds)}s`;
     const usesDatabase = flags.exec !== undefined || this.input.typed.has("postgres");
-    const database = usesDatabase ? await namedDatabase(this.input) : undefined;
+    const database = usesDatabase ? await runnerDatabase(this.input) : undefined;
     const options = workOptionsOf({ ...flags, "idle-exit": idleExit }, flags.exec, database);
     const take = dequeueInput(flags, args.queue, process.env);
     const pageSize = wholeInput(flags.prefetch, "--prefetch", 1) ?? 1;
@@ -56,7 +56,10 @@ export default class Subscribe extends BaseCommand {
     const command = ["/bin/sh", "-c", flags.exec];
     const env = clientEnvironment(flags, process.env);
     const dependencies = { ...options, connection, input: this.input, take, command, env, say };
-    process.exitCode = await runWorker(dependencies);
+    const islands = flags.islands
+      ? await import("../features/islands/cli/runner-islands.ts")
+      : undefined;
+    process.exitCode = await runWorker({ ...dependencies, withIslands: islands?.withIslands });
     setTimeout(() => process.exit(), options.limits.closeTimeoutMs).unref();
   }
 }

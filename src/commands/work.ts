@@ -6,7 +6,7 @@ import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { splitCommand } from "../cli/run/run-options.ts";
 import { waitAs, waitFlags } from "../cli/wait-flags.ts";
 import { workFlags, workOptionsOf } from "../cli/work/work-options.ts";
-import { namedDatabase } from "../features/sql/cli/postgres.ts";
+import { runnerDatabase } from "../features/sql/cli/postgres.ts";
 
 export default class Work extends BaseCommand {
   static override summary = "Run a command for each message of a queue";
@@ -42,15 +42,19 @@ export default class Work extends BaseCommand {
     const { own, command } = splitCommand(this.argv, "work QUEUE");
     const { flags, args } = await this.parse(Work, own);
     const idleExit = waitAs("--idle-exit", flags["idle-exit"], flags);
-    const database = await namedDatabase(this.input);
+    const database = await runnerDatabase(this.input);
     const options = workOptionsOf({ ...flags, "idle-exit": idleExit }, command, database);
     const take = dequeueInput(flags, args.queue, process.env);
     const connection = await this.connect();
     const { runWorker } = await import("../cli/work/run-worker.ts");
+    const islands = flags.islands
+      ? await import("../features/islands/cli/runner-islands.ts")
+      : undefined;
     process.exitCode = await runWorker({
       ...options,
       connection,
       input: this.input,
+      withIslands: islands?.withIslands,
       take,
       command,
       env: clientEnvironment(flags, process.env),

@@ -4,7 +4,7 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { TestContext } from "vitest";
-import { commandBlobSettings } from "../../src/features/shared-log/cli/blob-settings.ts";
+import { commandBlobSettings } from "../../src/cli/store/blob-settings.ts";
 import type { Blobs } from "../../src/features/shared-log/storage/blobs/blobs.ts";
 import type { BlobSettings } from "../../src/ports/blob-settings.ts";
 import { azureContainer } from "./azure-container.ts";

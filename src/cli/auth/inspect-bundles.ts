@@ -87,12 +87,21 @@ export async function inspectBundles(wanted: BundleFamily | undefined, flags: In
   );
 }
 
+/** The serials that other islands have revoked, as far as a server's directory has them. */
+type RevokedElsewhere = (directory: string) => Promise<readonly string[]>;
+
 /** @returns the exit code */
-export async function verifyBundles(wanted: BundleFamily | undefined, flags: InspectFlags) {
+export async function verifyBundles(
+  wanted: BundleFamily | undefined,
+  flags: InspectFlags,
+  elsewhere: RevokedElsewhere,
+) {
   const paths = await loadServerPaths(flags, process.env);
   const files = filesToCheck(wanted, flags, paths);
   const hasClients = files.some(({ family }) => family === "client");
-  const admission = hasClients ? await admissionFor(flags["server-in"], paths) : undefined;
+  const admission = hasClients
+    ? await admissionFor(flags["server-in"], paths, elsewhere)
+    : undefined;
   const bundles = files.map(({ file, family }) => {
     const problems = bundleProblems(file, family, { nowMs: Date.now(), admission });
     return {
@@ -120,15 +129,18 @@ export async function verifyBundles(wanted: BundleFamily | undefined, flags: Ins
  * What the server admits; undefined on a client's machine, which has no server bundle. Client
  * bundles are then checked by themselves.
  */
-async function admissionFor(provided: string | undefined, paths: ServerPaths) {
+async function admissionFor(
+  provided: string | undefined,
+  paths: ServerPaths,
+  elsewhere: RevokedElsewhere,
+) {
   const file = paths.bundle(provided);
   if (provided !== undefined || bundleExists(file)) {
     const admission = admissionOf(file, paths);
-    // What was revoked on another island is only in the list of islands, and in the store.
-    const { IslandFile } = await import("../../features/islands/storage/island-file.ts");
-    const home = () =>
-      file === paths.bundle() ? configDirectory(process.env) : path.dirname(file);
-    const spread = orUndefined(() => new IslandFile(home()).current.revoked) ?? [];
+    const home = orUndefined(() =>
+      file === paths.bundle() ? configDirectory(process.env) : path.dirname(file),
+    );
+    const spread = home === undefined ? [] : await elsewhere(home);
     return { ...admission, revoked: [...admission.revoked, ...spread] };
   }
   note(plainText(`note: without ${file} or --server-in, revocation is not checked`));

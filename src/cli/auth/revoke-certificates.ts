@@ -1,12 +1,9 @@
 /** `auth revoke`: changes the server bundles of this host, and then the store. */
+
+import type { Lockd } from "../../api/lockd.ts";
+import type { EnrolledClient, RevokeRequest, Unconfirmed } from "../../api/revocations.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { isServerTooOld } from "../../client/transports/http/old-servers.ts";
-import {
-  knownClients,
-  type ServerHost,
-  type SourceFlags,
-  sourceOf,
-} from "../../features/islands/cli/known-clients.ts";
 import { plainText } from "../../platform/text.ts";
 import { readDenylist } from "../../security/denylist.ts";
 import {
@@ -22,11 +19,13 @@ import { note, writeResult } from "../output/output.ts";
 import { asLines, columns } from "../output/plain-text.ts";
 import { resolveConfigPath } from "./bundle-paths.ts";
 import {
-  addToStore,
   namesStore,
   notInStoreNote,
   onServersStore,
   reachedLines,
+  type ServerHost,
+  type SourceFlags,
+  sourceOf,
   storeFailureNote,
   unconfirmedNotes,
 } from "./store-revocations.ts";
@@ -38,12 +37,31 @@ interface RevokeFlags extends SourceFlags {
   readonly propagate: boolean;
 }
 
+/** What a server's host knows of its cluster. All of it is empty for a server on its own. */
+export interface RevokingCluster {
+  /** The servers of the islands, whose certificates are revoked only with `--force`. */
+  readonly servers: Parameters<typeof refuseOwn>[2];
+  /** The serials that the list of islands names as revoked, and that file. */
+  readonly revoked: { readonly path: string; readonly serials: readonly string[] } | undefined;
+  /** The enrolled clients. `failure` says why those of the store are missing. Never rejects. */
+  clients(): Promise<{ readonly clients: readonly EnrolledClient[]; readonly failure: unknown }>;
+  /** The other islands of that store's cluster, as having confirmed nothing. Never rejects. */
+  others(lockd: Lockd): Promise<readonly Unconfirmed[]>;
+}
+
+type ClusterOf = (host: ServerHost, input: ConnectInput) => Promise<RevokingCluster>;
+
 /** The serials that the words stand for. `failure` says why the store's clients are unknown. */
-async function resolve(words: string[], flags: RevokeFlags, input: ConnectInput, host: ServerHost) {
-  const { source, directory, islands } = host;
-  const known = await knownClients(input, host);
+async function resolve(
+  words: string[],
+  flags: RevokeFlags,
+  host: ServerHost,
+  cluster: RevokingCluster,
+) {
+  const { source, directory } = host;
+  const known = await cluster.clients();
   const failure = isServerTooOld(known.failure) ? undefined : known.failure;
-  const { servers = [] } = islands?.current ?? {};
+  const { servers } = cluster;
   const context = { directory, clients: known.clients, servers, failure };
   const found = serialsOf(words, context);
   refuseOwn(found.serials, readRevokingBundle(source), flags.force ? [] : servers);
@@ -51,14 +69,20 @@ async function resolve(words: string[], flags: RevokeFlags, input: ConnectInput,
 }
 
 /** @throws UsageError, invalid_bundle, and the store's error once the bundles are changed */
-export async function revokeCertificates(words: string[], flags: RevokeFlags, input: ConnectInput) {
+export async function revokeCertificates(
+  words: string[],
+  flags: RevokeFlags,
+  input: ConnectInput,
+  clusterOf: ClusterOf,
+) {
   const host = await sourceOf(flags, input.env);
-  const { source, directory, isOwn, islands } = host;
+  const { source, directory, isOwn } = host;
+  const cluster = await clusterOf(host, input);
   const repair = flags.repair || undefined;
   const { serials, named, failure } =
     repair && words.length === 0
       ? { serials: [], named: [], failure: undefined }
-      : await resolve(words, flags, input, host);
+      : await resolve(words, flags, host, cluster);
   const file =
     flags.out === undefined ? source : resolveConfigPath(flags.out, "a bundle", input.env);
   const target = { file, ifExists: flags.force || file === source ? "replace" : "fail" } as const;
@@ -74,9 +98,7 @@ export async function revokeCertificates(words: string[], flags: RevokeFlags, in
   // The whole denylist is sent, so that earlier revocations reach the other servers too.
   const [stored] = await Promise.allSettled([
     changesStore
-      ? onServersStore(input, source, (lockd) =>
-          addToStore(lockd, request, islands?.current.servers ?? []),
-        )
+      ? onServersStore(input, source, (lockd) => addToStore(lockd, request, cluster))
       : undefined,
   ]);
   const store = stored.status === "fulfilled" ? stored.value : undefined;
@@ -114,13 +136,27 @@ export async function revokeCertificates(words: string[], flags: RevokeFlags, in
   throw stored.reason;
 }
 
+/** Adds the serials. If the store's owner is down or of 0.3.0, no other island has confirmed. */
+async function addToStore(lockd: Lockd, request: RevokeRequest, cluster: RevokingCluster) {
+  const stored = await lockd.revocations.add(request);
+  if (stored.unconfirmed !== undefined) return stored;
+  const unconfirmed = await cluster.others(lockd);
+  return unconfirmed.length === 0 ? stored : { ...stored, unconfirmed };
+}
+
 /** Prints each revoked serial with the places that list it. */
-export async function listRevoked(flags: RevokeFlags, input: ConnectInput): Promise<void> {
-  const { paths, source, isOwn, islands } = await sourceOf(flags, input.env);
+export async function listRevoked(
+  flags: RevokeFlags,
+  input: ConnectInput,
+  clusterOf: ClusterOf,
+): Promise<void> {
+  const host = await sourceOf(flags, input.env);
+  const { paths, source, isOwn } = host;
   const lists = new Map([[source, readRevokingBundle(source).denylist]]);
   const file = isOwn ? paths.denylist() : undefined;
   if (file !== undefined) lists.set(file, readDenylist(file).serials);
-  if (islands !== undefined) lists.set(islands.path, islands.current.revoked);
+  const { revoked: inCluster } = await clusterOf(host, input);
+  if (inCluster !== undefined) lists.set(inCluster.path, inCluster.serials);
   const store =
     isOwn || namesStore(input)
       ? await onServersStore(input, source, (lockd) => lockd.revocations.list({}))

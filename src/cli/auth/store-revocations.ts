@@ -1,19 +1,49 @@
-/** The store that `auth revoke` changes, and what the command says about whom it has reached. */
-import { LockdApiError } from "../../api/errors.ts";
+/** The bundle and the store that `auth revoke` changes, and what it says about whom it reached. */
+
+import path from "node:path";
+import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import {
-  type RevokedSerials,
-  type RevokeRequest,
-  repairCommand,
-  type Unconfirmed,
-} from "../../api/revocations.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { type RevokedSerials, repairCommand, type Unconfirmed } from "../../api/revocations.ts";
 import { reasonOf } from "../../api/usage-error.ts";
-import type { ListedServer } from "../../features/islands/ports/island-list.ts";
+import { configDirectory } from "../../platform/files/home-directory.ts";
 import { firstGiven } from "../../platform/values.ts";
+import { bundleExists } from "../../security/bundle-file.ts";
+import { filesOfBundle, isSeparate } from "../../security/separate-files.ts";
 import { loadConfig, serverValue } from "../connection/config-file.ts";
 import { connect } from "../connection/connect.ts";
 import { type ConnectInput, locationText } from "../connection/mode.ts";
+import type { FormatFlags } from "../output/output.ts";
 import { inlineStoreOf } from "../store/store-options.ts";
+import { loadServerPaths } from "./bundle-paths.ts";
+
+export interface SourceFlags extends FormatFlags {
+  readonly config?: string | undefined;
+  readonly bundle?: string | undefined;
+  readonly "server-in"?: string | undefined;
+}
+
+export type ServerHost = Awaited<ReturnType<typeof sourceOf>>;
+
+/** Finds the server's bundle, and the directory of its other files. @throws invalid_bundle */
+export async function sourceOf(flags: SourceFlags, env: NodeJS.ProcessEnv) {
+  const paths = await loadServerPaths(flags, env);
+  const provided = flags["server-in"] ?? flags.bundle;
+  const source = paths.bundle(provided);
+  if (!isSeparate(source) && !bundleExists(source)) {
+    const advice =
+      "use the server's config directory or --config, or name its bundle with --server-in; for " +
+      "separate files, pass its --tls-cert, --tls-key and --tls-ca, and --server URL";
+    throw new LockdConfigError("invalid_bundle", `bundle ${source} not found: ${advice}`, {
+      cause: { code: "ENOENT" },
+    });
+  }
+  const directory = path.dirname(filesOfBundle(source)[0] ?? source);
+  // Another bundle may belong to another cluster than the store of this host's settings.
+  const isOwn = provided === undefined || source === paths.bundle();
+  const home = (isOwn && orUndefined(() => configDirectory(env))) || directory;
+  return { paths, source, directory, isOwn, home };
+}
 
 export interface StoreReport {
   readonly location: string;
@@ -89,26 +119,6 @@ export function reachedLines({
   if (!isServed) return [...saved, "no server runs on it; each applies this when it starts"];
   if (server === undefined) return [...saved, "its server uses no TLS, so it refuses nobody"];
   return [...saved, `applied by its owner ${server}; a standby applies it before it serves a call`];
-}
-
-/** Adds the serials. If the store's owner is down or of 0.3.0, no other island has confirmed. */
-export async function addToStore(
-  lockd: Lockd,
-  request: RevokeRequest,
-  listed: readonly ListedServer[],
-): Promise<RevokedSerials> {
-  const stored = await lockd.revocations.add(request);
-  if (stored.unconfirmed !== undefined) return stored;
-  const status = await lockd.islands.status({}).catch(() => undefined);
-  const reason = "no server of this store has passed it on";
-  const others = (status?.config?.islands ?? []).filter((hash) => hash !== status?.backendHash);
-  const unconfirmed = others.map((hash): Unconfirmed => {
-    const seen = status?.islands.find(({ backendHash }) => backendHash === hash);
-    const server = listed.find(({ backendHash }) => backendHash === hash);
-    const endpoint = server?.endpoint ?? seen?.endpoints?.[0] ?? hash;
-    return { island: server?.name ?? seen?.name, endpoint, reason };
-  });
-  return others.length === 0 ? stored : { ...stored, unconfirmed };
 }
 
 export function unconfirmedNotes(unconfirmed: readonly Unconfirmed[]): string[] {

@@ -1,9 +1,7 @@
 /** Looks up names to complete, from a server, the local store or the configuration. */
-import { setTimeout } from "node:timers/promises";
 import type { Lockd } from "../../api/lockd.ts";
-import { namedIslands } from "../../features/islands/cli/named-islands.ts";
 import { firstGiven } from "../../platform/values.ts";
-import { connect } from "../connection/connect.ts";
+import { connect, islandChoices } from "../connection/connect.ts";
 import { readContexts, useContextNamespace } from "../connection/contexts.ts";
 import { type ConnectInput, clientConfig, selectMode } from "../connection/mode.ts";
 import type { Completion, TypedWords } from "./candidates.ts";
@@ -22,17 +20,8 @@ export async function liveNames(
   const { source, typed } = lookup;
   if (source === "context") return [...readContexts(env).contexts.keys()];
   const input = connectInput(typed, env, limitMs);
+  if (source === "island") return await islandChoices(input, limitMs);
   const config = await clientConfig(input);
-  if (source === "island") {
-    const { clusterIslands } = await import("../../features/islands/cli/cluster-names.ts");
-    const local = namedIslands(config, env);
-    const listing = clusterIslands(input, config, { prefersCache: true }).catch(() => []);
-    // A slow server must not cost the local names. Its response is cached for the next time.
-    const late = local.length === 0 ? [] : [setTimeout(limitMs / 3, [], { ref: false })];
-    const ofCluster = await Promise.race([listing, ...late]);
-    const all = [...local, ...ofCluster.filter(({ isNamed }) => isNamed)];
-    return [...new Set(all.map(({ name }) => name))].sort();
-  }
   const mode = selectMode(input, config);
   // Completion must not create a store.
   if (mode.kind === "inline") {

@@ -4,10 +4,12 @@ import { lstatSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { readText } from "../../platform/bytes/text-encoding.ts";
 import { expandHome, knownConfigDirectory } from "../../platform/files/home-directory.ts";
+import { shellWord } from "../../platform/text.ts";
 import { fileText } from "../input/input-text.ts";
+import { noteOnce } from "../output/output.ts";
 import type { ActiveContext, ContextSetting } from "./contexts.ts";
-import { loadAdvice, variablesIn } from "./env-file.ts";
 
 export interface LoadedConfig {
   /** Undefined when there is no file. */
@@ -100,4 +102,27 @@ export function serverValue(config: LoadedConfig, key: string): string | undefin
 function textOf(value: unknown): string | undefined {
   if (value === undefined || value === null || value === "") return undefined;
   return Array.isArray(value) ? value.join(",") : String(value);
+}
+
+/** The names of lockd's variables that a text in the form of a `.env` file sets. */
+function variablesIn(text: string): string[] {
+  return text.match(/(?<=^[ \t]*(?:export[ \t]+)?)LOCKD_\w+(?=[ \t]*=)/gm) ?? [];
+}
+
+function loadAdvice(file: string): string {
+  return `lockd reads no .env file; load it first with: set -a; . ${shellWord(file)}; set +a`;
+}
+
+/**
+ * lockd reads no `.env` file, but the user may expect it to. Warns if `./.env` sets one of the
+ * `wanted` variables, and the environment does not.
+ */
+export function noteEnvFile(env: NodeJS.ProcessEnv, wanted: RegExp): void {
+  const file = "./.env";
+  // Secret managers offer the file as a named pipe, which would block.
+  const text = orUndefined(() =>
+    statSync(file).isFile() ? readText(readFileSync(file), file) : "",
+  );
+  const name = variablesIn(text ?? "").find((one) => wanted.test(one) && env[one] === undefined);
+  if (name !== undefined) noteOnce(`${file} sets ${name}, but ${loadAdvice(file)}`, true);
 }

@@ -1,7 +1,12 @@
-/** Opens the connection of a command: to a store in this process (inline), or to servers. */
+/**
+ * Opens the connection of a command: to a store in this process (inline), or to servers. This file
+ * puts the core and the features together. Storage keys, the shared log and islands all have a say
+ * in where a command connects, and each is loaded only by a command that needs it.
+ */
 
 import type { Credentials } from "../../api/credentials.ts";
-import type { Lockd } from "../../api/lockd.ts";
+import { LockdTimeoutError, LockdTransportError } from "../../api/errors.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { homeStoreWarning } from "../../platform/files/home-directory.ts";
@@ -9,8 +14,7 @@ import { describeFailure, plainText, withoutSecrets } from "../../platform/text.
 import { firstGiven, listItems } from "../../platform/values.ts";
 import { note, noteOnce } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
-import { clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
-import { noteEnvFile } from "./env-file.ts";
+import { clientValue, type LoadedConfig, noteEnvFile, serverValue } from "./config-file.ts";
 import { variablesToExport } from "./exported-target.ts";
 import {
   type ConnectInput,
@@ -36,6 +40,14 @@ export interface Connection {
    * The configured number of retries against a server, for callers that retry a call themselves.
    */
   readonly failureRetries?: number | undefined;
+  /**
+   * The store's place in its cluster, for a distributed transaction. `label` names it in errors.
+   * @throws not_one_cluster, tc_unavailable
+   */
+  readonly clusterMember: (
+    call: LockdCall,
+    label: string,
+  ) => Promise<{ readonly clusterId: string; readonly backendHash: string }>;
 }
 
 const clusterNames = () => import("../../features/islands/cli/cluster-names.ts");
@@ -66,7 +78,37 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   const { credentials } = route;
   const used = { ...target, endpoints, variables: variablesToExport(variables, input.env) };
   const mayFailOver = endpoints.includes(",");
-  return { lockd, mode: used, credentials, mayFailOver, failureRetries, worksInline: () => false };
+  return {
+    lockd,
+    mode: used,
+    credentials,
+    mayFailOver,
+    failureRetries,
+    worksInline: () => false,
+    clusterMember: clusterMemberOf(lockd),
+  };
+}
+
+/** The `clusterMember` of a connection. Only a distributed transaction loads its code. */
+export function clusterMemberOf(lockd: Pick<Lockd, "islands">): Connection["clusterMember"] {
+  return async (call, label) => {
+    const { OneCluster } = await import("../../features/islands/client/one-cluster.ts");
+    const { RunClock } = await import("../../runner/fencing/deadlines.ts");
+    return await new OneCluster(new RunClock()).admit(lockd, call, label);
+  };
+}
+
+/** Where else a command could connect, if it has failed because its server is silent. */
+export async function otherTargetsAdvice(input: ConnectInput, error: unknown): Promise<string[]> {
+  const isSilence = error instanceof LockdTransportError || error instanceof LockdTimeoutError;
+  if (!isSilence || input.typed.has("server")) return [];
+  const { otherIslandsAdvice } = await import("../../features/islands/cli/other-islands.ts");
+  return await otherIslandsAdvice(input, error).catch(() => []);
+}
+
+/** The values of `--island` that `connect` knows, as far as they are found within `limitMs`. */
+export async function islandChoices(input: ConnectInput, limitMs: number): Promise<string[]> {
+  return await (await clusterNames()).namesToComplete(input, await clientConfig(input), limitMs);
 }
 
 /**
@@ -95,6 +137,15 @@ function noteClientBundle(input: ConnectInput, config: LoadedConfig, file: strin
   note(`note: ${what}, and is ignored without --server; only a server bundle encrypts a store`);
 }
 
+/** Warns of what may surprise a user who has named no store. */
+function noteDefaultStore(input: ConnectInput, config: LoadedConfig, mode: Mode): void {
+  if (firstGiven(ownStoreUrl(input, config), serverValue(config, "store")) !== undefined) return;
+  const warning = homeStoreWarning(input.env);
+  if (warning !== undefined) noteOnce(warning);
+  if (mode.source !== "default") return;
+  noteEnvFile(input.env, /^LOCKD_(STORE|CONFIG|CONFIG_DIR|CONTEXT|CLIENT_(STORE|SERVER|ISLAND))$/);
+}
+
 async function openInline(
   input: ConnectInput,
   config: LoadedConfig,
@@ -106,27 +157,19 @@ async function openInline(
   const { encryption, ignored } = keys;
   // An invalid URL is reported by the first call.
   const location = await locationOf(mode.storeUrl).catch(() => undefined);
-  const shared =
+  const sharedLog =
     location?.kind === "log"
       ? (await import("../../features/shared-log/cli/shared-store.ts")).sharedStore(input, config, {
           mode,
           client: ignored,
         })
       : undefined;
-  if (ignored !== undefined && shared === undefined && input.typed.has("bundle")) {
+  if (ignored !== undefined && sharedLog === undefined && input.typed.has("bundle")) {
     noteClientBundle(input, config, ignored);
   }
   noteMemoryStore(input, config, mode.storeUrl);
-  const named = firstGiven(ownStoreUrl(input, config), serverValue(config, "store"));
-  const warning = named === undefined ? homeStoreWarning(input.env) : undefined;
-  if (warning !== undefined) noteOnce(warning);
-  if (named === undefined && mode.source === "default") {
-    noteEnvFile(
-      input.env,
-      /^LOCKD_(STORE|CONFIG|CONFIG_DIR|CONTEXT|CLIENT_(STORE|SERVER|ISLAND))$/,
-    );
-  }
-  if (input.typed.has("server-name") && shared === undefined) {
+  noteDefaultStore(input, config, mode);
+  if (input.typed.has("server-name") && sharedLog === undefined) {
     note("warning: --server-name is ignored, because no server is named; add --server");
   }
   const { LocalLockd } = await import("../../embedded/local-lockd.ts");
@@ -135,15 +178,15 @@ async function openInline(
   const log = clientLog(input, config);
   let inline = true;
   const lockd = new LocalLockd({
-    ...shared?.options,
+    ...sharedLog?.options,
     onNotice: noteOnce,
     onNewStore: input.onNewStore,
     store: mode.storeUrl,
     encryption,
     maxTtlSeconds: maxTtlSecondsOf(input.env, config),
     owner: {
-      ...(shared ? timeLimits(input.flags, config) : socketTimeout(input, config)),
-      ...transportOptions(input, config, shared === undefined || input.isLongRunning === true),
+      ...(sharedLog ? timeLimits(input.flags, config) : socketTimeout(input, config)),
+      ...transportOptions(input, config, sharedLog === undefined || input.isLongRunning === true),
       traceContext,
     },
     onRouteKind: (kind) => {
@@ -159,11 +202,17 @@ async function openInline(
   );
   const inlineMarker = hasServer === undefined ? {} : { [inlineVariable]: "1" };
   const variables = variablesToExport(
-    { ...keys.variables, ...shared?.variables, ...inlineMarker },
+    { ...keys.variables, ...sharedLog?.variables, ...inlineMarker },
     input.env,
   );
-  const mayFailOver = shared !== undefined;
-  return { lockd, mode: { ...mode, variables }, mayFailOver, worksInline: () => inline };
+  const mayFailOver = sharedLog !== undefined;
+  return {
+    lockd,
+    mode: { ...mode, variables },
+    mayFailOver,
+    worksInline: () => inline,
+    clusterMember: clusterMemberOf(lockd),
+  };
 }
 
 /** For the server of a directory. There may be none, so an invalid setting is no error here. */

@@ -7,7 +7,6 @@ import { existsSync } from "node:fs";
 import { hostname, networkInterfaces } from "node:os";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { blobSettingsOf } from "../../features/shared-log/cli/blob-settings.ts";
 import { expandHome, expandStoreUrl } from "../../platform/files/home-directory.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -16,6 +15,7 @@ import type { BootstrapFiles, BootstrapStore } from "../../server/node/bootstrap
 import { resolveConfigPath, serverPathsIn } from "../auth/bundle-paths.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { asLines } from "../output/plain-text.ts";
+import { blobSettingsOf } from "../store/blob-settings.ts";
 import { bootstrapConfigText } from "./bootstrap-config.ts";
 import type { ConfigConflict } from "./config-conflicts.ts";
 import { listenAddressOf } from "./listener-options.ts";

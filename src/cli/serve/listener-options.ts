@@ -5,12 +5,12 @@ import { isIPv4 } from "node:net";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { keyFileOf } from "../../features/encryption/cli/encryption-options.ts";
 import { defaultServerBundle, knownConfigDirectory } from "../../platform/files/home-directory.ts";
 import { expandPath, readBundleFile } from "../../security/bundle-file.ts";
 import type { ListenerAddress } from "../../server/listener.ts";
 import type { CertificateOptions } from "../../server/node/options.ts";
 import { namedServerBundle } from "../auth/bundle-paths.ts";
+import { keyFileOf } from "../store/encryption-options.ts";
 import { type SettingName, type SettingValues, settingReaders } from "./settings.ts";
 
 /** Undefined for plain HTTP. @throws UsageError, invalid_bundle */

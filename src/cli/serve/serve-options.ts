@@ -1,8 +1,10 @@
-/** Validates the settings and turns them into the server's options. */
+/**
+ * Validates the settings and turns them into the server's options. This file puts the core and the
+ * features together: islands and tracing read their own settings.
+ */
 
 import { UsageError } from "../../api/usage-error.ts";
-import { encryptionOptionsOf } from "../../features/encryption/cli/encryption-options.ts";
-import { blobSettingsOf } from "../../features/shared-log/cli/blob-settings.ts";
+import { islandSettingsOf } from "../../features/islands/cli/island-settings.ts";
 import {
   type OtlpEndpoint,
   parseOtlpEndpoint,
@@ -11,7 +13,9 @@ import { tracingSettingsOf } from "../../features/telemetry/platform/tracing-set
 import { type LogLevel, parseLogLevel } from "../../platform/telemetry.ts";
 import { parseSize } from "../../platform/values.ts";
 import type { EngineSettings, NodeOptions } from "../../server/node/options.ts";
-import { haOptionsOf, islandSettingsOf } from "./ha-options.ts";
+import { blobSettingsOf } from "../store/blob-settings.ts";
+import { encryptionOptionsOf } from "../store/encryption-options.ts";
+import { haOptionsOf } from "./ha-options.ts";
 import {
   certificateOptionsOf,
   isLoopback,

@@ -2,12 +2,12 @@
 
 import { UsageError } from "../../api/usage-error.ts";
 import type { StoreTarget } from "../../embedded/existing-store.ts";
-import { commandEncryption } from "../../features/encryption/cli/encryption-options.ts";
 import { shellWord } from "../../platform/text.ts";
 import type { LogOptions } from "../../storage/persistent-store.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { type ConnectInput, clientConfig, locationText, selectMode } from "../connection/mode.ts";
 import { flagSettings, serverStore } from "../serve/settings.ts";
+import { commandEncryption } from "./encryption-options.ts";
 
 /** Undefined unless the store is a shared log. @throws invalid_store, UsageError */
 export async function logOptionsOf(
@@ -18,7 +18,7 @@ export async function logOptionsOf(
 ): Promise<LogOptions | undefined> {
   const { locationOf } = await import("../../storage/store-location.ts");
   if ((await locationOf(store)).kind !== "log") return undefined;
-  const { commandBlobSettings } = await import("../../features/shared-log/cli/blob-settings.ts");
+  const { commandBlobSettings } = await import("./blob-settings.ts");
   return { settings: commandBlobSettings(config, env, flagSettings(flags)) };
 }
 

@@ -1,4 +1,4 @@
-/** Shared code of the commands that commit, roll back or prepare a transaction. */
+/** What the commands that commit, roll back or prepare a transaction have in common. */
 
 import { awaitedDecider, preparedError } from "../../api/deciders.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
@@ -10,7 +10,6 @@ import {
   type TxnWithParticipants,
   txnWithParticipants,
 } from "../../client/txn/by-id.ts";
-import type { TxnTarget } from "../../features/islands/cli/decide-across.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
 import { recordRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";
@@ -21,6 +20,7 @@ import { destructiveFlags } from "../flags.ts";
 import { type FormatFlags, formatOf, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { joinTxn } from "./join-txn.ts";
+import type { TxnCluster, TxnTarget } from "./txn-cluster.ts";
 import { participantFlags, participantsInput, txnArgs, txnFlags, txnInput } from "./txn-input.ts";
 import { namesFor, namesText, writeOutcome } from "./txn-output.ts";
 
@@ -33,17 +33,18 @@ export abstract class DecideCommand extends BaseCommand {
   static override args = txnArgs;
   static override flags = { ...txnFlags, ...participantFlags, ...destructiveFlags };
   protected abstract readonly state: "commit" | "rollback";
+  protected abstract readonly cluster: TxnCluster;
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(DecideCommand);
-    const { state } = this;
+    const { state, cluster } = this;
     const { txnId, txnLocal, input } = txnInput(flags, args.txn, this.input);
     const typed = { txnId, state, participants: participantsInput(flags), txnLocal };
     const isDry = flags["dry-run"] === true;
     if (!isDry) refuseToDecide(txnId, process.env);
     if (!isDry && state === "rollback") await recordRollback(txnId, process.env);
     const call = this.interruptibleCall();
-    const target = { input, connection: await this.connect(input) };
+    const target = { input, cluster, connection: await this.connect(input) };
     const request = await resolveIslands(target, typed);
     if (!isDry) return await decide(target, request, call, flags);
     const would = await wouldDecide(target.connection.lockd, request, call);
@@ -76,8 +77,7 @@ export async function resolveIslands(
     clusterId: isUnknown ? await clusterOf(target) : clusterId,
   };
   if (participants.every(({ backendHash }) => backendHash === undefined)) return request;
-  const { withHashes } = await import("../../features/islands/cli/decide-across.ts");
-  return { ...request, participants: await withHashes(target, participants) };
+  return { ...request, participants: await target.cluster.withHashes(target, participants) };
 }
 
 /** Milliseconds for which a server is asked for its cluster. */
@@ -123,8 +123,7 @@ async function sendDecision(
     if (!(error instanceof LockdApiError)) throw error;
     const { code, leaderEndpoint } = error;
     if (code !== "tc_not_leader" || leaderEndpoint === undefined) throw error;
-    const { decideAtLeader } = await import("../../features/islands/cli/decide-across.ts");
-    const result = await decideAtLeader(target, leaderEndpoint, request, call);
+    const result = await target.cluster.decideAtLeader(target, leaderEndpoint, request, call);
     if (result === undefined) throw error;
     return result;
   }

@@ -40,7 +40,7 @@ export interface JoinResult {
  * @throws not_one_cluster, UsageError
  */
 export async function joinTxn(
-  { lockd, mode }: Pick<Connection, "lockd" | "mode">,
+  { lockd, mode, clusterMember }: Pick<Connection, "lockd" | "mode" | "clusterMember">,
   txnId: string | undefined,
   env: Env,
   { mayExport = false, ...call }: LockdCall & { readonly mayExport?: boolean } = {},
@@ -49,10 +49,7 @@ export async function joinTxn(
   const { txnLocal, begunIn } = kindOf(txnId, env);
   if (txnLocal === true) await checkSameStore({ lockd, mode }, txnId, env, call);
   if (txnLocal !== false) return { txnLocal };
-  const { OneCluster } = await import("../../features/islands/client/one-cluster.ts");
-  const { RunClock } = await import("../../runner/fencing/deadlines.ts");
-  const member = await new OneCluster(new RunClock()).admit(lockd, call, labelOf(mode));
-  const { clusterId, backendHash } = member;
+  const { clusterId, backendHash } = await clusterMember(call, labelOf(mode));
   if (begunIn === undefined && !mayExport) {
     throw new UsageError(
       `it is not known in which cluster transaction ${txnId} began; acquire or dequeue in it ` +

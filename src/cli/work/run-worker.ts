@@ -8,9 +8,7 @@ import { workEnvironment } from "../run/run-environment.ts";
 import { type RunnerInput, withConnections } from "../run/runner-connections.ts";
 import type { workOptionsOf } from "./work-options.ts";
 
-interface WorkInput
-  extends Omit<ReturnType<typeof workOptionsOf>, "overIslands" | "database">,
-    RunnerInput {
+interface WorkInput extends Omit<ReturnType<typeof workOptionsOf>, "database">, RunnerInput {
   readonly take: DequeueRequest;
   readonly command: readonly string[];
 }

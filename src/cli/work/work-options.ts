@@ -4,11 +4,11 @@
  */
 
 import { UsageError } from "../../api/usage-error.ts";
-import type { NamedDatabase } from "../../features/sql/cli/postgres.ts";
 import { parseDuration, parseTimeLimit } from "../../platform/values.ts";
 import { Flags, type ParsedFlags, postgresFlag } from "../flags.ts";
 import { wholeInput } from "../queue/queue-input.ts";
 import { closeTimeoutOf, positiveTime } from "../run/run-options.ts";
+import type { RunnerDatabase } from "../run/runner-connections.ts";
 
 /** Commands at once, at most: each is a process, and a few open files of ours. */
 const concurrencyMax = 256;
@@ -67,7 +67,7 @@ function permanentExitOf(text: string | undefined, command: unknown): number | u
 }
 
 /** `database` implies `--transaction`. @throws UsageError */
-export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: NamedDatabase) {
+export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: RunnerDatabase) {
   const inTransaction = flags.transaction === true || database !== undefined;
   const asked = database?.source ?? "--transaction";
   if (inTransaction && command === undefined) {
@@ -107,7 +107,6 @@ export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: Na
     limit: limit && { ...limit, graceMs: termGraceMs ?? termGraceMsDefault },
     inTransaction,
     database,
-    overIslands: flags.islands === true,
     maxDeliveries: wholeInput(flags["max-deliveries"], "--max-deliveries", 1) ?? Infinity,
     nackDelayMs: nackDelay === undefined ? undefined : parseDuration(nackDelay, "--nack-delay"),
     permanentExit: permanentExitOf(flags["permanent-exit"], command),

@@ -51,9 +51,10 @@ export default class AuthRevoke extends BaseCommand {
     const { listRevoked, revokeCertificates } = await import(
       "../../cli/auth/revoke-certificates.ts"
     );
-    if (!flags.list) return await revokeCertificates(argv, flags, this.input);
+    const { revokingCluster } = await import("../../features/islands/cli/known-clients.ts");
+    if (!flags.list) return await revokeCertificates(argv, flags, this.input, revokingCluster);
     if (flags.repair) throw new UsageError("--list changes nothing; leave it out to repair");
     if (argv.length > 0) throw new UsageError("--list takes no serial; leave it out to revoke");
-    await listRevoked(flags, this.input);
+    await listRevoked(flags, this.input, revokingCluster);
   }
 }

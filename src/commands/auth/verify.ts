@@ -1,3 +1,4 @@
+import { orUndefined } from "../../api/or-undefined.ts";
 import { inFlag, kindArgs, verifyBundles } from "../../cli/auth/inspect-bundles.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { outputFlag, serverBundleFlag } from "../../cli/flags.ts";
@@ -23,6 +24,16 @@ export default class AuthVerify extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(AuthVerify);
-    process.exitCode = await verifyBundles(args.kind as BundleFamily | undefined, flags);
+    process.exitCode = await verifyBundles(
+      args.kind as BundleFamily | undefined,
+      flags,
+      revokedElsewhere,
+    );
   }
+}
+
+/** What was revoked on another island is only in the list of islands, and in the store. */
+async function revokedElsewhere(directory: string): Promise<readonly string[]> {
+  const { IslandFile } = await import("../../features/islands/storage/island-file.ts");
+  return orUndefined(() => new IslandFile(directory).current.revoked) ?? [];
 }

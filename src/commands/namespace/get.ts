@@ -1,10 +1,10 @@
-import { BaseCommand } from "../../cli/base-command.ts";
 import { allIslandsFlag, keyFlags, outputFlag } from "../../cli/flags.ts";
 import { formatOf } from "../../cli/output/output.ts";
+import { MultiIslandCommand } from "../../features/islands/cli/command-parts.ts";
 import { writeNamespaceConfig } from "../../features/query/cli/query.ts";
 import { firstGiven } from "../../platform/values.ts";
 
-export default class NamespaceGet extends BaseCommand {
+export default class NamespaceGet extends MultiIslandCommand {
   static override summary =
     "Show the settings of a namespace: its queries, and the case and retention of keys";
   static override description =

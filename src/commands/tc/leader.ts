@@ -1,15 +1,15 @@
 import { failure } from "../../api/errors.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
 import { writeFields } from "../../api/operations/fields.ts";
-import { BaseCommand } from "../../cli/base-command.ts";
 import { allIslandsFlag } from "../../cli/flags.ts";
 import { fieldLines, formatOf, writeResult } from "../../cli/output/output.ts";
 import { clusterInput } from "../../features/islands/cli/cluster-servers.ts";
+import { MultiIslandCommand } from "../../features/islands/cli/command-parts.ts";
 import { clusterFlags } from "../../features/islands/cli/tc/cluster-command.ts";
 import { explainUnavailable } from "../../features/islands/client/cluster.ts";
 import { isoTime } from "../../platform/text.ts";
 
-export default class TcLeader extends BaseCommand {
+export default class TcLeader extends MultiIslandCommand {
   static override summary = "Show which server coordinates distributed transactions";
   static override description =
     "Prints its id, endpoint and term, and when its lease ends unless it is renewed. Needs a TC " +

@@ -1,4 +1,5 @@
 import { DecideCommand } from "../../cli/txn/decide.ts";
+import { txnCluster } from "../../features/islands/cli/command-parts.ts";
 
 export default class TxnCommit extends DecideCommand {
   static override summary = "Commit everything that was changed under a transaction";
@@ -11,4 +12,5 @@ export default class TxnCommit extends DecideCommand {
     "lockd txn commit d3kq0ls2v1g0005fn5g0 -p orders/1",
   ];
   protected override readonly state = "commit";
+  protected override readonly cluster = txnCluster;
 }

@@ -1,14 +1,14 @@
 import { LockdTransportError } from "../../api/errors.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { txnCalls } from "../../api/operations/transactions.ts";
-import { BaseCommand } from "../../cli/base-command.ts";
 import { withTxnTarget } from "../../cli/connection/exported-target.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { txnArgs, txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
 import { explanationText, namesFor } from "../../cli/txn/txn-output.ts";
+import { MultiIslandCommand, txnCluster } from "../../features/islands/cli/command-parts.ts";
 import { describeFailure } from "../../platform/text.ts";
 
-export default class TxnExplain extends BaseCommand {
+export default class TxnExplain extends MultiIslandCommand {
   static override summary = "Show the participants and history of one transaction";
   static override description =
     "Who takes part, what was decided and when, where it is applied, and what is missing.";
@@ -28,7 +28,8 @@ export default class TxnExplain extends BaseCommand {
       const text = `the island in use does not answer, and ${other} has no record of ${txnId}`;
       throw new LockdTransportError("transport", text);
     });
-    const text = explanationText(txn, await namesFor({ input: this.input, connection }, txn));
+    const target = { input: this.input, connection, cluster: txnCluster };
+    const text = explanationText(txn, await namesFor(target, txn));
     await writeResult(flags, writeFields(txnCalls.explain.response, txn), text);
   }
 }

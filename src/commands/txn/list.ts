@@ -5,6 +5,7 @@ import { Flags } from "../../cli/flags.ts";
 import { note, noteDamaged, writeList } from "../../cli/output/output.ts";
 import { txnFlags } from "../../cli/txn/txn-input.ts";
 import { listText, namesForList, settleNotes } from "../../cli/txn/txn-output.ts";
+import { txnCluster } from "../../features/islands/cli/command-parts.ts";
 import { firstGiven, parseWhole } from "../../platform/values.ts";
 
 export default class TxnList extends BaseCommand {
@@ -36,7 +37,7 @@ export default class TxnList extends BaseCommand {
     const connection = await this.connect({ ...this.input, readsAllNamespaces: true });
     const page = await connection.lockd.transactions.list(request, this.call);
     const json = writeFields(txnCalls.list.response, page);
-    const names = await namesForList({ input: this.input, connection }, page);
+    const names = await namesForList({ input: this.input, connection, cluster: txnCluster }, page);
     await writeList(flags, json, listText(page, names), "no transactions to list");
     if (flags.json !== true) for (const text of settleNotes(page)) note(text);
     noteDamaged(page.damaged.map(({ txnId, detail }) => [txnId, detail]));

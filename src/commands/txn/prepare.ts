@@ -9,6 +9,7 @@ import {
   txnFlags,
   txnInput,
 } from "../../cli/txn/txn-input.ts";
+import { txnCluster } from "../../features/islands/cli/command-parts.ts";
 import { parseWhole } from "../../platform/values.ts";
 
 export default class TxnPrepare extends BaseCommand {
@@ -40,7 +41,7 @@ export default class TxnPrepare extends BaseCommand {
       expiresAtUnix: deadlineOf(flags["expires-unix"]),
     };
     const call = this.interruptibleCall();
-    const target = { input, connection: await this.connect(input) };
+    const target = { input, cluster: txnCluster, connection: await this.connect(input) };
     await decide(target, await resolveIslands(target, request), call, flags);
   }
 }

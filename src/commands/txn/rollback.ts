@@ -1,4 +1,5 @@
 import { DecideCommand } from "../../cli/txn/decide.ts";
+import { txnCluster } from "../../features/islands/cli/command-parts.ts";
 
 export default class TxnRollback extends DecideCommand {
   static override summary = "Discard everything that was changed under a transaction";
@@ -11,4 +12,5 @@ export default class TxnRollback extends DecideCommand {
     "lockd txn rollback d3kq0ls2v1g0005fn5g0 --dry-run",
   ];
   protected override readonly state = "rollback";
+  protected override readonly cluster = txnCluster;
 }

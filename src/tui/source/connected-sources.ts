@@ -2,9 +2,9 @@
 import { endpointList } from "../../api/endpoints.ts";
 import { type Connection, connect, connectEach } from "../../cli/connection/connect.ts";
 import { type ConnectInput, clientConfig, homeOf } from "../../cli/connection/mode.ts";
-import { readCache } from "../../features/islands/cli/cluster-names.ts";
+import { namedIslands, readCache } from "../../features/islands/cli/cluster-names.ts";
 import { islandAt } from "../../features/islands/cli/island-names.ts";
-import { islandInput, namedIslands } from "../../features/islands/cli/named-islands.ts";
+import { islandInput } from "../../features/islands/cli/named-islands.ts";
 import type { ClusterIsland } from "../../features/islands/client/cluster-islands.ts";
 import { ownerProbes } from "../../features/shared-log/cli/ha-report.ts";
 import { untilAborted } from "../../platform/pause.ts";

@@ -4,11 +4,11 @@ import path from "node:path";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import type { LoadedConfig } from "../../../cli/connection/config-file.ts";
 import type { ConnectInput, Variables } from "../../../cli/connection/mode.ts";
+import { commandEncryption } from "../../../cli/store/encryption-options.ts";
 import { expandHome } from "../../../platform/files/home-directory.ts";
 import { firstGiven } from "../../../platform/values.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import { isSeparate } from "../../../security/separate-files.ts";
-import { commandEncryption } from "./encryption-options.ts";
 
 interface InlineKeys {
   readonly encryption: EncryptionOptions;

@@ -1,14 +1,19 @@
-/** The islands that the cluster names, for commands. Their list is cached for each server. */
+/**
+ * The names of islands, for commands: those of the config file and of contexts, and those that the
+ * cluster has. The cluster's list is cached for each server.
+ */
+
 import { hash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import path from "node:path";
+import { setTimeout } from "node:timers/promises";
 import { LockdConfigError } from "../../../api/errors.ts";
 import { isIslandName } from "../../../api/island-name.ts";
 import type { IslandsStatus } from "../../../api/islands.ts";
 import type { Lockd } from "../../../api/lockd.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { UsageError } from "../../../api/usage-error.ts";
-import type { LoadedConfig } from "../../../cli/connection/config-file.ts";
+import { clientValue, type LoadedConfig } from "../../../cli/connection/config-file.ts";
 import { islandContexts } from "../../../cli/connection/contexts.ts";
 import {
   type ConnectInput,
@@ -40,6 +45,39 @@ export interface Lookup {
   readonly input: ConnectInput;
   readonly config: LoadedConfig;
   readonly home: ServerMode;
+}
+
+export interface NamedIsland {
+  readonly name: string;
+  /** The flag that selects it. */
+  readonly flag: "island" | "context";
+  /** Separated by commas; undefined for a context that names a store. */
+  readonly endpoints: string | undefined;
+  /** Only where the config file gives it. */
+  readonly backendHash: string | undefined;
+  readonly hasBundle: boolean;
+}
+
+/**
+ * The islands of the config file, then the contexts. A context is skipped if an island has its
+ * name, or if it has no target.
+ */
+export function namedIslands(config: LoadedConfig, env: NodeJS.ProcessEnv): readonly NamedIsland[] {
+  const configured = (name: string) => ({
+    endpoints: clientValue(config, `islands.${name}.server`),
+    backendHash: clientValue(config, `islands.${name}.backend-hash`),
+    hasBundle: clientValue(config, `islands.${name}.bundle`) !== undefined,
+  });
+  const names = islandNames(config);
+  const all = names.map((name): NamedIsland => ({ name, flag: "island", ...configured(name) }));
+  for (const [name, { server, island, store, bundle }] of islandContexts(env)) {
+    if (names.includes(name) || (server ?? island ?? store) === undefined) continue;
+    const own = { endpoints: server, backendHash: undefined, hasBundle: false };
+    const target = island === undefined ? own : configured(island);
+    const hasBundle = target.hasBundle || bundle !== undefined;
+    all.push({ name, flag: "context", ...target, hasBundle });
+  }
+  return all;
 }
 
 export const leftAdvice =
@@ -101,6 +139,17 @@ export async function clusterIslands(
     const endpoints = one.endpoints.join(",") || undefined;
     return { name: selectorOf(one, cluster), endpoints, isNamed: one.name !== undefined };
   });
+}
+
+/** The local names, and those of the cluster that are cached or arrive in time. */
+export async function namesToComplete(input: ConnectInput, config: LoadedConfig, limitMs: number) {
+  const local = namedIslands(config, input.env);
+  const listing = clusterIslands(input, config, { prefersCache: true }).catch(() => []);
+  // A slow server must not cost the local names. Its response is cached for the next time.
+  const late = local.length === 0 ? [] : [setTimeout(limitMs / 3, [], { ref: false })];
+  const ofCluster = await Promise.race([listing, ...late]);
+  const all = [...local, ...ofCluster.filter(({ isNamed }) => isNamed)];
+  return [...new Set(all.map(({ name }) => name))].sort();
 }
 
 /**

@@ -3,19 +3,13 @@ import { LockdError } from "../../../api/errors.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
 import type { DecideRequest, TxnParticipant, TxnResult } from "../../../api/transactions.ts";
 import type { Connection } from "../../../cli/connection/connect.ts";
-import type { ConnectInput } from "../../../cli/connection/mode.ts";
+import type { TxnConnection } from "../../../cli/txn/txn-cluster.ts";
 import { connectPeer } from "./cluster-servers.ts";
 import { IslandNames, islandsByName } from "./island-names.ts";
 
-/** The connection of a `txn` command, and the flags that chose it. */
-export interface TxnTarget {
-  readonly input: ConnectInput;
-  readonly connection: Connection;
-}
-
 /** Replaces what follows each `@` with a backend hash. @throws UsageError */
 export async function withHashes(
-  { input, connection: { lockd, mode } }: TxnTarget,
+  { input, connection: { lockd, mode } }: TxnConnection,
   participants: readonly TxnParticipant[],
 ): Promise<readonly TxnParticipant[]> {
   // Servers of 0.1.0 know neither call, and the registry is closed to plain clients.
@@ -44,7 +38,7 @@ export async function withHashes(
  * @returns undefined if that fails too; the caller then reports the first server's error
  */
 export async function decideAtLeader(
-  { input, connection }: TxnTarget,
+  { input, connection }: TxnConnection,
   leader: string,
   request: DecideRequest,
   call: LockdCall,

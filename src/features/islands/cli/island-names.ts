@@ -9,7 +9,8 @@ import { type ConnectInput, clientConfig } from "../../../cli/connection/mode.ts
 import { parseEndpoints } from "../../../client/transports/http/endpoints.ts";
 import { describeFailure, withoutSecrets } from "../../../platform/text.ts";
 import { shortHash, uniqueName } from "../api/island-health.ts";
-import { connectIsland, type NamedIsland, namedIslands } from "./named-islands.ts";
+import { type NamedIsland, namedIslands } from "./cluster-names.ts";
+import { connectIsland } from "./named-islands.ts";
 
 /** The fewest leading characters that may stand for a hash. */
 const prefixLengthMin = 4;

@@ -1,47 +1,24 @@
-/** What a server's host knows of certificates: its bundle, its cluster and the enrolled clients. */
-import path from "node:path";
+/** What a server's host knows of certificates beyond its bundle: islands and enrolled clients. */
 import type { LockdCall } from "../../../api/call.ts";
 import { mergeClients } from "../../../api/client-serials.ts";
-import { LockdConfigError } from "../../../api/errors.ts";
+import type { Lockd } from "../../../api/lockd.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
-import type { EnrolledClient } from "../../../api/revocations.ts";
-import { loadServerPaths } from "../../../cli/auth/bundle-paths.ts";
-import { namesStore, onServersStore } from "../../../cli/auth/store-revocations.ts";
+import type { EnrolledClient, Unconfirmed } from "../../../api/revocations.ts";
+import type { RevokingCluster } from "../../../cli/auth/revoke-certificates.ts";
+import {
+  namesStore,
+  onServersStore,
+  type ServerHost,
+} from "../../../cli/auth/store-revocations.ts";
 import type { ConnectInput } from "../../../cli/connection/mode.ts";
-import type { FormatFlags } from "../../../cli/output/output.ts";
-import { configDirectory } from "../../../platform/files/home-directory.ts";
-import { bundleExists, readServer } from "../../../security/bundle-file.ts";
-import { filesOfBundle, isSeparate } from "../../../security/separate-files.ts";
+import { readServer } from "../../../security/bundle-file.ts";
+import type { ListedServer } from "../ports/island-list.ts";
 import { readEnrolled } from "../security/enrolled-clients.ts";
 
-export interface SourceFlags extends FormatFlags {
-  readonly config?: string | undefined;
-  readonly bundle?: string | undefined;
-  readonly "server-in"?: string | undefined;
-}
-
-export type ServerHost = Awaited<ReturnType<typeof sourceOf>>;
-
-/** Finds the server's bundle, and the list of islands beside it. @throws invalid_bundle */
-export async function sourceOf(flags: SourceFlags, env: NodeJS.ProcessEnv) {
-  const paths = await loadServerPaths(flags, env);
-  const provided = flags["server-in"] ?? flags.bundle;
-  const source = paths.bundle(provided);
-  if (!isSeparate(source) && !bundleExists(source)) {
-    const advice =
-      "use the server's config directory or --config, or name its bundle with --server-in; for " +
-      "separate files, pass its --tls-cert, --tls-key and --tls-ca, and --server URL";
-    throw new LockdConfigError("invalid_bundle", `bundle ${source} not found: ${advice}`, {
-      cause: { code: "ENOENT" },
-    });
-  }
-  const directory = path.dirname(filesOfBundle(source)[0] ?? source);
-  // Another bundle may belong to another cluster than the store of this host's settings.
-  const isOwn = provided === undefined || source === paths.bundle();
-  const home = (isOwn && orUndefined(() => configDirectory(env))) || directory;
+/** Undefined for a damaged list, which must not keep anybody from revoking. */
+async function islandFileOf({ home }: ServerHost) {
   const { IslandFile } = await import("../storage/island-file.ts");
-  // A damaged list must not keep anybody from revoking.
-  return { paths, source, directory, isOwn, islands: orUndefined(() => new IslandFile(home)) };
+  return orUndefined(() => new IslandFile(home));
 }
 
 export interface KnownClients {
@@ -54,7 +31,8 @@ export interface KnownClients {
 
 /** Those in the issuer's file and in the store. Never rejects. */
 export async function knownClients(input: ConnectInput, host: ServerHost, call?: LockdCall) {
-  const { source, directory, isOwn, islands } = host;
+  const { source, directory, isOwn } = host;
+  const islands = await islandFileOf(host);
   const [asked] = await Promise.allSettled([
     isOwn || namesStore(input)
       ? onServersStore(input, source, async (lockd) => ({
@@ -74,4 +52,31 @@ export async function knownClients(input: ConnectInput, host: ServerHost, call?:
     hasStore: stored !== undefined,
     failure: asked.status === "rejected" ? asked.reason : undefined,
   } satisfies KnownClients;
+}
+
+/** The part of the cluster in `auth revoke`. */
+export async function revokingCluster(
+  host: ServerHost,
+  input: ConnectInput,
+): Promise<RevokingCluster> {
+  const file = await islandFileOf(host);
+  const servers = file?.current.servers ?? [];
+  return {
+    servers,
+    revoked: file && { path: file.path, serials: file.current.revoked },
+    clients: () => knownClients(input, host),
+    others: (lockd) => otherIslands(lockd, servers),
+  };
+}
+
+async function otherIslands(lockd: Lockd, listed: readonly ListedServer[]): Promise<Unconfirmed[]> {
+  const status = await lockd.islands.status({}).catch(() => undefined);
+  const reason = "no server of this store has passed it on";
+  const others = (status?.config?.islands ?? []).filter((hash) => hash !== status?.backendHash);
+  return others.map((hash) => {
+    const seen = status?.islands.find(({ backendHash }) => backendHash === hash);
+    const server = listed.find(({ backendHash }) => backendHash === hash);
+    const endpoint = server?.endpoint ?? seen?.endpoints?.[0] ?? hash;
+    return { island: server?.name ?? seen?.name, endpoint, reason };
+  });
 }

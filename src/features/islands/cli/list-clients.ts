@@ -1,12 +1,13 @@
 /** `auth clients`, and the note of `tc invite` on a name that has certificates already. */
 
 import { isRevokedClient, isSuperseded, issuedSerials } from "../../../api/client-serials.ts";
+import { type SourceFlags, sourceOf } from "../../../cli/auth/store-revocations.ts";
 import type { ConnectInput } from "../../../cli/connection/mode.ts";
 import { note, writeResult } from "../../../cli/output/output.ts";
 import { columns } from "../../../cli/output/plain-text.ts";
 import { isoTime } from "../../../platform/text.ts";
 import { clientBundlesNamed } from "../../../security/revoke.ts";
-import { type KnownClients, knownClients, type SourceFlags, sourceOf } from "./known-clients.ts";
+import { type KnownClients, knownClients } from "./known-clients.ts";
 
 /** An invitation is not held up by a store that is out of reach. */
 const inviteWaitMsMax = 3_000;

@@ -1,48 +1,13 @@
-/** Islands by their names: those of the config file, contexts, and then those of the cluster. */
+/** Connects a command to an island by its name, or to all islands in turn. */
 
 import { printJson } from "../../../api/json-text.ts";
 import { UsageError } from "../../../api/usage-error.ts";
-import { clientValue, type LoadedConfig } from "../../../cli/connection/config-file.ts";
 import { type Connection, connect } from "../../../cli/connection/connect.ts";
-import { islandContexts } from "../../../cli/connection/contexts.ts";
 import { type ConnectInput, clientConfig, islandNames } from "../../../cli/connection/mode.ts";
 import { failureReport } from "../../../cli/output/failure-report.ts";
 import { collectOut, note, noteLines, prettyJson, writeOut } from "../../../cli/output/output.ts";
 import { plainText } from "../../../platform/text.ts";
-import { allIslands } from "./cluster-names.ts";
-
-export interface NamedIsland {
-  readonly name: string;
-  /** The flag that selects it. */
-  readonly flag: "island" | "context";
-  /** Separated by commas; undefined for a context that names a store. */
-  readonly endpoints: string | undefined;
-  /** Only where the config file gives it. */
-  readonly backendHash: string | undefined;
-  readonly hasBundle: boolean;
-}
-
-/**
- * The islands of the config file, then the contexts. A context is skipped if an island has its
- * name, or if it has no target.
- */
-export function namedIslands(config: LoadedConfig, env: NodeJS.ProcessEnv): readonly NamedIsland[] {
-  const configured = (name: string) => ({
-    endpoints: clientValue(config, `islands.${name}.server`),
-    backendHash: clientValue(config, `islands.${name}.backend-hash`),
-    hasBundle: clientValue(config, `islands.${name}.bundle`) !== undefined,
-  });
-  const names = islandNames(config);
-  const all = names.map((name): NamedIsland => ({ name, flag: "island", ...configured(name) }));
-  for (const [name, { server, island, store, bundle }] of islandContexts(env)) {
-    if (names.includes(name) || (server ?? island ?? store) === undefined) continue;
-    const own = { endpoints: server, backendHash: undefined, hasBundle: false };
-    const target = island === undefined ? own : configured(island);
-    const hasBundle = target.hasBundle || bundle !== undefined;
-    all.push({ name, flag: "context", ...target, hasBundle });
-  }
-  return all;
-}
+import { allIslands, type NamedIsland, namedIslands } from "./cluster-names.ts";
 
 /** The flags that say where a command connects. */
 const targetFlags = ["server", "island", "context", "store", "inline"] as const;

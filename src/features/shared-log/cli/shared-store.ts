@@ -4,8 +4,8 @@ import path from "node:path";
 import type { LoadedConfig } from "../../../cli/connection/config-file.ts";
 import type { ConnectInput, Mode, Variables } from "../../../cli/connection/mode.ts";
 import { expiryNote, routeTo } from "../../../cli/connection/server-options.ts";
+import { commandBlobSettings } from "../../../cli/store/blob-settings.ts";
 import type { LocalLockdOptions } from "../../../embedded/local-options.ts";
-import { commandBlobSettings } from "./blob-settings.ts";
 
 interface SharedStore {
   readonly options: Pick<LocalLockdOptions, "log" | "needsPermit" | "ownerAccess">;

@@ -1,16 +1,15 @@
 /** The database that `--postgres`, its variable or the config file names. */
+
 import type { Pool, PoolClient } from "pg";
 import type { Lockd } from "../../../api/lockd.ts";
 import type { TxnResult } from "../../../api/transactions.ts";
 import { UsageError } from "../../../api/usage-error.ts";
 import { clientValue } from "../../../cli/connection/config-file.ts";
 import { type ConnectInput, clientConfig, type Mode } from "../../../cli/connection/mode.ts";
-import { postgresVariable } from "../../../cli/flags.ts";
+import { noDatabase, postgresVariable } from "../../../cli/flags.ts";
+import type { RunnerDatabase } from "../../../cli/run/runner-connections.ts";
 import type { Forwarder } from "../client/outbox/forwarder.ts";
 import type { Recovery } from "../client/recovery.ts";
-
-/** Turns off the database of the variable or the config file. */
-export const noDatabase = "none";
 
 export interface NamedDatabase {
   readonly url: string;
@@ -97,4 +96,24 @@ export async function withRecovery<T>(
   const forwarder = new Forwarder({ ...deps, lockd, place }, adapter.outbox);
   const close = () => Promise.all([recovery.close(), forwarder.close()]);
   return await use(recovery, forwarder).finally(close);
+}
+
+/** The named database, as `lockd run` and `lockd work` take it. */
+export async function runnerDatabase(input: ConnectInput): Promise<RunnerDatabase | undefined> {
+  const database = await namedDatabase(input);
+  if (database === undefined) return undefined;
+  return {
+    source: database.source,
+    async open({ connection: { lockd, mode }, say }, transactions, use) {
+      const { CommandDatabase } = await import("../../../runner/sql/command-database.ts");
+      const onSettled = ({ txnId, state }: TxnResult) =>
+        say(`settled transaction ${txnId}, which waited for the database: ${state}`);
+      const options = { lockd, mode, transactions, say, onSettled };
+      return await withRecovery(database, options, async (recovery, forwarder) => {
+        await Promise.all([recovery.start(), forwarder.start()]);
+        const opened = new CommandDatabase(recovery);
+        return await use(opened).finally(() => opened.close());
+      });
+    },
+  };
 }

@@ -1,6 +1,9 @@
 /** What the environment says about a transaction over islands, and the order of a run's keys. */
+
 import { afterEach, expect, test, vi } from "vitest";
 import type { AcquireResult } from "../../../../src/api/keys.ts";
+import type { Lockd } from "../../../../src/api/lockd.ts";
+import { clusterMemberOf } from "../../../../src/cli/connection/connect.ts";
 import type { Mode } from "../../../../src/cli/connection/mode.ts";
 import { leaseInput } from "../../../../src/cli/lease/lease-input.ts";
 import { txnKindVariables } from "../../../../src/cli/lease/lease-output.ts";
@@ -87,8 +90,12 @@ test("a new local id does not inherit what was said of the one before", () => {
   expect(txnLocalOf(undefined, inner)).toBe(true);
 });
 
+function connectionTo(lockd: Lockd, mode: Mode) {
+  return { lockd, mode, clusterMember: clusterMemberOf(lockd) };
+}
+
 test("a store that is no island refuses an id over islands, and warns of a local one", async () => {
-  const connection = { lockd: testEngine().engine, mode: modeOf("us") };
+  const connection = connectionTo(testEngine().engine, modeOf("us"));
   const env = { LOCKD_CLIENT_TXN_ID: txnId, LOCKD_CLIENT_SERVER: "us:9341" };
   const over = { ...env, LOCKD_CLIENT_TXN_ISLANDS: "1" };
   await expect(joinTxn(connection, txnId, over)).rejects.toMatchObject({ code: "not_one_cluster" });
@@ -102,7 +109,7 @@ test("two databases on one list of hosts are two stores", async () => {
   const hosts = "postgres://app@one:1,two:2";
   const mode = { kind: "inline", storeUrl: `${hosts}/shop`, source: "--store" } as const;
   const env = { LOCKD_CLIENT_TXN_ID: txnId, LOCKD_CLIENT_STORE: `${hosts}/stock` };
-  await joinTxn({ lockd: testEngine().engine, mode }, txnId, env);
+  await joinTxn(connectionTo(testEngine().engine, mode), txnId, env);
   expect(notes).toEqual([expect.stringContaining(`is local to ${hosts}/stock`)]);
 });
 
@@ -113,7 +120,7 @@ test.for([
   "a local %s refuses another island, but not an unrelated store",
   async ([holder, around]) => {
     const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
-    const connection = { lockd: fixture.engine("b1"), mode: modeOf("us") };
+    const connection = connectionTo(fixture.engine("b1"), modeOf("us"));
     const join = (home: string, more: object = around) =>
       joinTxn(connection, txnId, {
         LOCKD_CLIENT_TXN_ID: txnId,

@@ -21,6 +21,7 @@ import {
 } from "../../../../cli/connection/mode.ts";
 import { haOptionsOf } from "../../../../cli/serve/ha-options.ts";
 import { readSettings } from "../../../../cli/serve/settings.ts";
+import { encryptionOptionsOf } from "../../../../cli/store/encryption-options.ts";
 import { logOptionsOf } from "../../../../cli/store/store-options.ts";
 import {
   expandStoreUrl,
@@ -29,7 +30,6 @@ import {
 } from "../../../../platform/files/home-directory.ts";
 import { shellWord } from "../../../../platform/text.ts";
 import { expandPath } from "../../../../security/bundle-file.ts";
-import { encryptionOptionsOf } from "../../../encryption/cli/encryption-options.ts";
 import { inlineKeys } from "../../../encryption/cli/inline-keys.ts";
 import { answeringInput } from "../../../islands/cli/other-islands.ts";
 import { haStatusOf } from "../../../shared-log/cli/ha-report.ts";

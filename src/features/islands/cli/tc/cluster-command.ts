@@ -4,7 +4,6 @@ import type { IslandsStatus } from "../../../../api/islands.ts";
 import type { Lockd } from "../../../../api/lockd.ts";
 import { UsageError } from "../../../../api/usage-error.ts";
 import { loadServerPaths } from "../../../../cli/auth/bundle-paths.ts";
-import { BaseCommand } from "../../../../cli/base-command.ts";
 import { type Connection, connect } from "../../../../cli/connection/connect.ts";
 import { type ConnectInput, inputAt } from "../../../../cli/connection/mode.ts";
 import { Flags, type ParsedFlags, serverBundleFlag, trustFlags } from "../../../../cli/flags.ts";
@@ -27,6 +26,7 @@ import {
   endpointInput,
   serverInput,
 } from "../cluster-servers.ts";
+import { MultiIslandCommand } from "../command-parts.ts";
 import { IslandNames } from "../island-names.ts";
 import { joinForms } from "../setup/setup-flags.ts";
 
@@ -60,7 +60,7 @@ export interface ClusterView {
   readonly names: IslandNames;
 }
 
-export abstract class ClusterCommand extends BaseCommand {
+export abstract class ClusterCommand extends MultiIslandCommand {
   protected async view(
     flags: ClusterServerFlags,
     { withRegistry = false } = {},

@@ -1,8 +1,8 @@
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import type { IslandPeerStatus, IslandsStatus } from "../../../../../src/api/islands.ts";
 import { islandsSummary } from "../../../../../src/features/islands/api/island-health.ts";
+import type { NamedIsland } from "../../../../../src/features/islands/cli/cluster-names.ts";
 import { IslandNames } from "../../../../../src/features/islands/cli/island-names.ts";
-import type { NamedIsland } from "../../../../../src/features/islands/cli/named-islands.ts";
 import {
   adviceOf,
   clusterText,

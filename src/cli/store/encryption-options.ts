@@ -1,11 +1,11 @@
 /** Tells servers and commands, from the same settings, where to find storage keys. */
 
 import path from "node:path";
-import { type LoadedConfig, serverValue, variableOf } from "../../../cli/connection/config-file.ts";
-import type { SettingValues } from "../../../cli/serve/settings.ts";
-import { defaultServerBundle, expandHome } from "../../../platform/files/home-directory.ts";
-import { firstGiven, parseSwitch } from "../../../platform/values.ts";
-import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
+import { defaultServerBundle, expandHome } from "../../platform/files/home-directory.ts";
+import { firstGiven, parseSwitch } from "../../platform/values.ts";
+import type { EncryptionOptions } from "../../ports/encryption-options.ts";
+import { type LoadedConfig, serverValue, variableOf } from "../connection/config-file.ts";
+import type { SettingValues } from "../serve/settings.ts";
 
 /** A server passes its bundle, which may also be the default one. @throws UsageError */
 export function encryptionOptionsOf(

@@ -1,17 +1,17 @@
-/** The settings of a shared store, from flags, environment and config file. */
+/** The settings of the service below a shared log, from flags, environment and config file. */
 
-import { UsageError } from "../../../api/usage-error.ts";
-import type { LoadedConfig } from "../../../cli/connection/config-file.ts";
-import { noteOnce } from "../../../cli/output/output.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { expandHome } from "../../platform/files/home-directory.ts";
+import { parseSize, parseTimeLimit } from "../../platform/values.ts";
+import type { BlobSettings, RetryPolicy } from "../../ports/blob-settings.ts";
+import type { LoadedConfig } from "../connection/config-file.ts";
+import { noteOnce } from "../output/output.ts";
 import {
   readSettings,
   type SettingName,
   type SettingValues,
   settingReaders,
-} from "../../../cli/serve/settings.ts";
-import { expandHome } from "../../../platform/files/home-directory.ts";
-import { parseSize, parseTimeLimit } from "../../../platform/values.ts";
-import type { BlobSettings, RetryPolicy } from "../../../ports/blob-settings.ts";
+} from "../serve/settings.ts";
 
 /** The vendors' own variables are left to the adapters, which get `env`. @throws UsageError */
 export function blobSettingsOf(settings: SettingValues, env: NodeJS.ProcessEnv): BlobSettings {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { islandSettingsOf } from "../../../src/cli/serve/ha-options.ts";
-import { readSettings } from "../../../src/cli/serve/settings.ts";
+import { readSettings } from "../../../../src/cli/serve/settings.ts";
+import { islandSettingsOf } from "../../../../src/features/islands/cli/island-settings.ts";
 
 test.each([
   ["nothing", {}, {}, 2_000],

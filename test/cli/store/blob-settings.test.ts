@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { configJson } from "../../../../src/cli/serve/settings.ts";
-import { commandBlobSettings } from "../../../../src/features/shared-log/cli/blob-settings.ts";
-import { withoutSecrets, withoutToken } from "../../../../src/platform/text.ts";
+import { configJson } from "../../../src/cli/serve/settings.ts";
+import { commandBlobSettings } from "../../../src/cli/store/blob-settings.ts";
+import { withoutSecrets, withoutToken } from "../../../src/platform/text.ts";
 
 const read = (values: Readonly<Record<string, unknown>>, env = {}) =>
   commandBlobSettings({ path: undefined, values }, env);
