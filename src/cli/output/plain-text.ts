@@ -1,6 +1,7 @@
 /** Lines, columns and tables of text, with control characters escaped. */
 import { escapeControls } from "../../api/control-characters.ts";
 import { plainText } from "../../platform/text.ts";
+import { type ColumnShape, gap, layOut } from "./table.ts";
 
 /** Ends each text with a line break, and escapes those inside it: no value can forge a line. */
 export function asLines(lines: string | readonly string[]): string {
@@ -39,15 +40,10 @@ export async function* escapedJson(chunks: AsyncIterable<Uint8Array | string>) {
 /** Rows with aligned columns, two spaces between them. */
 export function columns(given: readonly (readonly string[])[]): string {
   const rows = given.map((row) => row.map(plainText));
-  const widths = (rows[0] ?? []).map((_, at) =>
-    Math.max(...rows.map((row) => row[at]?.length ?? 0)),
-  );
-  const line = (row: readonly string[]): string =>
-    row
-      .map((cell, at) => cell.padEnd(widths[at] ?? 0))
-      .join("  ")
-      .trimEnd();
-  return rows.map((row) => `${line(row)}\n`).join("");
+  const shapes = (rows[0] ?? []).map((_, at): ColumnShape & { at: number } => ({ at }));
+  const placed = layOut(shapes, { textsOf: ({ at }) => rows.map((row) => row[at] ?? "") });
+  const lines = rows.map((row) => row.map((text, at) => placed[at]?.fit(text) ?? text).join(gap));
+  return lines.map((line) => `${line.trimEnd()}\n`).join("");
 }
 
 /** Like {@link columns} with a header row; empty when there are no rows. */

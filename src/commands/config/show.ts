@@ -1,8 +1,9 @@
+import { escapeControls } from "../../api/control-characters.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { clientConfig, type Mode, selectMode } from "../../cli/connection/mode.ts";
 import { postgresVariable } from "../../cli/flags.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
-import { asLines } from "../../cli/output/plain-text.ts";
+import { columns } from "../../cli/output/plain-text.ts";
 import { defaultListenFor } from "../../cli/serve/listener-options.ts";
 import { maskedSettings, readSettings } from "../../cli/serve/settings.ts";
 import { namedDatabase } from "../../features/sql/cli/postgres.ts";
@@ -50,11 +51,8 @@ export default class ConfigShow extends BaseCommand {
         `(${source})`,
       ]),
     ];
-    const width = Math.max(...rows.map(([name = ""]) => name.length));
-    const text = rows.map(
-      ([name = "", value, source]) => `${name.padEnd(width)}  ${value} ${source}`,
-    );
-    await writeOut(asLines(text.map((line) => line.trimEnd())));
+    const shown = rows.map(([name = "", ...rest]) => [name, escapeControls(rest.join(" ").trimEnd())]);
+    await writeOut(columns(shown));
   }
 }
 

@@ -1,4 +1,5 @@
 /** `lockd top`: an overview as a plain table, drawn in place on a terminal. */
+import { type ColumnShape, gap, layOut } from "../../../cli/output/table.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LockdError } from "../../../api/errors.ts";
 import { printJson } from "../../../api/json-text.ts";
@@ -8,7 +9,7 @@ import { writeFields } from "../../../api/operations/fields.ts";
 import { observationCalls } from "../../../api/operations/observation.ts";
 import { healthOf } from "../../../api/server-health.ts";
 import { appliedText } from "../../../api/transactions.ts";
-import { cellWidth, clean, cut, fitText, wrapText } from "../../../cli/output/cells.ts";
+import { cellWidth, clean, cut, wrapText } from "../../../cli/output/cells.ts";
 import { jsonText, note, writeOut } from "../../../cli/output/output.ts";
 import { asLines } from "../../../cli/output/plain-text.ts";
 import { isRefusal } from "../../../client/queue/reconnect.ts";
@@ -117,16 +118,9 @@ export function tableScreen(text: string, rows: number): string {
   return `${home}${wrapOff}${shown.join(clearLine)}${clearLine}${clearBelow}${wrapOn}`;
 }
 
-interface Column<Row> {
+interface Column<Row> extends ColumnShape {
   readonly title: string;
-  readonly right?: true;
-  /** The column never shrinks below this width. */
-  readonly widthMin?: number;
   readonly cell: (row: Row) => string | number;
-  /** Longer cells are shortened in the middle. */
-  readonly widthMax: number;
-  /** Columns with this set are dropped from a narrow window, the highest number first. */
-  readonly spare?: number;
 }
 
 function awaitedColumns(nowMs: number): readonly Column<StatusResult>[] {
@@ -137,7 +131,7 @@ function awaitedColumns(nowMs: number): readonly Column<StatusResult>[] {
   return [
     { title: "WAITED FOR", widthMax: 44, cell: ({ namespace, key }) => `${namespace}/${key}` },
     { title: "OWNER", widthMax: 28, cell: ({ held, owner = "" }) => (held ? owner : "-") },
-    { title: "SINCE", right: true, widthMax: 8, cell: longest },
+    { title: "SINCE", align: "right", widthMax: 8, cell: longest },
     { title: "WAITERS", widthMax: 44, widthMin: 24, cell: who, spare: 1 },
   ];
 }
@@ -145,22 +139,22 @@ function awaitedColumns(nowMs: number): readonly Column<StatusResult>[] {
 const leaseColumns: readonly Column<OverviewLease>[] = [
   { title: "KEY", widthMax: 44, cell: ({ namespace, key }) => `${namespace}/${key}` },
   { title: "OWNER", widthMax: 28, cell: ({ owner }) => owner },
-  { title: "TOKEN", right: true, widthMax: 12, cell: (lease) => lease.fencingToken, spare: 2 },
-  { title: "LEFT", right: true, widthMax: 8, cell: ({ remainingMs }) => spanText(remainingMs) },
-  { title: "WAIT", right: true, widthMax: 6, cell: ({ waiters }) => waiters ?? "?", spare: 1 },
-  { title: "VER", right: true, widthMax: 9, cell: ({ version }) => version, spare: 3 },
+  { title: "TOKEN", align: "right", widthMax: 12, cell: (lease) => lease.fencingToken, spare: 2 },
+  { title: "LEFT", align: "right", widthMax: 8, cell: ({ remainingMs }) => spanText(remainingMs) },
+  { title: "WAIT", align: "right", widthMax: 6, cell: ({ waiters }) => waiters ?? "?", spare: 1 },
+  { title: "VER", align: "right", widthMax: 9, cell: ({ version }) => version, spare: 3 },
   { title: "", widthMax: 6, cell: ({ staged }) => (staged ? "staged" : ""), spare: 4 },
 ];
 
 const queueColumns: readonly Column<Overview["queues"][number]>[] = [
   { title: "QUEUE", widthMax: 44, cell: ({ namespace, queue }) => `${namespace}/${queue}` },
-  { title: "READY", right: true, widthMax: 9, cell: ({ ready }) => ready },
-  { title: "DELAYED", right: true, widthMax: 9, cell: ({ delayed }) => delayed, spare: 3 },
-  { title: "IN FLIGHT", right: true, widthMax: 9, cell: ({ inFlight }) => inFlight, spare: 2 },
-  { title: "DEAD", right: true, widthMax: 9, cell: ({ dead }) => dead },
+  { title: "READY", align: "right", widthMax: 9, cell: ({ ready }) => ready },
+  { title: "DELAYED", align: "right", widthMax: 9, cell: ({ delayed }) => delayed, spare: 3 },
+  { title: "IN FLIGHT", align: "right", widthMax: 9, cell: ({ inFlight }) => inFlight, spare: 2 },
+  { title: "DEAD", align: "right", widthMax: 9, cell: ({ dead }) => dead },
   {
     title: "OLDEST",
-    right: true,
+    align: "right",
     widthMax: 9,
     cell: ({ oldestAgeSeconds: age }) => (age === undefined ? "-" : spanText(age * 1000)),
   },
@@ -169,7 +163,7 @@ const queueColumns: readonly Column<Overview["queues"][number]>[] = [
 const txnColumns: readonly Column<Overview["transactions"][number]>[] = [
   { title: "TRANSACTION", widthMax: 20, widthMin: 20, cell: ({ txnId }) => txnId },
   { title: "STATE", widthMax: 9, cell: ({ state }) => state, spare: 1 },
-  { title: "APPLIED", right: true, widthMax: 9, cell: appliedText, spare: 2 },
+  { title: "APPLIED", align: "right", widthMax: 9, cell: appliedText, spare: 2 },
   { title: "", widthMax: 9, cell: ({ inDoubt }) => (inDoubt ? "IN DOUBT" : "") },
 ];
 
@@ -250,46 +244,22 @@ function islandLine({ islands }: Overview): readonly string[] {
   return islands === undefined ? [] : [plainText(islandsSummary(islands))];
 }
 
-const gap = "  ";
-
 /** Keys and owners are still recognizable at this width. */
 const textWidthMin = 12;
 
 function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room: number): string[] {
   if (rows.length === 0) return [];
-  const texts = [
-    columns.map(({ title }) => title),
-    ...rows.map((row) => columns.map(({ cell }) => clean(plainText(String(cell(row)))))),
-  ];
-  const widths = columns.map(({ widthMax }, at) =>
-    Math.min(widthMax, Math.max(...texts.map((row) => cellWidth(row[at] ?? "")))),
-  );
-  let over = widths.reduce((sum, width) => sum + width + gap.length, -gap.length) - room;
-  // Shrink only text columns, from the right: a truncated number would mislead.
-  for (let at = columns.length - 1; at >= 0; at -= 1) {
-    const { right, widthMin = right ? Infinity : textWidthMin } = columns[at] ?? {};
-    const provided = Math.max(0, Math.min(over, (widths[at] ?? 0) - widthMin));
-    widths[at] = (widths[at] ?? 0) - provided;
-    over -= provided;
-  }
-  const spare = Math.max(...columns.map((column) => column.spare ?? 0));
-  if (over > 0 && spare > 0) {
-    return table(
-      columns.filter((column) => column.spare !== spare),
-      rows,
-      room,
-    );
-  }
-  const lines = texts.map((row) =>
-    row
-      .map((text, at) => {
-        const align = columns[at]?.right === true ? "right" : "left";
-        return fitText(cutTo(text, widths[at] ?? 0), widths[at] ?? 0, { align });
-      })
-      .join(gap)
-      .trimEnd(),
-  );
-  return lines.map((line) => cutTo(line, room));
+  const filled = columns.map((column) => ({
+    // Only text columns shrink: a truncated number would mislead.
+    ...(column.align !== "right" && { widthMin: textWidthMin }),
+    ...column,
+    texts: [column.title, ...rows.map((row) => clean(plainText(String(column.cell(row)))))],
+  }));
+  const placed = layOut(filled, { textsOf: ({ texts }) => texts, room, widthOf: cellWidth, cut: cutTo });
+  return Array.from({ length: 1 + rows.length }, (_, at) => {
+    const cells = placed.map(({ column, fit }) => fit(column.texts[at] ?? ""));
+    return cutTo(cells.join(gap).trimEnd(), room);
+  });
 }
 
 /** Cuts the middle, as names differ most at their ends; `~` displays on every terminal. */
