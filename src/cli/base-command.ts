@@ -249,6 +249,14 @@ export abstract class BaseCommand {
     return this.#connection;
   }
 
+  /**
+   * Ends the process after `ms`, unless it has ended by then. What cannot be cancelled, such as an
+   * export of traces or a call to a dead network disk, must not keep a finished command running.
+   */
+  protected exitWithin(ms = 100): void {
+    setTimeout(() => process.exit(), ms).unref();
+  }
+
   /** The command line without `lockd`, with each flag as `--name` or `--name=value`. */
   protected get words(): readonly string[] {
     return [...this.context.id.split(":"), ...this.argv];

@@ -60,7 +60,6 @@ export default class Dev extends BaseCommand {
     process.exitCode = await (islands === undefined
       ? runDevServer(dev)
       : runDevIslands(islands, dev, this.interruptible()));
-    // An export of traces cannot be cancelled, and must not keep the process from exiting.
-    setTimeout(() => process.exit(), 100).unref();
+    this.exitWithin();
   }
 }

@@ -64,7 +64,6 @@ export default class Run extends BaseCommand {
       if (!flags.quiet || flags.json) await this.reportFailure(error, exitCode);
       return exitCode;
     });
-    // A hung call (a dead network disk) must not keep the process from exiting.
-    setTimeout(() => process.exit(), options.closeTimeoutMs).unref();
+    this.exitWithin(options.closeTimeoutMs);
   }
 }

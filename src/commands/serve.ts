@@ -42,7 +42,6 @@ export default class Serve extends BaseCommand {
       isRestored: flags.restored === true,
       version: this.context.version,
     });
-    // An export of traces cannot be cancelled, and must not keep the process from exiting.
-    setTimeout(() => process.exit(), 100).unref();
+    this.exitWithin();
   }
 }

@@ -60,6 +60,6 @@ export default class Subscribe extends BaseCommand {
       ? await import("../features/islands/cli/runner-islands.ts")
       : undefined;
     process.exitCode = await runWorker({ ...dependencies, withIslands: islands?.withIslands });
-    setTimeout(() => process.exit(), options.limits.closeTimeoutMs).unref();
+    this.exitWithin(options.limits.closeTimeoutMs);
   }
 }

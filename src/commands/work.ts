@@ -60,7 +60,6 @@ export default class Work extends BaseCommand {
       env: clientEnvironment(flags, process.env),
       say: (text) => (flags.quiet ? undefined : note(`lockd work: ${text}`)),
     });
-    // A hung call (a dead network disk) must not keep the process from exiting.
-    setTimeout(() => process.exit(), options.limits.closeTimeoutMs).unref();
+    this.exitWithin(options.limits.closeTimeoutMs);
   }
 }

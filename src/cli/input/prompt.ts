@@ -39,3 +39,9 @@ export async function confirm(
   if (!canAsk()) throw new UsageError(`${why}; say --yes`);
   if (!/^y(es)?$/i.test(await ask(`${question} [y/N]`))) throw notConfirmed();
 }
+
+/** Prints the warning, and prompts on a terminal. A script needs no `--yes`. @throws UsageError */
+export async function warnAndConfirm(warning: string, question: string, yes?: boolean) {
+  note(warning);
+  if (canAsk()) await confirm(question, yes);
+}

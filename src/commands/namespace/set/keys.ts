@@ -1,8 +1,7 @@
 import { UsageError } from "../../../api/usage-error.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, keyFlags, optionalArg, outputFlag } from "../../../cli/flags.ts";
-import { canAsk, confirm } from "../../../cli/input/prompt.ts";
-import { note } from "../../../cli/output/output.ts";
+import { warnAndConfirm } from "../../../cli/input/prompt.ts";
 import { writeNamespaceConfig } from "../../../features/query/cli/query.ts";
 import { firstGiven } from "../../../platform/values.ts";
 
@@ -32,8 +31,7 @@ export default class NamespaceSetKeys extends BaseCommand {
     if (args.mode !== "exact") {
       throw new UsageError("write lockd namespace set keys exact; there is no way back to folding");
     }
-    if (flags.yes !== true) note(consequence);
-    if (canAsk()) await confirm("Make the namespace exact?", flags.yes);
+    if (flags.yes !== true) await warnAndConfirm(consequence, "Make the namespace exact?");
     const request = { namespace: firstGiven(flags.namespace), keys: args.mode };
     const { lockd } = await this.connect();
     await writeNamespaceConfig(flags, await lockd.queries.setNamespaceConfig(request, this.call));

@@ -1,8 +1,7 @@
 import { UsageError } from "../../../api/usage-error.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, keyFlags, optionalArg, outputFlag } from "../../../cli/flags.ts";
-import { canAsk, confirm } from "../../../cli/input/prompt.ts";
-import { note } from "../../../cli/output/output.ts";
+import { warnAndConfirm } from "../../../cli/input/prompt.ts";
 import { secondsInput } from "../../../cli/queue/queue-input.ts";
 import { writeNamespaceConfig } from "../../../features/query/cli/query.ts";
 import { firstGiven } from "../../../platform/values.ts";
@@ -37,8 +36,7 @@ export default class NamespaceSetRetention extends BaseCommand {
     if (!isOff && !retentionSeconds) {
       throw new UsageError("give a time such as 30d, or none to keep the records of keys for ever");
     }
-    if (!isOff) note(consequence);
-    if (!isOff && canAsk()) await confirm("Turn the retention on?", flags.yes);
+    if (!isOff) await warnAndConfirm(consequence, "Turn the retention on?", flags.yes);
     const request = { namespace: firstGiven(flags.namespace), retentionSeconds };
     const { lockd } = await this.connect();
     await writeNamespaceConfig(flags, await lockd.queries.setNamespaceConfig(request, this.call));
