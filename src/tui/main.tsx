@@ -9,7 +9,7 @@ import { DashboardScreen, KeyListener, ScreenReaderView, WholeScreen } from "./c
 import { Dashboard, framesPerSecondMax } from "./dashboard.ts";
 import { runEffect } from "./effects.ts";
 import type { DashboardSource, ListedIsland } from "./source/dashboard-source.ts";
-import { guardTerminal, type TerminalCapabilities } from "./terminal.ts";
+import { protectTerminal, type TerminalCapabilities } from "./terminal.ts";
 import { asciiGlyphs, unicodeGlyphs } from "./view/line.ts";
 import { type InitialState, initialState } from "./view-model/state.ts";
 import { watch } from "./watching.ts";
@@ -66,7 +66,7 @@ export async function runDashboard({
     watch({ dashboard, source, server }, signal),
   );
   watchTransfers?.((transfers) => dashboard.dispatch({ kind: "transferred", transfers }));
-  const releaseTerminal = guardTerminal((name) => ending.resolve(signalCodes[name]));
+  const releaseTerminal = protectTerminal((name) => ending.resolve(signalCodes[name]));
   // The terminal was closed, but SIGHUP is ignored (as under nohup).
   const onGone = (): void => ending.resolve(signalCodes.SIGHUP);
   stdin.on("end", onGone).on("error", onGone);

@@ -129,8 +129,9 @@ function onceLines({ state, glyphs }: RenderContext): readonly Line[] {
   const isSelected = state.showsIslands && state.discoversIslands;
   // With --all-islands, the table of owners covers all of them.
   const owners = ownerLines({ state: { ...state, showsIslands: isSelected }, glyphs });
-  const isShared = (state.servers.length > 1 && !isSelected) || focused(state).owners !== undefined;
-  const above = isShared && owners.length > 0 ? [...servers, emptyLine, ...owners] : servers;
+  const hasSeveral =
+    (state.servers.length > 1 && !isSelected) || focused(state).owners !== undefined;
+  const above = hasSeveral && owners.length > 0 ? [...servers, emptyLine, ...owners] : servers;
   if (state.servers.length === 1) return [...above, ...partsOf({ state, glyphs })];
   return [
     ...above,

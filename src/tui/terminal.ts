@@ -30,10 +30,10 @@ const restoring = "\u001b[?2026l\u001b[?2004l\u001b[0m\u001b[?25h\u001b[?1049l";
 const ending = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const;
 
 /**
- * Guards the terminal until the returned function is called. A crash restores the terminal, prints
- * the error and exits with code 1. `onSignal` should shut the dashboard down cleanly.
+ * Protects the terminal until the returned function is called. A crash restores the terminal,
+ * prints the error and exits with code 1. `onSignal` should shut the dashboard down cleanly.
  */
-export function guardTerminal(onSignal: (name: (typeof ending)[number]) => void): () => void {
+export function protectTerminal(onSignal: (name: (typeof ending)[number]) => void): () => void {
   const restore = (): void => {
     try {
       process.stdin.setRawMode?.(false);

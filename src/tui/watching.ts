@@ -96,7 +96,7 @@ export async function withTimeout<Result>(
     return await request(stopping === undefined ? limit : AbortSignal.any([stopping, limit]));
   } catch (cause) {
     if (!limit.aborted) throw cause;
-    throw new LockdError("timeout", `no answer within ${timeoutMs / 1000}s`, { cause });
+    throw new LockdError("timeout", `no response within ${timeoutMs / 1000}s`, { cause });
   }
 }
 

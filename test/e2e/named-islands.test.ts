@@ -80,7 +80,7 @@ test("a client of lockd connect outlives its island", { timeout: 400_000 }, asyn
   await old.output("connect", await eu.token("--client", "old", "--rw-all"));
 
   await eu.kill();
-  const note = expect.stringContaining("note: eu does not answer; asking us");
+  const note = expect.stringContaining("note: eu does not respond; asking us");
   const listed = { code: 0, stdout: expect.stringContaining("us (asked)"), stderr: note };
   expect(await pc.run(["tc", "list"])).toMatchObject(listed);
   expect(await eu.run(["tc", "list"])).toMatchObject(listed);
@@ -89,7 +89,7 @@ test("a client of lockd connect outlives its island", { timeout: 400_000 }, asyn
   const unknown = await old.run(["txn", "explain", "d3kq0ls2v1g0005fn5g0"]);
   expect(unknown.stderr).toContain("us has no record");
   const failed = await pc.run(["run", "a", "--retries", "-1", "--", "true"]);
-  expect(failed.stderr).toContain("may answer: --island us");
+  expect(failed.stderr).toContain("may respond: --island us");
 
   await until(() => us.output("tc", "leave", "eu", "--yes"));
   await eu2.setUp("join", await us.token("eu"));

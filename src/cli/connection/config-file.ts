@@ -31,12 +31,12 @@ export async function loadConfig(
   const directory = explicit === undefined ? knownConfigDirectory(env) : "";
   if (directory === undefined) return { path: undefined, values: {} };
   const file = path.resolve(directory, expandHome(explicit ?? "config.yaml", env));
-  const text = readText(file, explicit !== undefined);
+  const text = configText(file, explicit !== undefined);
   if (text === undefined) return { path: undefined, values: {} };
   return { path: file, values: await parseConfig(file, text) };
 }
 
-function readText(file: string, mustExist: boolean): string | undefined {
+function configText(file: string, mustExist: boolean): string | undefined {
   // A dangling symbolic link counts as a config file: its target may be on an unmounted disk.
   const found = orUndefined(() => statSync(file)) ?? orUndefined(() => lstatSync(file));
   if (!mustExist && !found?.isFile() && !found?.isSymbolicLink()) return undefined;

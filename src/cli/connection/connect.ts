@@ -157,13 +157,9 @@ async function openInline(
   const { encryption, ignored } = keys;
   // An invalid URL is reported by the first call.
   const location = await locationOf(mode.storeUrl).catch(() => undefined);
-  const sharedLog =
-    location?.kind === "log"
-      ? (await import("../../features/shared-log/cli/shared-store.ts")).sharedStore(input, config, {
-          mode,
-          client: ignored,
-        })
-      : undefined;
+  const isLog = location?.kind === "log";
+  const ofLog = isLog ? await import("../../features/shared-log/cli/log-access.ts") : undefined;
+  const sharedLog = ofLog?.logAccess(input, config, { mode, client: ignored });
   if (ignored !== undefined && sharedLog === undefined && input.typed.has("bundle")) {
     noteClientBundle(input, config, ignored);
   }

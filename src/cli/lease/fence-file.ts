@@ -2,9 +2,9 @@
  * Stores, next to a file, the highest fencing token seen for it, and refuses older tokens. Why that
  * is safe:
  *
- * - Comparing and raising the token are atomic: the guard is a small SQLite database with a kernel
- *   lock, which one process holds at a time and loses only by dying. A process that is merely slow
- *   or stopped keeps it, and the others wait.
+ * - Comparing and raising the token are atomic: the fence file is a small SQLite database with a
+ *   kernel lock, which one process holds at a time and loses only by dying. A process that is
+ *   merely slow or stopped keeps it, and the others wait.
  * - A raised token is on disk before anybody acts on it. A crash may leave a token raised whose
  *   holder did nothing, never the other way round.
  * - A replacement is renamed into place under the lock. A check alone shows only that no newer
@@ -23,7 +23,7 @@ import { openPrivateLock } from "../../platform/files/private-database.ts";
 import { syncDirectory } from "../../platform/files/replace-file.ts";
 import { codeOf } from "../../platform/files/sqlite-failure.ts";
 
-const guardWaitMsMax = 10_000;
+const lockWaitMsMax = 10_000;
 
 export interface FenceCheck {
   readonly file: string;
@@ -36,14 +36,14 @@ export interface FenceCheck {
 
 interface FenceResult {
   readonly file: string;
-  readonly guard: string;
+  readonly fenceFile: string;
   readonly token: number;
   /** The highest token before this check; undefined when it was the first. */
   readonly seen: number | undefined;
   readonly replaced: boolean;
 }
 
-interface GuardRow {
+interface FenceRow {
   readonly key: string | null;
   readonly token: number;
   readonly raised_at: string;
@@ -60,16 +60,16 @@ const raise = `INSERT INTO fence(one, key, token, raised_at) VALUES(1, @key, @to
 const linksMax = 40;
 
 /**
- * Resolves symbolic links, so that all names of a file share one guard. Dangling links are resolved
- * too; otherwise the guard would change once the file is created.
+ * Resolves symbolic links, so that all names of a file have one fence file. Dangling links are
+ * resolved too; otherwise the fence file would change once the file is created.
  */
-export function guardedFile(file: string): string {
+export function resolvedFile(file: string): string {
   let name = path.resolve(file);
   for (let links = 0; links <= linksMax; links += 1) {
     try {
       return realpathSync(name);
     } catch (error) {
-      // A path that cannot be resolved may already have a guard under another name.
+      // A path that cannot be resolved may already have a fence file under another name.
       if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
     }
     const directory = realpathSync(path.dirname(name));
@@ -87,29 +87,29 @@ export function guardedFile(file: string): string {
  */
 export async function checkFence(check: FenceCheck, now: Date): Promise<FenceResult> {
   try {
-    const file = guardedFile(check.file);
+    const file = resolvedFile(check.file);
     const directory = path.dirname(file);
     const reason = whyUnreliableForSqlite(directory, await fileSystemOf(directory));
     if (reason !== undefined) throw failure("fence_unusable", reason);
-    const guard = `${file}.fence`;
-    const db = openPrivateLock(guard, { timeout: guardWaitMsMax });
+    const fenceFile = `${file}.fence`;
+    const db = openPrivateLock(fenceFile, { timeout: lockWaitMsMax });
     try {
-      return await checkAt({ ...check, file }, { guard, db, now });
+      return await checkAt({ ...check, file }, { fenceFile, db, now });
     } catch (error) {
-      // Setting a pragma reads the guard, and so may be the first to wait for it.
-      throw codeOf(error).startsWith("SQLITE_BUSY") ? guardBusyError(guard, error) : error;
+      // Setting a pragma reads the fence file, and so may be the first to wait for it.
+      throw codeOf(error).startsWith("SQLITE_BUSY") ? fenceBusyError(fenceFile, error) : error;
     } finally {
       db.close();
     }
   } catch (error) {
     if (error instanceof LockdError) throw error;
     const reason = error instanceof Error ? error.message : String(error);
-    throw failure("fence_unusable", `the guard of ${check.file}: ${reason}`, { cause: error });
+    throw failure("fence_unusable", `the fence file of ${check.file}: ${reason}`, { cause: error });
   }
 }
 
-interface OpenGuard {
-  readonly guard: string;
+interface OpenFence {
+  readonly fenceFile: string;
   readonly db: Database.Database;
   readonly now: Date;
 }
@@ -117,7 +117,7 @@ interface OpenGuard {
 /**
  * May leave a transaction open. The caller closes the database, which rolls it back and unlocks.
  */
-async function checkAt(check: FenceCheck, open: OpenGuard): Promise<FenceResult> {
+async function checkAt(check: FenceCheck, open: OpenFence): Promise<FenceResult> {
   const { file, token, replacement } = check;
   // The directory entry of the rollback journal counts too, hence EXTRA.
   open.db.pragma("synchronous = EXTRA");
@@ -130,7 +130,7 @@ async function checkAt(check: FenceCheck, open: OpenGuard): Promise<FenceResult>
     open.db.prepare(raise).run({ key, token, now: open.now.toISOString() });
   }
   open.db.exec("COMMIT");
-  const result = { file, guard: open.guard, token, seen: before?.token };
+  const result = { file, fenceFile: open.fenceFile, token, seen: before?.token };
   if (replacement === undefined) return { ...result, replaced: false };
   begin(open);
   refuse(check, seenToken(open.db));
@@ -139,15 +139,15 @@ async function checkAt(check: FenceCheck, open: OpenGuard): Promise<FenceResult>
   return { ...result, replaced: true };
 }
 
-function seenToken(db: Database.Database): GuardRow | undefined {
-  return db.prepare("SELECT key, token, raised_at FROM fence").get() as GuardRow | undefined;
+function seenToken(db: Database.Database): FenceRow | undefined {
+  return db.prepare("SELECT key, token, raised_at FROM fence").get() as FenceRow | undefined;
 }
 
 /** @throws fencing_token_stale, fence_key_mismatch */
-function refuse({ file, token, key }: FenceCheck, row: GuardRow | undefined): void {
+function refuse({ file, token, key }: FenceCheck, row: FenceRow | undefined): void {
   if (row === undefined) return;
   if (row.key !== null && key !== undefined && row.key !== key) {
-    const detail = `${file} is guarded by tokens of ${row.key}, and this one is of ${key}`;
+    const detail = `${file} is fenced by tokens of ${row.key}, and this one is of ${key}`;
     throw failure("fence_key_mismatch", detail);
   }
   if (token >= row.token) return;
@@ -155,9 +155,9 @@ function refuse({ file, token, key }: FenceCheck, row: GuardRow | undefined): vo
   throw failure("fencing_token_stale", detail);
 }
 
-/** Waits for the guard's lock, at most {@link guardWaitMsMax}. @throws fence_unusable */
-function begin({ db, guard }: OpenGuard): void {
-  const endsAt = performance.now() + guardWaitMsMax;
+/** Waits for the fence file's lock, at most {@link lockWaitMsMax}. @throws fence_unusable */
+function begin({ db, fenceFile }: OpenFence): void {
+  const endsAt = performance.now() + lockWaitMsMax;
   for (;;) {
     try {
       db.exec("BEGIN EXCLUSIVE");
@@ -165,14 +165,14 @@ function begin({ db, guard }: OpenGuard): void {
     } catch (error) {
       if (!codeOf(error).startsWith("SQLITE_BUSY")) throw error;
       if (performance.now() < endsAt) continue;
-      throw guardBusyError(guard, error);
+      throw fenceBusyError(fenceFile, error);
     }
   }
 }
 
-function guardBusyError(guard: string, cause: unknown): Error {
-  const detail = `${guard} was in use by another process for ${guardWaitMsMax / 1000} s`;
-  return failure("fence_unusable", detail + heldByText(guard), { cause });
+function fenceBusyError(fenceFile: string, cause: unknown): Error {
+  const detail = `${fenceFile} was in use by another process for ${lockWaitMsMax / 1000} s`;
+  return failure("fence_unusable", detail + heldByText(fenceFile), { cause });
 }
 
 const newFileMode = 0o600;

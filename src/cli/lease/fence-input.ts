@@ -13,7 +13,7 @@ type FenceFlags = Partial<Record<"file" | "token" | "key" | "namespace", string 
 /** Returns the key as `namespace/key`. @throws UsageError */
 export function fenceInput(flags: FenceFlags, env: NodeJS.ProcessEnv) {
   const file = firstGiven(flags.file);
-  if (file === undefined) throw new UsageError("--file is required: the file to guard");
+  if (file === undefined) throw new UsageError("--file is required: the file to protect");
   const namespace = firstGiven(flags.namespace) ?? "default";
   // An explicit token must not be paired with a key left in the environment.
   const typed = firstGiven(flags.token);
@@ -47,9 +47,9 @@ export async function withReplacement<T>(
 
 /** @throws UsageError when the new content cannot be read or staged */
 async function stage(file: string, source: string): Promise<string> {
-  const { guardedFile, stageReplacement } = await import("./fence-file.ts");
+  const { resolvedFile, stageReplacement } = await import("./fence-file.ts");
   try {
-    return await stageReplacement(guardedFile(file), contentOf(source));
+    return await stageReplacement(resolvedFile(file), contentOf(source));
   } catch (error) {
     throw new UsageError(
       `the new content of ${file} cannot be prepared: ${reasonOf(error)}`,

@@ -81,14 +81,14 @@ export function leaseOf(
   const listed = listedLeases(env).filter((one) => one.namespace === namespace.toLowerCase());
   // An invalid key matches none, and is left for the store to refuse.
   const wanted = orUndefined(() => [key, acquiredKey({ namespace, key })]) ?? [];
-  const named = (text: string, isExact: boolean): readonly ListedLease[] => {
-    const name = orUndefined(() => normalizeKey(text, isExact));
+  const named = (text: string, keepsCase: boolean): readonly ListedLease[] => {
+    const name = orUndefined(() => normalizeKey(text, keepsCase));
     return listed.filter(
-      (one) => name && orUndefined(() => normalizeKey(one.key, isExact)) === name,
+      (one) => name && orUndefined(() => normalizeKey(one.key, keepsCase)) === name,
     );
   };
   // Only the store knows whether the namespace folds keys. It refuses the lease of another key.
-  const tried = [true, false].flatMap((isExact) => wanted.map((text) => named(text, isExact)));
+  const tried = [true, false].flatMap((keepsCase) => wanted.map((text) => named(text, keepsCase)));
   const all = tried.find((leases) => leases.length > 0) ?? [];
   const isHere = (one: ListedLease): boolean =>
     isNamed(one, flags, env) ?? one.server === (env.LOCKD_CLIENT_SERVER ?? "");

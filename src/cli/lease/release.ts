@@ -61,10 +61,10 @@ export async function releaseLease(
 
 /** The participants beside the key of `own`, which may be spelled otherwise than it is stored. */
 function otherKeys(all: Participants, own: KeyAddress): Participants {
-  const named = (isExact: boolean): Participants[number] | undefined =>
+  const named = (keepsCase: boolean): Participants[number] | undefined =>
     all.find((one) => {
-      const name = orUndefined(() => keyName({ ...one, key: literalKey(one) }, isExact));
-      return name === keyName(own, isExact);
+      const name = orUndefined(() => keyName({ ...one, key: literalKey(one) }, keepsCase));
+      return name === keyName(own, keepsCase);
     });
   const spelled = all.find((one) => nameOf(one) === nameOf(own));
   const found = spelled ?? named(true) ?? named(false);

@@ -43,7 +43,7 @@ export function failureReport(error: unknown): FailureReport {
   }
   // A repeated request may have been refused for what its first attempt did.
   if (api?.outcomeUnknown && api.status < 500 && api.code !== "waiting") {
-    lines.push("an earlier attempt got no answer, and may have been carried out");
+    lines.push("an earlier attempt got no response, and may have been carried out");
   }
   const next = isBusy ? "try waiting longer, or see `lockd status KEY`" : nextStep(error, detail);
   if (next !== undefined && error.code !== "usage") lines.push(`next: ${next}`);

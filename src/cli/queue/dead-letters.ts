@@ -175,7 +175,7 @@ async function* steps(
   else for (const messageId of chosen) yield await change({ messageId });
 }
 
-/** The total for the progress display; undefined when progress is off or the count is not exact. */
+/** The total for the progress display; undefined when progress is off or the count is partial. */
 async function totalOf(
   queues: Queues,
   { address: { namespace, queue }, progress: mode, counted }: SteppedWork,

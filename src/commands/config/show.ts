@@ -51,7 +51,10 @@ export default class ConfigShow extends BaseCommand {
         `(${source})`,
       ]),
     ];
-    const shown = rows.map(([name = "", ...rest]) => [name, escapeControls(rest.join(" ").trimEnd())]);
+    const shown = rows.map(([name = "", ...rest]) => [
+      name,
+      escapeControls(rest.join(" ").trimEnd()),
+    ]);
     await writeOut(columns(shown));
   }
 }

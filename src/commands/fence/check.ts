@@ -45,7 +45,7 @@ export default class FenceCheck extends BaseCommand {
     const verdict = await withReplacement(input.file, flags.replace, (replacement) =>
       checkFence({ ...input, replacement }, new Date()),
     );
-    const { file, guard, token, seen, replaced } = verdict;
+    const { file, fenceFile: guard, token, seen, replaced } = verdict;
     const before = seen === undefined ? "the first" : `newest before: ${seen}`;
     const more = replaced ? `; ${file} replaced` : "";
     const text = asLines(`fencing token ${token} passes (${before})${more}`);

@@ -25,7 +25,7 @@ export default class TxnExplain extends MultiIslandCommand {
       const other = input.clusterIsland?.name;
       if (other === undefined || describeFailure(error).code !== "txn_not_found") throw error;
       // The silent island may have committed it alone, so "not found" would be a guess.
-      const text = `the island in use does not answer, and ${other} has no record of ${txnId}`;
+      const text = `the island in use does not respond, and ${other} has no record of ${txnId}`;
       throw new LockdTransportError("transport", text);
     });
     const target = { input: this.input, connection, cluster: txnCluster };

@@ -38,10 +38,10 @@ export default class VerifyStore extends BaseCommand {
     const target = await serverStoreTarget(flags, env);
     const config = await loadConfig(flags.config, env);
     const settings = readSettings({ flags: flagSettings(flags), env, config });
-    const shared = target.log && { leaseMs: haOptionsOf(settings).leaseMs };
+    const ofLog = target.log && { leaseMs: haOptionsOf(settings).leaseMs };
     const report = await verifyStoreAndTransactions({
       ...target,
-      ...shared,
+      ...ofLog,
       signal: this.interruptible(),
     });
     await writeResult(flags, report, verifyText(report));

@@ -121,7 +121,7 @@ export function pauseOrResume({ queue }: Target): "pause" | "resume" {
 export function confirmAction(state: DashboardState, kind: Action["kind"], isOne = false): Update {
   if (!state.writable) return withWarning(state, `read-only: start with --write to ${verbs[kind]}`);
   if (focused(state).phase !== "live") {
-    return withWarning(state, "the server does not answer: nothing can be changed");
+    return withWarning(state, "the server does not respond: nothing can be changed");
   }
   const action = actionOn(targetOf(state), kind, isOne);
   if (typeof action === "string") return withWarning(state, action);

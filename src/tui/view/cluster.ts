@@ -81,7 +81,7 @@ export function ownerText(server: ServerState): string | undefined {
   }
   const owner = (known.find(({ active }) => active) ?? known.find((one) => one.owner))?.owner;
   const others = all.flatMap(({ endpoint, status, error }) => {
-    if (status === undefined) return error === undefined ? [] : [`${endpoint} does not answer`];
+    if (status === undefined) return error === undefined ? [] : [`${endpoint} does not respond`];
     if (status.active) return [];
     const { behindMs } = status;
     const lag = behindMs === undefined ? "waits" : `is ${durationText(behindMs)} behind`;
@@ -97,7 +97,7 @@ export function ownerLines({ state }: RenderContext): readonly Line[] {
   const servers = (state.showsIslands ? [focused(state)] : state.servers).flatMap(storeServers);
   const role = ({ status, error }: StoreServer): Span => {
     if (status !== undefined) return status.active ? span("owner", "good") : span("standby");
-    return error === undefined ? span("too old", "faint") : span("no answer", "bad");
+    return error === undefined ? span("too old", "faint") : span("no response", "bad");
   };
   const behind = ({ status }: StoreServer): string =>
     status?.active === false && status.behindMs !== undefined ? durationText(status.behindMs) : "-";
@@ -120,7 +120,7 @@ export function ownerLines({ state }: RenderContext): readonly Line[] {
       ? [emptyLine, head, ...servers.map(row)]
       : []),
     ...servers.flatMap(({ endpoint, error }) =>
-      error === undefined ? [] : fieldLines(state, "no answer", `${endpoint}: ${error}`, "bad"),
+      error === undefined ? [] : fieldLines(state, "no response", `${endpoint}: ${error}`, "bad"),
     ),
   ];
 }

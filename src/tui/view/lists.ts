@@ -90,7 +90,7 @@ function emptyText(state: DashboardState, screen: ListScreen): Span {
   const { emptyText } = lists[screen];
   const { snapshot, following } = focused(state);
   let text = state.filters[screen] === "" ? emptyText : `${emptyText} that fits the filter`;
-  if (screen !== "events" && snapshot === undefined) text = "no answer from the server yet";
+  if (screen !== "events" && snapshot === undefined) text = "no response from the server yet";
   if (screen === "events" && following === "unavailable") {
     text = "this server has no event stream, or none for this certificate (try -n NAMESPACE)";
   }

@@ -1,4 +1,4 @@
-/** The guard of a file: no older token after a newer one, also with many processes at once. */
+/** The fence file: no older token after a newer one, also with many processes at once. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import {
@@ -19,7 +19,7 @@ import { checkFence, stageReplacement } from "../../../src/cli/lease/fence-file.
 import { until } from "../../support/until.ts";
 
 const now = new Date(0);
-const program = path.join(import.meta.dirname, "guard-process.ts");
+const program = path.join(import.meta.dirname, "fence-process.ts");
 
 let directory: string;
 let file: string;
@@ -68,18 +68,18 @@ test("a stale holder's content does not replace a newer one's; modes stay", asyn
 
 test("a newer holder between check and replacement is noticed", async () => {
   await checkFence({ file, token: 1 }, now);
-  const guard = new Database(`${file}.fence`);
+  const db = new Database(`${file}.fence`);
   // Raises the token as another process would at that very moment.
-  guard.exec(
+  db.exec(
     "CREATE TRIGGER newer AFTER UPDATE ON fence WHEN NEW.token = 2 " +
       "BEGIN UPDATE fence SET token = 3; END",
   );
-  guard.close();
+  db.close();
   await expect(replaceWith(2, "two")).rejects.toMatchObject({ code: "fencing_token_stale" });
   expect(existsSync(file)).toBe(false);
 });
 
-test("all names of a file have one guard", async () => {
+test("all names of a file have one fence file", async () => {
   writeFileSync(file, "");
   const link = path.join(directory, "link");
   symlinkSync(file, link);
@@ -89,12 +89,12 @@ test("all names of a file have one guard", async () => {
   });
 });
 
-test("a dangling link has the guard that its target will have", async () => {
+test("a dangling link has the fence file that its target will have", async () => {
   const [link, far] = [path.join(directory, "link"), path.join(directory, "far")];
   symlinkSync("report.json", link);
   symlinkSync(link, far);
-  const { guard } = await checkFence({ file: far, token: 3 }, now);
-  expect(guard).toBe(`${file}.fence`);
+  const { fenceFile } = await checkFence({ file: far, token: 3 }, now);
+  expect(fenceFile).toBe(`${file}.fence`);
   writeFileSync(far, "made through the link");
   for (const name of [far, link, file]) {
     await expect(checkFence({ file: name, token: 2 }, now)).rejects.toMatchObject({
@@ -108,7 +108,7 @@ test("a dangling link has the guard that its target will have", async () => {
   });
 });
 
-test("an unusable guard is reported", async () => {
+test("an unusable fence file is reported", async () => {
   const nowhere = checkFence({ file: path.join(directory, "no", "x"), token: 1 }, now);
   await expect(nowhere).rejects.toMatchObject({ code: "fence_unusable" });
   mkdirSync(`${file}.fence`);
@@ -117,7 +117,7 @@ test("an unusable guard is reported", async () => {
   });
 });
 
-test("a guard in use is waited for", async () => {
+test("a fence file in use is waited for", async () => {
   await checkFence({ file, token: 1 }, now);
   const other = new Database(`${file}.fence`);
   other.exec("BEGIN EXCLUSIVE");
@@ -135,7 +135,7 @@ function start(tokens: readonly string[]): ChildProcess {
   return spawn(process.execPath, [program, file, ...tokens], { stdio: [...stdio] });
 }
 
-/** Every process writes its log line while it holds the guard: by replacing the file. */
+/** Every process writes its log line while it holds the fence file: by replacing the file. */
 test("ten processes with mixed tokens: the file's tokens only ever go up", async () => {
   const processes = 10;
   const rounds = 12;
@@ -163,7 +163,7 @@ test("ten processes with mixed tokens: the file's tokens only ever go up", async
   expect(await checkFence({ file, token: highest }, now)).toMatchObject({ seen: highest });
 });
 
-test("processes killed at any moment leave a guard that still works", async () => {
+test("processes killed at any moment leave a fence file that still works", async () => {
   for (let round = 0; round < 8; round += 1) {
     const child = start(Array.from({ length: 200 }, (_, at) => String(1 + round * 1000 + at)));
     await until(() => expect(existsSync(`${file}.ready`)).toBe(true));

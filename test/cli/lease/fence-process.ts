@@ -1,4 +1,4 @@
-/** Replaces a file under its guard, once with each token; refusals are expected. */
+/** Replaces a file under its fence, once with each token; refusals are expected. */
 import { rmSync, writeFileSync } from "node:fs";
 import { checkFence, stageReplacement } from "../../../src/cli/lease/fence-file.ts";
 

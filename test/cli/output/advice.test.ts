@@ -80,7 +80,7 @@ test("the probe of a server uses a namespace that it may read, or is UNKNOWN", a
 });
 
 test("a change that has timed out may have been carried out", () => {
-  const error = new LockdTimeoutError("timeout", "no answer", { outcomeUnknown: true });
+  const error = new LockdTimeoutError("timeout", "no response", { outcomeUnknown: true });
   expect(failureReport(error).text).toContain("next: this request may have been carried out");
 });
 

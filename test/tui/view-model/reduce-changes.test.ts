@@ -4,7 +4,7 @@ import { DashboardDriver, leases } from "../support/driver.ts";
 import { sampleEvents, sampleKeyDetail, sampleLease, sampleNowMs } from "../support/sample-data.ts";
 
 describe("details", () => {
-  test("an answer is shown, unless the detail was closed or is another one", () => {
+  test("a response is shown, unless the detail was closed or is another one", () => {
     const driver = new DashboardDriver().poll().type("2").press("enter");
     const [effect] = driver.asked();
     if (effect?.kind !== "detail") throw new Error("no detail was asked for");
@@ -140,12 +140,12 @@ describe("changes", () => {
     expect(driver.type("2X").state.notice?.text).toContain("select a dead letter");
   });
 
-  test("nothing is changed on a server that does not answer", () => {
+  test("nothing is changed on a server that does not respond", () => {
     const driver = new DashboardDriver({ writable: true }).poll().type("2");
     const failure = { code: "transport", detail: "gone" };
     driver.dispatch({ kind: "pollFailed", server: 0, failure, nowMs: sampleNowMs }).type("R");
     expect(driver.state.overlay).toBeUndefined();
-    expect(driver.state.notice?.text).toContain("does not answer");
+    expect(driver.state.notice?.text).toContain("does not respond");
   });
 
   test("a finished action shows a notice, and success triggers a poll", () => {

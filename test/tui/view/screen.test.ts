@@ -249,7 +249,7 @@ describe("truncated text is available in full somewhere", () => {
 });
 
 describe("status texts", () => {
-  test("before the first answer, without rows, and with a filter that fits nothing", () => {
+  test("before the first response, without rows, and with a filter that fits nothing", () => {
     const fresh = initialState({
       labels: ["one"],
       writable: false,
@@ -258,7 +258,7 @@ describe("status texts", () => {
       nowMs: sampleNowMs,
     });
     expect(text(fresh)).toContain("connecting");
-    expect(text({ ...fresh, screen: "keys" })).toContain("no answer from the server yet");
+    expect(text({ ...fresh, screen: "keys" })).toContain("no response from the server yet");
     expect(text(fresh)).toContain("read-only");
     const none = made({ snapshot: { leases: [] } });
     expect(text({ ...none, screen: "keys" })).toContain("no key is held");

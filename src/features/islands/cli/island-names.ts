@@ -166,7 +166,7 @@ async function askHash(input: ConnectInput, name: string): Promise<string> {
     return (await lockd.islands.status({})).backendHash;
   } catch (error) {
     if (error instanceof LockdTransportError && !error.fatal) {
-      const text = `island "${name}" does not answer (${describeFailure(error).detail})`;
+      const text = `island "${name}" does not respond (${describeFailure(error).detail})`;
       throw new LockdTransportError("transport", text, { endpoints: error.endpoints });
     }
     throw new UsageError(

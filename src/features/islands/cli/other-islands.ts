@@ -1,5 +1,5 @@
 /**
- * Turns a command to the other islands of the cluster when its own does not answer, or has left.
+ * Turns a command to the other islands of the cluster when its own does not respond, or has left.
  */
 import { endpointList } from "../../../api/endpoints.ts";
 import { LockdApiError, type LockdError, LockdTransportError } from "../../../api/errors.ts";
@@ -59,7 +59,7 @@ async function askBriefly(lookup: Lookup, endpoints?: string, signal?: AbortSign
 
 /**
  * For a command that only asks about the cluster: `input`, or if the server in use is silent,
- * `input` with the `clusterIsland` that answers first.
+ * `input` with the `clusterIsland` that responds first.
  * @param usesOwnServer the command defaults to the server of this machine
  */
 export async function answeringInput(
@@ -84,11 +84,11 @@ export async function answeringInput(
   if (island === undefined || status === undefined) return input;
   await rememberIslands(input.env, lookup.home.endpoints, status);
   const name = selectorOf(island, cluster);
-  if (!isQuiet) note(plainText(`note: ${label} does not answer; asking ${name}`));
+  if (!isQuiet) note(plainText(`note: ${label} does not respond; asking ${name}`));
   return { ...input, clusterIsland: { name, endpoints: island.endpoints.join(",") } };
 }
 
-/** Advice for a command whose own server has not answered; none for any other failure. */
+/** Advice for a command whose own server has not responded; none for any other failure. */
 export async function otherIslandsAdvice(input: ConnectInput, error: LockdError) {
   const { fatal = false, endpoints = [] } = error instanceof LockdTransportError ? error : {};
   const found = fatal || error.outcomeUnknown ? undefined : await surroundings(input);
@@ -98,7 +98,7 @@ export async function otherIslandsAdvice(input: ConnectInput, error: LockdError)
   if (!own.some((url) => error.endpoint === url || endpoints.includes(url))) return [];
   const flags = others.map((one) => `--island ${selectorOf(one, cluster)}`).join(" or ");
   return [
-    `note: the other islands have keys and queues of their own, and may answer: ${flags}; ` +
+    `note: the other islands have keys and queues of their own, and may respond: ${flags}; ` +
       `for the state of ${label}, see lockd tc list`,
   ];
 }

@@ -61,7 +61,7 @@ export async function haStatusOf(
 
 function cellsOf({ endpoint, status, error }: StoreServer): string[] {
   if (status === undefined) {
-    const failure = error?.startsWith("store_failed") === true ? "store failed" : "no answer";
+    const failure = error?.startsWith("store_failed") === true ? "store failed" : "no response";
     const state = error === undefined ? "too old to say" : failure;
     return [endpoint, state, "-", "-", "-", "-"];
   }

@@ -1,5 +1,5 @@
 /** `lockd top`: an overview as a plain table, drawn in place on a terminal. */
-import { type ColumnShape, gap, layOut } from "../../../cli/output/table.ts";
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { LockdError } from "../../../api/errors.ts";
 import { printJson } from "../../../api/json-text.ts";
@@ -12,6 +12,7 @@ import { appliedText } from "../../../api/transactions.ts";
 import { cellWidth, clean, cut, wrapText } from "../../../cli/output/cells.ts";
 import { jsonText, note, writeOut } from "../../../cli/output/output.ts";
 import { asLines } from "../../../cli/output/plain-text.ts";
+import { type ColumnShape, gap, layOut } from "../../../cli/output/table.ts";
 import { isRefusal } from "../../../client/queue/reconnect.ts";
 import { plainText, spanText } from "../../../platform/text.ts";
 import { islandsSummary } from "../../islands/api/island-health.ts";
@@ -255,7 +256,12 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
     ...column,
     texts: [column.title, ...rows.map((row) => clean(plainText(String(column.cell(row)))))],
   }));
-  const placed = layOut(filled, { textsOf: ({ texts }) => texts, room, widthOf: cellWidth, cut: cutTo });
+  const placed = layOut(filled, {
+    textsOf: ({ texts }) => texts,
+    room,
+    widthOf: cellWidth,
+    cut: cutTo,
+  });
   return Array.from({ length: 1 + rows.length }, (_, at) => {
     const cells = placed.map(({ column, fit }) => fit(column.texts[at] ?? ""));
     return cutTo(cells.join(gap).trimEnd(), room);

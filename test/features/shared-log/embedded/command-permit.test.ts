@@ -4,7 +4,7 @@ import { availableParallelism, tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { LocalLockd } from "../../../../src/embedded/local-lockd.ts";
-import { sharedStore } from "../../../../src/features/shared-log/cli/shared-store.ts";
+import { logAccess } from "../../../../src/features/shared-log/cli/log-access.ts";
 import {
   openWithPermit,
   permitsPerCore,
@@ -136,6 +136,6 @@ test.for([
   const input = { flags: {}, typed: new Set<string>(typed), env };
   const mode = { kind: "inline", source: "flag", storeUrl: "aws://never-asked" } as const;
   const config = { path: undefined, values: {} };
-  const { options } = sharedStore(input, config, { mode, client: undefined });
+  const { options } = logAccess(input, config, { mode, client: undefined });
   expect(options.needsPermit).toBe(needsPermit);
 });

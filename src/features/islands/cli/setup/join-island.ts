@@ -196,7 +196,7 @@ async function notJoined({ self, inviterEndpoint: inviter, other }: Joining): Pr
       const problem = islandProblems(status).find(({ blocks }) => blocks);
       return problem ? `${problem.text}; ${problem.fix}` : "see tc.*.waiting in the servers' logs";
     },
-    (error: unknown) => `${inviter} does not answer: ${reasonOf(error)}`,
+    (error: unknown) => `${inviter} does not respond: ${reasonOf(error)}`,
   );
   return failure("tc_not_joined", `this server is enrolled, but was not admitted: ${why}`);
 }

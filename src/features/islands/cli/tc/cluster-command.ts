@@ -124,7 +124,7 @@ export function atLeader<Result>(
       const why =
         leader === undefined
           ? "waiting for a leader to be elected"
-          : `the leader ${names.server(leader)} does not answer; waiting for it, or the next`;
+          : `the leader ${names.server(leader)} does not respond; waiting for it, or the next`;
       if (why !== noted && !input.typed.has("json")) note(plainText(why));
       noted = why;
     },

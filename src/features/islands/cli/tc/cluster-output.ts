@@ -59,7 +59,7 @@ export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: nu
   const { leaderEndpoint: leader, members, config } = status;
   const servers = members.length === 0 ? ["none"] : members.map((one) => names.server(one));
   const { voters: all, answering, needed } = quorumOf(status);
-  const voters = `${answering} of ${all} answer, ${needed} needed (epoch ${config?.epoch})`;
+  const voters = `${answering} of ${all} respond, ${needed} needed (epoch ${config?.epoch})`;
   const head = columns([
     ["leader", leader === undefined ? "none" : `${names.server(leader)}, ${termText(status)}`],
     ...servers.map((server, at) => [at === 0 ? "members" : "", server]),

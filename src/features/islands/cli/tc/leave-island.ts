@@ -73,7 +73,7 @@ async function finish(
   const result = await depart(view, { ...island, finish: true }, wait, noting(flags));
   const label = `former island ${plainText(result.name ?? text)}`;
   if (!result.isApart) {
-    const message = `the ${label} does not answer; start its server, and repeat this command`;
+    const message = `the ${label} does not respond; start its server, and repeat this command`;
     throw new LockdTransportError("transport", message);
   }
   const json = { name: result.name, backend_hash: result.backendHash, is_apart: true };
@@ -139,7 +139,7 @@ function notesOn(result: DepartResult, label: string, { status }: ClusterView): 
         : "it is refused, and its transactions over islands stay held; then run " +
           `lockd tc leave ${result.name ?? label} --finish, ` +
           "which ends them as the others did and lets it serve by itself";
-    notes.push(`note: ${label} does not answer. When it returns, ${effect}`);
+    notes.push(`note: ${label} does not respond. When it returns, ${effect}`);
   }
   if (unconfirmed.length > 0) {
     notes.push(
@@ -157,7 +157,7 @@ function notesOn(result: DepartResult, label: string, { status }: ClusterView): 
   if (unproven.length > 0) {
     notes.push(
       `warning: ${label} keeps the certificates ${unproven.join(", ")}, which a server that has ` +
-        "not answered may use too; repeat this command when all servers answer",
+        "not responded may use too; repeat this command when all servers respond",
     );
   }
   if (revoked.length + shared.length + unproven.length === 0) {

@@ -28,7 +28,7 @@ test("naming one that was never seen is not a usage error", async () => {
   const input = { flags: {}, typed: new Set<string>(), env: { LOCKD_CONFIG_DIR: directory } };
   const names = new IslandNames(await islandsByName(input), []);
   const error = await names.hashOf("us", input).catch((thrown) => thrown);
-  expect(error.message).toContain('island "us" does not answer');
+  expect(error.message).toContain('island "us" does not respond');
   expect(exitCodeOf(error)).toBe(8);
 });
 

@@ -93,7 +93,7 @@ describe("the table of tc list", () => {
     const silent = island(us, { reachable: false, lag: 7, open: 1, inDoubt: 2 });
     const text = clusterText({ ...healthy, islands: [island(eu), silent] }, names, 91_000);
     expect(text).toContain("leader   eu (https://eu:9341), term 3\n");
-    expect(text).toContain("2 of 3 answer, 2 needed");
+    expect(text).toContain("2 of 3 respond, 2 needed");
     expect(text).toMatch(/^us +voter +NO, for 1m 30s +7 +2 in doubt, 1 old transaction +ab12ef/m);
   });
 });

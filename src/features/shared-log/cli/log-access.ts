@@ -7,24 +7,24 @@ import { expiryNote, routeTo } from "../../../cli/connection/server-options.ts";
 import { commandBlobSettings } from "../../../cli/store/blob-settings.ts";
 import type { LocalLockdOptions } from "../../../embedded/local-options.ts";
 
-interface SharedStore {
+interface LogAccess {
   readonly options: Pick<LocalLockdOptions, "log" | "needsPermit" | "ownerAccess">;
   readonly variables: Variables;
 }
 
 /**
- * @param given `client` is the bundle that was named, if it is a client's
+ * @param provided `client` is the bundle that was named, if it is a client's
  * @throws UsageError
  */
-export function sharedStore(
+export function logAccess(
   input: ConnectInput,
   config: LoadedConfig,
   provided: { readonly mode: Mode; readonly client: string | undefined },
-): SharedStore {
+): LogAccess {
   const { mode, client } = provided;
   // A server bundle only supplies the storage key here, and is never presented to a server.
   const asClient = { ...input, flags: { ...input.flags, bundle: client } };
-  const options: SharedStore["options"] = {
+  const options: LogAccess["options"] = {
     log: { settings: commandBlobSettings(config, input.env) },
     // A command that holds a lease does not queue behind other writers, because its lease would run
     // down meanwhile.
