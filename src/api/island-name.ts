@@ -20,3 +20,8 @@ export function checkIslandName(text: string, what = "the island's name"): strin
   const problem = text === "witness" ? "is reserved; choose another" : `must be ${rule}`;
   throw new UsageError(`${what} "${shown}" ${problem}`);
 }
+
+/** Leading characters of an island's hash that are enough to recognize it. */
+export function shortHash(backendHash: string): string {
+  return backendHash.slice(0, 12);
+}

@@ -1,5 +1,6 @@
 /** The cluster screen: servers, who owns their store, the islands' leader, and what is wrong. */
 
+import { shortHash } from "../../api/island-name.ts";
 import type { IslandPeerStatus, IslandsStatus, VoterPeerStatus } from "../../api/islands.ts";
 import { cut, wrapText } from "../../cli/output/cells.ts";
 import {
@@ -7,7 +8,6 @@ import {
   neededText,
   quorumOf,
   quorumText,
-  shortHash,
 } from "../../features/islands/api/island-health.ts";
 import type { StoreServer } from "../../features/shared-log/client/owner-probes.ts";
 import { clusterReporter, islandNameAt } from "../view-model/islands.ts";

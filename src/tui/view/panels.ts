@@ -1,6 +1,7 @@
 /** The content of the detail and help pages. Long lines are wrapped, never truncated. */
 
 import { awaitedDecider, deciderName } from "../../api/deciders.ts";
+import { shortHash } from "../../api/island-name.ts";
 import { plainJson, printJson } from "../../api/json-text.ts";
 import { causeText, reasonText } from "../../api/last-error.ts";
 import type { StatusResult } from "../../api/lockd.ts";
@@ -10,7 +11,6 @@ import type { DeadLetter } from "../../api/queues.ts";
 import { cellWidth } from "../../cli/output/cells.ts";
 import { payloadStartText } from "../../cli/queue/payload-start.ts";
 import { deliveryText, workersPhrase } from "../../cli/queue/queue-output.ts";
-import { shortHash } from "../../features/islands/api/island-health.ts";
 import { storedKeysPerPage } from "../limits.ts";
 import type { Detail, StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { type BrowsingPage, isBrowsing, searchText } from "../view-model/browsing.ts";

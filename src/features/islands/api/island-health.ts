@@ -1,6 +1,7 @@
 /**
  * Diagnoses what stops a cluster from deciding transactions, and suggests fixes. Pure functions.
  */
+import { shortHash } from "../../../api/island-name.ts";
 import type {
   IslandPeerStatus,
   IslandsStatus,
@@ -8,11 +9,6 @@ import type {
   VoterPeerStatus,
   WitnessPeerStatus,
 } from "../../../api/islands.ts";
-
-/** Leading characters of an island's hash that are enough to recognize it. */
-export function shortHash(backendHash: string): string {
-  return backendHash.slice(0, 12);
-}
 
 /** A voter's name in logs and errors. */
 export function voterName(voter: Omit<Voter, "storeId"> & Pick<IslandPeerStatus, "name">): string {

@@ -1,6 +1,7 @@
 /** From the names that people give islands to backend hashes, and back. */
 import { normalEndpoint } from "../../../api/endpoints.ts";
 import { LockdTransportError } from "../../../api/errors.ts";
+import { shortHash } from "../../../api/island-name.ts";
 import type { IslandsStatus } from "../../../api/islands.ts";
 import { nearest } from "../../../api/nearest.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
@@ -8,7 +9,7 @@ import { UsageError } from "../../../api/usage-error.ts";
 import { type ConnectInput, clientConfig } from "../../../cli/connection/mode.ts";
 import { parseEndpoints } from "../../../client/transports/http/endpoints.ts";
 import { describeFailure, withoutSecrets } from "../../../platform/text.ts";
-import { shortHash, uniqueName } from "../api/island-health.ts";
+import { uniqueName } from "../api/island-health.ts";
 import { type NamedIsland, namedIslands } from "./cluster-names.ts";
 import { connectIsland } from "./named-islands.ts";
 

@@ -6,6 +6,7 @@
 
 import { endpointList } from "../../../api/endpoints.ts";
 import { LockdConfigError, LockdTransportError } from "../../../api/errors.ts";
+import { shortHash } from "../../../api/island-name.ts";
 import type { IslandsStatus } from "../../../api/islands.ts";
 import type { Lockd } from "../../../api/lockd.ts";
 import { nearest } from "../../../api/nearest.ts";
@@ -14,7 +15,6 @@ import { anySignal } from "../../../client/calls/call-options.ts";
 import { CallLimit } from "../../../client/retry/call-limit.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { describeFailure, plainText } from "../../../platform/text.ts";
-import { shortHash } from "../api/island-health.ts";
 import { statusOf } from "./cluster.ts";
 import { OneCluster } from "./one-cluster.ts";
 

@@ -1,5 +1,6 @@
 /** Output of `lockd tc list` and of the commands that reconfigure the voters. */
 
+import { shortHash } from "../../../../api/island-name.ts";
 import type {
   IslandPeerStatus,
   IslandsStatus,
@@ -13,13 +14,7 @@ import { type FormatFlags, formatOf, note, writeResult } from "../../../../cli/o
 import { columns, paragraphs, table } from "../../../../cli/output/plain-text.ts";
 import { islandVersion } from "../../../../cli/server-versions.ts";
 import { plainText, plural, spanText } from "../../../../platform/text.ts";
-import {
-  islandProblems,
-  missingWitness,
-  quorumOf,
-  shortHash,
-  termText,
-} from "../../api/island-health.ts";
+import { islandProblems, missingWitness, quorumOf, termText } from "../../api/island-health.ts";
 import { rejoinAdvice } from "../../client/cluster.ts";
 import type { IslandNames } from "../island-names.ts";
 import type { ClusterView } from "./cluster-command.ts";
