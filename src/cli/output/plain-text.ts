@@ -42,7 +42,9 @@ export function columns(given: readonly (readonly string[])[]): string {
   const rows = given.map((row) => row.map(plainText));
   const shapes = (rows[0] ?? []).map((_, at): ColumnShape & { at: number } => ({ at }));
   const placed = layOut(shapes, { textsOf: ({ at }) => rows.map((row) => row[at] ?? "") });
-  const lines = rows.map((row) => row.map((text, at) => placed[at]?.fit(text) ?? text).join(gap));
+  const lines = rows.map((row) =>
+    row.map((text, at) => placed[at]?.fitted(text) ?? text).join(gap),
+  );
   return lines.map((line) => `${line.trimEnd()}\n`).join("");
 }
 

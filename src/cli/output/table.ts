@@ -32,7 +32,7 @@ export interface PlacedColumn<Column> {
   readonly column: Column;
   readonly width: number;
   /** The text, cut and padded to the column's width. */
-  readonly fit: (text: string) => string;
+  readonly fitted: (text: string) => string;
 }
 
 interface Sized<Column> {
@@ -66,12 +66,12 @@ export function layOut<Column extends ColumnShape>(
   if (room !== Infinity) grow(sized, -over);
   redistribute(sized, neededBy);
   return sized.map(({ column, width }) => {
-    const fit = (whole: string): string => {
+    const fitted = (whole: string): string => {
       const text = cut?.(whole, width, column) ?? whole;
       const space = " ".repeat(Math.max(0, width - widthOf(text)));
       return column.align === "right" ? space + text : text + space;
     };
-    return { column, width, fit };
+    return { column, width, fitted };
   });
 }
 

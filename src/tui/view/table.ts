@@ -69,14 +69,14 @@ export function table<Row>(
   const lay = (cells: readonly (readonly Span[])[]): Line =>
     line(" ", ...cells.flatMap((cell, at) => (at === 0 ? cell : [span(gap), ...cell])));
   return {
-    head: lay(placed.map(({ column, fit }) => [span(fit(column.title), "faint")])),
+    head: lay(placed.map(({ column, fitted }) => [span(fitted(column.title), "faint")])),
     row: (row) =>
       lay(
-        placed.map(({ column, width: room, fit }) => {
+        placed.map(({ column, width: room, fitted }) => {
           const drawn = column.cell(row, room);
           if (isSeveral(drawn)) return drawn;
           const { text, tone } = spanOf(drawn);
-          return [span(fit(text), tone)];
+          return [span(fitted(text), tone)];
         }),
       ),
   };

@@ -263,7 +263,7 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
     cut: cutTo,
   });
   return Array.from({ length: 1 + rows.length }, (_, at) => {
-    const cells = placed.map(({ column, fit }) => fit(column.texts[at] ?? ""));
+    const cells = placed.map(({ column, fitted }) => fitted(column.texts[at] ?? ""));
     return cutTo(cells.join(gap).trimEnd(), room);
   });
 }
