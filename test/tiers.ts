@@ -77,7 +77,7 @@ export const slowFiles = [
   "test/features/islands/server/enrolment/interrupted.test.ts",
   "test/features/islands/server/enrolment/renewal.test.ts",
   "test/server/failover.test.ts",
-  "test/server/forwarding.test.ts",
+  "test/features/shared-log/server/forwarding.test.ts",
   "test/server/fuzz/parsers.test.ts",
   "test/server/http2/conformance.test.ts",
   "test/server/http2/streams.test.ts",

@@ -8,6 +8,7 @@ import { openIndex } from "../../src/features/query/storage/open-index.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { silentTelemetry } from "../../src/ports/telemetry.ts";
+import { loadFeatureRoutes } from "../../src/server/node/node.ts";
 import { startServer } from "../../src/server/server.ts";
 import { openStore } from "../../src/storage/open.ts";
 
@@ -32,6 +33,7 @@ const engine = new Engine({
   acquireBlockSeconds: 60,
 });
 const server = await startServer({
+  featureRoutes: await loadFeatureRoutes(),
   lockd: engine,
   clock,
   random,

@@ -32,6 +32,8 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   server: base,
   "server/node": [...base, "client", "embedded", "~engine", "~storage"],
   "features/islands/server": [...base, "client", "~engine", "~storage"],
+  "features/backup/server": [...base, "~engine"],
+  "features/telemetry/server": [...base, "~storage"],
   "features/encryption/server": [...base, "~storage"],
   runner: ["api", "ports", "platform", "client"],
   cli: [...base, "client", "embedded", "runner", "~engine", "~storage", "~server", "~commands"],

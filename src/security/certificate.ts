@@ -140,7 +140,7 @@ const tags = {
 } as const;
 
 /**
- * The subject's alternative names, from the DER bytes. Node offers them only joined into one text,
+ * The subject's alternative names, from the DER bytes. Node gives them only joined into one text,
  * in which a name could pass for two, and rights are read from them.
  */
 export function altNamesOf({ raw }: { readonly raw: Buffer }): AltNames {

@@ -116,13 +116,13 @@ function descriptorOf({ blocks }: Pick<CaBundle, "blocks">): PemBlock | undefine
   return blocks.find(({ label }) => label === storageLabels.descriptor);
 }
 
-/** The CA's storage keys. An older CA without one first gets `offered`, or else a new key. */
-async function storageOf(ca: CaBundle, offered: RootKey | undefined) {
+/** The CA's storage keys. An older CA without one first gets `fallback`, or else a new key. */
+async function storageOf(ca: CaBundle, fallback: RootKey | undefined) {
   const descriptor = descriptorOf(ca);
   if (ca.storageKeys !== undefined && descriptor !== undefined) {
     return { ca, keys: ca.storageKeys, descriptor };
   }
-  const active = ca.storageKeys?.active ?? offered ?? newRootKey();
+  const active = ca.storageKeys?.active ?? fallback ?? newRootKey();
   return await storageOf(await saveStorageKey(ca, active), active);
 }
 

@@ -99,7 +99,7 @@ export function refuseOwn(
       const advice = "issue all certificates from another CA, and take this one out of the bundles";
       throw new UsageError(`${serial} is this server's own CA, which cannot be revoked; ${advice}`);
     }
-    // Servers that were set up by hand may present a shared bundle, which is no island's own.
+    // Servers that were set up by hand may present a common bundle, which is no island's own.
     const island = servers.find(
       (one) =>
         one.serials?.includes(serial) ||

@@ -21,9 +21,6 @@ export interface KnownOwner {
   readonly replaced: AbortSignal;
 }
 
-/** The result of forwarding a request; `unsent` if none of it was sent or read. */
-export type ForwardResult = "relayed" | "no response" | "unsent";
-
 /** Decides for each request whether this server may serve it. Its promises never reject. */
 export interface OwnershipGate {
   /**

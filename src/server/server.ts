@@ -18,7 +18,7 @@ import {
   withProbeTimeout,
 } from "./listener.ts";
 import type { ConnectionGuard } from "./protection/connection-guard.ts";
-import { Router, type RouterDependencies } from "./router.ts";
+import { type Forwarder, Router, type RouterDependencies } from "./router.ts";
 import type { TlsMaterial } from "./tls/client-trust.ts";
 import type { TlsConnections, TlsOptions } from "./tls/tls-connections.ts";
 
@@ -44,15 +44,15 @@ const sys = "server.shutdown.controller";
 export type HandOver = (quiet: () => Promise<void>) => Promise<void>;
 
 export interface ServerOptions
-  extends Omit<RouterDependencies, "callerOf" | "forward" | "enrol">,
+  extends Omit<RouterDependencies, "callerOf" | "forwarder" | "enrol">,
     StallOptions {
   readonly listeners: readonly ListenerAddress[];
   /** With it, TCP listeners speak mutual TLS; unix sockets never do. */
   readonly tls?: TlsOptions | undefined;
   /** Issues certificates to the peer that has proved the key of `leaf`. */
   readonly enrol?: ((body: EnrolRequest, leaf: X509Certificate) => Promise<Enrolment>) | undefined;
-  /** As a standby, forward requests to the owner that the gate names. */
-  readonly forwards?: boolean;
+  /** With it, a standby forwards requests. `peerOn` gives a TLS connection's certificates. */
+  readonly openForwarder?: ((peerOn: TlsConnections["peerOn"]) => ServerForwarder) | undefined;
   /** Protects the TCP listeners. */
   readonly guard?: ConnectionGuard | undefined;
   /** On a listener without TLS, the guard ignores clients on this machine. */
@@ -64,6 +64,12 @@ export interface ServerOptions
   /** Runs after the drain, when holders no longer need the cluster, and before listeners close. */
   readonly leaveCluster?: (() => Promise<void>) | undefined;
   readonly onDrained?: ((drain: DrainSummary) => void) | undefined;
+}
+
+export interface ServerForwarder extends Forwarder {
+  /** New requests present these certificates; those in flight keep their connections. */
+  use(material: TlsMaterial): void;
+  close(): void;
 }
 
 export interface DrainSummary {
@@ -97,7 +103,7 @@ export interface RunningServer {
 export async function startServer(options: ServerOptions): Promise<RunningServer> {
   const secure: TlsConnections[] = [];
   const peerOn = (socket: Socket) => secure.map((one) => one.peerOn(socket)).find(Boolean);
-  const forwarder = options.forwards === true ? await openForwarder(options, peerOn) : undefined;
+  const forwarder = options.openForwarder?.(peerOn);
   const router = new Router({
     ...options,
     callerOf: (request) => callerOf(request, secure),
@@ -105,7 +111,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
       const peer = isForwarded(request) ? undefined : peerOn(request.socket);
       return peer && options.enrol?.(body, peer.leaf);
     },
-    forward: forwarder && ((exchange, owner) => forwarder.forward(exchange, owner)),
+    forwarder,
   });
   const listeners: Listener[] = [];
   const endpoints: string[] = [];
@@ -146,11 +152,6 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
       return stopping;
     },
   };
-}
-
-async function openForwarder({ clock, tls }: ServerOptions, peerOn: TlsConnections["peerOn"]) {
-  const { Forwarder } = await import("./forwarder.ts");
-  return new Forwarder({ clock, material: tls?.material, peerOn });
 }
 
 /** Undefined only without TLS, where everything is allowed. */

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { openApiFile, openApiText } from "../../scripts/openapi.ts";
-import { everyRoute } from "../../src/server/router.ts";
 import { call } from "../server/raw-http.ts";
 import { Fleet } from "../support/fleet.ts";
+import { everyRoute } from "../support/routes.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 

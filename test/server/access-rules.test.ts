@@ -1,4 +1,5 @@
-/** No request reaches the engine, or is answered, before its access rule has been checked. */
+/** No request reaches the engine, or gets a response, before its access rule has been checked. */
+
 import { AssertionError } from "node:assert";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -11,7 +12,8 @@ import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { Exchange } from "../../src/server/http/exchange.ts";
-import { everyRoute, Router } from "../../src/server/router.ts";
+import { Router } from "../../src/server/router.ts";
+import { everyRoute, featureRoutes } from "../support/routes.ts";
 import { rules } from "./access-table.ts";
 import { type Call, call } from "./raw-http.ts";
 
@@ -19,6 +21,7 @@ const requested: string[] = [];
 
 /** Rejects everybody. There is no engine, so any use of it would throw. */
 const router = new Router({
+  featureRoutes,
   lockd: undefined as unknown as ServedLockd,
   clock: new SystemClock(),
   random: systemRandom(),

@@ -10,10 +10,10 @@ import { isWellTyped, packetFormOf } from "../../src/api/websocket/packet-forms.
 import { leaseToForce } from "../../src/cli/lease/release.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { openTelemetry } from "../../src/platform/telemetry.ts";
-import { everyRoute } from "../../src/server/router.ts";
 import { invitingIsland } from "../features/islands/server/enrolment/fixture.ts";
 import { Fleet } from "../support/fleet.ts";
 import { RawWebSocket } from "../support/raw-websocket.ts";
+import { everyRoute } from "../support/routes.ts";
 import { until } from "../support/until.ts";
 import { call } from "./raw-http.ts";
 import { ca, serverBundle, tlsFixture, user } from "./tls/tls-fixture.ts";

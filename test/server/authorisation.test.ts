@@ -270,12 +270,12 @@ describe("a transaction", () => {
   });
 
   test("is in the overview only of those who named all its namespaces", async () => {
-    const [own, shared] = [await staged("n"), await staged("a", "n")];
+    const [own, ofBoth] = [await staged("n"), await staged("a", "n")];
     const { transactions } = await clientOf(holders.reader).observation.overview({
       namespaces: ["n"],
     });
     const ids = transactions.map(({ txnId }) => txnId);
-    expect([ids.includes(own), ids.includes(shared)]).toEqual([true, false]);
+    expect([ids.includes(own), ids.includes(ofBoth)]).toEqual([true, false]);
   });
 });
 

@@ -8,8 +8,8 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { clusterCalls } from "../../src/api/operations/cluster.ts";
 import { islandCalls } from "../../src/api/operations/islands.ts";
 import type { BodyStream } from "../../src/ports/store.ts";
-import { routes } from "../../src/server/router.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
+import { routes } from "../support/routes.ts";
 import { slowBodies } from "../support/slow-bodies.ts";
 import { until } from "../support/until.ts";
 import { post } from "./raw-chunks.ts";
@@ -130,7 +130,7 @@ const endless: readonly (readonly [string, Request])[] = [
 ];
 
 /** Routes that respond in one write, however much it is. */
-const answeringAtOnce = [
+const respondingAtOnce = [
   ...["/v1/acquire", "/v1/keepalive", "/v1/release", "/v1/update", "/v1/remove", "/v1/metadata"],
   ...["/v1/x/abandon", "/v1/x/await-slot"],
   ...["/v1/mutate", "/v1/describe", "/v1/attachments", "/v1/namespace", "/v1/index/flush"],
@@ -149,7 +149,7 @@ const answeringAtOnce = [
 ];
 
 test("every route is among those whose responses are aborted here", () => {
-  const known = new Set([...[...long, ...endless].map(([route]) => route), ...answeringAtOnce]);
+  const known = new Set([...[...long, ...endless].map(([route]) => route), ...respondingAtOnce]);
   expect([...known].sort()).toEqual([...routes.keys()].sort());
 });
 
@@ -250,7 +250,7 @@ test.each(endless)("an endless response of %s may be aborted", async (route, req
   expect(await walk(route, request)).toBeGreaterThan(0);
 });
 
-test.concurrent.each(answeringAtOnce)("an answer of %s may be broken off", async (route) => {
+test.concurrent.each(respondingAtOnce)("a response of %s may be broken off", async (route) => {
   expect(await walk(route, (target) => post(target, "{}"))).toBeGreaterThan(0);
 });
 

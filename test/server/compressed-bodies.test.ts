@@ -2,9 +2,9 @@
 import { randomBytes } from "node:crypto";
 import { brotliCompressSync, deflateSync, gzipSync } from "node:zlib";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { routes } from "../../src/server/router.ts";
 import { bytesOf } from "../conformance/lockd-suite.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
+import { routes } from "../support/routes.ts";
 import { RawConnection } from "./raw-http.ts";
 
 let server: RealServer;

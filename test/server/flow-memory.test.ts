@@ -61,7 +61,7 @@ async function read(body: BodyOut | undefined): Promise<number> {
   return bytes;
 }
 
-/** Resolves when the server has drained a rejected body and answered the next request. */
+/** Resolves when the server has drained a rejected body and responded to the next one. */
 async function unwanted(): Promise<void> {
   const socket = connect(path.join(directory, "lockd.sock"));
   let received = "";

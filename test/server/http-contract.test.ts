@@ -1,4 +1,4 @@
-/** The exact bytes and headers that clients rely on. */
+/** The precise bytes and headers that clients rely on. */
 import { createHash } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { lasts } from "../conformance/lockd-suite.ts";

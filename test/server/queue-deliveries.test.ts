@@ -152,7 +152,7 @@ describe("dequeue", () => {
     }
   });
 
-  test("large payloads stream with their exact length", async () => {
+  test("large payloads stream with their precise length", async () => {
     const bytes = 3_000_000;
     let closed = 0;
     const payload = longPayload(bytes, { onClose: () => (closed += 1) });

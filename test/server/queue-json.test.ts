@@ -41,10 +41,10 @@ async function take(queue: string, more = {}, verb = "dequeue") {
 let queues = 0;
 const newQueue = () => `q${++queues}`;
 
-const exact = '{"id": 12345678901234567890, "2":1.50,"1":[1e400, "\\u00e9é"]}';
+const verbatim = '{"id": 12345678901234567890, "2":1.50,"1":[1e400, "\\u00e9é"]}';
 
 test.each([
-  [`"payload": ${exact} `, exact, "application/json"],
+  [`"payload": ${verbatim} `, verbatim, "application/json"],
   ['"payload":null', "null", "application/json"],
   ['"payload":[],"payload_content_type":"application/ld+json"', "[]", "application/ld+json"],
   ['"payload":"gr\\u00fc\\u00df\\n"', "grüß\n", "application/octet-stream"],
@@ -76,7 +76,7 @@ test.each([
 const deep = `${"[".repeat(61)}${"]".repeat(61)}`;
 
 test.each([
-  ["JSON", "application/json; charset=utf-8", exact, exact],
+  ["JSON", "application/json; charset=utf-8", verbatim, verbatim],
   ["JSON of another type", "application/cloudevents+json", "false", "false"],
   ["JSON without its type", undefined, "{}", '"{}"'],
   ["a JSON string", "application/json", '"a"', '"\\"a\\""'],
@@ -179,8 +179,8 @@ test("a standby forwards both calls", async (context) => {
   const fleet = new Fleet(context);
   await fleet.start();
   const { url } = await fleet.start({ ha: "concurrent" });
-  await post("enqueue", `{"queue":"q","payload":${exact}}`, {}, url);
-  expect((await post("dequeue", { queue: "q", ...taking }, {}, url)).text).toContain(exact);
+  await post("enqueue", `{"queue":"q","payload":${verbatim}}`, {}, url);
+  expect((await post("dequeue", { queue: "q", ...taking }, {}, url)).text).toContain(verbatim);
 });
 
 test("both calls are counted under their usual names", async () => {

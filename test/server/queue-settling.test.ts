@@ -156,7 +156,7 @@ describe("stats and watch", () => {
     });
   });
 
-  test("watch sends its headers at once, then exact events, and ends cleanly", async () => {
+  test("watch sends its headers at once, then precise events, and ends cleanly", async () => {
     let next = (_event: QueueWatchEvent | undefined): void => {};
     server.script({
       watch: async () =>

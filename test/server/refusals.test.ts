@@ -127,7 +127,7 @@ test("no error is written while an earlier request awaits its response", async (
 });
 
 describe("unusual but served", () => {
-  async function answered(text: string): Promise<string> {
+  async function responseTo(text: string): Promise<string> {
     const raw = new RawConnection(url);
     raw.say(text);
     const received = await raw.until(/\r\n\r\n\{.*\}\n?$|Content-Length: 0\r\n[\s\S]*\r\n\r\n$/);
@@ -137,7 +137,7 @@ describe("unusual but served", () => {
 
   test("OPTIONS * and other targets that are not paths: 404 with the envelope", async () => {
     for (const line of ["OPTIONS * HTTP/1.1", "GET http://x HTTP/1.1", "GET //healthz HTTP/1.1"]) {
-      const received = await answered(`${line}\r\nHost: x\r\n\r\n`);
+      const received = await responseTo(`${line}\r\nHost: x\r\n\r\n`);
       expect(received).toMatch(/^HTTP\/1\.1 404 Not Found\r\nX-Correlation-Id: /);
       expect(received).toContain('{"error":"not_found"');
     }
@@ -152,14 +152,16 @@ describe("unusual but served", () => {
 
   test("an Upgrade header is ignored", async () => {
     const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
-    expect(await answered(`GET /healthz HTTP/1.1\r\n${upgrade}`)).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
+    expect(await responseTo(`GET /healthz HTTP/1.1\r\n${upgrade}`)).toMatch(
+      /^HTTP\/1\.1 200 OK\r\n/,
+    );
     const headers = `Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: ${acquire.length}`;
-    const received = await answered(`POST /v1/acquire HTTP/1.1\r\n${headers}\r\n\r\n${acquire}`);
+    const received = await responseTo(`POST /v1/acquire HTTP/1.1\r\n${headers}\r\n\r\n${acquire}`);
     expect(received).toContain('"owner":"w"');
   });
 
   test("405 lists the allowed methods", async () => {
-    const received = await answered(
+    const received = await responseTo(
       "PUT /v1/attachments?key=k HTTP/1.1\r\nContent-Length: 0\r\n\r\n",
     );
     expect(received).toMatch(/^HTTP\/1\.1 405 Method Not Allowed\r\n/);

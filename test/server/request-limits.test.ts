@@ -7,10 +7,10 @@ import { BodyReservation } from "../../src/server/http/body-budgets.ts";
 import type { Exchange } from "../../src/server/http/exchange.ts";
 import { JsonOutline } from "../../src/server/json-outline.ts";
 import * as limits from "../../src/server/limits.ts";
-import { everyRoute } from "../../src/server/router.ts";
 import { webSocketRoutes } from "../../src/server/websocket/routes.ts";
 import { messageCallsMax, messageValuesMax } from "../../src/server/websocket/session.ts";
 import { RawWebSocket } from "../support/raw-websocket.ts";
+import { everyRoute } from "../support/routes.ts";
 import { fc } from "../support/seeded-fc.ts";
 import { until } from "../support/until.ts";
 import { ca, tlsFixture, user } from "./tls/tls-fixture.ts";
@@ -258,7 +258,7 @@ describe("on the WebSocket", () => {
   test.each([
     ["values", [[1, "describe", { x: Array(messageValuesMax).fill(0) }]]],
     ["calls", Array.from({ length: messageCallsMax + 1 }, (_, at) => [at + 1, "x"])],
-  ])("a message with too many %s closes the connection unanswered", async (_, frames) => {
+  ])("a message with too many %s closes the connection without a response", async (_, frames) => {
     const wire = await open();
     wire.socket.send(JSON.stringify(frames));
     await until(() => wire.of(1).length > 0 || wire.socket.readyState === wire.socket.CLOSED);

@@ -2,8 +2,8 @@
 import { once } from "node:events";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { queueCalls } from "../../src/api/operations/queues.ts";
-import { routes } from "../../src/server/router.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
+import { routes } from "../support/routes.ts";
 import { RawConnection } from "./raw-http.ts";
 
 let server: RealServer;

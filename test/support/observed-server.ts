@@ -3,13 +3,15 @@ import { EveryKey } from "../../src/features/query/storage/open-index.ts";
 import { StoreIndex } from "../../src/features/query/storage/store-index.ts";
 import { parseOtlpEndpoint } from "../../src/features/telemetry/platform/otlp-endpoint.ts";
 import { tracingSettingsOf } from "../../src/features/telemetry/platform/tracing-settings.ts";
+import { openObservers } from "../../src/features/telemetry/server/observers.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { silentTelemetry, type Telemetry } from "../../src/ports/telemetry.ts";
-import { openObservers } from "../../src/server/node/observers.ts";
+import { watchLoad } from "../../src/server/protection/watched-calls.ts";
 import { startServer } from "../../src/server/server.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { protectionOf, type SettingFlags } from "./protection-settings.ts";
+import { featureRoutes } from "./routes.ts";
 
 export interface ObservedServer {
   readonly url: string;
@@ -33,7 +35,6 @@ export async function startObservedServer(
     options: {
       metricsListen: { proto: "tcp", host: "127.0.0.1", port: 0 },
       profilingMetrics: false,
-      shedding: protectionOf(options.flags).shedding,
       tracing: tracingSettingsOf(parseOtlpEndpoint(options.otlp ?? ""), {}),
     },
     clock,
@@ -47,29 +48,34 @@ export async function startObservedServer(
       },
     },
   });
-  const { telemetry } = observers;
-  const store = await observers.store(new MemoryStore());
+  const { telemetry, measures, meters } = observers;
+  const { shedding } = protectionOf(options.flags);
+  const load = watchLoad({ shedding, clock, telemetry, measures, meters });
+  const store = observers.store(new MemoryStore());
   const ports = { store, clock, random, telemetry };
   const terms = new EveryKey();
-  const index = new StoreIndex({ ...ports, measures: observers.measures, terms, publishes: true });
+  const index = new StoreIndex({ ...ports, measures, terms, publishes: true });
   const engine = new Engine({
     ...ports,
     index: () => index,
-    meter: observers.measures?.engineMeter,
-    qrfState: observers.qrfState,
+    meter: measures?.engineMeter,
+    qrfState: () => load.shedder?.state ?? "disengaged",
     defaultNamespace: "default",
     jsonBytesMax: 1024 * 1024,
     defaultTtlSeconds: 30,
     maxTtlSeconds: 1_800,
     acquireBlockSeconds: 60,
   });
+  load.shedder?.start();
   await observers.listen({
+    ...load,
     lockd: () => engine,
     indexBacklog: () => index.backlog(),
     ready: () => true,
   });
   const server = await startServer({
-    lockd: await observers.lockd(engine),
+    featureRoutes,
+    lockd: load.watch(engine),
     clock,
     random,
     telemetry,
@@ -89,6 +95,7 @@ export async function startObservedServer(
       await server.stop();
       await observers.unlisten();
       await engine.close();
+      load.shedder?.stop();
       await observers.stop();
     },
   };

@@ -12,6 +12,7 @@ import type { AccessRules } from "../../src/server/access.ts";
 import { type RunningServer, type ServerOptions, startServer } from "../../src/server/server.ts";
 import type { TlsOptions } from "../../src/server/tls/tls-connections.ts";
 import { backendHash, openStore } from "../../src/storage/open.ts";
+import { featureRoutes } from "./routes.ts";
 
 export interface RealServer {
   readonly url: string;
@@ -87,6 +88,7 @@ export async function startRealServer(options: {
       ? []
       : [{ proto: "unix" as const, path: join(directory, "lockd.sock") }];
   const server = await startServer({
+    featureRoutes,
     lockd: engine,
     clock,
     random,

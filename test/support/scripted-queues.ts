@@ -9,6 +9,7 @@ import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { type RunningServer, startServer } from "../../src/server/server.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { disabledQueues } from "./disabled-queues.ts";
+import { featureRoutes } from "./routes.ts";
 
 /** A delivery of one message; `over` changes what matters to the test. */
 export function delivery(over: Partial<Delivery> = {}): Delivery {
@@ -127,6 +128,7 @@ export async function startScriptedQueues(
     acquireBlockSeconds: 60,
   });
   const server = await startServer({
+    featureRoutes,
     lockd: withQueues(engine, queues),
     clock,
     random,

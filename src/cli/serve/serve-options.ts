@@ -5,13 +5,11 @@
 
 import { UsageError } from "../../api/usage-error.ts";
 import { islandSettingsOf } from "../../features/islands/cli/island-settings.ts";
-import {
-  type OtlpEndpoint,
-  parseOtlpEndpoint,
-} from "../../features/telemetry/platform/otlp-endpoint.ts";
+import { parseOtlpEndpoint } from "../../features/telemetry/platform/otlp-endpoint.ts";
 import { tracingSettingsOf } from "../../features/telemetry/platform/tracing-settings.ts";
 import { type LogLevel, parseLogLevel } from "../../platform/telemetry.ts";
 import { parseSize } from "../../platform/values.ts";
+import type { OtlpEndpoint } from "../../ports/tracing-settings.ts";
 import type { EngineSettings, NodeOptions } from "../../server/node/options.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
 import { encryptionOptionsOf } from "../store/encryption-options.ts";

@@ -10,7 +10,7 @@ import { type Json, writeFields } from "../../api/operations/fields.ts";
 import { deliveredState, queueCalls, receipt } from "../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, ServedQueues } from "../../api/queues.ts";
 import { ClientGone, type Exchange, StreamBroken } from "../http/exchange.ts";
-import { exactChunks } from "../http/response-streams.ts";
+import { checkedChunks } from "../http/response-streams.ts";
 import { headerFlag, requestReader } from "./from-table.ts";
 import { formatReader, JsonMessageWriter } from "./json-messages.ts";
 
@@ -259,7 +259,7 @@ export class DeliveryWriter {
       }
       this.#isInPayload = true;
       await this.#exchange.write(head);
-      for await (const chunk of exactChunks(payload, payloadBytes)) {
+      for await (const chunk of checkedChunks(payload, payloadBytes)) {
         await this.#exchange.write(chunk);
       }
       await this.#exchange.write(tail);

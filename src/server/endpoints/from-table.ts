@@ -3,7 +3,6 @@ import { hash } from "node:crypto";
 import { failure } from "../../api/errors.ts";
 import { exactHeader, joinExact } from "../../api/exact-seconds.ts";
 import { fromJsonBytes, isJsonObject, type JsonBytes, printJson } from "../../api/json-text.ts";
-import type { Lockd } from "../../api/lockd.ts";
 import {
   type AnyFields,
   type Field,
@@ -266,18 +265,4 @@ class ResponseCache<Result> {
       this.#responses.delete(this.#responses.keys().next().value ?? "");
     return result;
   }
-}
-
-/** The route of a call that a standby serves too. It has no engine, so the call gets `cluster`. */
-export function clusterRoute(any: AnyPlainOperation): Route {
-  const operation = any as unknown as PlainOperation<unknown, unknown>;
-  const read = requestReader(operation);
-  return {
-    operation: any,
-    run: async (exchange) => {
-      const request = await read(exchange);
-      const lockd = { cluster: exchange.clusterFor(operation, request) } as Lockd;
-      sendResult(exchange, operation, await operation.run(lockd, request, exchange));
-    },
-  };
 }

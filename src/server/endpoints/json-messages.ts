@@ -21,7 +21,7 @@ import { base64Chunks, readAll } from "../../platform/bytes/chunks.ts";
 import { parseHeaderValue } from "../../platform/multipart/part-headers.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { collectText } from "../http/request-body.ts";
-import { exactChunks } from "../http/response-streams.ts";
+import { checkedChunks } from "../http/response-streams.ts";
 import { JsonOutline } from "../json-outline.ts";
 import { bodyBytesMaxDefault } from "../limits.ts";
 import { bodyReader, requestReader } from "./from-table.ts";
@@ -121,7 +121,7 @@ export class JsonMessageWriter {
   async write(fields: is.Json, source: PayloadSource): Promise<void> {
     const { payload, payloadBytes, payloadContentType } = source;
     try {
-      const chunks = exactChunks(payload, payloadBytes);
+      const chunks = checkedChunks(payload, payloadBytes);
       const bytes = payloadBytes <= plainPayloadBytesMax ? await readAll(chunks) : undefined;
       if (bytes !== undefined) {
         await this.#begin(printJson({ ...fields, ...payloadField(bytes, payloadContentType) }));

@@ -14,7 +14,7 @@ const decompressors = {
 } as const;
 
 /**
- * Guards against decompression bombs. Attachments and payloads have no size limit, and a proxy's
+ * Protects against decompression bombs. Attachments and payloads have no size limit, and a proxy's
  * limit counts compressed bytes, so a kilobyte of Brotli could fill the store. Beyond `freeBytes`,
  * a body may expand only by `factorMax`.
  */

@@ -10,7 +10,7 @@ import { failure, type LockdError } from "../../api/errors.ts";
 import { headerBytesMax, headerLinesMax, headersTimeoutMs, idleConnectionMs } from "../limits.ts";
 import { type Connections, endLingering } from "../listener.ts";
 import type { Router } from "../router.ts";
-import { offerWebSocket } from "../websocket/upgrade.ts";
+import { acceptWebSockets } from "../websocket/upgrade.ts";
 import { errorResponse } from "./exchange.ts";
 import { connectRefusal, expectationRefusal } from "./messages.ts";
 
@@ -41,7 +41,7 @@ export function http1Server(
   // the pending response would be discarded.
   Object.assign(server, { httpAllowHalfOpen: true });
   handleClientErrors(server, router, pipelines);
-  const retireWebSockets = offerWebSocket(server, {
+  const retireWebSockets = acceptWebSockets(server, {
     router,
     pipelines,
     callsMax: webSocketCallsMax,

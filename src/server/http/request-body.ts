@@ -136,7 +136,7 @@ interface LongBodyRules extends Pick<OutlineRules, "valuesMax"> {
 }
 
 /**
- * The exact text of a JSON body that may be long, in a call whose URL overrides the body's
+ * The unchanged text of a JSON body that may be long, in a call whose URL overrides the body's
  * `namespace`. Rights, depth and count are checked as early as the bytes allow.
  * @throws invalid_body, overloaded, `tooLargeCode`, and what a missing right throws
  */

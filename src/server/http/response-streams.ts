@@ -52,7 +52,7 @@ export function lentChunks(body: BodyOutStream): AsyncIterable<Uint8Array> {
 }
 
 /** Like `lentChunks`, but checks the length: a byte too few or too many would corrupt a message. */
-export async function* exactChunks(payload: BodyOut, size: number): AsyncGenerator<Uint8Array> {
+export async function* checkedChunks(payload: BodyOut, size: number): AsyncGenerator<Uint8Array> {
   let left = size;
   for await (const chunk of payload instanceof Uint8Array ? [payload] : lentChunks(payload)) {
     left -= chunk.length;

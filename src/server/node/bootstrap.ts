@@ -83,7 +83,9 @@ function missingFiles(files: BootstrapFiles): (keyof BootstrapFiles)[] {
 async function refuseStoreOfOtherCa(options: BootstrapOptions): Promise<void> {
   const { ca, server } = options.files;
   const store = await options.store();
-  const reason = store && (await signOfOtherCa(store));
+  if (store === undefined) return;
+  const { signOfOtherCa } = await import("./served-engine.ts");
+  const reason = await signOfOtherCa(store.url, store);
   // Another server that starts at the same time may have made both the CA and the store.
   if (reason === undefined || existsSync(ca)) return;
   throw new UsageError(
@@ -91,21 +93,6 @@ async function refuseStoreOfOtherCa(options: BootstrapOptions): Promise<void> {
       `THIS_HOST --out second.pem' on the first host, copy that file to ${server}, and start ` +
       `again. If this is the first host, put ${ca} back from your backup, or serve another store`,
   );
-}
-
-async function signOfOtherCa({ url, label, blobs }: BootstrapStore): Promise<string | undefined> {
-  const { storeEncryption } = await import("../../storage/open.ts");
-  const keyIds = (await storeEncryption(url, { settings: blobs }))?.keyIds.join(" and ");
-  if (keyIds) return `${label} is encrypted with the storage key ${keyIds}, which a new CA lacks`;
-  const location = await (await import("../../storage/store-location.ts")).locationOf(url);
-  if (location.kind !== "log") return undefined;
-  const { readLogOwner, openError } = await import(
-    "../../features/shared-log/storage/log/open-log.ts"
-  );
-  const owner = await readLogOwner(location.url, { settings: blobs }).catch((error: unknown) => {
-    throw openError(error);
-  });
-  return owner?.cas?.length ? `${label} is served by ${owner.node}, which has a CA` : undefined;
 }
 
 async function writersOf({ files, configText, nowMs }: BootstrapOptions) {

@@ -2,7 +2,6 @@
 
 import { createSecureContext } from "node:tls";
 import { reasonOf } from "../../api/usage-error.ts";
-import { ExpiringClients } from "../../features/islands/server/expiring-clients.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { parseServerBundle, type ServerBundle, tlsOptionsOf } from "../../security/bundle.ts";
@@ -49,7 +48,6 @@ interface ExtraBundle {
 }
 
 export class ServerCertificates {
-  readonly expiring: ExpiringClients;
   readonly #options: CertificateOptions;
   readonly #telemetry: Telemetry;
   #bundle: ServerBundle;
@@ -71,7 +69,6 @@ export class ServerCertificates {
   constructor(options: CertificateOptions, telemetry: Telemetry) {
     this.#options = options;
     this.#telemetry = telemetry;
-    this.expiring = new ExpiringClients(telemetry);
     this.#stamp = this.#stampNow();
     this.#bundle = this.#readBundle();
     this.#deniedSerials = this.#readDenylist(undefined);
@@ -84,13 +81,7 @@ export class ServerCertificates {
 
   tlsOptions(defaultNamespace: string): TlsOptions {
     const { streamsMax, rules } = this.#options;
-    const onAccepted = this.expiring.onConnection.bind(this.expiring);
-    return {
-      material: this.material,
-      streamsMax,
-      rules: { ...rules, defaultNamespace },
-      onAccepted,
-    };
+    return { material: this.material, streamsMax, rules: { ...rules, defaultNamespace } };
   }
 
   /** From now on, reloads reach this server and expiring certificates are logged. */
@@ -167,7 +158,6 @@ export class ServerCertificates {
       serverWarningMs: expiryWarningMs(leaf),
       caWarningMs: expiryWarningMs(ca),
       deniedSerials: this.material.denied.size,
-      expiringClients: this.expiring.count,
     };
   }
 

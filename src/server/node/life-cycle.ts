@@ -1,15 +1,17 @@
 /** Runs a node as the main job of its process: start, serve until it is stopped, drain, close. */
+
 import { AssertionError } from "node:assert";
 import { once } from "node:events";
+import { promisify } from "node:util";
 import { failure } from "../../api/errors.ts";
 import type { StoreFault } from "../../api/observation.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { isOpenToOthers } from "../../security/key-file-mode.ts";
 import type { RunningServer } from "../server.ts";
 import type { ServingNode } from "./node.ts";
 import type { NodeOptions } from "./options.ts";
-import { notifySystemd } from "./systemd.ts";
 
 export interface ProcessControl {
   readonly version: string;
@@ -33,7 +35,7 @@ export async function runNode(options: NodeOptions, control: ProcessControl): Pr
   warnOfReadableBundles(options, telemetry);
   const certificates = await openCertificates(options, telemetry);
   let node: ServingNode | undefined;
-  const checkKeys = (): void => node?.keys()?.logChanges(telemetry);
+  const checkKeys = (): void => node?.checkStorageKeys();
   control.onReload?.(() => {
     if (certificates !== undefined) certificates.reload();
     else telemetry.info("server.lifecycle.core", "mtls.reload.skipped", { mtls: false });
@@ -55,7 +57,7 @@ export async function runNode(options: NodeOptions, control: ProcessControl): Pr
   };
   try {
     logUnhandledRejections(node.server, telemetry, onBug);
-    void notifySystemd({ env: process.env, telemetry });
+    void notifySystemd(process.env, telemetry);
     const task = control.task?.(node);
     const stopped = signal.aborted ? 0 : once(signal, "abort").then(() => 0);
     const ends = [stopped, bug.promise, task, control.stopsOnFailure ? failed(node) : undefined];
@@ -98,4 +100,21 @@ function logUnhandledRejections(
     });
     if (reason instanceof AssertionError) onBug();
   });
+}
+
+/**
+ * Tells systemd that the server has started, if it waits for that. Its protocol needs a unix
+ * datagram socket, which Node.js lacks, so `systemd-notify` sends the message; the unit must have
+ * `NotifyAccess=all`. Never rejects.
+ */
+async function notifySystemd(env: NodeJS.ProcessEnv, telemetry: Telemetry): Promise<void> {
+  if (!env.NOTIFY_SOCKET) return;
+  const { execFile } = await import("node:child_process");
+  try {
+    await promisify(execFile)("systemd-notify", ["READY=1"], { env });
+  } catch (error) {
+    const advice = "put systemd-notify on the PATH, or use Type=exec in the unit";
+    const fields = { error: reasonOf(error), advice };
+    telemetry.warn("server.lifecycle.core", "systemd.notify.failed", fields);
+  }
 }

@@ -1,6 +1,6 @@
 /**
- * Assembles one lockd server from its observers, listeners, island and ownership of the store.
- * Signals and exit codes are left to `life-cycle.ts`.
+ * Puts core and features together into one lockd server: its listeners, its ownership of the store,
+ * its island and its observers. Signals and exit codes are left to `life-cycle.ts`.
  */
 
 import { rmSync } from "node:fs";
@@ -11,39 +11,37 @@ import type { StoreFault } from "../../api/observation.ts";
 import { type Health, healthOf } from "../../api/server-health.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { isLinkedSocket, socketName } from "../../embedded/owner-socket.ts";
-import type { KeyWatch } from "../../features/encryption/server/key-watch.ts";
-import { servedEnrolment } from "../../features/islands/server/enrolment.ts";
-import type { ServedIsland } from "../../features/islands/server/served-island.ts";
-import type { SharedRevocations } from "../../features/islands/server/shared-revocations.ts";
-import type { LockdMetrics } from "../../features/telemetry/server/lockd-metrics.ts";
+import {
+  type IslandServices,
+  openIslandServices,
+} from "../../features/islands/server/island-services.ts";
+import { warnOfIgnoredVariables } from "../../features/telemetry/platform/tracing-settings.ts";
 import { systemRandom } from "../../platform/random.ts";
 import { usableSocketPath } from "../../platform/socket-path.ts";
-import { type MachineClock, pause, within } from "../../ports/clock.ts";
+import { type MachineClock, pause } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Standby } from "../../storage/standby.ts";
 import type { StoreFaults } from "../../storage/store-faults.ts";
 import type { StoreLocation } from "../../storage/store-location.ts";
+import type { Route } from "../endpoints/route.ts";
 import type { ListenerAddress } from "../listener.ts";
-import type { GuardDependencies } from "../protection/connection-guard.ts";
-import type { DrainSummary, HandOver, RunningServer, ServerOptions } from "../server.ts";
+import type { HandOver, RunningServer, ServerOptions } from "../server.ts";
 import type { ServerCertificates } from "./certificates.ts";
-import { openObservers } from "./observers.ts";
+import type { NodeContext } from "./context.ts";
 import type { HaOptions, NodeOptions } from "./options.ts";
 import { Ownership } from "./ownership.ts";
 import {
+  type EngineContext,
   forwarding,
-  type NodeContext,
   openServedEngine,
   openServedStandby,
+  type ServedEngine,
 } from "./served-engine.ts";
 import { sweepLoop } from "./sweep-loop.ts";
 
-/** How long a handover waits while the other islands are notified that this server leaves. */
-const leaveBeforeHandOverMs = 250;
-
 const failurePollMs = 1_000;
 
-export interface NodeDependencies extends Pick<NodeContext, "version" | "blobs"> {
+export interface NodeDependencies extends Pick<EngineContext, "version" | "blobs"> {
   /** Required if the options have `tls`. */
   readonly certificates?: ServerCertificates | undefined;
   readonly telemetry: Telemetry;
@@ -58,7 +56,10 @@ export interface ServingNode {
   readonly server: RunningServer;
   /** The engine of the current ownership. */
   readonly lockd: Lockd;
-  keys(): KeyWatch | undefined;
+  /** Follows the client certificates that expire soon; undefined without TLS. */
+  readonly expiring: IslandServices["expiring"];
+  /** Logs if the key files have changed so that the next start would use other keys, or fail. */
+  checkStorageKeys(): void;
   health(): Health;
   /** Resolves with a fault of the store that only a restart ends, or without one at `ended`. */
   failure(ended: AbortSignal): Promise<StoreFault | undefined>;
@@ -74,12 +75,11 @@ export async function startNode(
   dependencies: NodeDependencies,
 ): Promise<ServingNode | undefined> {
   const defaultNamespace = normalizeNamespace(options.defaultNamespace, "default");
-  const shared = { ...dependencies, options, defaultNamespace };
-  const node = new Node({
-    ...shared,
-    observers: await openObservers(shared),
-    random: systemRandom(),
-  });
+  const context = { ...dependencies, options, defaultNamespace, random: systemRandom() };
+  const observers = await openObservers(context);
+  const load = await openLoad(context, observers);
+  const { telemetry } = observers ?? context;
+  const node = new Node({ ...context, observers, load, telemetry });
   try {
     return await node.start();
   } catch (error) {
@@ -89,35 +89,40 @@ export async function startNode(
   }
 }
 
+/** The endpoints that the features add to those of the core. */
+export async function loadFeatureRoutes(): Promise<readonly Route[]> {
+  const [{ backupRoutes }, { islandRoutes }, { queryRoutes }, { observationRoutes }] =
+    await Promise.all([
+      import("../../features/backup/server/endpoints.ts"),
+      import("../../features/islands/server/endpoints.ts"),
+      import("../../features/query/server/endpoints.ts"),
+      import("../../features/watch/server/endpoints.ts"),
+    ]);
+  return [...backupRoutes, ...islandRoutes, ...queryRoutes, ...observationRoutes];
+}
+
+type NodeParts = NodeDependencies & Omit<EngineContext, "islands">;
+
 class Node {
-  readonly #deps: NodeDependencies & NodeContext;
+  readonly #deps: NodeParts;
   readonly #stopping = new AbortController();
-  #ownership: Ownership | undefined;
+  #ownership: Ownership<ServedEngine> | undefined;
   #server: RunningServer | undefined;
-  #island: ServedIsland | undefined;
+  #islands: IslandServices | undefined;
   #drains = true;
 
-  constructor(deps: NodeDependencies & NodeContext) {
+  constructor(deps: NodeParts) {
     this.#deps = deps;
   }
 
   async start(): Promise<ServingNode> {
     const deps = this.#deps;
-    const { options, clock, random, observers, certificates, signal } = deps;
-    const { telemetry, measures } = observers;
-    const servedIsland =
-      options.island &&
-      (await (
-        await import("../../features/islands/server/served-island.ts")
-      ).openIsland(deps, options.island));
-    this.#island = servedIsland;
-    const sharedRevocations = await this.#shareRevocations();
-    const standby = await openServedStandby(deps);
+    const { options, clock, random, telemetry, observers, certificates, signal } = deps;
+    const { signal: ended } = this.#stopping;
+    const islands = await openIslandServices({ ...deps, ownership: () => this.#ownership, ended });
+    this.#islands = islands;
+    const standby = await openServedStandby({ ...deps, islands });
     const location = standby.place;
-    const island = servedIsland && {
-      options: () => servedIsland.options(location),
-      started: () => servedIsland.started(),
-    };
     // Leases survive in a shared log, so a drain would only keep a standby waiting.
     this.#drains = location.kind !== "log" || options.ha.mode === "single";
     const { StoreFaults } = await import("../../storage/store-faults.ts");
@@ -126,15 +131,14 @@ class Node {
       ...deps,
       standby,
       faults,
-      telemetry,
       ha: effectiveHaOptions(location, options, telemetry),
       // A server may take the store at once from an owner with its own name. Process ids repeat in
       // containers, so the default name has a random part; only `--self` gives a stable one.
       node: options.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
       cas: () => certificates?.caFingerprints() ?? [],
-      openEngine: (store) => openServedEngine({ ...deps, island, sharedRevocations }, store),
+      openEngine: (store) => openServedEngine({ ...deps, islands }, store, location),
       onChange: (isActive) => {
-        measures?.count("lockd.ha.changes", 1, { lockd_ha_state: isActive ? "active" : "passive" });
+        observers?.onRoleChange(isActive);
         if (isActive) void this.#listenOnOwnerSocket(location);
       },
     });
@@ -142,16 +146,14 @@ class Node {
     signal?.addEventListener("abort", standby.interrupt);
     await ownership.prepare();
     signal?.removeEventListener("abort", standby.interrupt);
-    const enrolment = servedEnrolment(deps, servedIsland?.file, sharedRevocations);
-    const server = await this.#listen(ownership, standby, enrolment?.enrol);
+    await this.#startObserving(ownership, islands);
+    const server = await this.#listen(ownership, standby, islands);
     this.#server = server;
-    const { signal: ended } = this.#stopping;
     certificates?.serve(server, clock, ended);
     // Join before claiming the store: a server that cannot join must not displace its predecessor.
-    await servedIsland?.start();
+    await islands.join();
     await ownership.start([options.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
-    void enrolment?.maintain(ended);
-    void sharedRevocations?.run();
+    islands.maintain();
     void sweepLoop(
       { sweep: options.sweep, clock, telemetry, ownership, idleMs: server.idleMs },
       ended,
@@ -159,7 +161,8 @@ class Node {
     return {
       server,
       lockd: forwarding(() => ownership.owned().engine),
-      keys: () => ownership.served?.keys,
+      expiring: islands.expiring,
+      checkStorageKeys: () => ownership.served?.keys?.logChanges(telemetry),
       health: () => healthOf({ ha: ownership.status(), draining: ended.aborted }),
       failure: (over) => this.#awaitFailure(faults, over),
       stop: () => this.stop(),
@@ -179,92 +182,82 @@ class Node {
   }
 
   async stop(): Promise<void> {
-    const { observers } = this.#deps;
+    const { observers, load } = this.#deps;
     const ownership = this.#ownership;
     this.#stopping.abort();
     try {
       const drains = this.#drains && ownership?.served !== undefined;
       // A failure is thrown below, once the listeners are closed.
       const handOver: HandOver = async (quiet) =>
-        ownership?.stop(() => quiet().then(() => this.#leaveBriefly())).catch(() => {});
+        ownership?.stop(() => quiet().then(() => this.#islands?.leaveBriefly())).catch(() => {});
       if (ownership?.yieldToStandby() === true) await this.#server?.stop(async () => {});
       else await this.#server?.stop(drains ? undefined : handOver);
     } finally {
-      await observers.unlisten();
-      await ownership?.stop().finally(() => this.#island?.close());
-      await observers.stop();
+      await observers?.unlisten();
+      await ownership?.stop().finally(() => this.#islands?.close());
+      load?.shedder?.stop();
+      await observers?.stop();
     }
   }
 
-  /** Learns, before this server listens, what was revoked while it was down. */
-  async #shareRevocations(): Promise<SharedRevocations | undefined> {
-    const { certificates, clock, observers } = this.#deps;
-    if (certificates === undefined) return undefined;
-    const shared = new (
-      await import("../../features/islands/server/shared-revocations.ts")
-    ).SharedRevocations({
-      ...{ certificates, clock, observers, island: this.#island, ended: this.#stopping.signal },
-      ownership: () => this.#ownership,
-    });
-    await shared.catchUp();
-    return shared;
-  }
-
-  /** Leaves the cluster under a time limit: that needs the store, which a successor waits for. */
-  async #leaveBriefly(): Promise<void> {
-    const left = this.#island?.leave();
-    if (left !== undefined) await within(this.#deps.clock, leaveBeforeHandOverMs, left);
-  }
-
-  async #listen(
-    ownership: Ownership,
-    standby: Standby,
-    enrol: ServerOptions["enrol"],
-  ): Promise<RunningServer> {
-    const { place: location, writer } = standby;
-    const { options, clock, random, observers, certificates, defaultNamespace, onBug } = this.#deps;
-    const { telemetry, measures } = observers;
-    await observers.listen({
+  /** Starts load shedding and the metrics listener, if they are on. @throws listen_failed */
+  async #startObserving(ownership: Ownership<ServedEngine>, islands: IslandServices) {
+    const { observers, load, certificates } = this.#deps;
+    if (load === undefined) return;
+    load.shedder?.start();
+    await observers?.listen({
+      ...load,
       lockd: () => ownership.served?.engine,
       ha: () => ownership.status(),
       indexBacklog: () => ownership.served?.indexBacklog() ?? [],
       ready: () => this.#server !== undefined && !this.#stopping.signal.aborted,
       certificates: certificates && (() => certificates.summary()),
+      expiringClients: () => islands.expiring?.count ?? 0,
       encryption: () => ownership.served?.keys,
       space: () => ownership.space(),
     });
+  }
+
+  async #listen(
+    ownership: Ownership<ServedEngine>,
+    { place: location, writer }: Standby,
+    islands: IslandServices,
+  ): Promise<RunningServer> {
+    const deps = this.#deps;
+    const { options, clock, random, telemetry, observers, certificates, defaultNamespace } = deps;
     const ownerSockets =
       ownership.served === undefined ? [] : await ownerSocket(location, telemetry);
     const { startServer } = await import("../server.ts");
-    const { noCluster } = await import("../../features/islands/engine/consensus/no-island.ts");
+    const featureRoutes = await loadFeatureRoutes();
     return await startServer({
       sparesLoopback: options.sparesLoopback,
       bodyIdleTimeoutMs: options.bodyIdleTimeoutMs,
       drainGraceMs: options.drainGraceMs,
       shutdownTimeoutMs: options.shutdownTimeoutMs,
       lockd: () => ownership.owned().lockd(),
+      featureRoutes,
       gate: ownership,
-      cluster: this.#island?.node ?? noCluster,
-      leaveCluster: async () => this.#island?.leave(),
-      forwards: ownership.status().mode === "concurrent",
+      cluster: islands.cluster,
+      leaveCluster: islands.leave,
+      openForwarder: await forwarderFor(deps, ownership),
       ...(writer && { writer }),
-      tls: certificates?.tlsOptions(defaultNamespace),
+      tls: certificates && { ...certificates.tlsOptions(defaultNamespace), ...islands.tls },
       defaultNamespace,
-      enrol,
-      guard: await openGuard(options, { clock, telemetry, measures }),
-      observer: observers.requests,
-      onDrained: (drain) => recordDrain(measures, drain),
+      enrol: islands.enrol,
+      guard: await openGuard(deps),
+      observer: observers?.requests,
+      onDrained: observers?.onDrained,
       clock,
       random,
       telemetry,
       listeners: [options.listen, ...ownerSockets],
-      onBug,
+      onBug: deps.onBug,
     });
   }
 
   /** After a takeover, listens on the socket in the store directory, which only the owner binds. */
   async #listenOnOwnerSocket(location: StoreLocation): Promise<void> {
-    const { telemetry } = this.#deps.observers;
+    const { telemetry } = this.#deps;
     const server = this.#server;
     if (server === undefined) return;
     for (const address of await ownerSocket(location, telemetry)) {
@@ -301,18 +294,38 @@ async function ownerSocket(
   return [];
 }
 
-async function openGuard({ guard: limits }: NodeOptions, deps: Omit<GuardDependencies, "limits">) {
-  if (limits === undefined) return undefined;
-  const { ConnectionGuard } = await import("../protection/connection-guard.ts");
-  return new ConnectionGuard({ ...deps, limits });
+/** Undefined when metrics and tracing are off; none of their code is loaded then. */
+async function openObservers(context: NodeContext) {
+  const { metricsListen, tracing } = context.options;
+  warnOfIgnoredVariables(tracing, context.telemetry);
+  if (metricsListen === undefined && tracing.endpoint === undefined) return undefined;
+  const observers = await import("../../features/telemetry/server/observers.ts");
+  return await observers.openObservers(context);
 }
 
-/** Records the drain histograms; only a scrape during shutdown sees them. */
-function recordDrain(measures: LockdMetrics | undefined, drain: DrainSummary): void {
-  if (measures === undefined) return;
-  measures.observe("lockd.shutdown.drain.active_leases", drain.activeLeases, {});
-  measures.observe("lockd.shutdown.drain.remaining_leases", drain.remainingLeases, {});
-  measures.observe("lockd.shutdown.drain.elapsed_seconds", drain.elapsedMs / 1000, {});
+async function openLoad(context: NodeContext, observers: EngineContext["observers"]) {
+  const { options, clock, telemetry } = context;
+  const { measures, meters } = observers ?? {};
+  if (options.shedding === undefined && measures === undefined) return undefined;
+  const { watchLoad } = await import("../protection/watched-calls.ts");
+  return watchLoad({ shedding: options.shedding, clock, telemetry, measures, meters });
+}
+
+async function openGuard({ options, clock, telemetry, observers }: NodeParts) {
+  const { guard: limits } = options;
+  if (limits === undefined) return undefined;
+  const { ConnectionGuard } = await import("../protection/connection-guard.ts");
+  return new ConnectionGuard({ limits, clock, telemetry, measures: observers?.measures });
+}
+
+/** Only in the mode `concurrent`, which needs a shared log, does a standby forward requests. */
+async function forwarderFor(
+  { clock, certificates }: NodeContext,
+  gate: Ownership<ServedEngine>,
+): Promise<ServerOptions["openForwarder"]> {
+  if (gate.status().mode !== "concurrent") return undefined;
+  const { OwnerForwarder } = await import("../../features/shared-log/server/forwarder.ts");
+  return (peerOn) => new OwnerForwarder({ clock, gate, material: certificates?.material, peerOn });
 }
 
 /** The URL at which others reach a server: a wildcard address is replaced by the host name. */

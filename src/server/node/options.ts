@@ -3,10 +3,9 @@
  */
 import type { HaStatus } from "../../api/observation.ts";
 import type { EngineOptions } from "../../engine/options.ts";
-import type { FanOutSettings, IslandOptions } from "../../features/islands/ports/peers.ts";
-import type { TracingSettings } from "../../features/telemetry/platform/tracing-settings.ts";
 import type { BlobSettings } from "../../ports/blob-settings.ts";
 import type { EncryptionOptions } from "../../ports/encryption-options.ts";
+import type { TracingSettings } from "../../ports/tracing-settings.ts";
 import type { AccessRules } from "../access.ts";
 import type { ListenerAddress } from "../listener.ts";
 import type { GuardLimits } from "../protection/connection-guard.ts";
@@ -28,6 +27,8 @@ export interface NodeOptions extends ObserverOptions, Pick<ServerOptions, Server
   readonly tls: CertificateOptions | undefined;
   /** Undefined: the connection guard is off. */
   readonly guard: GuardLimits | undefined;
+  /** Undefined: load shedding is off. */
+  readonly shedding: SheddingOptions | undefined;
   /** Not yet normalised. */
   readonly defaultNamespace: string;
   readonly engine: EngineSettings;
@@ -40,8 +41,6 @@ export interface ObserverOptions {
   /** Also export metrics of the runtime. */
   readonly profilingMetrics: boolean;
   readonly tracing: TracingSettings;
-  /** Undefined: load shedding is off. */
-  readonly shedding: SheddingOptions | undefined;
 }
 
 /** For servers that share a store. */
@@ -54,7 +53,7 @@ export interface HaOptions {
 }
 
 /** For a server whose store is an island of a cluster. */
-export interface IslandSettings extends Pick<IslandOptions, "onlyJoins" | "witness"> {
+export interface IslandSettings {
   /** The URL at which other islands reach this server. */
   readonly self: string;
   /** A server with a name keeps `islands.json` in `configDirectory`. */
@@ -65,7 +64,19 @@ export interface IslandSettings extends Pick<IslandOptions, "onlyJoins" | "witne
   readonly joinsOthers: boolean;
   /** The store was restored from an older copy, so its votes must not count. */
   readonly isRestored: boolean;
-  readonly fanOut: FanOutSettings;
+  /** The server never bootstraps a cluster; it waits until another one admits it. */
+  readonly onlyJoins?: boolean | undefined;
+  /** The URL of a witness that votes once there are two islands, unless the voters are named. */
+  readonly witness?: string | undefined;
+  /** Timeout and retries of calls to another island. */
+  readonly fanOut: {
+    readonly timeoutMs: number;
+    readonly attempts: number;
+    readonly baseDelayMs: number;
+    readonly multiplier: number;
+    readonly maxDelayMs: number;
+    readonly clientWaitMs?: number | undefined;
+  };
   /** Undefined: the TC client bundle is looked for in `configDirectory`. @throws invalid_bundle */
   tcBundlePath(): string | undefined;
   readonly configDirectory: string | undefined;

@@ -16,8 +16,8 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Occupied, Standby } from "../../storage/standby.ts";
 import type { StoreFaults } from "../../storage/store-faults.ts";
 import type { KnownOwner, OwnershipGate, Redirect } from "../gate.ts";
+import type { OwnedEngine } from "./context.ts";
 import type { HaOptions } from "./options.ts";
-import type { ServedEngine } from "./served-engine.ts";
 
 const pollIntervalMs = 1_000;
 
@@ -32,7 +32,7 @@ const pollWaitMs = 2_000;
 
 const sys = "server.lifecycle.core";
 
-export interface OwnershipDependencies {
+export interface OwnershipDependencies<Served> {
   readonly standby: Standby;
   readonly faults: StoreFaults;
   readonly ha: HaOptions;
@@ -43,19 +43,19 @@ export interface OwnershipDependencies {
   readonly cas: () => readonly string[];
   readonly clock: Clock;
   readonly telemetry: Telemetry;
-  readonly openEngine: (store: Store) => Promise<ServedEngine>;
+  readonly openEngine: (store: Store) => Promise<Served>;
   readonly onChange: (isActive: boolean) => void;
   readonly onBug: () => void;
 }
 
-export class Ownership implements OwnershipGate {
-  readonly #deps: OwnershipDependencies;
+export class Ownership<Served extends OwnedEngine> implements OwnershipGate {
+  readonly #deps: OwnershipDependencies<Served>;
   readonly #stopping = new AbortController();
   readonly #faults: StoreFaults;
   #endpoints: readonly string[] = [];
-  #served: ServedEngine | undefined;
+  #served: Served | undefined;
   /** The engine during a stop, until the calls in flight have finished. */
-  #finishing: ServedEngine | undefined;
+  #finishing: Served | undefined;
   /** Who had the store at the last poll, or why that poll failed. */
   #occupancy: Occupied = { detail: "this server is starting" };
   #owner: (KnownOwner & { replace(): void }) | undefined;
@@ -68,18 +68,18 @@ export class Ownership implements OwnershipGate {
   #stopped: Promise<void> | undefined;
   #lastFailure: string | undefined;
 
-  constructor(deps: OwnershipDependencies) {
+  constructor(deps: OwnershipDependencies<Served>) {
     this.#deps = deps;
     this.#faults = deps.faults;
   }
 
   /** Undefined while this server is a standby. */
-  get served(): ServedEngine | undefined {
+  get served(): Served | undefined {
     return this.#served;
   }
 
   /** The engine for calls that were admitted. @throws node_passive */
-  owned(): ServedEngine {
+  owned(): Served {
     const served = this.#served ?? this.#finishing;
     if (served === undefined) throw this.#refusal();
     return served;
@@ -248,7 +248,7 @@ export class Ownership implements OwnershipGate {
   }
 
   /** Resolves when the ownership ends. */
-  async #serve(served: ServedEngine): Promise<void> {
+  async #serve(served: Served): Promise<void> {
     this.#wakeRequests();
     const ended = served.log?.ended;
     const over = AbortSignal.any([this.#stopping.signal, ...(ended ? [ended] : [])]);
@@ -309,7 +309,7 @@ export class Ownership implements OwnershipGate {
     this.#owner = owner && { ...owner, replaced: replaced.signal, replace: () => replaced.abort() };
   }
 
-  #resign(served: ServedEngine): void {
+  #resign(served: Served): void {
     this.#served = undefined;
     this.#faults.unwatch();
     served.engine.beginDrain(0, () => this.#refusal());

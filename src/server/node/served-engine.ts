@@ -1,66 +1,45 @@
 /**
- * The server's engine, on the store that the server owns. A restore replaces the engine, because
- * everything it has cached describes the old contents.
+ * Puts core and features together around a server's store: opens it as a standby, and builds the
+ * engine that serves it while this server is the owner.
  */
 
-import type { RestoreResult } from "../../api/backups.ts";
-import { failure } from "../../api/errors.ts";
-import type { LockdCall, ServedLockd } from "../../api/lockd.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { RevokingCluster } from "../../engine/revocations/revoked-serials.ts";
-import { watchKeys } from "../../features/encryption/server/key-watch.ts";
-import type { IslandOptions } from "../../features/islands/ports/peers.ts";
+import { openRestorable, type Restore } from "../../features/backup/server/restorable-engine.ts";
+import {
+  hasStorageKey,
+  logEncryption,
+  watchKeys,
+} from "../../features/encryption/server/key-watch.ts";
+import type { IslandServices } from "../../features/islands/server/island-services.ts";
 import type { Blobs } from "../../features/shared-log/storage/blobs/blobs.ts";
+import type { Observers } from "../../features/telemetry/server/observers.ts";
 import { isPostgresUrl } from "../../platform/postgres-url.ts";
 import type { BlobSettings } from "../../ports/blob-settings.ts";
-import type { MachineClock } from "../../ports/clock.ts";
-import type { EncryptionOptions } from "../../ports/encryption-options.ts";
-import type { Random } from "../../ports/random.ts";
 import type { Store } from "../../ports/store.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { ServerCertificates } from "./certificates.ts";
-import type { Observers } from "./observers.ts";
-import type { NodeOptions } from "./options.ts";
+import type { StoreLocation } from "../../storage/store-location.ts";
+import type { WatchedLoad } from "../protection/watched-calls.ts";
+import { loggedSettings, type NodeContext, noticesTo } from "./context.ts";
 import { ServerRevocations } from "./stored-revocations.ts";
 
-/** What the parts of one node share. */
-export interface NodeContext {
-  readonly options: NodeOptions;
-  readonly version: string;
-  readonly defaultNamespace: string;
-  readonly observers: Observers;
-  readonly clock: MachineClock;
-  readonly random: Random;
-  /** Undefined without TLS. */
-  readonly certificates?: ServerCertificates | undefined;
-  /** Undefined without TLS. */
-  readonly sharedRevocations?: RevokingCluster | undefined;
+/** The parts of a node that outlive its engines. */
+export interface EngineContext extends NodeContext {
+  /** Undefined when metrics and tracing are off. */
+  readonly observers: Observers | undefined;
+  /** Undefined when metrics and load shedding are off. */
+  readonly load: WatchedLoad | undefined;
+  readonly islands: IslandServices;
   /** Replaces the bucket that the store's URL names. */
   readonly blobs?: Blobs | undefined;
-  /** Present if the store is an island of a cluster. */
-  readonly island?: { options(): Promise<IslandOptions>; started(): void } | undefined;
 }
 
 export type ServedEngine = Awaited<ReturnType<typeof openServedEngine>>;
 
-export function noticesTo(telemetry: Telemetry) {
-  return (event: string, fields: Readonly<Record<string, string | number>>): void =>
-    telemetry.warn("storage.backend.core", event, fields);
-}
-
-export function loggedSettings(settings: BlobSettings, telemetry: Telemetry) {
-  const onEndpoint = (message: string) => noticesTo(telemetry)("storage.s3.endpoint", { message });
-  return { ...settings, onEndpoint };
-}
-
 /** @throws invalid_store, invalid_bundle */
-export async function openServedStandby(context: NodeContext) {
-  const { options, observers, clock, blobs } = context;
-  const { telemetry, measures } = observers;
+export async function openServedStandby(context: EngineContext) {
+  const { options, telemetry, observers, clock, blobs } = context;
   const { encryption } = options;
-  await bundleHasKey(encryption);
-  const onRetry = (verb: string): void =>
-    measures?.count("lockd.storage.retries", 1, { lockd_storage_operation: verb });
+  await hasStorageKey(encryption);
+  const onRetry = (verb: string): void => observers?.onStoreRetry(verb);
   const ports = { telemetry, onRetry, machine: clock, ...(blobs && { blobs }) };
   const log = { settings: loggedSettings(options.blobs, telemetry), ports };
   const { openStandby } = await import("../../storage/open.ts");
@@ -69,68 +48,77 @@ export async function openServedStandby(context: NodeContext) {
   return revocationsOf(context)?.following(standby) ?? standby;
 }
 
-function revocationsOf({ options, certificates, observers, sharedRevocations }: NodeContext) {
+/** Closing the result closes the store. @throws store errors */
+export async function openServedEngine(
+  context: EngineContext,
+  taken: Store,
+  location: StoreLocation,
+) {
+  const { options, random, telemetry, islands, load } = context;
+  const prepared = await prepareStore(context, taken);
+  const { store, clock } = prepared;
+  const restorable = await openRestorable({
+    ...{ store, clock, random, telemetry },
+    open: (restore) => newEngine(context, prepared, location, restore),
+    async serve(engine) {
+      await islands.startEngine(engine);
+      return load?.watch(engine) ?? engine;
+    },
+  });
+  return {
+    /** Forwards to the current engine, for callers that keep a reference across restores. */
+    engine: forwarding<Engine>(() => restorable.current().engine),
+    log: store.log,
+    /** The current target of requests. */
+    lockd: restorable.lockd,
+    indexBacklog: () => restorable.current().index.backlog(),
+    /** Undefined for a plaintext store. */
+    keys: store.encryption && (await watchKeys(store.encryption, options.encryption)),
+    isRestoring: restorable.isRestoring,
+    close: () => restorable.close().finally(() => store.close()),
+  };
+}
+
+function revocationsOf({ options, certificates, telemetry, islands }: EngineContext) {
   return (
     certificates &&
-    new ServerRevocations(options.ha.self, certificates, observers.telemetry, sharedRevocations)
+    new ServerRevocations(options.ha.self, certificates, telemetry, islands.revocations)
   );
 }
 
 /** Instruments the store, and opens its clock. */
-async function prepareStore(
-  { options, observers, clock: machine, random }: NodeContext,
-  rawStore: Store,
-) {
-  const { telemetry } = observers;
+async function prepareStore(context: EngineContext, rawStore: Store) {
+  const { options, telemetry, observers, clock: machine, random } = context;
   const { openClock } = await import("../../engine/store-clock/store-clock.ts");
   const { backendHash } = await import("../../storage/open.ts");
-  // The bundle may be unreadable by the time of a takeover; a plaintext store does not need it.
-  logEncryption(rawStore, await bundleHasKey(options.encryption).catch(() => false), telemetry);
-  const store = await observers.store(rawStore);
-  await (await import("../../features/shared-log/engine/raise-tokens.ts")).raiseTokensAfterLoss(
-    store,
-  );
+  await logEncryption(rawStore, options.encryption, telemetry);
+  const store = observers?.store(rawStore) ?? rawStore;
+  await (await import("../../features/shared-log/engine/raise-tokens.ts")).raiseTokensAfterLoss(store);
   const onStep = (ms: number): void =>
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
   const clock = await openClock({ store, machine, onStep });
   const onNotice = noticesTo(telemetry);
   const hash = await backendHash({ store, storeUrl: options.storeUrl, random, onNotice });
-  if (isPostgresUrl(options.storeUrl)) void warnOfPooler(options, telemetry);
+  if (isPostgresUrl(options.storeUrl)) void warnOfPooler(context);
   return { store, clock, hash };
 }
 
 /** A program cannot see how its server reaches the store, so the server must say it. */
-async function warnOfPooler({ storeUrl, blobs }: NodeOptions, telemetry: Telemetry): Promise<void> {
+async function warnOfPooler({ options, telemetry }: NodeContext): Promise<void> {
   const pooler = await import("../../features/sql/client/postgres/pooler.ts");
-  if ((await pooler.poolOfStore({ store: storeUrl, env: blobs.env })) === undefined) return;
+  const pool = await pooler.poolOfStore({ store: options.storeUrl, env: options.blobs.env });
+  if (pool === undefined) return;
   noticesTo(telemetry)("storage.postgres.pooler", { message: pooler.servedPoolerWarning });
 }
 
-/** @throws invalid_bundle for a bundle without a storage key, unless encryption is off */
-async function bundleHasKey(options: EncryptionOptions): Promise<boolean> {
-  if ((options.keyFile ?? options.bundle) === undefined || options.disabled === true) return false;
-  const { keysForNewStore } = await import("../../features/encryption/storage/find-keys.ts");
-  return (await keysForNewStore(options)) !== undefined;
-}
-
-function logEncryption({ label, encryption }: Store, hasKey: boolean, telemetry: Telemetry): void {
-  if (encryption !== undefined) {
-    const { active, retired } = encryption.keys;
-    const fields = { key_id: active.id, retired_keys_in_use: retired.length };
-    telemetry.info("storage.backend.core", "storage.encrypted", fields);
-  } else if (hasKey && !label.startsWith("mem:")) {
-    const advice = "the store is not encrypted; stop the server and run `lockd encrypt`";
-    telemetry.warn("storage.backend.core", "storage.plaintext", { store: label, advice });
-  }
-}
-
 async function newEngine(
-  context: NodeContext,
+  context: EngineContext,
   { store, clock, hash }: Awaited<ReturnType<typeof prepareStore>>,
-  restore: (source: AsyncIterable<Uint8Array>, call: LockdCall) => Promise<RestoreResult>,
+  location: StoreLocation,
+  restore: Restore,
 ) {
-  const { options, version, defaultNamespace, observers, random, island } = context;
-  const { telemetry, measures } = observers;
+  const { options, version, defaultNamespace, telemetry, random, islands, load } = context;
+  const measures = context.observers?.measures;
   const revokingServer = revocationsOf(context);
   await revokingServer?.load("owner", async (name) => (await store.get(name))?.bytes);
   const [{ Engine }, { openIndex, queryEngineDefault }, { keptOpen }] = await Promise.all([
@@ -138,7 +126,7 @@ async function newEngine(
     import("../../features/query/storage/open-index.ts"),
     import("../../storage/decorators/store-with.ts"),
   ]);
-  const islandOptions = await island?.options();
+  const island = await islands.engineOptions(location);
   const ports = { store: keptOpen(store), clock, random, telemetry };
   const { storeUrl } = options;
   const index = openIndex({ ...ports, measures, storeUrl, publishes: true });
@@ -149,111 +137,35 @@ async function newEngine(
     ...ports,
     version,
     meter: measures?.engineMeter,
-    qrfState: observers.qrfState,
+    qrfState: () => load?.shedder?.state ?? "disengaged",
     transactions: { ...options.engine.transactions, backendHash: hash },
-    island: islandOptions && { ...islandOptions, version },
+    island,
     index: () => index,
     queryEngineDefault: engineDefault,
     defaultNamespace,
     restore,
     revokingServer,
   });
-  return { engine, indexBacklog: () => index.backlog() };
+  return { engine, index };
 }
 
-/** The target of requests: the engine, or a stub that refuses them if a restore is unfinished. */
-async function targetOf(engine: Engine, store: Store, context: NodeContext): Promise<ServedLockd> {
-  const { observers, island } = context;
-  const { onlyRestorable, readRestoreMark, unfinished } = await import(
-    "../../engine/records/store-mark.ts"
+/** Why the store seems to belong to some CA already; undefined if nothing shows that. */
+export async function signOfOtherCa(
+  url: string,
+  { label, blobs }: { readonly label: string; readonly blobs: BlobSettings },
+): Promise<string | undefined> {
+  const { storeEncryption } = await import("../../storage/open.ts");
+  const keyIds = (await storeEncryption(url, { settings: blobs }))?.keyIds.join(" and ");
+  if (keyIds) return `${label} is encrypted with the storage key ${keyIds}, which a new CA lacks`;
+  const location = await (await import("../../storage/store-location.ts")).locationOf(url);
+  if (location.kind !== "log") return undefined;
+  const { readLogOwner, openError } = await import(
+    "../../features/shared-log/storage/log/open-log.ts"
   );
-  const mark = await readRestoreMark(store);
-  if (mark === undefined || mark.isWhole) {
-    if (island === undefined) await warnIfIsland(engine, observers.telemetry);
-    else {
-      const { islandCode } = await import("../../features/islands/engine/commit/island-code.ts");
-      await engine.startIsland(islandCode).then(island.started);
-    }
-    return await observers.lockd(engine);
-  }
-  const reason = (): Error => unfinished(store.label, mark);
-  const fields = { error: reason().message };
-  observers.telemetry.error("server.lifecycle.core", "restore.unfinished", fields);
-  return onlyRestorable(engine, reason);
-}
-
-/** Warns if a server without `--self` serves an island. A damaged record is reported elsewhere. */
-async function warnIfIsland(engine: Engine, telemetry: Telemetry): Promise<void> {
-  const { config } = (await engine.islands.status({}).catch(() => undefined)) ?? {};
-  if (config === undefined || config.islands.length < 2) return;
-  const advice =
-    "this store is one of several islands; transactions over islands fail here until it is " +
-    "served with --self and --join again";
-  telemetry.warn("tc.cluster", "tc.self.missing", { cluster_id: config.clusterId, advice });
-}
-
-/** Closing the result closes the store. @throws store errors */
-export async function openServedEngine(context: NodeContext, taken: Store) {
-  const { random } = context;
-  const prepared = await prepareStore(context, taken);
-  const { store, clock } = prepared;
-  const { onlyRestorable } = await import("../../engine/records/store-mark.ts");
-  let isRestoring = false;
-  let isClosed = false;
-  let open = await newEngine(context, prepared, restore);
-  let lockd = await targetOf(open.engine, store, context).catch(async (error: unknown) => {
-    await open.engine.close();
-    throw error;
+  const owner = await readLogOwner(location.url, { settings: blobs }).catch((error: unknown) => {
+    throw openError(error);
   });
-  const keys = store.encryption && (await watchKeys(store.encryption, context.options.encryption));
-
-  /** Other requests are refused while a restore runs, and until one has succeeded. */
-  async function restore(
-    source: AsyncIterable<Uint8Array>,
-    call: LockdCall,
-  ): Promise<RestoreResult> {
-    const busy = (): Error =>
-      failure("restore_unfinished", `${store.label} is being restored`, { retryAfterMs: 1_000 });
-    if (isRestoring) throw busy();
-    isRestoring = true;
-    try {
-      const { refuseFilled, restoreBackup } = await import(
-        "../../features/backup/engine/restore-backup.ts"
-      );
-      // Check this before requests start being refused.
-      await refuseFilled(store);
-      lockd = onlyRestorable(open.engine, busy);
-      try {
-        await open.engine.close();
-        return await restoreBackup({ store, clock, random }, source, call.signal);
-      } finally {
-        // If the ownership has ended meanwhile, nothing would close a new engine.
-        if (!isClosed) {
-          open = await newEngine(context, prepared, restore);
-          lockd = await targetOf(open.engine, store, context);
-        }
-      }
-    } finally {
-      isRestoring = false;
-    }
-  }
-
-  return {
-    /** Forwards to the current engine, for callers that keep a reference across restores. */
-    engine: forwarding<Engine>(() => open.engine),
-    log: store.log,
-    /** The current target of requests. */
-    lockd: () => lockd,
-    indexBacklog: () => open.indexBacklog(),
-    /** Undefined for a plaintext store. */
-    keys,
-    /** True while only the restore may touch the store. */
-    isRestoring: () => isRestoring,
-    async close(): Promise<void> {
-      isClosed = true;
-      await open.engine.close().finally(() => store.close());
-    },
-  };
+  return owner?.cas?.length ? `${label} is served by ${owner.node}, which has a CA` : undefined;
 }
 
 /** A proxy that resolves every property access against the latest result of `current`. */

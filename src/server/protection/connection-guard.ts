@@ -6,9 +6,9 @@
  * There are no timers: windows and blocks end when an address is next seen.
  */
 
-import type { LockdMetrics } from "../../features/telemetry/server/lockd-metrics.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { LogFields, Telemetry } from "../../ports/telemetry.ts";
+import type { ProtectionCounters } from "./counters.ts";
 
 /** Addresses remembered; beyond that, the one that was seen longest ago is forgotten. */
 const addressesMax = 10_000;
@@ -38,7 +38,7 @@ export interface GuardDependencies {
   readonly limits: GuardLimits;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly telemetry: Telemetry;
-  readonly measures?: Pick<LockdMetrics, "count"> | undefined;
+  readonly measures?: ProtectionCounters | undefined;
 }
 
 type AddressState =

@@ -5,15 +5,16 @@
  * applies only while this server has a backlog, and then lets the calls of lease holders go before
  * new work: see docs/decisions/0018-what-default-limits-do.md.
  */
+
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { failure } from "../../api/errors.ts";
 import type { LeaseAddress, LockdCall } from "../../api/lockd.ts";
 import type { QrfState } from "../../api/observation.ts";
-import type { LockdMetrics } from "../../features/telemetry/server/lockd-metrics.ts";
 import type { Clock, ScheduledCall } from "../../ports/clock.ts";
 import type { MachineSample } from "../../ports/metrics.ts";
 import type { LogFields, Telemetry } from "../../ports/telemetry.ts";
 import type { CallsInFlight, LoadClass } from "./calls-in-flight.ts";
+import type { ProtectionCounters } from "./counters.ts";
 import {
   type Delays,
   delayMsOf,
@@ -59,7 +60,7 @@ export interface ShedderDependencies {
   readonly sampleMachine: () => MachineSample;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
-  readonly measures?: Pick<LockdMetrics, "count"> | undefined;
+  readonly measures?: ProtectionCounters | undefined;
 }
 
 export interface LoadSample {

@@ -5,15 +5,51 @@ import { keyCalls } from "../../api/operations/keys.ts";
 import type { AnyOperation } from "../../api/operations/operation.ts";
 import { queryCalls } from "../../api/operations/queries.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
-import type { ServedQueues } from "../../api/queues.ts";
-import type { CallMeters, Meter } from "../../features/telemetry/server/metered-calls.ts";
-import type { CallsInFlight } from "./calls-in-flight.ts";
-import type { LoadShedder, PacedKind } from "./load-shedder.ts";
+import type { Delivery, DeliveryStream, QueueAddress, ServedQueues } from "../../api/queues.ts";
+import { MachineLoadSampler } from "../../platform/machine-load.ts";
+import { CallsInFlight } from "./calls-in-flight.ts";
+import {
+  LoadShedder,
+  type PacedKind,
+  type ShedderDependencies,
+  type SheddingOptions,
+} from "./load-shedder.ts";
+
+/** Counts a finished call; `response` is undefined after an error. */
+export type Meter = (request: unknown, response: unknown, ms: number) => void;
+
+type MetersByMethod = Readonly<Record<string, Meter>>;
+
+/** The meters of a lockd's calls; absent when metrics are off. */
+export interface CallMeters {
+  readonly keys: MetersByMethod;
+  readonly queues: MetersByMethod;
+  readonly attachments: MetersByMethod;
+  /** The same deliveries, counted as they come. */
+  deliveries(at: QueueAddress, stream: DeliveryStream): AsyncIterator<Delivery>;
+}
 
 export interface Watchers {
   readonly inFlight: CallsInFlight;
   readonly shedder?: LoadShedder | undefined;
   readonly meters?: CallMeters | undefined;
+}
+
+interface LoadDependencies extends Pick<ShedderDependencies, "clock" | "telemetry" | "measures"> {
+  /** Undefined: the load is only measured. */
+  readonly shedding: SheddingOptions | undefined;
+  readonly meters: CallMeters | undefined;
+}
+
+export type WatchedLoad = ReturnType<typeof watchLoad>;
+
+/** Counts the calls in flight and samples the machine, once for metrics and load shedding. */
+export function watchLoad({ shedding, meters, ...deps }: LoadDependencies) {
+  const machine = new MachineLoadSampler();
+  const sources = { inFlight: new CallsInFlight(), sampleMachine: () => machine.sample() };
+  const shedder = shedding && new LoadShedder({ ...deps, ...sources, options: shedding });
+  const watch = (inner: ServedLockd) => watchedLockd(inner, { ...sources, shedder, meters });
+  return { ...sources, shedder, watch };
 }
 
 type Call = (...args: readonly unknown[]) => unknown;
@@ -55,7 +91,7 @@ function watchedCalls(
   watchers: Watchers,
   target: object,
   calls: Readonly<Record<string, AnyOperation>>,
-  meters: Readonly<Record<string, Meter>> = {},
+  meters: MetersByMethod = {},
 ): Readonly<Record<string, Call>> {
   const methods = Object.entries(calls).flatMap(([name, { load, neverShed }]): [string, Call][] => {
     const call: unknown = Reflect.get(target, name);

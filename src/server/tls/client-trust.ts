@@ -3,10 +3,8 @@
  * revocation, usage, expiry, and which trusted CA the chain leads to.
  */
 import type { X509Certificate } from "node:crypto";
-import { dirname } from "node:path";
 import { createSecureContext } from "node:tls";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { invitationKeyOf, readInvitation } from "../../features/islands/security/invitations.ts";
 import type { ClientBundle } from "../../security/bundle.ts";
 import {
   extensionIds,
@@ -20,7 +18,7 @@ import type { Trust } from "../access.ts";
 
 /** All that a TLS listener needs from files. */
 export interface TlsMaterial {
-  /** The server's certificate and key, and its own CAs. Invitations are beside its file. */
+  /** The server's certificate and key, and its own CAs. */
   readonly bundle: ClientBundle;
   /** The certificates of the trust directory. */
   readonly trusted: readonly X509Certificate[];
@@ -30,6 +28,15 @@ export interface TlsMaterial {
   readonly rights?: RightsTable | undefined;
   /** Why only the store's own servers have rights: `denied` may lack revoked serials. */
   readonly suspension?: string | undefined;
+}
+
+/** Says who may connect without a trusted certificate, only to enrol. Without it, nobody may. */
+export interface Invitations {
+  /** Whether there may be an open invitation. It is called before each handshake. */
+  hasAny(): boolean;
+  /** The key of the invitation that the certificate claims to be for; undefined for any other. */
+  keyOf(leaf: X509Certificate): string | undefined;
+  isOpen(key: string, nowMs: number): boolean;
 }
 
 /** The certificates that a client presented. */
@@ -63,13 +70,18 @@ export function chainRefusal(code: string): string {
   return `the certificate's chain is invalid (${code})`;
 }
 
-export function verifyPeer(peer: Peer, material: TlsMaterial, nowMs: number): Verdict {
+export function verifyPeer(
+  peer: Peer,
+  material: TlsMaterial,
+  nowMs: number,
+  invitations: Invitations | undefined,
+): Verdict {
   const { leaf, chainError } = peer;
   const refused = (reason: string): Verdict => ({ kind: "refused", reason });
   // The handshake has proved the key. Nothing else in a newcomer's own certificate counts.
-  const key = chainError === undefined ? undefined : invitationKeyOf(leaf);
+  const key = chainError === undefined ? undefined : invitations?.keyOf(leaf);
   if (key !== undefined) {
-    const isOpen = readInvitation(dirname(material.bundle.source), key, nowMs) !== undefined;
+    const isOpen = invitations?.isOpen(key, nowMs);
     return isOpen ? { kind: "invited" } : refused("the invitation is unknown or has expired");
   }
   // OpenSSL rejects a leaf that is itself in the trust directory, because it knows no issuer.

@@ -1,9 +1,7 @@
 /** Takes TCP connections through the TLS handshake, and reports refusals to the guard. */
 import { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
-import { dirname } from "node:path";
 import { createServer, type DetailedPeerCertificate, type Server, type TLSSocket } from "node:tls";
-import { hasInvitations, invitationKeyOf } from "../../features/islands/security/invitations.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { tlsOptionsOf } from "../../security/bundle.ts";
@@ -11,7 +9,7 @@ import { identityOf, shareAName } from "../../security/certificate.ts";
 import { formatPem } from "../../security/pem.ts";
 import { endLingering } from "../listener.ts";
 import type { ConnectionGuard } from "../protection/connection-guard.ts";
-import { chainRefusal, type Peer, type TlsMaterial } from "./client-trust.ts";
+import { chainRefusal, type Invitations, type Peer, type TlsMaterial } from "./client-trust.ts";
 
 export const sys = "api.http.server";
 
@@ -34,6 +32,7 @@ export interface HandshakeDependencies {
   readonly clock: Clock;
   readonly telemetry: Telemetry;
   readonly guard?: ConnectionGuard | undefined;
+  readonly invitations: Invitations | undefined;
   /** Takes over a secured connection; false if it is refused. */
   readonly admit: (socket: TLSSocket, peer: Peer) => boolean;
 }
@@ -116,7 +115,7 @@ export class Handshakes {
   }
 
   #serverNow(): Server {
-    if (!hasInvitations(dirname(this.#material.bundle.source))) return this.#server;
+    if (this.#deps.invitations?.hasAny() !== true) return this.#server;
     this.#invitingServer ??= this.#serverOf(this.#material, true);
     return this.#invitingServer;
   }
@@ -168,7 +167,7 @@ export class Handshakes {
     const pending = this.#pending.get(addressesOf(socket));
     const [leaf, ...issuers] = this.#presented.get(socket)?.certificates ?? [];
     const chainError = socket.authorized ? undefined : String(socket.authorizationError);
-    const { admit, guard } = this.#deps;
+    const { admit, guard, invitations } = this.#deps;
     const remote = socket.remoteAddress ?? "";
     if (leaf === undefined) this.#reportRefusal(noCertificate, remote);
     else if (pending !== undefined) {
@@ -178,7 +177,7 @@ export class Handshakes {
         return;
       }
       // A stale token is an honest mistake, and a secret of 128 bits cannot be guessed.
-      if (!isInviting || invitationKeyOf(leaf) === undefined) guard?.suspect(remote);
+      if (!isInviting || invitations?.keyOf(leaf) === undefined) guard?.suspect(remote);
     }
     socket.destroy();
   }

@@ -16,7 +16,13 @@ import { callerChainHeader, callerHeader } from "../gate.ts";
 import { type Http2Dependencies, http2Server } from "../http/http2-server.ts";
 import type { HttpRequest } from "../http/messages.ts";
 import type { Connections } from "../listener.ts";
-import { type Peer, type TlsMaterial, type Verdict, verifyPeer } from "./client-trust.ts";
+import {
+  type Invitations,
+  type Peer,
+  type TlsMaterial,
+  type Verdict,
+  verifyPeer,
+} from "./client-trust.ts";
 import { type HandshakeDependencies, Handshakes, sys } from "./handshakes.ts";
 
 /** Expiry is checked when it is due, and at least this often, as the wall clock may be set. */
@@ -33,11 +39,14 @@ export interface TlsOptions {
   readonly rules: AccessRules;
   /** Requests at once on one HTTP/2 connection; 0 for no limit. */
   readonly streamsMax: number;
+  readonly invitations?: Invitations | undefined;
   /** Called for each connection whose certificate is accepted. */
-  readonly onAccepted?: (leaf: X509Certificate, socket: Socket, nowMs: number) => void;
+  readonly onAccepted?:
+    | ((leaf: X509Certificate, socket: Socket, nowMs: number) => void)
+    | undefined;
 }
 
-type TlsDependencies = Omit<HandshakeDependencies, "admit"> &
+type TlsDependencies = Omit<HandshakeDependencies, "admit" | "invitations"> &
   Omit<Http2Dependencies, "streamsMax"> & { readonly http1: Connections };
 
 interface VerifiedCaller {
@@ -54,6 +63,7 @@ interface Admission extends VerifiedCaller {
 export class TlsConnections implements Connections {
   readonly #deps: TlsDependencies;
   readonly #rules: AccessRules;
+  readonly #invitations: Invitations | undefined;
   readonly #onAccepted: TlsOptions["onAccepted"];
   readonly #handshakes: Handshakes;
   readonly #http2: Connections;
@@ -68,14 +78,16 @@ export class TlsConnections implements Connections {
   #expiryCheck: { readonly call: ScheduledCall; readonly atMs: number } | undefined;
   #isClosing = false;
 
-  constructor({ material, rules, streamsMax, onAccepted }: TlsOptions, deps: TlsDependencies) {
+  constructor(options: TlsOptions, deps: TlsDependencies) {
+    const { material, rules, streamsMax, invitations, onAccepted } = options;
     this.#deps = deps;
     this.#rules = rules;
+    this.#invitations = invitations;
     this.#onAccepted = onAccepted;
     this.#material = material;
     this.#http2 = http2Server({ ...deps, streamsMax });
     const admit = (socket: TLSSocket, peer: Peer): boolean => this.#admit(socket, peer);
-    this.#handshakes = new Handshakes(material, { ...deps, admit });
+    this.#handshakes = new Handshakes(material, { ...deps, invitations, admit });
   }
 
   accept(socket: Socket): void {
@@ -190,7 +202,7 @@ export class TlsConnections implements Connections {
   }
 
   #verdictOn(peer: Peer): Verdict {
-    return verifyPeer(peer, this.#material, this.#deps.clock.wallMs());
+    return verifyPeer(peer, this.#material, this.#deps.clock.wallMs(), this.#invitations);
   }
 
   /** Records the caller of the connection, or logs why it is refused. */

@@ -2,7 +2,7 @@
 import type { IncomingMessage, Server } from "node:http";
 import type { Socket } from "node:net";
 import { webSocketPath, webSocketProtocol } from "../../api/websocket/protocol.ts";
-import { foreignOrigin } from "../http/origin-guard.ts";
+import { foreignOrigin } from "../http/origin-check.ts";
 import type { Router } from "../router.ts";
 import type { WebSocketEndpoint } from "./session.ts";
 
@@ -17,7 +17,7 @@ interface UpgradeDependencies {
 }
 
 /** Lets `server` upgrade to WebSocket. @returns a function that closes those connections gently */
-export function offerWebSocket(
+export function acceptWebSockets(
   server: Server,
   { router, pipelines, callsMax }: UpgradeDependencies,
 ) {

@@ -23,8 +23,8 @@ import { clientOver } from "../../../src/client/client.ts";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import type { HttpLockdOptions } from "../../../src/client/transports/http/http-options.ts";
 import { LocalLockd } from "../../../src/embedded/local-lockd.ts";
-import { everyRoute } from "../../../src/server/router.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
+import { everyRoute } from "../../support/routes.ts";
 import { type Reply, ScriptedNetwork } from "../retry/scripted-network.ts";
 
 /** Their work grows with the queue, and they cannot be repeated. */

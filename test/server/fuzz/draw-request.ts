@@ -72,7 +72,7 @@ const oddValues: readonly unknown[] = [
 
 const clause = { field: "/a", value: 1 };
 
-/** Right values by wire name, beside those that the server has answered. */
+/** Right values by wire name, beside those that the server has sent. */
 const usual: Readonly<Record<string, readonly unknown[]>> = {
   namespace: ["a", "a", "a", "default"],
   namespaces: [["a"], ["a", "default"]],

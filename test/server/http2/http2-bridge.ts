@@ -2,6 +2,7 @@
  * Takes HTTP/1.1 and passes it on over one HTTP/2 connection, so that any suite can use that. There
  * is no TLS, because an identity would change the owners that the suites expect.
  */
+
 import { createServer, type IncomingHttpHeaders } from "node:http";
 import { type ClientHttp2Session, connect } from "node:http2";
 import type { ServedLockd } from "../../../src/api/lockd.ts";
@@ -11,6 +12,7 @@ import { silentTelemetry } from "../../../src/ports/telemetry.ts";
 import { http2Server } from "../../../src/server/http/http2-server.ts";
 import { Listener, listen } from "../../../src/server/listener.ts";
 import { Router } from "../../../src/server/router.ts";
+import { featureRoutes } from "../../support/routes.ts";
 
 const loopback = { proto: "tcp", host: "127.0.0.1", port: 0 } as const;
 
@@ -21,7 +23,14 @@ export async function startHttp2Bridge(lockd: ServedLockd) {
     throw error;
   };
   const [clock, random] = [new SystemClock(), systemRandom()];
-  const router = new Router({ lockd, clock, random, telemetry: silentTelemetry, onBug });
+  const router = new Router({
+    lockd,
+    featureRoutes,
+    clock,
+    random,
+    telemetry: silentTelemetry,
+    onBug,
+  });
   const parts = { router, clock, streamsMax: 1024 };
   const back = new Listener(http2Server({ ...parts, handle: router.handle.bind(router) }));
   const session = connect(await listen(back.server, loopback), { maxSessionMemory: 1_000 });

@@ -9,7 +9,7 @@ import type { Http2Client } from "../tls-clients.ts";
 
 export type Headers = Readonly<Record<string, string>>;
 
-export interface Answer {
+export interface Reply {
   /** 0 if the request ended without a response. */
   readonly status: number;
   readonly error?: string;
@@ -27,12 +27,12 @@ export interface OpenRequest {
   /** Closes the sending half of the connection. */
   halfClose(): void;
   /** Resolves when the connection or the stream is closed. */
-  readonly reply: Promise<Answer>;
+  readonly reply: Promise<Reply>;
 }
 
 export type Opener = (path: string, headers?: Headers) => OpenRequest;
 
-function answerOf(status: number, body: string): Answer {
+function replyOf(status: number, body: string): Reply {
   return { ...orUndefined(() => JSON.parse(body)), status };
 }
 
@@ -45,12 +45,12 @@ export function overHttp1(url: string, tls?: ConnectionOptions): Opener {
     const socket: Socket = protocol === "https:" ? connectTls({ ...tls, socket: plain }) : plain;
     plain.setNoDelay().on("error", () => {});
     const sent = request({ method: "POST", path, headers, createConnection: () => socket });
-    let received = Promise.resolve<Answer>({ status: 0 });
+    let received = Promise.resolve<Reply>({ status: 0 });
     sent.on("error", () => {}).flushHeaders();
     sent.on("response", (response) => {
       received = text(response)
         .catch(() => "")
-        .then((body) => answerOf(response.statusCode ?? 0, body));
+        .then((body) => replyOf(response.statusCode ?? 0, body));
     });
     const reply = new Promise((resolve) => socket.once("close", resolve)).then(() => received);
     return {
@@ -67,7 +67,7 @@ export function overHttp2(client: Http2Client): Opener {
   return (path, headers) => {
     const call = client.begin(path, headers);
     const { stream } = call;
-    const reply = call.closed.then(() => answerOf(call.status || 0, call.text));
+    const reply = call.closed.then(() => replyOf(call.status || 0, call.text));
     return {
       write: (bytes) => written(reply, (done) => stream.write(bytes, done)),
       end: () => void stream.end(),

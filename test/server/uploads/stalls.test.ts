@@ -1,9 +1,9 @@
 /** When a body counts as stalled, on a clock that the test moves. */
 import { describe, expect, onTestFinished, test } from "vitest";
 import type { Store } from "../../../src/ports/store.ts";
-import { everyRoute } from "../../../src/server/router.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { nodeOptionsOf } from "../../support/fleet.ts";
+import { everyRoute } from "../../support/routes.ts";
 import { until } from "../../support/until.ts";
 import { tlsFixture, user } from "../tls/tls-fixture.ts";
 import { presenting } from "../tls-clients.ts";

@@ -2,14 +2,14 @@
  * A server uses the storage keys that it started with, even if its bundle changes later. This
  * compares the two, to warn of a store that would not open after a restart.
  */
+
 import { reasonOf } from "../../../api/usage-error.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
+import type { Store } from "../../../ports/store.ts";
 import type { StoreEncryption } from "../../../ports/store-encryption.ts";
 import type { Telemetry } from "../../../ports/telemetry.ts";
 
 const sys = "storage.backend.core";
-
-export type KeyWatch = Awaited<ReturnType<typeof watchKeys>>;
 
 export async function watchKeys(
   store: Pick<StoreEncryption, "keys" | "retiredKeysInUse">,
@@ -53,4 +53,29 @@ export async function watchKeys(
       }
     },
   };
+}
+
+/** @throws invalid_bundle for a bundle without a storage key, unless encryption is off */
+export async function hasStorageKey(options: EncryptionOptions): Promise<boolean> {
+  if ((options.keyFile ?? options.bundle) === undefined || options.disabled === true) return false;
+  const { keysForNewStore } = await import("../storage/find-keys.ts");
+  return (await keysForNewStore(options)) !== undefined;
+}
+
+/** Logs the key of an encrypted store, or warns of a plaintext store that could have one. */
+export async function logEncryption(
+  { label, encryption }: Store,
+  options: EncryptionOptions,
+  telemetry: Telemetry,
+): Promise<void> {
+  // The bundle may be unreadable by the time of a takeover; a plaintext store does not need it.
+  const hasKey = await hasStorageKey(options).catch(() => false);
+  if (encryption !== undefined) {
+    const { active, retired } = encryption.keys;
+    const fields = { key_id: active.id, retired_keys_in_use: retired.length };
+    telemetry.info(sys, "storage.encrypted", fields);
+  } else if (hasKey && !label.startsWith("mem:")) {
+    const advice = "the store is not encrypted; stop the server and run `lockd encrypt`";
+    telemetry.warn(sys, "storage.plaintext", { store: label, advice });
+  }
 }

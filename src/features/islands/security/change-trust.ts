@@ -80,9 +80,9 @@ export async function removeByFingerprint(directory: string, provided: string): 
   }
   const isWanted = ({ raw }: X509Certificate): boolean => hash("sha256", raw).startsWith(wanted);
   const found = readTrustDirectory(directory).filter((one) => one.certificates.some(isWanted));
-  const shared = found.find(({ certificates }) => !certificates.every(isWanted));
-  if (shared !== undefined) {
-    throw new UsageError(`${shared.file} holds other certificates too; edit it, or use --file`);
+  const mixed = found.find(({ certificates }) => !certificates.every(isWanted));
+  if (mixed !== undefined) {
+    throw new UsageError(`${mixed.file} holds other certificates too; edit it, or use --file`);
   }
   return await remove(found, `${directory} has no certificate sha256:${wanted}`);
 }

@@ -1,16 +1,19 @@
 /** A server's part in enrolment. The code that issues certificates is loaded only when needed. */
+
 import type { X509Certificate } from "node:crypto";
-import path from "node:path";
 import type { EnrolRequest } from "../../../api/enrolment.ts";
 import { reasonOf } from "../../../api/usage-error.ts";
 import { pause } from "../../../ports/clock.ts";
 import type { ClientBundle } from "../../../security/bundle.ts";
 import { readServer } from "../../../security/bundle-file.ts";
 import { identityOf, isEnrolled, renewalDueMs } from "../../../security/certificate.ts";
-import type { ServerCertificates } from "../../../server/node/certificates.ts";
-import type { NodeContext } from "../../../server/node/served-engine.ts";
-import type { IslandListStore } from "../ports/island-list.ts";
-import { deleteExpiredInvitations, hasInvitations } from "../security/invitations.ts";
+import type { Invitations } from "../../../server/tls/client-trust.ts";
+import {
+  deleteExpiredInvitations,
+  hasInvitations,
+  invitationKeyOf,
+  readInvitation,
+} from "../security/invitations.ts";
 import type { IssuerDependencies } from "./issuer.ts";
 
 /** The time between two checks for expired invitations and for a renewal that is due. */
@@ -18,23 +21,21 @@ const checkIntervalMs = 10 * 60_000;
 
 const sys = "server.enrolment";
 
-/** Undefined without TLS. */
-export function servedEnrolment(
-  context: NodeContext & { readonly certificates?: ServerCertificates | undefined },
-  list: IslandListStore | undefined,
-  shared: IssuerDependencies["shared"] | undefined,
-) {
-  const { options, certificates, clock, observers } = context;
-  if (certificates === undefined || shared === undefined || options.tls === undefined)
-    return undefined;
-  const { islandName: name, self = "" } = options.island ?? {};
-  const island = list && name !== undefined ? { name, self, list } : undefined;
-  const directory = path.dirname(options.tls.bundlePath);
-  const deps = { directory, certificates, island, shared, clock, telemetry: observers.telemetry };
+export function servedEnrolment(deps: IssuerDependencies) {
   return {
+    invitations: invitationsIn(deps.directory),
     enrol: async (request: EnrolRequest, leaf: X509Certificate) =>
       (await import("./issuer.ts")).issueFor(request, leaf, deps),
     maintain: (ended: AbortSignal) => maintain(deps, ended),
+  };
+}
+
+/** The invitations beside a server's bundle, as its TLS listeners see them. */
+export function invitationsIn(directory: string): Invitations {
+  return {
+    hasAny: () => hasInvitations(directory),
+    keyOf: invitationKeyOf,
+    isOpen: (key, nowMs) => readInvitation(directory, key, nowMs) !== undefined,
   };
 }
 

@@ -41,7 +41,7 @@ import {
   serverAddressOf,
 } from "../security/issue-enrolled.ts";
 import { newEnrolment, nextRenewal } from "./client-enrolments.ts";
-import type { SharedRevocations } from "./shared-revocations.ts";
+import type { ClusterRevocations } from "./cluster-revocations.ts";
 
 const sys = "server.enrolment";
 
@@ -53,7 +53,7 @@ export interface IssuerDependencies {
   readonly island:
     | { readonly name: string; readonly self: string; readonly list: IslandListStore }
     | undefined;
-  readonly shared: SharedRevocations;
+  readonly revocations: ClusterRevocations;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
 }
@@ -81,7 +81,7 @@ export async function issueFor(
 }
 
 async function redeem(request: EnrolRequest, key: string, deps: IssuerDependencies) {
-  const { directory, shared, clock, telemetry } = deps;
+  const { directory, revocations, clock, telemetry } = deps;
   const current = (keys?: readonly string[]): Invitation => {
     const found = readInvitation(directory, key, clock.wallMs());
     if (!found) throw failure("invitation_invalid", "the invitation has expired, or was withdrawn");
@@ -118,7 +118,7 @@ async function redeem(request: EnrolRequest, key: string, deps: IssuerDependenci
     const serials = [...(before?.serials ?? []), ...serialsOfIssued(issued)];
     const after = { ...issued, keys, self, serials };
     if (kind === "client") {
-      const known = [...shared.clients, ...readEnrolled(directory)];
+      const known = [...revocations.clients, ...readEnrolled(directory)];
       await recordEnrolled(directory, newEnrolment(issued.certificate, known, clock.wallMs()));
     }
     await saveInvitation(directory, key, { ...invitation, binding: after });
@@ -126,7 +126,7 @@ async function redeem(request: EnrolRequest, key: string, deps: IssuerDependenci
   });
   if (self !== undefined) await islandOf(deps).list.change(listing(binding.serials));
   // The other islands must know the name, in case this one is down when it is revoked.
-  else await shared.catchUp();
+  else await revocations.catchUp();
   const serials = serialsOfIssued(binding).join(",");
   telemetry.info(sys, "enrolment.issued", { kind, name, endpoint: self, serials });
   const inviterEndpoint = deps.island?.self ?? endpoint;
@@ -194,15 +194,15 @@ async function renew(request: EnrolRequest, leaf: X509Certificate, deps: IssuerD
 
 /** A revocation that arrives meanwhile covers the new certificate too; see `client-serials.ts`. */
 async function renewClient(request: EnrolRequest, leaf: X509Certificate, deps: IssuerDependencies) {
-  const { directory, certificates, shared, island, clock, telemetry } = deps;
+  const { directory, certificates, revocations, island, clock, telemetry } = deps;
   const ca = caOf(deps);
   if (!leaf.verify(ca.certificate.publicKey)) throw refused("the certificate is from another CA");
-  await shared.withOwnStore();
+  await revocations.withOwnStore();
   const [{ denied, suspension }, nowMs] = [certificates.material, clock.wallMs()];
   if (suspension !== undefined) throw refused(suspension);
   if (isRevoked(leaf, denied)) throw refused("the certificate is revoked");
   if (nowMs >= leaf.validToDate.getTime()) throw refused("the certificate has expired");
-  const { serial, entryOf } = nextRenewal(leaf, shared.clients, readEnrolled(directory));
+  const { serial, entryOf } = nextRenewal(leaf, revocations.clients, readEnrolled(directory));
   const [name, claims] = [commonNameOf(leaf), readClaims(altNamesOf(leaf).uris)];
   const holder: Holder = {
     role: kindOf(leaf) === "tc-client" ? "tc" : "sdk",
@@ -214,8 +214,8 @@ async function renewClient(request: EnrolRequest, leaf: X509Certificate, deps: I
   const entry = entryOf(issued.certificate);
   if (entry !== undefined) {
     await recordEnrolled(directory, entry);
-    await shared.withOwnStore();
-    void shared.catchUp();
+    await revocations.withOwnStore();
+    void revocations.catchUp();
   }
   telemetry.info(sys, "enrolment.renewed", { name, serials: serial });
   return { ...response(ca, holder, issued, deps), inviterEndpoint: island?.self ?? "" };

@@ -10,9 +10,8 @@ import { failure, type LockdApiError } from "../../../api/errors.ts";
 import { reasonOf, UsageError } from "../../../api/usage-error.ts";
 import { pause } from "../../../ports/clock.ts";
 import { nodeIdIn } from "../../../security/certificate.ts";
-import type { ServerCertificates } from "../../../server/node/certificates.ts";
+import { loggedSettings, type NodeContext, noticesTo } from "../../../server/node/context.ts";
 import type { IslandSettings } from "../../../server/node/options.ts";
-import { loggedSettings, type NodeContext, noticesTo } from "../../../server/node/served-engine.ts";
 import type { StoreLocation } from "../../../storage/store-location.ts";
 import type { ClusterOptions } from "../engine/membership/dependencies.ts";
 import type { ServerNode } from "../engine/membership/server-node.ts";
@@ -26,11 +25,9 @@ const logAgainMs = 10 * 60_000;
 
 const gatePollMs = 20;
 
-type IslandDependencies = NodeContext & { readonly certificates?: ServerCertificates | undefined };
-
 /** Prepares the island without contacting any peer. @throws UsageError, invalid_bundle */
 export async function openIsland(
-  deps: IslandDependencies,
+  deps: NodeContext,
   settings: IslandSettings,
 ): Promise<ServedIsland> {
   const [{ ServerNode }, { leaderLeaseMsDefault, leaderLeaseMsMin }] = await Promise.all([
@@ -58,7 +55,7 @@ export class ServedIsland {
   readonly node: ServerNode;
   /** Undefined for a server without an island name. */
   readonly file: IslandFile | undefined;
-  readonly #deps: IslandDependencies;
+  readonly #deps: NodeContext;
   readonly #settings: IslandSettings;
   readonly #http: HttpPeers;
   readonly #stopping = new AbortController();
@@ -68,14 +65,8 @@ export class ServedIsland {
   #logged = { untilMs: -Infinity, lines: new Set<string>() };
   #isRestored: boolean;
 
-  constructor(
-    deps: IslandDependencies,
-    settings: IslandSettings,
-    makeNode: MakeNode,
-    file?: IslandFile,
-  ) {
-    const { certificates, clock, random, observers } = deps;
-    const { telemetry } = observers;
+  constructor(deps: NodeContext, settings: IslandSettings, makeNode: MakeNode, file?: IslandFile) {
+    const { certificates, clock, random, telemetry } = deps;
     this.file = file;
     this.#deps = deps;
     this.#settings = settings;
@@ -106,7 +97,7 @@ export class ServedIsland {
     const { self, join, joinsOthers } = this.#settings;
     const started = this.node.start();
     if (!joinsOthers || join.includes(self) || (await started).hasJoined) return;
-    const reasons = join.map((one) => this.#failures.get(one) ?? `${one} does not answer`);
+    const reasons = join.map((one) => this.#failures.get(one) ?? `${one} does not respond`);
     const advice = "to start without them, name this server's --self in --join too";
     throw failure("tc_unavailable", `tc join preflight failed: ${reasons.join("; ")}; ${advice}`);
   }
@@ -114,12 +105,13 @@ export class ServedIsland {
   /** The island options for a new engine; the store must be open. */
   async options(location: StoreLocation): Promise<IslandOptions> {
     const { voterLocation } = await import("../storage/voter-location.ts");
-    const { options, observers } = this.#deps;
+    const { options, version, telemetry } = this.#deps;
     const { fanOut, fanOutGate, onlyJoins, witness } = this.#settings;
-    const blobs = loggedSettings(options.blobs, observers.telemetry);
-    const witnesses = { settings: blobs, onNotice: noticesTo(observers.telemetry) };
+    const blobs = loggedSettings(options.blobs, telemetry);
+    const witnesses = { settings: blobs, onNotice: noticesTo(telemetry) };
     return {
       node: this.node,
+      version,
       peers: this.peers,
       openWitness: async (url) =>
         (await import("../storage/open-witness.ts")).openWitness(url, witnesses),
@@ -173,13 +165,13 @@ export class ServedIsland {
     const reason = code === "tc_forbidden" ? refused : reasonOf(error);
     if (this.#settings.join.includes(endpoint)) this.#failures.set(endpoint, reason);
     if (code !== "tc_forbidden" && code !== "tls_fatal") return;
-    const { clock, observers } = this.#deps;
+    const { clock, telemetry } = this.#deps;
     const nowMs = clock.monotonicMs();
     if (nowMs > this.#logged.untilMs)
       this.#logged = { untilMs: nowMs + logAgainMs, lines: new Set() };
     if (this.#logged.lines.has(reason)) return;
     this.#logged.lines.add(reason);
-    observers.telemetry.error("server.tctrust", "tc.peer.refused", { endpoint, error: reason });
+    telemetry.error("server.tctrust", "tc.peer.refused", { endpoint, error: reason });
   }
 
   async #waitAtGate(directory: string, txnId: string): Promise<void> {

@@ -1,8 +1,4 @@
-export interface OtlpEndpoint {
-  /** `http` sends JSON. */
-  readonly protocol: "grpc" | "http" | "http/protobuf";
-  readonly url: string;
-}
+import type { OtlpEndpoint } from "../../../ports/tracing-settings.ts";
 
 const grpcPort = "4317";
 const httpPort = "4318";

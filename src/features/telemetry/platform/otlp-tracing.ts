@@ -39,8 +39,7 @@ import {
 } from "@opentelemetry/sdk-trace";
 import { type Telemetry, telemetryOf } from "../../../ports/telemetry.ts";
 import type { RunningSpan, SpanStart, Tracing } from "../../../ports/tracing.ts";
-import type { OtlpEndpoint } from "./otlp-endpoint.ts";
-import type { Sampling } from "./tracing-settings.ts";
+import type { OtlpEndpoint, Sampling } from "../../../ports/tracing-settings.ts";
 
 /** Time for flushing spans at shutdown; a dead collector must not delay it further. */
 const stopMsMax = 5_000;

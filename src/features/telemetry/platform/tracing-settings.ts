@@ -5,24 +5,9 @@
  */
 import { readFileSync } from "node:fs";
 import { orUndefined } from "../../../api/or-undefined.ts";
-import { type OtlpEndpoint, parseOtlpEndpoint } from "./otlp-endpoint.ts";
-
-export interface Sampling {
-  /** The share of traces that is recorded, from 0 to 1. */
-  readonly ratio: number;
-  /** Whether a caller's `traceparent` header decides instead of the ratio. */
-  readonly followsParent: boolean;
-}
-
-export interface TracingSettings {
-  /** Undefined: tracing is off. */
-  readonly endpoint: OtlpEndpoint | undefined;
-  readonly sampling: Sampling;
-  /** The time for sending one batch, with its retries. */
-  readonly timeoutMs: number;
-  /** The variables that are ignored, and why. */
-  readonly ignored: readonly { readonly variable: string; readonly reason: string }[];
-}
+import type { Telemetry } from "../../../ports/telemetry.ts";
+import type { OtlpEndpoint, Sampling, TracingSettings } from "../../../ports/tracing-settings.ts";
+import { parseOtlpEndpoint } from "./otlp-endpoint.ts";
 
 const timeoutMsDefault = 10_000;
 
@@ -45,6 +30,13 @@ export function tracingSettingsOf(
   checkSdkOptions(used, ignore);
   const timeoutMs = timeoutOf(used, ignore);
   return { endpoint, sampling: samplingOf(used, ignore), timeoutMs, ignored };
+}
+
+/** Logs the variables that are ignored, whether tracing is on or off. */
+export function warnOfIgnoredVariables({ ignored }: TracingSettings, telemetry: Telemetry): void {
+  for (const fields of ignored) {
+    telemetry.warn("observability.telemetry.exporter", "telemetry.variable.ignored", fields);
+  }
 }
 
 function wordOf(text: string | undefined): string {

@@ -129,10 +129,10 @@ function declareMetric(
   registry: Registry,
 ): Counter | Histogram | Gauge {
   const { kind, labels: labelNames, help, buckets = histogramBounds } = row;
-  const shared = { name: prometheusName(name, row), help, labelNames, registers: [registry] };
-  if (kind === "histogram") return new Histogram({ ...shared, buckets: [...buckets] });
-  if (kind === "gauge") return new Gauge(shared);
-  const counter = new Counter(shared);
+  const common = { name: prometheusName(name, row), help, labelNames, registers: [registry] };
+  if (kind === "histogram") return new Histogram({ ...common, buckets: [...buckets] });
+  if (kind === "gauge") return new Gauge(common);
+  const counter = new Counter(common);
   for (const series of zeroSeries(name, labelNames, {})) counter.inc(series, 0);
   return counter;
 }

@@ -1,4 +1,5 @@
 /** Counts and times engine calls, HTTP requests and store calls. */
+
 import type {
   AttachmentList,
   AttachResult,
@@ -13,22 +14,17 @@ import { isQueueStateKey, type Key } from "../../../api/names.ts";
 import type {
   AckManyResult,
   Delivery,
-  DeliveryStream,
   EnqueueManyResult,
   QueueAddress,
 } from "../../../api/queues.ts";
 import type { MeasureLabels } from "../../../ports/metrics.ts";
 import type { ApplyResult } from "../../../ports/store.ts";
+import type { CallMeters, Meter } from "../../../server/protection/watched-calls.ts";
 import type { RequestObserver } from "../../../server/request-observer.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
 
-/** Counts a finished call; `response` is undefined after an error. */
-export type Meter = (request: unknown, response: unknown, ms: number) => void;
-
-export type CallMeters = ReturnType<typeof callMeters>;
-
 /** The meters of a lockd's calls, by part of the interface and by method. */
-export function callMeters(metrics: LockdMetrics) {
+export function callMeters(metrics: LockdMetrics): CallMeters {
   return {
     keys: {
       acquire: leaseMeter(metrics, "acquire"),
@@ -37,8 +33,7 @@ export function callMeters(metrics: LockdMetrics) {
     },
     queues: queueMeters(metrics),
     attachments: attachmentMeters(metrics),
-    /** Counts the deliveries of a stream as they come. */
-    async *deliveries(at: QueueAddress, stream: DeliveryStream): AsyncGenerator<Delivery> {
+    async *deliveries(at, stream) {
       for await (const delivery of stream) {
         countDelivery(metrics, at, delivery);
         yield delivery;

@@ -40,6 +40,7 @@ export interface GaugeSources {
   readonly sampleMachine: () => MachineSample;
   /** Absent without mutual TLS. */
   readonly certificates?: (() => CertificateInfo) | undefined;
+  readonly expiringClients?: (() => number) | undefined;
   /** Returns undefined unless this server owns a disk store. */
   readonly space?: (() => StoreSpace | undefined) | undefined;
   /** Returns undefined for a plaintext store. */
@@ -53,7 +54,6 @@ interface CertificateInfo {
   readonly serverEndsAtMs: number;
   readonly caEndsAtMs: number;
   readonly deniedSerials: number;
-  readonly expiringClients?: number;
 }
 
 const qrfStateNumbers = { disengaged: 0, soft_arm: 1, engaged: 2, recovery: 3 } as const;
@@ -154,7 +154,7 @@ function setSecurityGauges(metrics: LockdMetrics, sources: GaugeSources): void {
     warning.set(labels, Math.floor((endsAtMs - certificates[`${kind}WarningMs`]) / 1000));
   }
   metrics.gauge("lockd.denylist.serials").set(certificates.deniedSerials);
-  metrics.gauge("lockd.client.certificates.expiring").set(certificates.expiringClients ?? 0);
+  metrics.gauge("lockd.client.certificates.expiring").set(sources.expiringClients?.() ?? 0);
 }
 
 /** A gauge whose source could not be read keeps its last value: unknown is not zero. */

@@ -1,4 +1,5 @@
 /** The calls between islands, from our client through a real server to a stub. */
+
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { failure } from "../../../../src/api/errors.ts";
 import type { Lockd, ServedLockd } from "../../../../src/api/lockd.ts";
@@ -20,13 +21,14 @@ import { systemRandom } from "../../../../src/platform/random.ts";
 import { silentTelemetry } from "../../../../src/ports/telemetry.ts";
 import { type RunningServer, startServer } from "../../../../src/server/server.ts";
 import { call } from "../../../server/raw-http.ts";
+import { featureRoutes } from "../../../support/routes.ts";
 
 let received: unknown;
-let answer: () => unknown = () => ({});
+let respond: () => unknown = () => ({});
 
 async function listen(request: unknown): Promise<unknown> {
   received = request;
-  return answer();
+  return respond();
 }
 
 const face = new Proxy({}, { get: () => listen });
@@ -43,6 +45,7 @@ let url = "";
 
 beforeAll(async () => {
   server = await startServer({
+    featureRoutes,
     ...{ lockd, clock: new SystemClock(), random: systemRandom(), telemetry: silentTelemetry },
     ...{ drainGraceMs: 0, shutdownTimeoutMs: 0, bodyIdleTimeoutMs: 0 },
     listeners: [{ proto: "tcp", host: "127.0.0.1", port: 0 }],
@@ -78,8 +81,8 @@ const calls: AnyPlainOperation[] = [
 
 test.each(calls)("$name arrives whole, and so does its response", async (any) => {
   const operation = any as unknown as PlainOperation<unknown, unknown>;
-  answer = () => filled(any.response);
-  expect(await peers.call(url, operation, filled(any.request), patient)).toEqual(answer());
+  respond = () => filled(any.response);
+  expect(await peers.call(url, operation, filled(any.request), patient)).toEqual(respond());
   expect(received).toEqual(filled(any.request));
 });
 
@@ -87,7 +90,7 @@ const post = (path: string, body: unknown, headers = {}) =>
   call(`${url}/v1/${path}`, { body: JSON.stringify(body), headers });
 
 test("lists that are null or missing are empty inside an object", async () => {
-  answer = () => filled(islandCalls.admit.response);
+  respond = () => filled(islandCalls.admit.response);
   await post("tc/admit", { config: { cluster_id: "c", epoch: 1, islands: null, voters: null } });
   const config = { clusterId: "c", epoch: 1, islands: [], voters: [], previous: [] };
   expect(received).toEqual({ config });
@@ -115,7 +118,7 @@ test.each([
 test("a peer's error keeps its leader and its retry time, and is requested once", async () => {
   let requested = 0;
   const details = { leaderEndpoint: "https://leader:9341", retryAfterMs: 2_000 };
-  answer = () => {
+  respond = () => {
     requested += 1;
     throw failure("node_passive", "not now", details);
   };
@@ -123,7 +126,7 @@ test("a peer's error keeps its leader and its retry time, and is requested once"
   expect(error).toMatchObject({ status: 503, code: "node_passive", detail: "not now", ...details });
   expect(requested).toBe(1);
   // As a server does that has forwarded a decision.
-  answer = () => Promise.reject(error);
+  respond = () => Promise.reject(error);
   expect(await post("txn/decide", {}, { "x-correlation-id": "the-clients" })).toMatchObject({
     status: 503,
     headers: { "retry-after": "2", "x-correlation-id": "the-clients" },
@@ -132,7 +135,7 @@ test("a peer's error keeps its leader and its retry time, and is requested once"
 });
 
 test("the calls between servers are no activity", async () => {
-  answer = () => filled(islandCalls.standing.response);
+  respond = () => filled(islandCalls.standing.response);
   const sinceMs = performance.now();
   await post("tc/standing", {});
   expect(performance.now() - server.idleMs()).toBeLessThan(sinceMs);
@@ -141,7 +144,7 @@ test("the calls between servers are no activity", async () => {
 });
 
 test.each([true, false])("txnLocal %s travels in a header, and no wait is repeated", async (is) => {
-  answer = () => Promise.reject(failure("txn_conflict", "it has begun otherwise"));
+  respond = () => Promise.reject(failure("txn_conflict", "it has begun otherwise"));
   const client: Lockd = new HttpLockd({ endpoints: url });
   const request = { key: "k", queue: "q", txnId: "t", txnLocal: is };
   const { queues } = client;
@@ -158,7 +161,7 @@ test.each([true, false])("txnLocal %s travels in a header, and no wait is repeat
 });
 
 test("the flags of a transaction are read from the body first, then from headers", async () => {
-  answer = () => Promise.reject(failure("waiting", "nothing"));
+  respond = () => Promise.reject(failure("waiting", "nothing"));
   await post(
     "queue/dequeue",
     { txn_local: false },

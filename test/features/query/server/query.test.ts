@@ -1,56 +1,30 @@
 /** Queries as bytes over HTTP. */
+
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { Engine } from "../../../../src/engine/engine.ts";
-import { SystemClock } from "../../../../src/platform/clock.ts";
-import { systemRandom } from "../../../../src/platform/random.ts";
+import type { Engine } from "../../../../src/engine/engine.ts";
 import { StoreFailure } from "../../../../src/ports/store.ts";
-import { silentTelemetry } from "../../../../src/ports/telemetry.ts";
-import { type RunningServer, startServer } from "../../../../src/server/server.ts";
 import { call, RawConnection } from "../../../server/raw-http.ts";
+import { type RealServer, startRealServer } from "../../../support/real-server.ts";
 import { ScriptedStore } from "../../../support/scripted-store.ts";
 import { until } from "../../../support/until.ts";
 
 const store = new ScriptedStore();
 let engine: Engine;
-let server: RunningServer;
+let server: RealServer;
 let url = "";
 const long = JSON.stringify({ status: "long", text: "x".repeat(200_000) });
 
 beforeAll(async () => {
-  const [clock, random] = [new SystemClock(), systemRandom()];
-  engine = new Engine({
-    store,
-    clock,
-    random,
-    telemetry: silentTelemetry,
-    defaultNamespace: "default",
-    jsonBytesMax: 1_000_000,
-    defaultTtlSeconds: 30,
-    maxTtlSeconds: 1_800,
-    acquireBlockSeconds: 60,
-  });
-  server = await startServer({
-    lockd: engine,
-    clock,
-    random,
-    telemetry: silentTelemetry,
-    listeners: [{ proto: "tcp", host: "127.0.0.1", port: 0 }],
-    drainGraceMs: 0,
-    shutdownTimeoutMs: 1_000,
-    bodyIdleTimeoutMs: 0,
-    onBug: () => {},
-  });
-  url = server.endpoints[0] ?? "";
+  const serverOptions = { onBug: () => {} };
+  server = await startRealServer({ around: () => store, jsonBytesMax: 1_000_000, serverOptions });
+  ({ url, lockd: engine } = server);
   await commit("a", '{"status":"open","n":1.10}');
   await commit("b", '{"status":"done","n":9007199254740993}');
   await commit("c/d", '{"status":"open","t":"é}"}');
   await commit("one", long, "long");
   await commit("two", '{"n":2}', "long");
 });
-afterAll(async () => {
-  await server.stop();
-  await engine.close();
-});
+afterAll(() => server.stop());
 
 async function commit(key: string, text: string, namespace = "default"): Promise<void> {
   const lease = await engine.acquire({ namespace, key, owner: "w", blockSeconds: -1 });
@@ -161,7 +135,7 @@ describe("keys", () => {
     expect(await keysOf("", { unknown: 1, limit: 1, fields: {}, cursor: "" })).toEqual(["a"]);
   });
 
-  test("too many at once: 429 with a hint and the state of the guard", async () => {
+  test("too many at once: 429 with a hint and the state of load shedding", async () => {
     const running = await Promise.all(
       Array.from({ length: 256 }, () => engine.queries.documents({})),
     );

@@ -142,7 +142,7 @@ test("what cannot be renewed is reported once by client and server", async (cont
   expect(logged.map((one) => String(one).split("#")[0])).toEqual(
     ["read-only", "in-memory", "by-hand"].map((name) => `CN=${name}`),
   );
-  expect(first.certificates?.summary().expiringClients).toBe(3);
+  expect(first.expiring?.count).toBe(3);
 });
 
 test("a client warns when its CA expires, which no renewal helps", async (context) => {
@@ -161,8 +161,8 @@ test("the metric counts clients that stay away or come back with an old copy", a
   const [away, file] = [await enrol("away", 340), await enrol("job", 340)];
   const count = async (): Promise<number | undefined> => {
     const { clients = [], serials } = (await operator(eu).clients?.({})) ?? {};
-    first.certificates?.expiring.check(clients, new Set(serials), eu.clock.wallMs());
-    return first.certificates?.summary().expiringClients;
+    first.expiring?.check(clients, new Set(serials), eu.clock.wallMs());
+    return first.expiring?.count;
   };
   expect(await count()).toBe(2);
   await operator(eu).add({ serials: [serialIn(away)] });

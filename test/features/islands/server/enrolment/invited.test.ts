@@ -1,4 +1,5 @@
 /** What a connection that has only an invitation can do. */
+
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { connect } from "node:tls";
@@ -6,14 +7,15 @@ import { expect, test } from "vitest";
 import { webSocketPath } from "../../../../../src/api/websocket/protocol.ts";
 import { newKey } from "../../../../../src/features/islands/security/enrolled-bundles.ts";
 import { publicKeyText } from "../../../../../src/features/islands/security/token.ts";
+import { invitationsIn } from "../../../../../src/features/islands/server/enrolment.ts";
 import { readClient, readServer } from "../../../../../src/security/bundle-file.ts";
 import { callerHeader } from "../../../../../src/server/gate.ts";
-import { everyRoute } from "../../../../../src/server/router.ts";
 import { RawConnection } from "../../../../server/raw-http.ts";
 import { serverBundle, tlsFixture } from "../../../../server/tls/tls-fixture.ts";
 import { Fleet } from "../../../../support/fleet.ts";
 import { RawWebSocket } from "../../../../support/raw-websocket.ts";
 import { tlsOptionsFor } from "../../../../support/real-server.ts";
+import { everyRoute } from "../../../../support/routes.ts";
 import {
   dayMs,
   enrolPath,
@@ -87,7 +89,8 @@ test("it is closed after 30 s", async (context) => {
   await eu.init();
   const usual = tlsOptionsFor({ server: serverBundle });
   const material = { ...usual.material, bundle: readServer(eu.at("server.pem")) };
-  const { http2, clock } = await tlsFixture({ serverOptions: { tls: { ...usual, material } } });
+  const tls = { ...usual, material, invitations: invitationsIn(eu.directory) };
+  const { http2, clock } = await tlsFixture({ serverOptions: { tls } });
   const client = http2(await invited(await eu.invite("client", "pc")));
   expect((await client.ask("/healthz")).status).toBe(403);
   await clock.advance(30_000);
@@ -110,7 +113,7 @@ test("while it is open, other certificates are refused as ever", async (context)
   expect(server.said("lockd.connguard.suspicious")).toHaveLength(2);
 });
 
-test("a bad request is refused, and the same good one gets the same answer", async (context) => {
+test("a bad request is refused, and the same good one gets the same response", async (context) => {
   const { eu, us } = await invitingIsland(context);
   const token = await eu.invite("island", "us");
   const [client, good] = [eu.http2(await invited(token)), serverRequest(us.self)];

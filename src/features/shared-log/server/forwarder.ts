@@ -1,26 +1,31 @@
 /** Forwards a standby's requests to the store's owner, streaming in both directions. */
+
 import { once } from "node:events";
 import * as http from "node:http";
 import * as https from "node:https";
 import type { Socket } from "node:net";
 import { buffer, json } from "node:stream/consumers";
-import { ownerPath, renewalPath } from "../api/endpoints.ts";
-import { failure, LockdApiError } from "../api/errors.ts";
-import { type Clock, pause } from "../ports/clock.ts";
-import { tlsOptionsOf } from "../security/bundle.ts";
-import { serverNameRefusal } from "../security/identities.ts";
-import { serverNamesIn } from "../security/rights-file.ts";
+import { ownerPath, renewalPath } from "../../../api/endpoints.ts";
+import { failure, LockdApiError } from "../../../api/errors.ts";
+import { type Clock, pause } from "../../../ports/clock.ts";
+import { tlsOptionsOf } from "../../../security/bundle.ts";
+import { serverNameRefusal } from "../../../security/identities.ts";
+import { serverNamesIn } from "../../../security/rights-file.ts";
+import type { Endpoint } from "../../../server/endpoints/route.ts";
 import {
   callerChainHeader,
   callerHeader,
-  type ForwardResult,
   forwardedHeader,
+  isForwarded,
   type KnownOwner,
-} from "./gate.ts";
-import { ClientGone, type Exchange } from "./http/exchange.ts";
-import { type HttpRequest, isHttp2 } from "./http/messages.ts";
-import { headerBytesMax } from "./limits.ts";
-import type { Peer, TlsMaterial } from "./tls/client-trust.ts";
+  type OwnershipGate,
+  type Redirect,
+} from "../../../server/gate.ts";
+import { ClientGone, type Exchange } from "../../../server/http/exchange.ts";
+import { type HttpRequest, isHttp2 } from "../../../server/http/messages.ts";
+import { headerBytesMax } from "../../../server/limits.ts";
+import type { ServerForwarder } from "../../../server/server.ts";
+import type { Peer, TlsMaterial } from "../../../server/tls/client-trust.ts";
 
 const connectMsMax = 2_000;
 
@@ -42,7 +47,11 @@ const unforwardedHeaders: ReadonlySet<string> = new Set([
   ...["http2-settings", "expect", "date", forwardedHeader, callerHeader, callerChainHeader],
 ]);
 
+/** The result of forwarding a request; `unsent` if none of it was sent or read. */
+type ForwardResult = "relayed" | "no response" | "unsent";
+
 export interface ForwarderDependencies {
+  readonly gate: Pick<OwnershipGate, "poll">;
   readonly clock: Clock;
   /** Undefined for a server without TLS. */
   readonly material: TlsMaterial | undefined;
@@ -50,7 +59,7 @@ export interface ForwarderDependencies {
   readonly peerOn: (socket: Socket) => Peer | undefined;
 }
 
-export class Forwarder {
+export class OwnerForwarder implements ServerForwarder {
   readonly #deps: ForwarderDependencies;
   #agent: http.Agent;
   /** For each owner: true if it serves this store, false if this store is only a copy of its. */
@@ -61,7 +70,6 @@ export class Forwarder {
     this.#agent = agentFor(deps.material);
   }
 
-  /** New requests present this bundle; those in flight keep their connections. */
   use(material: TlsMaterial): void {
     const old = this.#agent;
     this.#agent = agentFor(material);
@@ -73,12 +81,44 @@ export class Forwarder {
     this.#agent.destroy();
   }
 
+  async forward(exchange: Exchange, endpoint: Endpoint, first: Redirect): Promise<boolean> {
+    // Periodic calls between servers are not forwarded: islands rank each other by the owner's
+    // endpoint, so they must learn which server that is.
+    const mayForward = !isForwarded(exchange.request) && !endpoint.routine;
+    let redirect: Redirect | undefined = first;
+    // The known owner may be a second out of date, so a failure is followed by one poll.
+    for (let isFresh = false; redirect !== undefined; isFresh = true) {
+      const { owner, refusal }: Redirect = redirect;
+      if (owner === undefined) throw refusal;
+      const result = mayForward ? await this.#send(exchange, owner) : "unsent";
+      if (result === "relayed") return true;
+      if (result === "no response") throw await this.#noResponseError(exchange, endpoint);
+      if (isFresh) throw refusal;
+      redirect = await this.#deps.gate.poll();
+      if (redirect?.owner === owner) throw redirect.refusal;
+      if (exchange.response.destroyed || exchange.request.socket.destroyed) clientGone();
+    }
+    return false;
+  }
+
+  /**
+   * The error for a forwarded request that got no response. `node_passive` promises that nothing
+   * was done, so a write has its connection cut instead, as if it had gone to the owner itself. The
+   * request cannot be run here or sent again, because its body has been consumed.
+   */
+  async #noResponseError({ request, response }: Exchange, { changes }: Endpoint): Promise<Error> {
+    if (response.destroyed || changes(request.method ?? "")) return new ClientGone();
+    const detail = "the store's owner ended before it responded";
+    const redirect = await this.#deps.gate.poll();
+    return redirect?.refusal ?? failure("node_passive", detail, { retryAfterMs: 1_000 });
+  }
+
   /**
    * If the owner's response is truncated, the client's connection is cut, as if it had called the
    * owner itself.
    * @throws ClientGone, node_passive, request_timeout
    */
-  async forward(exchange: Exchange, owner: KnownOwner): Promise<ForwardResult> {
+  async #send(exchange: Exchange, owner: KnownOwner): Promise<ForwardResult> {
     // Without TLS the owner would not check the caller's rights.
     const scheme = this.#deps.material === undefined ? /^(http|unix):/ : /^https:/;
     const endpoint = owner.endpoints.find((one) => scheme.test(one));
@@ -226,7 +266,7 @@ async function relay(
   const isShortRefusal = upstream.statusCode === 404 && left <= refusalBytesMax;
   const whole = isShortRefusal ? await buffer(upstream).catch(clientGone) : undefined;
   if (whole?.includes(ownerPath(writer))) {
-    throw failure("node_passive", "another server answers at the address of the store's owner");
+    throw failure("node_passive", "another server responds at the address of the store's owner");
   }
   const hasTrailers = request.httpVersion !== "1.0";
   const headers = pairsOf(upstream.rawHeaders).filter(([name]) => {

@@ -3,6 +3,7 @@
  * grow, so each server merges what it knows with its own store and with every other server, again
  * and again. A standby takes part as a caller. See docs/decisions/0035.
  */
+
 import path from "node:path";
 import {
   digestOf,
@@ -26,10 +27,11 @@ import {
 import { pause, within } from "../../../ports/clock.ts";
 import { credentialsOf } from "../../../security/client-credentials.ts";
 import type { ServerCertificates } from "../../../server/node/certificates.ts";
+import type { NodeContext, OwnedEngine } from "../../../server/node/context.ts";
 import type { Ownership } from "../../../server/node/ownership.ts";
-import type { NodeContext } from "../../../server/node/served-engine.ts";
 import type { Peers } from "../ports/peers.ts";
 import { readEnrolled } from "../security/enrolled-clients.ts";
+import type { ExpiringClients } from "./expiring-clients.ts";
 import type { ServedIsland } from "./served-island.ts";
 
 /** The time between two rounds. A change is passed on at once; rounds are for who missed that. */
@@ -46,22 +48,23 @@ const waitMsMax = 2_000;
 
 const sys = "server.lifecycle.core";
 
-interface Dependencies extends Pick<NodeContext, "clock" | "observers"> {
+export interface RevocationDependencies extends Pick<NodeContext, "clock" | "telemetry"> {
   readonly certificates: ServerCertificates;
+  readonly expiring: ExpiringClients;
   readonly island: ServedIsland | undefined;
   /** Undefined while the server starts. */
-  readonly ownership: () => Ownership | undefined;
+  readonly ownership: () => Pick<Ownership<OwnedEngine>, "served" | "status"> | undefined;
   readonly ended: AbortSignal;
 }
 
-export class SharedRevocations {
-  readonly #deps: Dependencies;
+export class ClusterRevocations {
+  readonly #deps: RevocationDependencies;
   #clients: readonly EnrolledClient[] = [];
   /** By endpoint: what was last sent to a server of 0.3.0 or earlier, and when. */
   readonly #oldServers = new Map<string, { readonly digest: string; readonly atMs: number }>();
   #lastFailure: string | undefined;
 
-  constructor(deps: Dependencies) {
+  constructor(deps: RevocationDependencies) {
     this.#deps = deps;
   }
 
@@ -72,10 +75,10 @@ export class SharedRevocations {
 
   /** Never rejects. */
   async run(): Promise<void> {
-    const { clock, island, certificates, ended } = this.#deps;
+    const { clock, island, certificates, expiring, ended } = this.#deps;
     while (!ended.aborted) {
       await this.spread({ isRoutine: true });
-      certificates.expiring.check(this.#clients, certificates.material.denied, clock.wallMs());
+      expiring.check(this.#clients, certificates.material.denied, clock.wallMs());
       await pause(clock, intervalMs[island === undefined ? "alone" : "inCluster"], ended);
     }
   }
@@ -200,11 +203,11 @@ export class SharedRevocations {
   }
 
   #warn(cause: unknown): void {
-    const { observers, ended } = this.#deps;
+    const { telemetry, ended } = this.#deps;
     const error = reasonOf(cause);
     if (error === this.#lastFailure || ended.aborted) return;
     this.#lastFailure = error;
-    observers.telemetry.warn(sys, "revocations.save_failed", { error });
+    telemetry.warn(sys, "revocations.save_failed", { error });
   }
 }
 
