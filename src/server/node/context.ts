@@ -15,6 +15,10 @@ export interface NodeContext {
   readonly telemetry: Telemetry;
   readonly clock: MachineClock;
   readonly random: Random;
+  /** Logs a store's notices as warnings. */
+  readonly onNotice: (event: string, fields: Readonly<Record<string, string | number>>) => void;
+  /** `options.blobs`, which also log what a bucket's client says about its endpoint. */
+  readonly blobSettings: BlobSettings;
   /** Undefined without TLS. */
   readonly certificates?: ServerCertificates | undefined;
 }
@@ -27,16 +31,4 @@ export interface OwnedEngine {
   isRestoring(): boolean;
   /** Also closes the store. */
   close(): Promise<void>;
-}
-
-/** Logs a store's notices as warnings. */
-export function noticesTo(telemetry: Telemetry) {
-  return (event: string, fields: Readonly<Record<string, string | number>>): void =>
-    telemetry.warn("storage.backend.core", event, fields);
-}
-
-/** The same settings, which also log what a bucket's client says about its endpoint. */
-export function loggedSettings(settings: BlobSettings, telemetry: Telemetry) {
-  const onEndpoint = (message: string) => noticesTo(telemetry)("storage.s3.endpoint", { message });
-  return { ...settings, onEndpoint };
 }

@@ -79,7 +79,11 @@ export async function startNode(
   const observers = await openObservers(context);
   const load = await openLoad(context, observers);
   const { telemetry } = observers ?? context;
-  const node = new Node({ ...context, observers, load, telemetry });
+  const onNotice: NodeContext["onNotice"] = (event, fields) =>
+    telemetry.warn("storage.backend.core", event, fields);
+  const onEndpoint = (message: string) => onNotice("storage.s3.endpoint", { message });
+  const blobSettings = { ...options.blobs, onEndpoint };
+  const node = new Node({ ...context, observers, load, telemetry, onNotice, blobSettings });
   try {
     return await node.start();
   } catch (error) {
@@ -294,8 +298,10 @@ async function ownerSocket(
   return [];
 }
 
+type StartContext = Omit<NodeContext, "onNotice" | "blobSettings">;
+
 /** Undefined when metrics and tracing are off; none of their code is loaded then. */
-async function openObservers(context: NodeContext) {
+async function openObservers(context: StartContext) {
   const { metricsListen, tracing } = context.options;
   warnOfIgnoredVariables(tracing, context.telemetry);
   if (metricsListen === undefined && tracing.endpoint === undefined) return undefined;
@@ -303,7 +309,7 @@ async function openObservers(context: NodeContext) {
   return await observers.openObservers(context);
 }
 
-async function openLoad(context: NodeContext, observers: EngineContext["observers"]) {
+async function openLoad(context: StartContext, observers: EngineContext["observers"]) {
   const { options, clock, telemetry } = context;
   const { measures, meters } = observers ?? {};
   if (options.shedding === undefined && measures === undefined) return undefined;

@@ -18,7 +18,7 @@ import type { BlobSettings } from "../../ports/blob-settings.ts";
 import type { Store } from "../../ports/store.ts";
 import type { StoreLocation } from "../../storage/store-location.ts";
 import type { WatchedLoad } from "../protection/watched-calls.ts";
-import { loggedSettings, type NodeContext, noticesTo } from "./context.ts";
+import type { NodeContext } from "./context.ts";
 import { ServerRevocations } from "./stored-revocations.ts";
 
 /** The parts of a node that outlive its engines. */
@@ -36,14 +36,13 @@ export type ServedEngine = Awaited<ReturnType<typeof openServedEngine>>;
 
 /** @throws invalid_store, invalid_bundle */
 export async function openServedStandby(context: EngineContext) {
-  const { options, telemetry, observers, clock, blobs } = context;
+  const { options, telemetry, observers, clock, blobs, onNotice } = context;
   const { encryption } = options;
   await hasStorageKey(encryption);
   const onRetry = (verb: string): void => observers?.onStoreRetry(verb);
   const ports = { telemetry, onRetry, machine: clock, ...(blobs && { blobs }) };
-  const log = { settings: loggedSettings(options.blobs, telemetry), ports };
+  const log = { settings: context.blobSettings, ports };
   const { openStandby } = await import("../../storage/open.ts");
-  const onNotice = noticesTo(telemetry);
   const standby = await openStandby(options.storeUrl, { onNotice, encryption, log });
   return revocationsOf(context)?.following(standby) ?? standby;
 }
@@ -88,7 +87,7 @@ function revocationsOf({ options, certificates, telemetry, islands }: EngineCont
 
 /** Instruments the store, and opens its clock. */
 async function prepareStore(context: EngineContext, rawStore: Store) {
-  const { options, telemetry, observers, clock: machine, random } = context;
+  const { options, telemetry, observers, clock: machine, random, onNotice } = context;
   const { openClock } = await import("../../engine/store-clock/store-clock.ts");
   const { backendHash } = await import("../../storage/open.ts");
   await logEncryption(rawStore, options.encryption, telemetry);
@@ -97,18 +96,17 @@ async function prepareStore(context: EngineContext, rawStore: Store) {
   const onStep = (ms: number): void =>
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
   const clock = await openClock({ store, machine, onStep });
-  const onNotice = noticesTo(telemetry);
   const hash = await backendHash({ store, storeUrl: options.storeUrl, random, onNotice });
   if (isPostgresUrl(options.storeUrl)) void warnOfPooler(context);
   return { store, clock, hash };
 }
 
 /** A program cannot see how its server reaches the store, so the server must say it. */
-async function warnOfPooler({ options, telemetry }: NodeContext): Promise<void> {
+async function warnOfPooler({ options, onNotice }: NodeContext): Promise<void> {
   const pooler = await import("../../features/sql/client/postgres/pooler.ts");
   const pool = await pooler.poolOfStore({ store: options.storeUrl, env: options.blobs.env });
   if (pool === undefined) return;
-  noticesTo(telemetry)("storage.postgres.pooler", { message: pooler.servedPoolerWarning });
+  onNotice("storage.postgres.pooler", { message: pooler.servedPoolerWarning });
 }
 
 async function newEngine(

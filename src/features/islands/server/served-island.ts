@@ -10,7 +10,7 @@ import { failure, type LockdApiError } from "../../../api/errors.ts";
 import { reasonOf, UsageError } from "../../../api/usage-error.ts";
 import { pause } from "../../../ports/clock.ts";
 import { nodeIdIn } from "../../../security/certificate.ts";
-import { loggedSettings, type NodeContext, noticesTo } from "../../../server/node/context.ts";
+import type { NodeContext } from "../../../server/node/context.ts";
 import type { IslandSettings } from "../../../server/node/options.ts";
 import type { StoreLocation } from "../../../storage/store-location.ts";
 import type { ClusterOptions } from "../engine/membership/dependencies.ts";
@@ -105,10 +105,9 @@ export class ServedIsland {
   /** The island options for a new engine; the store must be open. */
   async options(location: StoreLocation): Promise<IslandOptions> {
     const { voterLocation } = await import("../storage/voter-location.ts");
-    const { options, version, telemetry } = this.#deps;
+    const { options, version, blobSettings, onNotice } = this.#deps;
     const { fanOut, fanOutGate, onlyJoins, witness } = this.#settings;
-    const blobs = loggedSettings(options.blobs, telemetry);
-    const witnesses = { settings: blobs, onNotice: noticesTo(telemetry) };
+    const witnesses = { settings: blobSettings, onNotice };
     return {
       node: this.node,
       version,
