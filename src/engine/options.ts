@@ -1,7 +1,3 @@
-import type { QrfState } from "../api/observation.ts";
-import type { RestoreStore } from "../features/backup/engine/engine-backups.ts";
-import type { IslandOptions } from "../features/islands/ports/peers.ts";
-import type { NamespaceIndex } from "../features/query/engine/candidates.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { OpenWaiterRegistry } from "../ports/waiter-registry.ts";
@@ -9,7 +5,7 @@ import type { QueueSettings } from "./queues/queue-settings.ts";
 import type { RevokingServer } from "./revocations/revoked-serials.ts";
 import type { TxnOptions } from "./transactions/dependencies.ts";
 
-/** The engine's configuration and ports; defaults are resolved by the caller. */
+/** The core's configuration and ports; the caller resolves defaults. `engine.ts` adds to them. */
 export interface EngineOptions extends EnginePorts {
   readonly meter?: Meter | undefined;
   /** Namespace of requests that name none; already normalised. */
@@ -23,23 +19,13 @@ export interface EngineOptions extends EnginePorts {
   readonly acquireBlockSeconds: number;
   /** Overrides of the default transaction settings. */
   readonly transactions?: TxnOptions | undefined;
-  /** Set by a server with `--self`, which then awaits `Engine.startIsland`. */
-  readonly island?: IslandOptions | undefined;
-  /** Version of the program, for overviews. */
-  readonly version?: string | undefined;
-  /** The state of a server's load shedding, for overviews. */
-  readonly qrfState?: (() => QrfState) | undefined;
   /** Overrides of the default queue settings. */
   readonly queues?: Partial<QueueSettings> | undefined;
-  /** Opens the query index; called once. Without it queries scan. */
-  readonly index?: (() => NamespaceIndex) | undefined;
   /**
    * Opens the file in which processes list their waiters; called once. Without it, the waiters of
    * other processes are unknown.
    */
   readonly waiterRegistry?: OpenWaiterRegistry | undefined;
-  /** Replaces the store's content from a backup; absent if restoring is not possible here. */
-  readonly restore?: RestoreStore | undefined;
   /** Learns of each revocation; absent if no server checks certificates. */
   readonly revokingServer?: RevokingServer | undefined;
   /** Query engine of unconfigured namespaces; defaults to the index if there is one. */

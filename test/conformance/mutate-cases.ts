@@ -1,6 +1,8 @@
 /** Mutate. */
+
 import { randomBytes } from "node:crypto";
 import type { LeaseAddress, MutateRequest } from "../../src/api/keys.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import {
   addressOf,
   expect,
@@ -221,5 +223,19 @@ export function mutateRaceCases(fixture: LockdFixture): void {
     await fixture.lockd.mutate({ ...lease, mutations: ["rm:/note"] });
     await fixture.lockd.release(lease);
     expect(await fixture.publicText(lease.key)).toBe('{"n":2,"list":{"2":{"x":1}},"new":"x"}');
+  });
+}
+
+export function txnMutateCases(fixture: LockdFixture): void {
+  test("mutations and metadata take part like states", async () => {
+    const txnId = systemRandom().xid();
+    const [a, b] = [await fixture.acquire({ txnId }), await fixture.acquire({ txnId })];
+    await fixture.lockd.mutate({ ...addressOf(a), mutations: ["/n=3"] });
+    await fixture.lockd.updateMetadata({ ...addressOf(b), queryHidden: true });
+    const { participants } = await fixture.lockd.transactions.explain({ txnId });
+    expect(participants.map(({ key }) => key).sort()).toEqual([a.key, b.key].sort());
+    await fixture.lockd.release(addressOf(b));
+    expect(await fixture.publicText(a.key)).toBe('{"n":3}');
+    expect((await fixture.lockd.describe({ key: b.key })).metadata).toEqual({ queryHidden: true });
   });
 }

@@ -5,7 +5,7 @@ import { indexCases } from "./index-cases.ts";
 import { exactKeyCases, keyTextCases } from "./key-text-cases.ts";
 import { acquireCases, holdingCases } from "./lease-cases.ts";
 import { modifyCases, replaceCases } from "./modify-cases.ts";
-import { mutateCases, mutateRaceCases } from "./mutate-cases.ts";
+import { mutateCases, mutateRaceCases, txnMutateCases } from "./mutate-cases.ts";
 import { namesCases } from "./names-cases.ts";
 import { changeCases, overviewCases, queueChangeCases } from "./observation-cases.ts";
 import { namespaceCases, queryCases } from "./query-cases.ts";
@@ -82,6 +82,7 @@ export const suites = {
   ],
   transactions: [
     txnCommitCases,
+    txnMutateCases,
     txnDecisionCases,
     txnApplyCases,
     idempotencyCases,

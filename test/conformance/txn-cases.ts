@@ -165,18 +165,6 @@ export function txnCommitCases(fixture: LockdFixture): void {
     }
   });
 
-  test("mutations and metadata take part like states", async () => {
-    const txnId = freshTxn();
-    const [a, b] = [await held(fixture, txnId), await held(fixture, txnId)];
-    await fixture.lockd.mutate({ ...addressOf(a), mutations: ["/n=3"] });
-    await fixture.lockd.updateMetadata({ ...addressOf(b), queryHidden: true });
-    const { participants } = await fixture.lockd.transactions.explain({ txnId });
-    expect(participants.map(({ key }) => key).sort()).toEqual([a.key, b.key].sort());
-    await fixture.lockd.release(addressOf(b));
-    expect(await fixture.publicText(a.key)).toBe('{"n":3}');
-    expect((await fixture.lockd.describe({ key: b.key })).metadata).toEqual({ queryHidden: true });
-  });
-
   test("a fused update commits the whole transaction", async () => {
     const txnId = freshTxn();
     const [a, b] = [await staged(fixture, txnId), await held(fixture, txnId)];

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 // @ts-expect-error the library has no types
 import Xid from "xid-js";
-import { mayBeMinted } from "../../src/engine/txn-ids.ts";
+import { mayBeMinted } from "../../src/features/islands/engine/commit/join-rules.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { encodeXid, XidSource } from "../../src/platform/xid.ts";
 import { fc } from "../support/seeded-fc.ts";

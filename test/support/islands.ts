@@ -9,8 +9,7 @@
  */
 
 import { failure } from "../../src/api/errors.ts";
-import { Engine } from "../../src/engine/engine.ts";
-import type { EngineOptions } from "../../src/engine/options.ts";
+import { Engine, type FullEngineOptions } from "../../src/engine/engine.ts";
 import { islandCode } from "../../src/features/islands/engine/commit/island-code.ts";
 import type { ClusterHooks } from "../../src/features/islands/engine/membership/dependencies.ts";
 import { ServerNode } from "../../src/features/islands/engine/membership/server-node.ts";
@@ -56,7 +55,7 @@ export interface IslandsOptions {
   readonly skewMs?: (name: string) => number;
   readonly hooks?: (name: string) => ClusterHooks;
   readonly island?: (name: string) => Partial<IslandOptions>;
-  readonly engine?: Partial<EngineOptions>;
+  readonly engine?: Partial<FullEngineOptions>;
 }
 
 export interface LogLine {

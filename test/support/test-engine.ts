@@ -1,5 +1,4 @@
-import { Engine } from "../../src/engine/engine.ts";
-import type { EngineOptions } from "../../src/engine/options.ts";
+import { Engine, type FullEngineOptions } from "../../src/engine/engine.ts";
 import type { Random } from "../../src/ports/random.ts";
 import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { ManualClock } from "./manual-clock.ts";
@@ -33,7 +32,7 @@ export interface TestEngine {
 
 /** An engine over a scripted store under a manual clock. */
 export function testEngine(
-  options: Partial<EngineOptions> & { store?: ScriptedStore } = {},
+  options: Partial<FullEngineOptions> & { store?: ScriptedStore } = {},
 ): TestEngine {
   const clock = new ManualClock();
   const store = options.store ?? new ScriptedStore();

@@ -16,7 +16,6 @@ import {
   normalizeKey,
   normalizeNamespace,
 } from "../../api/names.ts";
-import type { Mutation } from "../../features/query/lql/mutation/mutation.ts";
 import { ownerLengthMax } from "../limits.ts";
 import { requestedTtl, type Ttl } from "../time/seconds.ts";
 import type { CasClaim, LeaseClaim, TtlLimits } from "./leases/lease-rules.ts";
@@ -181,27 +180,6 @@ export function checkUpdate(request: api.UpdateRequest, names: KeyNames) {
     queryHidden,
     release: request.release === "commit",
   };
-}
-
-export type CheckedMutate = ReturnType<typeof checkMutate>;
-type Parse = (expressions: readonly string[]) => readonly Mutation[];
-
-/** Everything that is checked before the lease. */
-export function checkMutate(request: api.MutateRequest, names: KeyNames, parse: Parse) {
-  const text = requireKeyText(request);
-  if (request.mutations.every((expression) => expression.trim() === "")) {
-    throw failure("invalid_body", `${text}: no mutations given; send for example "/count++"`);
-  }
-  const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
-  const leaseId = requireLeaseId(request);
-  const txnId = requireTxnId(request);
-  const fencingToken = requireToken(request);
-  const cas = checkCas(request);
-  const queryHidden = parseQueryHidden(request.queryHidden);
-  const mutations = parse(request.mutations);
-  const key = keyOf(text, names);
-  const claim = { namespace, key, leaseId, txnId, fencingToken };
-  return { claim, cas, mutations, queryHidden, release: request.release === "commit" };
 }
 
 /** Unlike other requests, validates the namespace and the key last. */

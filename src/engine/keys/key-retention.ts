@@ -1,6 +1,5 @@
 /** Deletes the records of empty keys that nobody has held for the retention of their namespace. */
 import { isQueueKey } from "../../api/names.ts";
-import type { NamespaceIndex } from "../../features/query/engine/candidates.ts";
 import { batchStepsMax } from "../../ports/store.ts";
 import { isDamage } from "../store-failure.ts";
 import { hasData } from "./key-lookup.ts";
@@ -8,9 +7,19 @@ import { type KeyRecord, keyOfRecordName, namespaceOfRecord } from "./key-record
 import type { KeyRepository } from "./key-repository.ts";
 import type { StoredConfig } from "./namespace-settings.ts";
 
+/** What the core needs of an index over committed states. `features/query` has one. */
+export interface CommitIndex {
+  /** `seq` is 0 while nothing of the namespace is indexed. */
+  status(namespace: string): Promise<{ readonly seq: number }>;
+  /** When this resolves, the index has seen everything that was committed before the call. */
+  flush(namespace: string): Promise<unknown>;
+  /** Called after each commit of this process became durable. Must be cheap. */
+  noteCommit?(namespace: string): void;
+}
+
 export interface RetentionDependencies {
   readonly keys: KeyRepository;
-  readonly index: () => NamespaceIndex | undefined;
+  readonly index: () => CommitIndex | undefined;
 }
 
 /** Leaves room for the floors. */

@@ -1,8 +1,9 @@
 /**
  * Carries out one change of records, from the first read to a definite result.
  *
- * On a shared store a change may start from a guess: the version that this process wrote last. A
- * guess counts only if the batch's precondition checks it; otherwise the record is read first.
+ * On a multi-process store a change may start from a guess: the version that this process wrote
+ * last. A guess counts only if the batch's precondition checks it; otherwise the record is read
+ * first.
  *
  * When the store reports the outcome of a write batch as unknown, the records are read back:
  *

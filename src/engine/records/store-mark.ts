@@ -1,11 +1,14 @@
 /**
- * The mark that a restore leaves in a store: whether it finished, and where fencing tokens start.
- * Tokens were issued after the backup too, even for keys that the backup lacks. A store that has
- * lost its newest writes gets the same mark.
+ * The store's mark: one record with three jobs. They share it because every release reads it when
+ * it opens a store, and again for each acquire unless it owns the store.
  *
- * Every release reads this record when it opens a store, and again for each acquire unless it owns
- * the store. So its format is also what keeps releases away that would fold the keys of an exact
- * namespace, or repeat the tokens of a deleted key.
+ * 1. It says whether a restore has finished (`readRestoreMark`). Until then the store serves
+ *    nothing but another restore (`onlyRestorable`).
+ * 2. It says where fencing tokens start (`TokenFloor`). Tokens were issued after a backup too, even
+ *    for keys that the backup lacks. The floor also rises in a store that has lost its newest
+ *    writes (`raiseTokenFloor`).
+ * 3. Its format keeps older releases away (`lockOutOlderReleases`), which would fold the keys of a
+ *    case-sensitive namespace, or repeat the tokens of a deleted key.
  */
 import { failure } from "../../api/errors.ts";
 import type { ServedLockd } from "../../api/lockd.ts";

@@ -3,7 +3,6 @@
  * applies. Each class picks the fields that it uses.
  */
 
-import type { VoteRecords } from "../../features/islands/engine/consensus/vote-records.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Store } from "../../ports/store.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
@@ -68,7 +67,6 @@ export interface TxnServices {
   readonly keys: KeyRepository;
   readonly messages: () => MessageApplier;
   readonly log: TxnLog;
-  readonly votes: VoteRecords;
   readonly meter: TxnMeter;
 }
 

@@ -6,16 +6,9 @@
 import { allNamespaces, anyNamespace, type Caller } from "../../api/access.ts";
 import { preparedError } from "../../api/deciders.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
-import type { Islands } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
-import {
-  coordinatorPermissions,
-  decidePermissions,
-  operatorPermissions,
-} from "../../api/operations/transactions.ts";
+import { decidePermissions, operatorPermissions } from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
-import type { IslandCode, ServedIsland } from "../../features/islands/engine/commit/island-code.ts";
-import { noIslands } from "../../features/islands/engine/consensus/no-island.ts";
 import type { Meter } from "../../ports/metrics.ts";
 import type { LogFields } from "../../ports/telemetry.ts";
 import {
@@ -34,10 +27,10 @@ import { checkTxnId } from "../txn-ids.ts";
 import { stateOrThrow } from "./apply/outcome-applier.ts";
 import { assembleLayers, type TxnDependencies, type TxnLayers } from "./assemble.ts";
 import { checkApply, checkDecide, tooManyKeys, withStoredKeys } from "./checked-txn.ts";
+import type { DistributedCommit } from "./distributed-commit.ts";
 import { TxnViews } from "./explain/txn-views.ts";
 import type { Joining } from "./joining.ts";
 import type { Recovery } from "./recovery.ts";
-import type { Authorizer } from "./route/router.ts";
 import {
   conflict,
   type DecidedRecord,
@@ -48,7 +41,7 @@ import {
   type Outcome,
   type ParticipantAddress,
 } from "./txn-record.ts";
-import { requireRights } from "./txn-rights.ts";
+import { type Authorizer, requireRights } from "./txn-rights.ts";
 import type { LeasedTxns } from "./txn-scope.ts";
 
 /** The lease or delivery through which its holder decides a transaction. */
@@ -57,67 +50,49 @@ type DecidingLease = Omit<JoinOptions, "sends">;
 /** Errors that leave the outcome in doubt: the lease and its staged changes must be kept. */
 const inDoubtCodes = /^(txn_(conflict|prepared|not_found|coordinator_unavailable)|tc_.*)$/;
 
-export class EngineTransactions implements api.Transactions {
+export class EngineTransactions<Distributed extends DistributedCommit = DistributedCommit>
+  implements api.Transactions
+{
   readonly recovery: Recovery;
   readonly joining: Joining;
-  readonly #deps: TxnDependencies;
-  readonly #layers: TxnLayers;
+  readonly distributed: Distributed;
+  readonly #deps: TxnDependencies<Distributed>;
+  readonly #layers: TxnLayers<Distributed>;
   readonly #views: TxnViews;
-  /** In a server with `--self`, from `startIsland` on. */
-  #served: ServedIsland | undefined;
 
-  constructor(deps: TxnDependencies, meter: Meter, leased: LeasedTxns) {
+  constructor(deps: TxnDependencies<Distributed>, meter: Meter, leased: LeasedTxns) {
     this.#deps = deps;
-    this.#layers = assembleLayers(deps, meter, leased, () => this.#served?.island);
+    this.#layers = assembleLayers(deps, meter, leased);
     this.recovery = this.#layers.recovery;
     this.joining = this.#layers.joining;
-    const islands = (): Islands => this.islands;
-    this.#views = new TxnViews({ ...this.#layers, islands, served: () => this.#served });
-  }
-
-  /** Undefined except in a server with `--self`. */
-  get island(): Islands | undefined {
-    return this.#served?.island;
-  }
-
-  get islands(): Islands {
-    return this.island ?? noIslands(this.#layers.settings.backendHash, this.#layers.votes);
-  }
-
-  /** Does nothing unless the engine has island options. @throws store errors */
-  async startIsland(code: IslandCode): Promise<void> {
-    const { island: options, random, telemetry } = this.#deps.options;
-    if (options === undefined) return;
-    this.#served = new code.ServedIsland({ ...this.#layers, random, telemetry }, options);
-    await this.#served.start();
-  }
-
-  async stopIsland(): Promise<void> {
-    await this.#served?.stop();
+    this.distributed = this.#layers.distributed;
+    this.#views = new TxnViews({ ...this.#layers, distributed: this.distributed.views });
   }
 
   async close(): Promise<void> {
-    await this.stopIsland();
+    await this.distributed.stop();
     await this.recovery.stop();
     await this.#layers.finisher.idle();
   }
 
   async decide(request: api.DecideRequest, call?: LockdCall): Promise<api.TxnResult> {
-    const { router, distributed, votes, settings } = this.#layers;
-    const authorize = authorizerOf(request, call, this.#served?.island.hasOthers);
+    const { router, settings } = this.#layers;
+    const { calls } = this.distributed;
+    const inCluster = call?.caller && calls.authorizer(request, call.caller);
+    const authorize = authorizerOf(request, call, inCluster);
     const checked = await withStoredKeys(this.#layers, checkDecide(request, settings.backendHash));
     const { txnId, decider } = checked;
     const { forwarded, clusterId, onBehalfOf } = request;
     if (forwarded !== undefined) {
       if (decider !== undefined) throw notLocal(txnId);
       const caller = onBehalfOf && call?.caller?.actingFor?.(onBehalfOf);
-      const status = await distributed.decideForwarded({ ...checked, caller }, clusterId);
+      const status = await calls.decideForwarded({ ...checked, caller }, clusterId);
       const { expiresAtMs } = status;
       const state = stateOrThrow(status);
       if (expiresAtMs === undefined) return { txnId, state };
       return { txnId, state, expiresAtUnix: toSeconds(expiresAtMs) };
     }
-    if (clusterId !== undefined) distributed.checkCluster(clusterId);
+    if (clusterId !== undefined) calls.checkCluster(clusterId);
     try {
       const caller = call?.caller && (await this.#checkLeaseRights(txnId, call.caller));
       const routed = { ...checked, authorize, caller, needsLeader: clusterId === undefined };
@@ -129,7 +104,7 @@ export class EngineTransactions implements api.Transactions {
       // out the outcome.
       const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
       const isInquiry = isForbidden && clusterId !== undefined;
-      const state = isInquiry ? await votes.learnedOutcome(txnId) : undefined;
+      const state = isInquiry ? await calls.learnedOutcome(txnId) : undefined;
       if (state === undefined) throw error;
       return { txnId, state };
     }
@@ -141,11 +116,12 @@ export class EngineTransactions implements api.Transactions {
     request: api.ApplyRequest,
     call?: LockdCall,
   ): Promise<api.TxnResult> {
-    const { router, distributed, log } = this.#layers;
+    const { router, log } = this.#layers;
+    const { calls } = this.distributed;
     const checked = await withStoredKeys(this.#layers, checkApply(outcome, request));
     const { txnId } = checked;
     const target = request.targetBackendHash?.trim() ?? "";
-    const isFanOut = await distributed.isFanOut(checked, request.clusterId, target);
+    const isFanOut = await calls.isFanOut(checked, request.clusterId, target);
     this.#checkTarget(target);
     if (checked.participants.length === 0) {
       const record = await log.find(txnId);
@@ -157,7 +133,7 @@ export class EngineTransactions implements api.Transactions {
       // Other islands learn the outcome from this one's votes, so the caller needs rights in all
       // namespaces, and not only in those that take part here.
       call?.caller?.require(operatorPermissions());
-      return { txnId, state: stateOrThrow(await distributed.learn(checked)) };
+      return { txnId, state: stateOrThrow(await calls.learn(checked)) };
     }
     const caller = call?.caller && (await this.#checkLeaseRights(txnId, call.caller));
     const authorize = authorizerOf(request, call);
@@ -169,7 +145,7 @@ export class EngineTransactions implements api.Transactions {
     const { log } = this.#layers;
     const txnId = checkTxnId(request.txnId);
     const caller = call?.caller;
-    await this.recovery.catchUp(txnId, caller);
+    await this.distributed.recovery.catchUp(txnId, caller);
     if (caller !== undefined) {
       const { participants } = (await log.find(txnId)) ?? (await log.requireMarker(txnId));
       caller.require(decidePermissions(participants, anyNamespace));
@@ -355,7 +331,8 @@ export class EngineTransactions implements api.Transactions {
     if (!isDistributed && !inDoubtCodes.test(error.code)) throw error;
     // The in-doubt resolver warns of distributed transactions, once for all calls that wait.
     // Waiting for a prepared one is normal, and its waiters ask every second.
-    const isQuiet = error.code === "txn_prepared" || (isDistributed && this.#served !== undefined);
+    const { hasResolver } = this.distributed.recovery;
+    const isQuiet = error.code === "txn_prepared" || (isDistributed && hasResolver);
     const level = isQuiet ? "debug" : "warn";
     this.#layers.meter.log(level, "txn.in_doubt", { ...fields, code: error.code });
     return "in doubt";
@@ -386,15 +363,13 @@ function addressOf(name: string): ParticipantAddress {
 function authorizerOf(
   { participants: named = [], decider, txnLocal = decider !== undefined }: api.DecideRequest,
   { caller }: LockdCall = {},
-  hasOtherIslands = false,
+  inCluster?: Authorizer,
 ): Authorizer | undefined {
   if (caller === undefined) return undefined;
   const otherwise = txnLocal === true ? anyNamespace : allNamespaces;
-  const namesIslands = named.some(({ backendHash = "" }) => backendHash !== "");
-  return ({ participants, isDistributed, isFinal }) => {
-    // A holder that has decided by a release or an ack may ask what the outcome is.
-    const isInquiry = (): boolean => !namesIslands && isFinal();
-    if (isDistributed && hasOtherIslands && !isInquiry()) caller.require(coordinatorPermissions());
+  return (txn) => {
+    inCluster?.(txn);
+    const { participants = [] } = txn.stored.record ?? txn.stored.marker ?? {};
     caller.require(decidePermissions([...named, ...participants], otherwise));
   };
 }

@@ -5,8 +5,6 @@
 
 import type { Caller } from "../../api/access.ts";
 import { preparedError } from "../../api/deciders.ts";
-import type { Enlister } from "../../features/islands/engine/commit/leader-calls.ts";
-import type { PaxosDecider } from "../../features/islands/engine/commit/paxos-decider.ts";
 import { type KeyRecord, recordName } from "../keys/key-record.ts";
 import type { StagingOptions } from "../keys/key-transactions.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
@@ -17,6 +15,7 @@ import { unlessDamaged } from "../store-failure.ts";
 import { ceilToSecond } from "../time/seconds.ts";
 import { decideTxn } from "./decide/decide-txn.ts";
 import { type TxnServices, timesOf } from "./dependencies.ts";
+import type { DistributedJoins } from "./distributed-commit.ts";
 import {
   conflict,
   isDecided,
@@ -30,12 +29,10 @@ import {
 import { type RequiredRight, requireRights, rightsFor } from "./txn-rights.ts";
 import type { LeasedTxns, TxnScope } from "./txn-scope.ts";
 
-interface Dependencies
-  extends Pick<TxnServices, "clock" | "settings" | "keys" | "log" | "votes" | "meter"> {
+interface Dependencies extends Pick<TxnServices, "clock" | "settings" | "keys" | "log" | "meter"> {
   readonly scope: TxnScope;
   readonly leased: LeasedTxns;
-  readonly enlister: Enlister;
-  readonly paxos: Pick<PaxosDecider, "enlisted">;
+  readonly joins: DistributedJoins;
 }
 
 export class Joining {
@@ -77,7 +74,7 @@ export class Joining {
 
   /** Every change that calls `joinWrites` runs inside this. */
   withEnlistment<Result>(change: () => Promise<Result>): Promise<Result> {
-    return this.#deps.enlister.run(change);
+    return this.#deps.joins.withEnlistment(change);
   }
 
   /** Writes `joinWrites` as a write batch of its own, for what is already staged or delivered. */
@@ -120,8 +117,8 @@ export class Joining {
    * @throws namespace_forbidden, txn_conflict if the id is another island's
    */
   admit(view: View, txnId: string, caller: Caller | undefined): void {
-    const { log, scope, leased } = this.#deps;
-    scope.refuseForeignId(view, txnId);
+    const { log, joins, leased } = this.#deps;
+    joins.refuseForeignId(view, txnId);
     if (caller === undefined) return;
     const read = unlessDamaged(() => view.read(log.ref(txnId)));
     const record = "value" in read ? read.value : undefined;
@@ -135,7 +132,7 @@ export class Joining {
    * islands.
    */
   #rightsFor(txnId: string, participants: readonly Participant[]): RequiredRight[] {
-    return rightsFor([...participants, ...this.#deps.paxos.enlisted(txnId)]);
+    return rightsFor([...participants, ...this.#deps.joins.enlisted(txnId)]);
   }
 
   /**
@@ -150,7 +147,7 @@ export class Joining {
     txnId: string,
     declared: boolean | undefined,
   ): { readonly openness: "open" | "overdue" | "over"; readonly shared: boolean } {
-    const { log, scope, leased, votes } = this.#deps;
+    const { log, scope, leased, joins } = this.#deps;
     const { nowMs } = view;
     const read = unlessDamaged(() => log.readIn(view, txnId));
     const known = "value" in read ? read.value : { record: undefined, marker: undefined };
@@ -167,15 +164,15 @@ export class Joining {
       "damage" in read ||
       record !== undefined ||
       (marker !== undefined && marker.expiresAtMs > nowMs) ||
-      (isDistributed() && scope.closedError(view, txnId) !== undefined);
+      (isDistributed() && joins.closedError(view, txnId) !== undefined);
     if (!hasEnded || leased.expiresAtMs(txnId) > nowMs) {
-      if (isDistributed()) scope.refuseWhileLeaving(view, txnId, known);
+      if (isDistributed()) joins.checkTakesPart(view, txnId, known);
       return { openness: "open", shared: isDistributed() };
     }
     // The new id is of the kind that the call names, or else of the old one's.
     const wanted = declared ?? isDistributed();
-    if (wanted) scope.refuseWhileLeaving(view, txnId, known);
-    return { openness: "over", shared: wanted && votes.acceptorState(view) !== undefined };
+    if (wanted) joins.checkTakesPart(view, txnId, known);
+    return { openness: "over", shared: wanted && joins.roleOfStore(view) !== "none" };
   }
 
   /** Looks a participant up in its transaction's record, or else in the marker. */
@@ -214,7 +211,7 @@ export class Joining {
    * namespace_forbidden
    */
   joinWrites(view: View, txnId: string, { addresses, ...options }: JoinOptions): readonly Write[] {
-    const { log, meter, leased, scope, enlister } = this.#deps;
+    const { log, meter, leased, scope, joins } = this.#deps;
     const participants = addresses.map((address) => localParticipant(this.#deps.settings, address));
     const expiresAtMs = Math.max(ceilToSecond(options.expiresAtMs), leased.expiresAtMs(txnId));
     const known = log.readIn(view, txnId);
@@ -237,14 +234,15 @@ export class Joining {
       requireRights(caller, txnId, this.#rightsFor(txnId, known.record?.participants ?? []));
     }
     if (shared && !renewal) {
-      scope.refuseWhileLeaving(view, txnId, known);
-      scope.refuseClosed(view, txnId);
-      enlister.requireEnlisted({ ...record, caller });
+      joins.checkTakesPart(view, txnId, known);
+      const closed = joins.closedError(view, txnId);
+      if (closed !== undefined) throw closed;
+      joins.requireEnlisted({ ...record, caller });
     }
     if (!changed) return [];
     return log.recordWrites(view, record, () => {
       meter.count("txn.decisions.recorded", ["pending"]);
-      if (shared) enlister.extendLater(record);
+      if (shared) joins.extendLater(record);
     });
   }
 }

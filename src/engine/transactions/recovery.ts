@@ -3,16 +3,9 @@
  * request. Every step is idempotent, so a crash during recovery is recovered like any other.
  */
 
-import type { Caller } from "../../api/access.ts";
 import { preparedError } from "../../api/deciders.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
-import { operatorPermissions } from "../../api/operations/transactions.ts";
 import type { ResolveResult } from "../../api/transactions.ts";
-import {
-  type DistributedRouter,
-  splitOutcome,
-} from "../../features/islands/engine/commit/distributed-router.ts";
-import type { PaxosDecider } from "../../features/islands/engine/commit/paxos-decider.ts";
 import { type Monotonic, within } from "../../ports/clock.ts";
 import type { NamedObject } from "../../ports/store.ts";
 import { txnReplayIntervalMs, txnReplayRecordsMax, txnReplayRunMsMax } from "../limits.ts";
@@ -21,8 +14,8 @@ import type { SweepPhase } from "../sweep/sweeper.ts";
 import { type Finisher, markerPhase } from "./apply/finisher.ts";
 import { type OutcomeApplier, stateOrThrow, type TxnStatus } from "./apply/outcome-applier.ts";
 import { dueOutcome } from "./decide/decide-txn.ts";
-import type { DecisionRecorder } from "./decide/decision-recorder.ts";
 import type { TxnServices } from "./dependencies.ts";
+import type { DistributedRecovery } from "./distributed-commit.ts";
 import type { TxnRouter } from "./route/router.ts";
 import { decodeTxn } from "./txn-codec.ts";
 import type { SweepMode } from "./txn-meter.ts";
@@ -37,7 +30,6 @@ import {
   txnName,
   txnPrefix,
 } from "./txn-record.ts";
-import type { TxnScope } from "./txn-scope.ts";
 
 /** Longest time in milliseconds that a consumer waits for a recovery scan. */
 const txnReplayInlineMsMax = 250;
@@ -46,16 +38,10 @@ const txnReplayInlineMsMax = 250;
 const txnRecoveryConcurrency = 512;
 
 interface Dependencies extends Omit<TxnServices, "messages"> {
-  readonly scope: TxnScope;
   readonly router: TxnRouter;
-  readonly distributed: Pick<DistributedRouter, "learn">;
-  readonly paxos: Pick<PaxosDecider, "inquire">;
-  readonly recorder: Pick<DecisionRecorder, "recordForced">;
+  readonly distributed: DistributedRecovery;
   readonly applier: Pick<OutcomeApplier, "applyHere">;
   readonly finisher: Finisher;
-  readonly island: () => { readonly hasOthers: boolean } | undefined;
-  /** True if an `InDoubtResolver` runs, or is about to. */
-  readonly hasResolver: boolean;
 }
 
 export class Recovery {
@@ -115,7 +101,7 @@ export class Recovery {
   /** Called on requests; occasionally scans a page of records in the background. */
   onRequest(): void {
     const { store, log } = this.#deps;
-    // Most transactions leave no record: on a shared store, scan only if this process uses them.
+    // Most transactions leave no record: where others write, scan only if this process uses them.
     if (store.capabilities.exclusive || log.isUsed) void this.#scanIfDue();
   }
 
@@ -165,33 +151,15 @@ export class Recovery {
    * island that returns asks the voters for its outcomes.
    */
   async finish(record: TxnRecord, mode: SweepMode): Promise<TxnStatus> {
-    const { votes, finisher, router } = this.#deps;
+    const { distributed, finisher, router } = this.#deps;
     if (record.shared === true && isDecided(record)) {
-      const { removed = [] } = (await votes.read()) ?? {};
+      const removed = await distributed.removedIslands();
       if (awaitsOnly(record, ({ backendHash }) => removed.includes(backendHash))) {
         await finisher.abandon(record, mode, true);
         return { state: record.state };
       }
     }
     return this.#abandonIfOverdue(record, mode, () => router.finish(record, mode));
-  }
-
-  /** Applies the outcome of a distributed transaction, if the voters have one that is new here. */
-  async catchUp(txnId: string, caller?: Caller): Promise<void> {
-    const { scope, log, paxos, distributed, island } = this.#deps;
-    if (!(await scope.readIsDistributed(txnId))) return;
-    const hasOthers = island()?.hasOthers === true;
-    if (hasOthers) caller?.require(operatorPermissions());
-    const own = await log.findOutcome(txnId);
-    if (own !== undefined) {
-      // If the voters cannot be asked, this island's record is all that is known.
-      const voted = hasOthers ? await paxos.inquire(txnId).catch(() => own) : own;
-      if (voted !== undefined && voted !== own) throw splitOutcome(txnId, voted);
-      return;
-    }
-    const state = await paxos.inquire(txnId);
-    if (state === undefined) return;
-    stateOrThrow(await distributed.learn({ txnId, state, trigger: "cleanup" }));
   }
 
   /**
@@ -206,7 +174,7 @@ export class Recovery {
       return this.#force(txnId, forced, own.decider);
     }
     try {
-      await this.catchUp(txnId);
+      await this.#deps.distributed.catchUp(txnId);
       const state = await this.replay(txnId).catch((error: unknown) =>
         this.#stopSending(txnId, forced, error),
       );
@@ -322,12 +290,12 @@ export class Recovery {
     return started;
   }
 
-  /** True if it is due and needs no other island; `InDoubtResolver` takes care of the rest. */
+  /** True if it is due and needs no other island; an island's resolver ends the rest. */
   #isRecoverable(record: TxnRecord): boolean {
-    const { keys, settings, hasResolver } = this.#deps;
+    const { keys, settings, distributed } = this.#deps;
     if (dueOutcome(record, keys.nowMs()) === undefined) return false;
     if (record.shared !== true) return true;
-    if (!isDecided(record)) return !hasResolver;
+    if (!isDecided(record)) return !distributed.hasResolver;
     const open = record.participants.filter(({ applied }) => !applied);
     return open.length === 0 || open.some((one) => isLocal(settings, one));
   }
@@ -369,10 +337,10 @@ export class Recovery {
 
   /** The operator takes the place of the voters, or of the database `decider`. */
   async #force(txnId: string, state: Outcome, decider?: string): Promise<ResolveResult> {
-    const { meter, recorder, applier, router } = this.#deps;
+    const { meter, distributed, applier, router } = this.#deps;
     const request = { txnId, state, decider, trigger: "cleanup" } as const;
     const status = await (decider === undefined
-      ? applier.applyHere(await recorder.recordForced(request))
+      ? applier.applyHere(await distributed.recordForced(request))
       : router.decideForLease(request));
     // The database's own report has come first.
     if (status.state !== state) return { txnId, state: stateOrThrow(status) };

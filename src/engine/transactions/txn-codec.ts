@@ -68,10 +68,10 @@ export const txnCodec: Codec<TxnRecord> = {
   },
 
   decode(name, stored) {
-    const isShared = stored[1] === distributedEnvelope.letter.charCodeAt(0);
+    const isDistributed = stored[1] === distributedEnvelope.letter.charCodeAt(0);
     const local =
       stored[1] === preparedEnvelope.letter.charCodeAt(0) ? preparedEnvelope : txnEnvelope;
-    const envelope = isShared ? distributedEnvelope : local;
+    const envelope = isDistributed ? distributedEnvelope : local;
     const fields = decodeJsonRecord(name, envelope, stored) as Fields<
       TxnRecord["state"],
       TxnNumbers
@@ -89,7 +89,7 @@ export const txnCodec: Codec<TxnRecord> = {
       // A record may lack the decision time: use the last update, which has whole seconds.
       decidedAtMs: state === "pending" || decidedAtMs > 0 ? decidedAtMs : updatedAtUnix * 1000,
       ...(q === 1 ? { sends: true } : {}),
-      ...(isShared ? { shared: true } : {}),
+      ...(isDistributed ? { shared: true } : {}),
       ...(d && { decider: d }),
       ...(f && { fingerprint: f }),
     };

@@ -1,6 +1,5 @@
 /** The metrics and log lines of transactions. */
 
-import type { ClusterNode } from "../../features/islands/ports/peers.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { EngineCounter, EngineHistogram, Meter } from "../../ports/metrics.ts";
 import type { LogFields, Telemetry } from "../../ports/telemetry.ts";
@@ -45,7 +44,8 @@ interface Dependencies {
   readonly clock: Clock;
   readonly telemetry: Telemetry;
   readonly meter: Meter;
-  readonly node: ClusterNode | undefined;
+  /** See `DistributedCommit.term`. */
+  readonly term: () => number | undefined;
 }
 
 /** Counts, times and logs what happens to transactions. */
@@ -66,9 +66,9 @@ export class TxnMeter {
 
   /** On an island, a line about a transaction gets the current term, unless it names one. */
   log(level: "debug" | "info" | "warn" | "error", event: string, fields: LogFields): void {
-    const { node, telemetry } = this.#deps;
-    const lacksTerm = node !== undefined && fields.txn_id !== undefined && !fields.tc_term;
-    const all = lacksTerm ? { ...fields, tc_term: node?.liveLeader()?.term ?? 0 } : fields;
+    const { term, telemetry } = this.#deps;
+    const current = fields.txn_id !== undefined && !fields.tc_term ? term() : undefined;
+    const all = current === undefined ? fields : { ...fields, tc_term: current };
     telemetry[level](sys, event, all);
   }
 

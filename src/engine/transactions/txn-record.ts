@@ -122,6 +122,14 @@ export function notLocal(txnId: string): LockdApiError {
   return failure("txn_conflict", `transaction ${txnId} is not local, so no database can decide it`);
 }
 
+/** Tells a client that the outcome stands. `statedOutcome` in the client parses this sentence. */
+export function notEverywhere(txnId: string, state: Outcome, reason: string): LockdApiError {
+  const detail =
+    `transaction ${txnId} is ${state === "commit" ? "committed" : "rolled back"}, but not yet ` +
+    `everywhere: txn fanout failed: ${reason}`;
+  return failure("txn_fanout_failed", detail);
+}
+
 export const txnPrefix = "t/";
 export const markerPrefix = "td/";
 

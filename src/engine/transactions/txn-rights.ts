@@ -6,13 +6,22 @@
 
 import type { Caller } from "../../api/access.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
-import { isKey, type Participant } from "./txn-record.ts";
+import type { View } from "../records/decision.ts";
+import { isKey, type Participant, type StoredTxn } from "./txn-record.ts";
 
 /** The access that a caller needs in one namespace of a transaction. */
 export interface RequiredRight {
   readonly namespace: string;
   readonly access: "write" | "any";
 }
+
+/** Throws unless the caller may decide the transaction as it is stored at the time of the write. */
+export type Authorizer = (txn: {
+  readonly view: View;
+  readonly txnId: string;
+  readonly stored: StoredTxn;
+  readonly isDistributed: boolean;
+}) => void;
 
 /** One entry for each namespace. A key is a participant only once it has staged changes. */
 export function rightsFor(participants: readonly Participant[]): RequiredRight[] {

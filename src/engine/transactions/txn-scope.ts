@@ -1,21 +1,29 @@
-/** Whether a transaction is local or distributed, and whether a distributed one may be joined. */
+/** Whether a transaction is local or distributed, and which keys are leased under it. */
 
 import { failure } from "../../api/errors.ts";
-import { isLeaving } from "../../features/islands/engine/consensus/acceptor-state.ts";
-import type { Island } from "../../features/islands/engine/consensus/island.ts";
-import { isAlone, nameOf } from "../../features/islands/engine/consensus/voters.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import { type KeyRecord, type Lease, namespaceOfRecord } from "../keys/key-record.ts";
 import type { View } from "../records/decision.ts";
 import { ceilToSecond } from "../time/seconds.ts";
-import { isMintedBy, isOlder, mayBeMinted } from "../txn-ids.ts";
 import type { TxnServices } from "./dependencies.ts";
-import { conflict, type StoredTxn } from "./txn-record.ts";
+import type { StoredTxn } from "./txn-record.ts";
 import type { RequiredRight } from "./txn-rights.ts";
 
-interface Dependencies extends Pick<TxnServices, "settings" | "keys" | "log" | "votes"> {
+/**
+ * The record that only an island's store has. It is under `.lockd/`, so that backups leave it out:
+ * a vote must never exist twice.
+ */
+export const islandRecord = { name: ".lockd/tc/store", letter: "I", noun: "standing" } as const;
+
+/**
+ * "none" if the store was never served as an island, and "alone" if it is the only island of its
+ * cluster. A store that is waiting to join a cluster counts as a "member".
+ */
+export type ClusterRole = "none" | "alone" | "member";
+
+interface Dependencies extends Pick<TxnServices, "keys" | "log"> {
   readonly leased: LeasedTxns;
-  readonly island: () => Pick<Island, "unlearned"> | undefined;
+  readonly roleOfStore: (view: View) => ClusterRole;
 }
 
 export class TxnScope {
@@ -32,16 +40,15 @@ export class TxnScope {
    * @throws txn_conflict if the call contradicts what is known, and there are other islands
    */
   isDistributed(view: View, txnId: string, txn: StoredTxn, declared?: boolean): boolean {
-    const { votes, leased } = this.#deps;
+    const { roleOfStore, leased } = this.#deps;
     const { record, marker } = txn;
     const stored = record ?? (marker && marker.expiresAtMs > view.nowMs ? marker : undefined);
     const known = stored === undefined ? leased.isDistributed(txnId) : stored.shared === true;
     if (known !== undefined && (declared === undefined || declared === known)) return known;
     if (known === undefined && declared === false) return false;
-    const acceptorState = votes.acceptorState(view);
-    if (known === undefined) return acceptorState !== undefined;
-    if (acceptorState === undefined) return known;
-    if (acceptorState.config && isAlone(acceptorState.config)) return known;
+    const role = roleOfStore(view);
+    if (known === undefined) return role !== "none";
+    if (role !== "member") return known;
     const kind = known ? "over islands" : "a local one";
     const detail = `transaction ${txnId} is ${kind} here, and the call says otherwise`;
     throw failure("txn_conflict", detail);
@@ -53,52 +60,6 @@ export class TxnScope {
     return keys.records.change((view) => {
       return { kind: "keep", result: this.isDistributed(view, txnId, log.readIn(view, txnId)) };
     });
-  }
-
-  /** @throws txn_conflict if another island has minted the id, and so commits its lease alone */
-  refuseForeignId(view: View, txnId: string): void {
-    if (!mayBeMinted(txnId)) return;
-    const { votes, settings } = this.#deps;
-    if (isMintedBy(txnId, settings.backendHash)) return;
-    const islands = votes.acceptorState(view)?.config?.islands;
-    const backendHash = islands?.find((one) => isMintedBy(txnId, one));
-    if (backendHash === undefined) return;
-    throw failure(
-      "txn_conflict",
-      `the id of transaction ${txnId} was made by ${nameOf({ backendHash })} and is valid only ` +
-        "there; to span islands, choose the id yourself (`lockd txn begin --islands`) and name " +
-        "it in every call, also the first",
-    );
-  }
-
-  /** Why nothing may join a distributed transaction any more; undefined while it is open. */
-  closedError(view: View, txnId: string): Error | undefined {
-    const { votes, island } = this.#deps;
-    const acceptorState = votes.acceptorState(view);
-    if (acceptorState === undefined) return undefined;
-    // Reading the vote also makes a concurrent raise of the watermark wait for this write batch.
-    const { told: learned } = votes.vote(view, acceptorState, txnId);
-    if (learned !== undefined) return conflict(txnId, learned);
-    if (isOlder(txnId, acceptorState.joinsFrom)) {
-      return failure("txn_conflict", `transaction ${txnId}: id too old`);
-    }
-    return island()?.unlearned.isOverdue(txnId) ? conflict(txnId, "the votes are cast") : undefined;
-  }
-
-  /** @throws txn_conflict for a distributed transaction that is new to an island that is leaving */
-  refuseWhileLeaving(view: View, txnId: string, { record }: StoredTxn): void {
-    const { votes, settings, leased } = this.#deps;
-    const acceptorState = votes.acceptorState(view);
-    if (acceptorState === undefined || !isLeaving(acceptorState, settings.backendHash)) return;
-    if (record?.state === "pending" || leased.expiresAtMs(txnId) > view.nowMs) return;
-    const detail = "this island is leaving its cluster, and joins no new transaction over islands";
-    throw failure("txn_conflict", detail);
-  }
-
-  /** @throws txn_conflict */
-  refuseClosed(view: View, txnId: string): void {
-    const error = this.closedError(view, txnId);
-    if (error !== undefined) throw error;
   }
 }
 

@@ -10,9 +10,8 @@ export const databaseSources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src"),
   roots: ["engine/engine", "features/sql/client/database", "client/consumers/consumer-group"],
   isCopied: (file) =>
-    /^(engine\/(engine$|transactions\/)|client\/txn\/running-|features\/sql\/client\/)/.test(
-      file,
-    ) ||
+    /^engine\/((core-)?engine$|transactions\/)/.test(file) ||
+    /^(client\/txn\/running-|features\/sql\/client\/)/.test(file) ||
     file.startsWith("features/islands/engine/commit/") ||
     /^client\/(consumers\/consumer-(group|worker)|queue\/subscription)$/.test(file),
 };

@@ -7,7 +7,7 @@ import type { Play } from "./simulation.ts";
 export const islandSources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src"),
   roots: ["engine/engine", "features/islands/engine/commit/island-code"],
-  isCopied: (file) => /^engine\/(engine$|transactions\/)|\/(consensus|commit)\//.test(file),
+  isCopied: (file) => /^engine\/((core-)?engine$|transactions\/)|\/(consensus|commit)\//.test(file),
 };
 
 export interface IslandMutant {
@@ -29,6 +29,7 @@ const [state, reconfiguration, admission] = [
   "features/islands/engine/consensus/admission",
 ];
 const watermarks = "features/islands/engine/consensus/watermarks";
+const resolutions = "features/islands/engine/commit/resolutions";
 const [router, leaderCalls, fanOut] = [
   "features/islands/engine/commit/distributed-router",
   "features/islands/engine/commit/leader-calls",
@@ -95,16 +96,8 @@ export const islandMutants: readonly IslandMutant[] = [
     bug: "an island rolls back what a lapsed lease has staged without asking",
     play: plays.lapsedLease,
     patches: [
-      [
-        "engine/transactions/route/router",
-        "this.#deps.distributed.resolve(request)",
-        "this.#deps.distributed.learn(request)",
-      ],
-      [
-        "engine/transactions/route/router",
-        "distributed.expire(rollback)",
-        "distributed.learn(rollback)",
-      ],
+      [resolutions, "distributed.resolve(request)", "distributed.learn(request)"],
+      [resolutions, "distributed.expire(request)", "distributed.learn(request)"],
     ],
   },
   {

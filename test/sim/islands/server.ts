@@ -1,7 +1,6 @@
 /** An island: one server with the product's engine and membership, and the store under it. */
 
-import type { Engine } from "../../../src/engine/engine.ts";
-import type { EngineOptions } from "../../../src/engine/options.ts";
+import type { Engine, FullEngineOptions } from "../../../src/engine/engine.ts";
 import { ServerNode } from "../../../src/features/islands/engine/membership/server-node.ts";
 import { memoryIslandList } from "../../../src/features/islands/ports/island-list.ts";
 import type { ClusterNode, Witness } from "../../../src/features/islands/ports/peers.ts";
@@ -101,7 +100,7 @@ export class Server {
     await this.#membership?.stop();
   }
 
-  #boot(options: EngineOptions): Engine {
+  #boot(options: FullEngineOptions): Engine {
     const { network, code, layout, scheduler } = this.#stage;
     const { clock } = options;
     const { fanOut } = layout;

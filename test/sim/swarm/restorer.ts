@@ -7,6 +7,7 @@
 import { oneChunk } from "../../../src/engine/keys/state/body-intake.ts";
 import { EngineBackups } from "../../../src/features/backup/engine/engine-backups.ts";
 import { restoreBackup } from "../../../src/features/backup/engine/restore-backup.ts";
+import { hasOtherIslands } from "../../../src/features/islands/engine/consensus/vote-records.ts";
 import type { Store } from "../../../src/ports/store.ts";
 import { encrypted } from "../encryption.ts";
 import { Faults } from "../faults.ts";
@@ -43,11 +44,13 @@ export class Restorer implements Actor {
     stored.generation += 1;
     const hardware = new HardwareClock(scheduler, { originMs: 0, offsetMs: 0, rate: 1 });
     const clock = new SimClock({ scheduler, hardware, process: this.#process });
+    const store = this.#open(stored);
     const source = {
-      store: this.#open(stored),
+      store,
       clock,
       defaultNamespace: "default",
       backendHash: "",
+      hasOtherIslands: () => hasOtherIslands(store),
     };
     const backup = await wholeBody(await new EngineBackups(source).save({}));
     await scheduler.sleep(rng.between(0, backupAgeMsMax - 500));

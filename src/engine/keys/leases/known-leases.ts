@@ -1,19 +1,21 @@
 /**
  * All held keys, for overviews and change streams. The sole writer of a store keeps them in memory,
- * after loading those held before it started; on a shared store each visit scans the records.
+ * after loading those held before it started; on a multi-process store each visit scans the
+ * records.
  */
 
-import { walkRecords } from "../../../features/watch/engine/change-filter.ts";
 import { BusyMap } from "../../../platform/bytes/busy-map.ts";
 import { pause, within } from "../../../ports/clock.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
+import { callStore, scanPages } from "../../store-failure.ts";
 import { ceilToSecond } from "../../time/seconds.ts";
 import { type KeyRecord, type Lease, recordPrefix } from "../key-record.ts";
+import { decodeRecord } from "../record-codec.ts";
 
 /** Held keys visited before yielding to the event loop; about a millisecond. */
 const overviewSliceEntries = 5_000;
 
-/** Max records that one overview reads from a shared store. */
+/** Max records that one overview reads from a multi-process store. */
 const overviewScanRecordsMax = 200_000;
 
 /** How long the first overview waits for the held keys to be loaded. */
@@ -88,11 +90,11 @@ export class KnownLeases {
     this.#isStopped = true;
   }
 
-  /** Calls `offer` for each held key; false if some may be missing. @throws store errors */
-  async visit(offer: (key: HeldKey) => void): Promise<boolean> {
-    if (!this.#ports.store.capabilities.exclusive) return this.#visitStore(offer);
+  /** Calls `visit` for each held key; false if some may be missing. @throws store errors */
+  async visit(visit: (key: HeldKey) => void): Promise<boolean> {
+    if (!this.#ports.store.capabilities.exclusive) return this.#visitStore(visit);
     await this.load();
-    await this.#forEach(offer);
+    await this.#forEach(visit);
     return this.isComplete;
   }
 
@@ -158,12 +160,12 @@ export class KnownLeases {
     }
   }
 
-  async #visitStore(offer: (key: HeldKey) => void): Promise<boolean> {
+  async #visitStore(visit: (key: HeldKey) => void): Promise<boolean> {
     let scanned = 0;
     for await (const page of walkRecords(this.#ports, everything)) {
       for (const { name, record } of page) {
         const key = heldKey(name, record, false);
-        if (key !== undefined) offer(key);
+        if (key !== undefined) visit(key);
       }
       scanned += page.length;
       if (scanned >= overviewScanRecordsMax) return false;
@@ -198,4 +200,35 @@ function heldKey(
     ttlMs = Math.max(0, expiresAtMs - updatedAtMs);
   }
   return { name, lease, expiresAtMs, version, staged, ttlMs, own };
+}
+
+/** Selects key records by their whole name or by prefix. */
+export interface KeyRange {
+  readonly name: string;
+  readonly isPrefix: boolean;
+}
+
+/** Records read between two pauses. */
+const recordPageSize = 256;
+
+/**
+ * Reads records from the store page by page in name order, yielding to the event loop between pages
+ * so that leases are not delayed. The pages are not one snapshot.
+ * @throws store errors
+ */
+export async function* walkRecords(
+  { store, clock }: Pick<EnginePorts, "store" | "clock">,
+  { name, isPrefix }: KeyRange,
+): AsyncGenerator<readonly { readonly name: string; readonly record: KeyRecord }[]> {
+  if (!isPrefix) {
+    const stored = await callStore(() => store.get(name));
+    if (stored !== undefined) yield [{ name, record: decodeRecord(name, stored.bytes).record }];
+    return;
+  }
+  let isFirst = true;
+  for await (const page of scanPages(store, name, { limit: recordPageSize })) {
+    if (!isFirst) await pause(clock, 0);
+    isFirst = false;
+    yield page.map((one) => ({ name: one.name, record: decodeRecord(one.name, one.bytes).record }));
+  }
 }

@@ -20,7 +20,7 @@ import type { Freeing } from "../transition.ts";
 import type { HeldByOther } from "./grant.ts";
 import { OtherProcesses } from "./other-processes.ts";
 
-/** Callers waiting for one key; beyond it acquire answers `overloaded` instead of queueing. */
+/** Callers waiting for one key; beyond it acquire fails with `overloaded` instead of queueing. */
 const waitersPerKeyMax = 10_000;
 
 /** Callers waiting in one process, over all keys. */

@@ -3,7 +3,6 @@
  * decides anything, or knows how the outcome was reached.
  */
 
-import type { FanOut, FanOutOutcome } from "../../../features/islands/engine/commit/fan-out.ts";
 import type { View, Write } from "../../records/decision.ts";
 import { type TxnServices, timesOf } from "../dependencies.ts";
 import { participantsText, sweepModeOf, type Trigger } from "../txn-meter.ts";
@@ -50,11 +49,27 @@ export interface AppliedBatch {
   readonly record?: DecidedRecord;
 }
 
-type Notify = FanOut["send"];
+export type FanOutOutcome = Pick<
+  DecidedRecord,
+  "txnId" | "state" | "expiresAtMs" | "tcTerm" | "shared"
+>;
+
+export interface FanOutResult {
+  /** The participants whose island has confirmed the outcome. */
+  readonly done: readonly Participant[];
+  readonly error: Error | undefined;
+}
+
+/** Has other islands apply an outcome to their participants. Never rejects. */
+export type Notify = (
+  outcome: FanOutOutcome,
+  remote: readonly Participant[],
+  trigger: Trigger,
+) => Promise<FanOutResult>;
 
 interface Dependencies extends Pick<TxnServices, "clock" | "settings" | "log" | "meter"> {
   readonly participants: ParticipantApplier;
-  readonly fanOut: FanOut;
+  readonly notify: Notify;
   readonly finisher: Finisher;
 }
 
@@ -69,7 +84,7 @@ export class OutcomeApplier {
    * Applies the outcome on this store, and has the other islands apply it to their participants.
    */
   applyEverywhere(decision: DurableDecision): Promise<TxnStatus> {
-    return this.#apply(decision, (...sent) => this.#deps.fanOut.send(...sent));
+    return this.#apply(decision, this.#deps.notify);
   }
 
   /** Applies the outcome on this store only; somebody else notifies the other islands. */

@@ -4,30 +4,18 @@
  */
 
 import type { Caller } from "../../../api/access.ts";
-import {
-  also,
-  BatchTooLarge,
-  type Decision,
-  type View,
-  type Write,
-} from "../../records/decision.ts";
+import { BatchTooLarge, type Decision, type View } from "../../records/decision.ts";
 import { toSeconds } from "../../time/seconds.ts";
 import type { DurableDecision, OutcomeApplier } from "../apply/outcome-applier.ts";
 import { type TxnServices, timesOf } from "../dependencies.ts";
 import { participantsText, type Trigger } from "../txn-meter.ts";
 import {
   isDecided,
-  isKey,
-  isLocal,
-  isSameParticipant,
   mergedParticipants,
   type Outcome,
-  type Participant,
   type StoredTxn,
   type TxnRecord,
-  type TxnState,
 } from "../txn-record.ts";
-import type { TxnScope } from "../txn-scope.ts";
 import { decideTxn, type RecordUpdate } from "./decide-txn.ts";
 
 /** A request to commit, roll back or join a transaction. */
@@ -52,17 +40,10 @@ export interface BatchAttempt {
   readonly hasRoomToApply: boolean;
 }
 
-/** A distributed transaction's state, and the writes to the votes that go into the same batch. */
-type VoteStep = (view: View) => { readonly state: TxnState; readonly writes: readonly Write[] };
-
-interface Dependencies
-  extends Pick<TxnServices, "clock" | "settings" | "keys" | "log" | "votes" | "meter"> {
-  readonly scope: TxnScope;
+interface Dependencies extends Pick<TxnServices, "clock" | "settings" | "keys" | "log" | "meter"> {
   readonly applier: OutcomeApplier;
   /** Called when an outcome has been written into a record or marker. */
   readonly onDecided: (txnId: string, outcome: Outcome) => void;
-  /** Called when this store knows a distributed transaction's outcome, even without a write. */
-  readonly onOutcomeKnown: (txnId: string) => void;
 }
 
 export class DecisionRecorder {
@@ -126,74 +107,6 @@ export class DecisionRecorder {
     if (remaining === undefined) return { kind: "write", writes, result: { state } };
     const unapplied = { kind: "record", record: remaining, trigger } as const;
     return { kind: "write", writes, result: { state, unapplied } };
-  }
-
-  /** Records this island's participants of a distributed transaction. @throws txn_conflict */
-  recordPending(request: DecisionRequest): Promise<DurableDecision> {
-    return this.recordDistributed(request, () => ({ state: "pending", writes: [] }));
-  }
-
-  /** Records an outcome that the voters have decided, and notes it beside this store's vote. */
-  recordLearned(request: OutcomeRequest): Promise<DurableDecision> {
-    const { votes } = this.#deps;
-    const { txnId, state } = request;
-    return this.recordDistributed(request, (view) => {
-      const acceptorState = votes.acceptorState(view);
-      return {
-        state,
-        writes: acceptorState ? votes.learnWrites(view, acceptorState, txnId, state) : [],
-      };
-    });
-  }
-
-  /**
-   * Records an outcome that an operator has forced. The votes stay untouched, so that the voters'
-   * outcome is still recognised when it arrives.
-   */
-  recordForced(request: OutcomeRequest): Promise<DurableDecision> {
-    return this.recordDistributed(request, () => ({ state: request.state, writes: [] }));
-  }
-
-  /**
-   * Records the state that `vote` yields for a distributed transaction, in one batch with its
-   * writes. @throws txn_conflict if this store has recorded the opposite outcome
-   */
-  async recordDistributed(request: DecisionRequest, vote: VoteStep): Promise<DurableDecision> {
-    const decision = await this.change((attempt) => this.#distributed(attempt, request, vote));
-    if (decision.state !== "pending") this.#deps.onOutcomeKnown(request.txnId);
-    return decision;
-  }
-
-  #distributed(
-    attempt: BatchAttempt,
-    request: DecisionRequest,
-    vote: VoteStep,
-  ): Decision<DurableDecision> {
-    const { log, scope, meter, settings } = this.#deps;
-    const { view } = attempt;
-    const { txnId } = request;
-    const stored = log.readIn(view, txnId);
-    const { state, writes } = vote(view);
-    const own = stored.record ?? stored.marker;
-    if (own !== undefined && !scope.isDistributed(view, txnId, stored)) {
-      // A local transaction that happens to have the same id is a different transaction.
-      return { kind: "write", writes, result: { state } };
-    }
-    if (state === "pending") scope.refuseClosed(view, txnId);
-    else if (own?.shared === true && own.state !== "pending" && own.state !== state) {
-      meter.count("txn.heuristic");
-      meter.log("error", "txn.heuristic", { txn_id: txnId, state, forced: own.state });
-    }
-    // This island may have enlisted a message with the leader, and then not delivered it.
-    const takesPart = (one: Participant): boolean =>
-      isKey(one) ||
-      !isLocal(settings, one) ||
-      stored.record?.participants.some((other) => isSameParticipant(one, other)) === true;
-    const participants = (request.participants ?? []).filter(takesPart);
-    const update = { ...request, state, participants, shared: true } as const;
-    const decision = this.record(attempt, stored, update);
-    if (decision.kind === "keep") return { kind: "write", writes, result: decision.result };
-    return also(decision, writes);
   }
 
   /** Counts a written record; an outcome is also logged and published. */

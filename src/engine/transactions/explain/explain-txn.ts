@@ -4,9 +4,7 @@ import { deciderName, preparedMsMax, settleAdvice } from "../../../api/deciders.
 import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../../api/transactions.ts";
 import type { KeyRecord } from "../../keys/key-record.ts";
 import type { ParticipantStatus } from "../../queues/message-transactions.ts";
-import type { RestoreMark } from "../../records/store-mark.ts";
 import { toSeconds } from "../../time/seconds.ts";
-import { birthOf } from "../../txn-ids.ts";
 import {
   type DecisionMarker,
   isDecided,
@@ -125,24 +123,6 @@ export function explainMarker(
   const known = { txnId, state, participants, expiresAtUnix, tcTerm, createdAtUnix, decidedAtUnix };
   const kind = { ...(shared && { shared }), ...(decider && { decider }) };
   return { ...known, ...kind, record: "finished", story };
-}
-
-/**
- * Notes that the store was restored while a distributed transaction was under way. What the store
- * recorded from then on says nothing about the changes that the backup or the restore left out.
- */
-export function afterRestore(txn: TxnExplanation, mark: RestoreMark | undefined): TxnExplanation {
-  if (mark === undefined) return txn;
-  const restoredAtUnix = toSeconds(mark.restoredAtMs);
-  const { txnId, decidedAtUnix = restoredAtUnix } = txn;
-  if (birthOf(txnId) > restoredAtUnix || decidedAtUnix < restoredAtUnix) return txn;
-  const restoredFromUnix = toSeconds(mark.createdAtMs);
-  const story = [...txn.story, `this store ${restoredText(restoredFromUnix)}`];
-  return { ...txn, restoredFromUnix, story };
-}
-
-export function restoredText(fromUnix: number): string {
-  return `was restored from a backup of ${time(fromUnix)}, and may lack its changes`;
 }
 
 /** Lists the participants that have not applied the decision, and how that will be retried. */

@@ -1,16 +1,15 @@
 /**
  * The entry to every commit and rollback. Each method takes the same three steps:
  *
- * 1. Route: is the transaction local or distributed? `distributed-router.ts` then finds the leader.
- * 2. Decide: make the outcome durable, in the local record or by Paxos (`../decide`).
+ * 1. Route: is the transaction local or distributed?
+ * 2. Decide: make the outcome durable, in the local record (`../decide`), or else through the
+ *    port `DistributedOutcomes`.
  * 3. Apply: carry the outcome out on the participants (`../apply`).
  *
  * The first step reads the record in the same atomic change in which a local transaction is
  * decided, so a transaction cannot become distributed in between.
  */
-import { failure } from "../../../api/errors.ts";
-import type { DistributedRouter } from "../../../features/islands/engine/commit/distributed-router.ts";
-import { type Monotonic, pause, within } from "../../../ports/clock.ts";
+
 import type { Decision, View, Write } from "../../records/decision.ts";
 import type { DurableDecision, OutcomeApplier, TxnStatus } from "../apply/outcome-applier.ts";
 import { dueOutcome } from "../decide/decide-txn.ts";
@@ -21,44 +20,25 @@ import type {
 } from "../decide/decision-recorder.ts";
 import type { LocalDecider } from "../decide/local-decider.ts";
 import type { TxnServices } from "../dependencies.ts";
-import { participantsText, sweepModeOf, type Trigger } from "../txn-meter.ts";
+import type { DistributedOutcomes } from "../distributed-commit.ts";
+import { participantsText, type Trigger } from "../txn-meter.ts";
 import {
   conflict,
   isDecided,
-  isLocal,
   notLocal,
-  type Participant,
   type StoredTxn,
   type TxnRecord,
   type TxnState,
 } from "../txn-record.ts";
-import { requireRights, rightsFor } from "../txn-rights.ts";
+import { type Authorizer, requireRights, rightsFor } from "../txn-rights.ts";
 import type { TxnScope } from "../txn-scope.ts";
-
-/**
- * Milliseconds for which a call that needs a key waits for the outcome of the key's transaction.
- */
-const resolutionWaitMs = 2_000;
-
-/** Milliseconds after a failed resolution before the leader is asked again. */
-const resolutionRetryMs = 1_000;
 
 /** A request of the transaction API, which names its transaction by nothing but the id. */
 export interface ApiRequest extends DecisionRequest {
   /** The opposite of `txn_local`, if the request sets that. */
   readonly declaresDistributed: boolean | undefined;
-  /**
-   * Throws unless the caller may decide the transaction as it is stored at the time of the write.
-   */
   readonly authorize: Authorizer | undefined;
 }
-
-export type Authorizer = (txn: {
-  readonly participants: readonly Participant[];
-  readonly isDistributed: boolean;
-  /** True if the voters' outcome is recorded here already, so that the request decides nothing. */
-  isFinal(): boolean;
-}) => void;
 
 /** The route of a distributed transaction, with the state to request from the leader. */
 interface ToLeader {
@@ -67,26 +47,17 @@ interface ToLeader {
 
 type Apply = (decision: DurableDecision) => Promise<TxnStatus>;
 
-interface Resolution {
-  readonly startedAt: Monotonic;
-  readonly decision: Promise<DurableDecision>;
-  readonly status: Promise<TxnStatus>;
-}
-
-interface Dependencies
-  extends Pick<TxnServices, "clock" | "settings" | "keys" | "log" | "votes" | "meter"> {
+interface Dependencies extends Pick<TxnServices, "keys" | "log" | "meter"> {
   readonly scope: TxnScope;
-  readonly distributed: DistributedRouter;
+  readonly distributed: DistributedOutcomes;
   readonly local: LocalDecider;
   readonly recorder: DecisionRecorder;
   readonly applier: OutcomeApplier;
-  readonly island: () => { readonly ended: AbortSignal } | undefined;
 }
 
 /** All methods throw txn_conflict and the tc_* errors; errors from applying are in the status. */
 export class TxnRouter {
   readonly #deps: Dependencies;
-  readonly #resolutions = new Map<string, Resolution>();
   readonly #everywhere: Apply = (decision) => this.#deps.applier.applyEverywhere(decision);
   readonly #here: Apply = (decision) => this.#deps.applier.applyHere(decision);
 
@@ -124,7 +95,9 @@ export class TxnRouter {
   resolveExpiredLease(request: OutcomeRequest, isLeaseDistributed?: boolean): Promise<TxnStatus> {
     return this.#timed("decide", request, async () => {
       const routed = await this.#routeByLease(request, isLeaseDistributed);
-      return "wanted" in routed ? this.resolveInDoubt(request) : this.#everywhere(routed);
+      return "wanted" in routed
+        ? this.#deps.distributed.resolve(request)
+        : this.#everywhere(routed);
     });
   }
 
@@ -133,14 +106,8 @@ export class TxnRouter {
     const request = { txnId, tcTerm, state: "rollback", trigger: "cleanup" } as const;
     return this.#timed(shared === true ? "decide" : "rollback", request, async () => {
       const routed = await this.#routeByLease(request, undefined);
-      return "wanted" in routed ? this.resolveInDoubt(request) : this.#here(routed);
+      return "wanted" in routed ? this.#deps.distributed.resolve(request) : this.#here(routed);
     });
-  }
-
-  /** Gets the outcome of a distributed transaction from the leader, and applies it. */
-  resolveInDoubt(request: OutcomeRequest): Promise<TxnStatus> {
-    const decide = () => this.#deps.distributed.resolve(request);
-    return this.#resolveOnce(request, decide, this.#everywhere);
   }
 
   /** Applies a decided record, or rolls back one that is past its deadline; leaves others alone. */
@@ -164,17 +131,11 @@ export class TxnRouter {
   }
 
   async #decideById(request: ApiRequest): Promise<DurableDecision> {
-    const { scope, votes } = this.#deps;
+    const { scope } = this.#deps;
     const { txnId, declaresDistributed, authorize } = request;
     const routed = await this.#route(request, (view, stored) => {
       const isDistributed = scope.isDistributed(view, txnId, stored, declaresDistributed);
-      const { participants = [], state } = stored.record ?? stored.marker ?? {};
-      const isFinal = (): boolean => {
-        const acceptorState = votes.acceptorState(view);
-        const learned = acceptorState && votes.vote(view, acceptorState, txnId).told;
-        return learned !== undefined && learned === state;
-      };
-      authorize?.({ participants, isDistributed, isFinal });
+      authorize?.({ view, txnId, stored, isDistributed });
       return isDistributed;
     });
     return "wanted" in routed ? this.#askLeader(request, routed) : routed;
@@ -229,46 +190,7 @@ export class TxnRouter {
       return recorder.record(attempt, stored, { ...request, state, tcTerm, shared });
     });
     if (!("wanted" in routed)) return apply(routed);
-    const rollback = { ...request, state: "rollback" } as const;
-    return this.#resolveOnce(rollback, () => distributed.expire(rollback), apply);
-  }
-
-  /**
-   * Runs one resolution at a time for each transaction, however many calls need its keys. Recovery
-   * waits for its end. A call waits only briefly, and not for other islands; the resolution goes on
-   * without it.
-   */
-  async #resolveOnce(
-    { txnId, trigger }: DecisionRequest,
-    decide: () => Promise<DurableDecision>,
-    apply: Apply,
-  ): Promise<TxnStatus> {
-    const { clock, settings } = this.#deps;
-    const resolution =
-      this.#resolutions.get(txnId) ?? this.#startResolution(txnId, decide(), apply);
-    if (sweepModeOf(trigger) !== undefined) return resolution.status;
-    let result: TxnStatus | undefined;
-    const resolved = resolution.decision.then(async ({ state, unapplied }) => {
-      const isDoneHere =
-        unapplied?.kind === "record" &&
-        unapplied.record.participants.every((one) => one.applied || !isLocal(settings, one));
-      result = isDoneHere ? { state } : await resolution.status;
-    });
-    const waitMs = Math.max(0, resolution.startedAt + resolutionWaitMs - clock.monotonicMs());
-    await within(clock, waitMs, resolved);
-    if (result !== undefined) return result;
-    throw failure("tc_unavailable", `the outcome of transaction ${txnId} is not known yet`);
-  }
-
-  #startResolution(txnId: string, decision: Promise<DurableDecision>, apply: Apply): Resolution {
-    const { clock, island } = this.#deps;
-    const resolution = { startedAt: clock.monotonicMs(), decision, status: decision.then(apply) };
-    this.#resolutions.set(txnId, resolution);
-    const ended = island()?.ended;
-    void resolution.status
-      .catch(() => ended && pause(clock, resolutionRetryMs, ended))
-      .then(() => this.#resolutions.delete(txnId));
-    return resolution;
+    return distributed.expire({ ...request, state: "rollback" }, apply);
   }
 
   #timed(

@@ -17,12 +17,7 @@ import { decodeMarker, decodeTxn } from "../../../engine/transactions/txn-codec.
 import { markerPrefix, txnPrefix } from "../../../engine/transactions/txn-record.ts";
 import type { SteppedClock } from "../../../ports/clock.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
-import type { NamedObject, ObjectStream, Snapshot, Store } from "../../../ports/store.ts";
-import {
-  acceptorStateCodec,
-  acceptorStateName,
-} from "../../islands/engine/consensus/vote-records.ts";
-import { isAlone } from "../../islands/engine/consensus/voters.ts";
+import type { NamedObject, ObjectStream, Snapshot } from "../../../ports/store.ts";
 import { type BackupHeader, encodeName, FrameWriter } from "./backup-format.ts";
 import { isUndecided, kindOf, storedKinds, txnIn } from "./stored-kinds.ts";
 
@@ -40,6 +35,8 @@ interface BackupDependencies extends Pick<EnginePorts, "store" | "clock"> {
   readonly backendHash: string;
   readonly version?: string | undefined;
   readonly restore?: RestoreStore | undefined;
+  /** True if another island may decide a transaction of this store. @throws store errors */
+  readonly hasOtherIslands: () => Promise<boolean>;
 }
 
 export class EngineBackups implements Backups {
@@ -76,7 +73,7 @@ export class EngineBackups implements Backups {
         ...(keyId === undefined ? { encoding: "plain" } : { encoding: "encrypted", keyId }),
         ...(chosen.length === 0 ? {} : { namespaces: chosen }),
         island: backendHash,
-        otherIslands: await hasOtherIslands(store),
+        otherIslands: await this.#deps.hasOtherIslands(),
         tokenFloor: mark?.tokenFloor ?? 0,
         ...("value" in revoked && revoked.value.length > 0 && { revoked: revoked.value }),
         ...("value" in clients && clients.value.length > 0 && { clients: clients.value }),
@@ -108,19 +105,6 @@ export class EngineBackups implements Backups {
     }
     return restore(body instanceof Uint8Array ? oneChunk(body) : body, call);
   }
-}
-
-/**
- * True also if the store is waiting to join a cluster, or its votes are damaged. @throws store
- * errors
- */
-async function hasOtherIslands(store: Store): Promise<boolean> {
-  const stored = await callStore(() => store.get(acceptorStateName));
-  if (stored === undefined) return false;
-  const read = unlessDamaged(
-    () => acceptorStateCodec.decode(acceptorStateName, stored.bytes).value.config,
-  );
-  return "damage" in read || read.value === undefined || !isAlone(read.value);
 }
 
 function withoutReadAhead(snapshot: Snapshot): BackupSource {

@@ -5,7 +5,7 @@
  * A restore ends all leases and rolls back what was staged under them. Timestamps are shifted by
  * the age of the backup. The exception is a commit that was decided but not yet applied: its leases
  * and staged changes are kept, and the engine finishes it. A distributed transaction stays
- * distributed, so that a request for its outcome is answered by the voters and not by this store.
+ * distributed, so that its outcome comes from the voters and not from this store.
  */
 
 import { floorsCodec, floorsPrefix } from "../../../engine/keys/key-floors.ts";

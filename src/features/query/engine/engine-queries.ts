@@ -3,20 +3,18 @@ import type { BodyOut, LockdCall } from "../../../api/lockd.ts";
 import { normalizeNamespace } from "../../../api/names.ts";
 import type * as api from "../../../api/queries.ts";
 import type { IndexFlushRequest, IndexFlushResult } from "../../../api/queries.ts";
+import type { NamespaceConfigs } from "../../../engine/keys/namespace-configs.ts";
 import { Pool } from "../../../engine/pool.ts";
 import { callStore } from "../../../engine/store-failure.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
 import type { NamespaceIndex, RebuildOptions } from "./candidates.ts";
 import { type Match, QueryExecutor, ScanScheduler } from "./executor.ts";
 import type * as lql from "./lql.ts";
-import { type ConfigDependencies, NamespaceConfigs } from "./namespace-configs.ts";
 import { flushUnlessFull, IndexSource, scanSource } from "./page-source.ts";
 import { type CheckedQuery, checkQuery, keyOfCursor, wordOf } from "./query-request.ts";
 
-interface QueryDependencies
-  extends FlushDependencies,
-    ConfigDependencies,
-    Pick<EnginePorts, "store"> {
+interface QueryDependencies extends FlushDependencies, Pick<EnginePorts, "store"> {
+  readonly hasIndex: boolean;
   readonly jsonBytesMax: number;
   readonly lql: () => Promise<typeof lql>;
   /** @throws shutdown_draining */
@@ -41,9 +39,9 @@ export class EngineQueries implements api.Queries {
     details: { retryAfterMs: 1_000, qrfState: "engaged" },
   });
 
-  constructor(deps: QueryDependencies) {
+  constructor(deps: QueryDependencies, configs: NamespaceConfigs) {
     this.#deps = deps;
-    this.#configs = new NamespaceConfigs(deps);
+    this.#configs = configs;
     this.#flushes = new IndexFlushes(deps);
     this.#scheduler = new ScanScheduler(deps.clock);
   }

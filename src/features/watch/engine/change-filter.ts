@@ -16,17 +16,9 @@ import type { ChangesRequest } from "../../../api/observation.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import type { KeyNames } from "../../../engine/keys/checked-requests.ts";
 import { hasData } from "../../../engine/keys/key-lookup.ts";
-import { type KeyRecord, recordName, recordPrefix } from "../../../engine/keys/key-record.ts";
-import { decodeRecord } from "../../../engine/keys/record-codec.ts";
-import { callStore, scanPages } from "../../../engine/store-failure.ts";
-import { pause } from "../../../ports/clock.ts";
+import { recordName, recordPrefix } from "../../../engine/keys/key-record.ts";
+import { type KeyRange, walkRecords } from "../../../engine/keys/leases/known-leases.ts";
 import type { ChangeDraft, EnginePorts } from "../../../ports/engine-ports.ts";
-
-/** Selects key records by exact name or by prefix. */
-interface KeyRange {
-  readonly name: string;
-  readonly isPrefix: boolean;
-}
 
 type WalkPorts = Pick<EnginePorts, "store" | "clock">;
 
@@ -119,29 +111,4 @@ export function matches(filter: ChangeFilter, change: ChangeDraft): boolean {
   }
   if (queue !== undefined) return change.queue === queue;
   return txnId === undefined || change.txnId === txnId;
-}
-
-/** Records read between two pauses. */
-const recordPageSize = 256;
-
-/**
- * Reads records from the store page by page in name order, yielding to the event loop between pages
- * so that leases are not delayed. The pages are not one snapshot.
- * @throws store errors
- */
-export async function* walkRecords(
-  { store, clock }: WalkPorts,
-  { name, isPrefix }: KeyRange,
-): AsyncGenerator<readonly { readonly name: string; readonly record: KeyRecord }[]> {
-  if (!isPrefix) {
-    const stored = await callStore(() => store.get(name));
-    if (stored !== undefined) yield [{ name, record: decodeRecord(name, stored.bytes).record }];
-    return;
-  }
-  let isFirst = true;
-  for await (const page of scanPages(store, name, { limit: recordPageSize })) {
-    if (!isFirst) await pause(clock, 0);
-    isFirst = false;
-    yield page.map((one) => ({ name: one.name, record: decodeRecord(one.name, one.bytes).record }));
-  }
 }

@@ -90,7 +90,7 @@ export async function makeOverview(
     awaitedRows(deps, new Map(window.limit === 0 ? [] : visibleQueues)).catch(
       without("leases", []),
     ),
-    engine.known.visit((key) => selection.offer(key)).catch(without("leases", false)),
+    engine.known.visit((key) => selection.add(key)).catch(without("leases", false)),
     queueRows(deps, namespaces).catch(without("queues", { queues: [], moreQueues: false })),
     txnRows(deps, call?.caller === undefined ? [] : namespaces, trouble).catch(
       without("transactions", { transactions: [], moreTransactions: false }),
@@ -251,7 +251,7 @@ interface SortKey {
   readonly name: string;
 }
 
-/** Selects one sorted page from held keys offered in any order, keeping only that page. */
+/** Selects one sorted page from held keys added in any order, keeping only that page. */
 class LeaseWindow {
   keysHeld = 0;
   keysMatching = 0;
@@ -268,7 +268,7 @@ class LeaseWindow {
     this.#after = request.after === undefined ? undefined : sortKeyOfCursor(request);
   }
 
-  offer(key: HeldKey): void {
+  add(key: HeldKey): void {
     const { name, lease, expiresAtMs } = key;
     const { prefixes, filter, order, limit } = this.#request;
     if (expiresAtMs <= this.#nowMs) return;

@@ -1,6 +1,6 @@
 /**
- * A change stream on a shared store: it polls the records and reports the differences. Of what
- * begins and ends between two polls, only the latest state and the end of the last lease show.
+ * A change stream on a multi-process store: it polls the records and reports the differences. Of
+ * what begins and ends between two polls, only the latest state and the end of the last lease show.
  */
 import { failure } from "../../../api/errors.ts";
 import type { ChangeEvent } from "../../../api/observation.ts";

@@ -2,8 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import type { AcquireResult } from "../../../../src/api/lockd.ts";
-import { mutateAttemptsMax } from "../../../../src/engine/keys/state/write-state.ts";
 import { garbageDelayMs } from "../../../../src/engine/records/garbage.ts";
+import { mutateAttemptsMax } from "../../../../src/features/query/engine/state-mutator.ts";
 import { ScriptedStore } from "../../../support/scripted-store.ts";
 import { testEngine } from "../../../support/test-engine.ts";
 

@@ -6,14 +6,17 @@
  * If this server coordinates, the methods return a decision that has yet to be applied and fanned
  * out. Otherwise the leader does the fan-out, and they return with the outcome applied here.
  */
+
+import type { Caller } from "../../../../api/access.ts";
 import { failure, LockdApiError } from "../../../../api/errors.ts";
-import type {
-  DurableDecision,
-  OutcomeApplier,
-  TxnStatus,
+import { operatorPermissions } from "../../../../api/operations/transactions.ts";
+import {
+  type DurableDecision,
+  type OutcomeApplier,
+  stateOrThrow,
+  type TxnStatus,
 } from "../../../../engine/transactions/apply/outcome-applier.ts";
 import type {
-  DecisionRecorder,
   DecisionRequest,
   OutcomeRequest,
 } from "../../../../engine/transactions/decide/decision-recorder.ts";
@@ -28,6 +31,8 @@ import {
 } from "../../../../engine/transactions/txn-record.ts";
 import type { TxnScope } from "../../../../engine/transactions/txn-scope.ts";
 import { noLeader, notAnIsland, notLeader } from "../consensus/errors.ts";
+import type { VoteRecords } from "../consensus/vote-records.ts";
+import type { DistributedRecorder } from "./distributed-recorder.ts";
 import {
   type Enlister,
   forward,
@@ -40,13 +45,14 @@ import type { PaxosDecider } from "./paxos-decider.ts";
 import { remoteParts } from "./remote-parts.ts";
 
 interface Dependencies
-  extends Pick<TxnServices, "settings" | "keys" | "messages" | "log" | "votes" | "meter"> {
+  extends Pick<TxnServices, "settings" | "keys" | "messages" | "log" | "meter"> {
   readonly scope: TxnScope;
   readonly paxos: PaxosDecider;
   readonly enlister: Pick<Enlister, "checkJoin">;
-  readonly recorder: DecisionRecorder;
+  readonly votes: VoteRecords;
+  readonly recorder: DistributedRecorder;
   readonly applier: OutcomeApplier;
-  readonly island: () => LeaderAccess | undefined;
+  readonly island: () => (LeaderAccess & { readonly hasOthers: boolean }) | undefined;
 }
 
 /** Methods that need the leader throw tc_unavailable, tc_not_leader and txn_not_found. */
@@ -124,6 +130,24 @@ export class DistributedRouter {
   /** Records an outcome that the voters have decided, and applies it on this store. */
   async learn(request: OutcomeRequest): Promise<TxnStatus> {
     return this.#deps.applier.applyHere(await this.#deps.recorder.recordLearned(request));
+  }
+
+  /** Applies the outcome of a distributed transaction, if the voters have one that is new here. */
+  async catchUp(txnId: string, caller?: Caller): Promise<void> {
+    const { scope, log, paxos, island } = this.#deps;
+    if (!(await scope.readIsDistributed(txnId))) return;
+    const hasOthers = island()?.hasOthers === true;
+    if (hasOthers) caller?.require(operatorPermissions());
+    const own = await log.findOutcome(txnId);
+    if (own !== undefined) {
+      // If the voters cannot be asked, this island's record is all that is known.
+      const voted = hasOthers ? await paxos.inquire(txnId).catch(() => own) : own;
+      if (voted !== undefined && voted !== own) throw splitOutcome(txnId, voted);
+      return;
+    }
+    const state = await paxos.inquire(txnId);
+    if (state === undefined) return;
+    stateOrThrow(await this.learn({ txnId, state, trigger: "cleanup" }));
   }
 
   /**
@@ -271,7 +295,7 @@ export class DistributedRouter {
 }
 
 /** The voters have decided `state`, and this island has recorded the opposite. */
-export function splitOutcome(txnId: string, state: Outcome): LockdApiError {
+function splitOutcome(txnId: string, state: Outcome): LockdApiError {
   const detail =
     `transaction ${txnId} is ${state === "commit" ? "committed" : "rolled back"}, but not on ` +
     "this island, which was restored or forced the other way; see `lockd txn explain`";

@@ -4,11 +4,7 @@ import { failure } from "../../../../api/errors.ts";
 import type { IslandsStatus, Voter } from "../../../../api/islands.ts";
 import type * as api from "../../../../api/transactions.ts";
 import { toSeconds } from "../../../../engine/time/seconds.ts";
-import {
-  counted,
-  restoredText,
-  time,
-} from "../../../../engine/transactions/explain/explain-txn.ts";
+import { counted, time } from "../../../../engine/transactions/explain/explain-txn.ts";
 import { isSameParticipant, type Outcome } from "../../../../engine/transactions/txn-record.ts";
 import {
   type IslandProblem,
@@ -380,4 +376,8 @@ function remainingOn(
   }
   const isRestored = mayLack && found.restoredFromUnix !== undefined;
   return isRestored ? doubt(`check the keys on ${name}, which was restored`) : undefined;
+}
+
+export function restoredText(fromUnix: number): string {
+  return `was restored from a backup of ${time(fromUnix)}, and may lack its changes`;
 }

@@ -1,29 +1,18 @@
 /** Sends an outcome to the participants on other islands, and waits until they have applied it. */
 
-import { failure, LockdApiError, type LockdError } from "../../../../api/errors.ts";
+import { LockdApiError } from "../../../../api/errors.ts";
 import { txnCalls } from "../../../../api/operations/transactions.ts";
 import { toSeconds } from "../../../../engine/time/seconds.ts";
+import type {
+  FanOutOutcome,
+  FanOutResult,
+} from "../../../../engine/transactions/apply/outcome-applier.ts";
 import type { TxnServices } from "../../../../engine/transactions/dependencies.ts";
 import type { Trigger } from "../../../../engine/transactions/txn-meter.ts";
-import type {
-  DecidedRecord,
-  Outcome,
-  Participant,
-} from "../../../../engine/transactions/txn-record.ts";
+import { notEverywhere, type Participant } from "../../../../engine/transactions/txn-record.ts";
 import { pause, within } from "../../../../ports/clock.ts";
 import { type FanOutSettings, fanOutDelayMs } from "../../ports/peers.ts";
 import type { Island } from "../consensus/island.ts";
-
-export type FanOutOutcome = Pick<
-  DecidedRecord,
-  "txnId" | "state" | "expiresAtMs" | "tcTerm" | "shared"
->;
-
-export interface FanOutResult {
-  /** The participants whose island has confirmed the outcome. */
-  readonly done: readonly Participant[];
-  readonly error: LockdError | undefined;
-}
 
 /** What it takes to reach the other islands. */
 type ClusterAccess = Pick<Island, "options" | "directory" | "detector" | "config" | "ended">;
@@ -51,14 +40,6 @@ const reportedFailuresMax = 100_000;
 
 /** Milliseconds for which a client waits for an island that is known to be silent. */
 const silentWaitMs = 500;
-
-/** Tells a client that the outcome stands. `statedOutcome` in the client parses this sentence. */
-export function notEverywhere(txnId: string, state: Outcome, reason: string): LockdError {
-  const detail =
-    `transaction ${txnId} is ${state === "commit" ? "committed" : "rolled back"}, but not yet ` +
-    `everywhere: txn fanout failed: ${reason}`;
-  return failure("txn_fanout_failed", detail);
-}
 
 /** The longest that all attempts at one endpoint take. */
 export function fanOutMsMax(settings: FanOutSettings): number {

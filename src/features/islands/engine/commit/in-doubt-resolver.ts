@@ -10,7 +10,6 @@ import { stateOrThrow } from "../../../../engine/transactions/apply/outcome-appl
 import type { TxnServices } from "../../../../engine/transactions/dependencies.ts";
 import { isInDoubt } from "../../../../engine/transactions/explain/explain-txn.ts";
 import type { Recovery } from "../../../../engine/transactions/recovery.ts";
-import type { TxnRouter } from "../../../../engine/transactions/route/router.ts";
 import { decodeTxn } from "../../../../engine/transactions/txn-codec.ts";
 import {
   isDecided,
@@ -26,6 +25,7 @@ import type { Island, IslandTransactions } from "../consensus/island.ts";
 import type { DistributedRouter } from "./distributed-router.ts";
 import { type Enlister, isLeaderless, monitorLeader } from "./leader-calls.ts";
 import type { PaxosDecider } from "./paxos-decider.ts";
+import type { Resolutions } from "./resolutions.ts";
 
 /** Transactions that are resolved concurrently, after a first one has succeeded. */
 const concurrencyMax = 128;
@@ -40,9 +40,9 @@ interface Job {
   run(): Promise<unknown>;
 }
 
-export interface ResolverDependencies extends Omit<TxnServices, "messages" | "votes"> {
+export interface ResolverDependencies extends Omit<TxnServices, "messages"> {
   readonly recovery: Pick<Recovery, "started" | "finish">;
-  readonly router: Pick<TxnRouter, "resolveInDoubt">;
+  readonly resolutions: Pick<Resolutions, "resolve">;
   readonly distributed: Pick<DistributedRouter, "learn">;
   readonly enlister: Pick<Enlister, "enlist">;
   readonly paxos: Pick<PaxosDecider, "inquire" | "pruneEnlistments">;
@@ -185,8 +185,8 @@ export class InDoubtResolver implements IslandTransactions {
   /** Proposes the state that this island has accepted, which completes the interrupted decision. */
   #jobForVote(unlearned: Island["unlearned"], txnId: string, state: Outcome): Job {
     const run = async (): Promise<void> => {
-      await this.#deps.router
-        .resolveInDoubt({ txnId, state, trigger: "replay" })
+      await this.#deps.resolutions
+        .resolve({ txnId, state, trigger: "replay" })
         .catch((error: unknown) => {
           if ((error as { code?: string }).code !== "txn_not_found") throw error;
         });

@@ -3,6 +3,7 @@
  * `islandCode` to its engine, so that a command, which starts an engine for one call, loads none of
  * it. Other files must import only types from here.
  */
+
 import type { VoterConfig } from "../../../../api/islands.ts";
 import type { TxnExplanation } from "../../../../api/transactions.ts";
 import type { TxnServices } from "../../../../engine/transactions/dependencies.ts";
@@ -11,10 +12,12 @@ import type { Random } from "../../../../ports/random.ts";
 import type { Telemetry } from "../../../../ports/telemetry.ts";
 import type { IslandOptions } from "../../ports/peers.ts";
 import { Island } from "../consensus/island.ts";
+import type { VoteRecords } from "../consensus/vote-records.ts";
 import { InDoubtResolver, type ResolverDependencies } from "./in-doubt-resolver.ts";
 import { type ClusterReport, pollCluster } from "./poll-cluster.ts";
 
-interface Dependencies extends ResolverDependencies, Pick<TxnServices, "votes"> {
+interface Dependencies extends ResolverDependencies {
+  readonly votes: VoteRecords;
   readonly leased: LeasedTxns;
   readonly random: Random;
   readonly telemetry: Telemetry;

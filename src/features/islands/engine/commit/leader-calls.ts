@@ -11,6 +11,7 @@ import type { DecisionRequest } from "../../../../engine/transactions/decide/dec
 import type { TxnServices } from "../../../../engine/transactions/dependencies.ts";
 import {
   conflict,
+  notEverywhere,
   type Outcome,
   type TxnRecord,
 } from "../../../../engine/transactions/txn-record.ts";
@@ -18,7 +19,7 @@ import { rightsFor } from "../../../../engine/transactions/txn-rights.ts";
 import { hasLeft, noLeader, notBootstrapped, notLeader } from "../consensus/errors.ts";
 import type { Island } from "../consensus/island.ts";
 import { isAlone } from "../consensus/voters.ts";
-import { fanOutMsMax, notEverywhere } from "./fan-out.ts";
+import { fanOutMsMax } from "./fan-out.ts";
 import type { PaxosDecider } from "./paxos-decider.ts";
 import { remoteParts } from "./remote-parts.ts";
 

@@ -9,7 +9,6 @@ import { tooManyParticipants, txnParticipantsMax } from "../../../../api/partici
 import { floorToSecond } from "../../../../engine/time/seconds.ts";
 import type { DurableDecision } from "../../../../engine/transactions/apply/outcome-applier.ts";
 import type {
-  DecisionRecorder,
   DecisionRequest,
   OutcomeRequest,
 } from "../../../../engine/transactions/decide/decision-recorder.ts";
@@ -21,11 +20,13 @@ import {
   type Participant,
 } from "../../../../engine/transactions/txn-record.ts";
 import { requireRights, rightsFor } from "../../../../engine/transactions/txn-rights.ts";
-import type { TxnScope } from "../../../../engine/transactions/txn-scope.ts";
 import { Acceptor } from "../consensus/acceptor.ts";
 import { notAnIsland } from "../consensus/errors.ts";
 import type { Island } from "../consensus/island.ts";
+import type { VoteRecords } from "../consensus/vote-records.ts";
 import { isAlone } from "../consensus/voters.ts";
+import type { DistributedRecorder } from "./distributed-recorder.ts";
+import type { JoinRules } from "./join-rules.ts";
 
 /**
  * Transactions whose remote participants the leader remembers. For any more, the islands find out
@@ -41,9 +42,10 @@ interface Enlistment {
   readonly term: number;
 }
 
-interface Dependencies extends Pick<TxnServices, "settings" | "keys" | "log" | "votes"> {
-  readonly scope: TxnScope;
-  readonly recorder: DecisionRecorder;
+interface Dependencies extends Pick<TxnServices, "settings" | "keys" | "log"> {
+  readonly votes: VoteRecords;
+  readonly joinRules: JoinRules;
+  readonly recorder: DistributedRecorder;
   readonly island: () =>
     | Pick<Island, "acceptor" | "config" | "leftAt" | "directory" | "proposer">
     | undefined;
@@ -188,10 +190,10 @@ export class PaxosDecider {
   /** Remembers the participants on other islands, in memory. Returns those on this island. */
   async #enlistRemote(request: DecisionRequest): Promise<readonly Participant[]> {
     const { txnId, participants = [], tcTerm: term = 0 } = request;
-    const { keys, settings, scope } = this.#deps;
+    const { keys, settings, joinRules } = this.#deps;
     await this.#check(request);
     await keys.records.change((view) => {
-      return { kind: "keep", result: scope.refuseClosed(view, txnId) };
+      return { kind: "keep", result: joinRules.refuseClosed(view, txnId) };
     });
     const remote = participants.filter((one) => !isLocal(settings, one));
     const before = this.#enlistments.get(txnId);

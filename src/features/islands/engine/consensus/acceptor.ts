@@ -113,7 +113,7 @@ export class Acceptor {
     const { told, accepted } = this.votes.vote(view, acceptorState, txnId);
     const state = told ?? accepted?.state ?? wanted;
     const writes = this.votes.learnWrites(view, acceptorState, txnId, state);
-    return { state, writes: [...writes, ...this.votes.guard(acceptorState)] };
+    return { state, writes: [...writes, ...this.votes.precondition(acceptorState)] };
   }
 
   async book(request: api.BookRequest): Promise<api.BookPage> {
@@ -183,7 +183,9 @@ export class Acceptor {
         batch.add(this.#voteWrites(acceptorState, vote, next));
       }
       const writes =
-        batch.writes.length === 0 ? [] : [...batch.writes, ...this.votes.guard(acceptorState)];
+        batch.writes.length === 0
+          ? []
+          : [...batch.writes, ...this.votes.precondition(acceptorState)];
       const hasProposals = entries.some((entry) => "ballot" in entry);
       return error && hasProposals
         ? { kind: "refuse", error, writes }
@@ -211,7 +213,9 @@ export class Acceptor {
         batch.add(this.#voteWrites(acceptorState, own, mergeVotes(own, vote)));
       }
       const writes =
-        batch.writes.length === 0 ? [] : [...batch.writes, ...this.votes.guard(acceptorState)];
+        batch.writes.length === 0
+          ? []
+          : [...batch.writes, ...this.votes.precondition(acceptorState)];
       return { kind: "write", writes, result: undefined };
     });
   }

@@ -58,7 +58,7 @@ export class FailureDetector {
     return this.#peers.get(endpoint)?.isSilent === true;
   }
 
-  /** True if the server is silent, or has left a call unanswered in the last few seconds. */
+  /** True if the server is silent, or has not responded to a call in the last few seconds. */
   isSuspected(endpoint: string): boolean {
     const { suspectedUntilMs = -Infinity } = this.#peers.get(endpoint) ?? {};
     return this.isSilent(endpoint) || this.#deps.clock.monotonicMs() < suspectedUntilMs;

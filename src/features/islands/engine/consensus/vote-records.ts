@@ -6,20 +6,23 @@
  * time, so there votes read the state from memory, and a change of the state waits for the batches
  * that may have seen the old one.
  */
+
 import type { Outcome, TxnVote } from "../../../../api/islands.ts";
 import { put, remove, type View, type Write } from "../../../../engine/records/decision.ts";
 import { jsonCodec } from "../../../../engine/records/envelope.ts";
 import { RecordKind, type Ref } from "../../../../engine/records/record-kind.ts";
 import type { Records } from "../../../../engine/records/records.ts";
-import { scanPages } from "../../../../engine/store-failure.ts";
+import { callStore, scanPages, unlessDamaged } from "../../../../engine/store-failure.ts";
+import { islandRecord } from "../../../../engine/transactions/txn-scope.ts";
 import { isOlder } from "../../../../engine/txn-ids.ts";
 import { batchStepsMax, listLimitMax, type Store } from "../../../../ports/store.ts";
 import type { AcceptorState } from "./acceptor-state.ts";
 import { noVote } from "./ballots.ts";
 import { txnForgotten, txnOfFormerCluster } from "./errors.ts";
+import { isAlone } from "./voters.ts";
 
+export const acceptorStateName = islandRecord.name;
 /** Under `.lockd/`, so that backups leave them out: a vote must never exist twice. */
-export const acceptorStateName = ".lockd/tc/store";
 export const votePrefix = ".lockd/tc/votes/";
 
 export interface StoredVote extends TxnVote {
@@ -27,7 +30,7 @@ export interface StoredVote extends TxnVote {
   readonly pass: number;
 }
 
-export const acceptorStateCodec = jsonCodec<AcceptorState>({ letter: "I", noun: "standing" });
+export const acceptorStateCodec = jsonCodec<AcceptorState>(islandRecord);
 export const voteCodec = jsonCodec<StoredVote>({ letter: "V", noun: "vote" });
 
 /** Votes in one write batch, which leaves room for the acceptor state. */
@@ -61,7 +64,7 @@ export class VoteRecords {
   }
 
   /** The write that makes a batch of votes conditional on the acceptor state that it has seen. */
-  guard(acceptorState: AcceptorState): readonly Write[] {
+  precondition(acceptorState: AcceptorState): readonly Write[] {
     return this.#store.capabilities.exclusive ? [] : [put(this.#stateRef, acceptorState)];
   }
 
@@ -165,4 +168,17 @@ export class VoteRecords {
     if (this.#store.capabilities.exclusive) this.#cached = { acceptorState };
     return acceptorState;
   }
+}
+
+/**
+ * Reads past the engine's caches. True also if the store is waiting to join a cluster, or its votes
+ * are damaged. @throws store errors
+ */
+export async function hasOtherIslands(store: Store): Promise<boolean> {
+  const stored = await callStore(() => store.get(acceptorStateName));
+  if (stored === undefined) return false;
+  const read = unlessDamaged(
+    () => acceptorStateCodec.decode(acceptorStateName, stored.bytes).value.config,
+  );
+  return "damage" in read || read.value === undefined || !isAlone(read.value);
 }

@@ -64,7 +64,7 @@ export class Witnesses {
         const witness = await opening;
         await callStore(async () => witness.store.log?.catchUp());
         const value = await use(witness);
-        // The answer may rest on a vote that another island wrote.
+        // The response may rest on a vote that another island wrote.
         await callStore(async () => witness.store.log?.confirm());
         result = { value };
       } catch (error) {

@@ -143,7 +143,7 @@ function claimOf({ leaderId, term }: api.LeaderReleaseRequest): Claim {
 
 function termOf(raw: Decimal | undefined): number {
   const term = parseDecimal(raw, "invalid_term", "term") ?? 0;
-  // The next term must be exact, too.
+  // The next term must be a safe integer, too.
   if (term > 0 && Number.isSafeInteger(term + 1)) return term;
   throw failure("invalid_term", `term must be from 1 to ${Number.MAX_SAFE_INTEGER - 1}`);
 }

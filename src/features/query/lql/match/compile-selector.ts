@@ -98,7 +98,7 @@ function longestText(clause: Clause): number {
 
 /**
  * Tests whether a document matches a selector, with the same result as a query. The document is an
- * object, or JSON as text or bytes; the JSON forms preserve the exact digits of numbers.
+ * object, or JSON as text or bytes; the JSON forms preserve all digits of numbers.
  *
  * @param now Unix time in milliseconds for `now`, `today` and `yesterday`; default: `Date.now()`
  * @throws LockdApiError invalid_selector

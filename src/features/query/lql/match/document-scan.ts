@@ -90,7 +90,7 @@ export class DocumentScan {
     this.#evaluation.reset();
   }
 
-  /** True once more input cannot change the answer. */
+  /** True once more input cannot change the result. */
   get settled(): boolean {
     return this.#evaluation.decided || this.#state >= finished;
   }

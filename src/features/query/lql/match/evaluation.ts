@@ -57,7 +57,7 @@ export class Evaluation {
     this.#root = open;
   }
 
-  /** True once no further clause can change the answer. */
+  /** True once no further clause can change the result. */
   get decided(): boolean {
     return this.#root !== open;
   }

@@ -144,7 +144,7 @@ const int64LengthMax = 20;
 const wholeTolerance = 1e-9;
 
 /**
- * The JSON text of the sum of two JSON numbers: exact for integers in 64 bits, else the sum of
+ * The JSON text of the sum of two JSON numbers: precise for integers in 64 bits, else the sum of
  * doubles.
  * @throws invalid_body when the sum does not fit
  */

@@ -1,8 +1,8 @@
 /** Namespace configurations, above all writes with an unknown outcome. */
 import { describe, expect, test } from "vitest";
-import { systemRandom } from "../../../../src/platform/random.ts";
-import { ScriptedStore } from "../../../support/scripted-store.ts";
-import { testEngine } from "../../../support/test-engine.ts";
+import { systemRandom } from "../../../src/platform/random.ts";
+import { ScriptedStore } from "../../support/scripted-store.ts";
+import { testEngine } from "../../support/test-engine.ts";
 
 const scan = { query: { preferredEngine: "scan" } };
 
@@ -89,7 +89,7 @@ describe("a configuration", () => {
   test("the default prefers an index where there is one", async () => {
     const { engine, store } = testEngine();
     expect(await engine.queries.namespaceConfig({})).toMatchObject({ preferredEngine: "scan" });
-    const { NaiveIndex } = await import("../../../support/naive-index.ts");
+    const { NaiveIndex } = await import("../../support/naive-index.ts");
     const index = new NaiveIndex(store);
     const indexed = testEngine({ store, index: () => index }).engine;
     expect(await indexed.queries.namespaceConfig({})).toMatchObject({ preferredEngine: "index" });

@@ -1,26 +1,24 @@
-/** The settings of each namespace: one record, changed by compare-and-swap. */
-import { allNamespaces, type Caller, type Permission } from "../../../api/access.ts";
-import { parseEtag } from "../../../api/decimals.ts";
-import { failure } from "../../../api/errors.ts";
-import { normalizeNamespace } from "../../../api/names.ts";
+/**
+ * The settings of each namespace: one record, changed by compare-and-swap. It holds the case of
+ * keys and their retention, and also the choice of a query engine, which is only stored here.
+ */
+import { allNamespaces, type Caller, type Permission } from "../../api/access.ts";
+import { parseEtag } from "../../api/decimals.ts";
+import { failure } from "../../api/errors.ts";
+import { normalizeNamespace } from "../../api/names.ts";
 import type {
   NamespaceConfig,
   NamespaceConfigRequest,
   QueryEngine,
   SetNamespaceConfigRequest,
-} from "../../../api/queries.ts";
-import type { KeyRepository } from "../../../engine/keys/key-repository.ts";
-import {
-  isEngine,
-  isFallback,
-  type StoredConfig,
-} from "../../../engine/keys/namespace-settings.ts";
-import { put } from "../../../engine/records/decision.ts";
-import { lockOutOlderReleases } from "../../../engine/records/store-mark.ts";
-import type { Store } from "../../../ports/store.ts";
-import { wordOf } from "./query-request.ts";
+} from "../../api/queries.ts";
+import type { Store } from "../../ports/store.ts";
+import { put } from "../records/decision.ts";
+import { lockOutOlderReleases } from "../records/store-mark.ts";
+import type { KeyRepository } from "./key-repository.ts";
+import { isEngine, isFallback, type StoredConfig } from "./namespace-settings.ts";
 
-export interface ConfigDependencies {
+interface ConfigDependencies {
   readonly store: Store;
   readonly defaultNamespace: string;
   readonly keys: Pick<KeyRepository, "records" | "cases">;
@@ -107,6 +105,10 @@ export class NamespaceConfigs {
       etag: stored?.etag,
     };
   }
+}
+
+function wordOf(text: string | undefined): string {
+  return text?.trim().toLowerCase() ?? "";
 }
 
 /** @throws namespace_config_conflict */
