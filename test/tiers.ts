@@ -32,6 +32,7 @@ export const slowFiles = [
   "test/tui/incident.test.ts",
   "test/cli/connection/retries.test.ts",
   "test/features/diagnostics/cli/doctor/credentials.test.ts",
+  "test/features/encryption/cli/encryption-findings.test.ts",
   "test/cli/readers/readers.test.ts",
   "test/cli/serve/bootstrap.test.ts",
   "test/features/islands/cli/tc/init.test.ts",

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, postgresFlag } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
-import { diagnosisJson, diagnosisText } from "../features/diagnostics/cli/doctor/finding.ts";
+import { diagnosisJson, diagnosisText } from "../features/diagnostics/cli/doctor/diagnosis.ts";
 
 /** Per request; with the default timeout and retries a dead server would stall the checks. */
 const timeoutDefault = "5s";

@@ -12,7 +12,7 @@ import {
   withOwnerAccess,
 } from "../features/backup/cli/backup.ts";
 import { restoreBackup } from "../features/backup/client/backup-files.ts";
-import { encryptionFindings } from "../features/diagnostics/cli/doctor/encryption-findings.ts";
+import { encryptionFindings } from "../features/encryption/cli/encryption-findings.ts";
 import { plainText } from "../platform/text.ts";
 
 export default class Restore extends BaseCommand {

@@ -82,7 +82,7 @@ test("a server: latency and the write check; unreachable is CRITICAL", async () 
     expect([fine.code, fine.stdout]).toEqual([
       0,
       expect.stringMatching(
-        /^LOCKD SERVER OK - lockd .* up .*: it answers in .* \| latency=[\d.]+ms/,
+        /^LOCKD SERVER OK - lockd .* up .*: it responds in .* \| latency=[\d.]+ms/,
       ),
     ]);
     expect((await own.run([...words, "--write"])).stdout).toContain("a lease was taken");

@@ -50,7 +50,7 @@ test("bad config, open directory, leftovers of a killed server and worker are fo
   try {
     const server = await sandbox.serve();
     const owned = await doctor(sandbox);
-    expect(owned.find("server", "ok")?.text).toContain("lockd.sock answers in");
+    expect(owned.find("server", "ok")?.text).toContain("lockd.sock responds in");
     expect(owned.find("server version", "ok")).toBeDefined();
     expect(owned.code).toBe(0);
     server.child.kill("SIGKILL");
@@ -86,7 +86,7 @@ test("servers: each is checked; one that is down fails; --strict counts warnings
     const down = await doctor(sandbox, "-s", `${server.url},http://127.0.0.1:1`);
     expect([down.code, down.report.passed]).toEqual([1, false]);
     expect(down.find("server", "ok")?.text).toContain(server.url);
-    expect(down.find("server", "fail")?.text).toContain("http://127.0.0.1:1 gives no answer");
+    expect(down.find("server", "fail")?.text).toContain("http://127.0.0.1:1 does not respond");
     mkdirSync(path.join(sandbox.directory, "config"), { recursive: true });
     writeFileSync(path.join(sandbox.directory, "config", "config.yaml"), "colour: blue\n");
     expect((await doctor(sandbox, "-s", server.url)).code).toBe(0);

@@ -92,7 +92,9 @@ async function prepareStore(context: EngineContext, rawStore: Store) {
   const { backendHash } = await import("../../storage/open.ts");
   await logEncryption(rawStore, options.encryption, telemetry);
   const store = observers?.store(rawStore) ?? rawStore;
-  await (await import("../../features/shared-log/engine/raise-tokens.ts")).raiseTokensAfterLoss(store);
+  await (await import("../../features/shared-log/engine/raise-tokens.ts")).raiseTokensAfterLoss(
+    store,
+  );
   const onStep = (ms: number): void =>
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
   const clock = await openClock({ store, machine, onStep });

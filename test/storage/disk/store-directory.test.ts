@@ -19,7 +19,7 @@ import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { meansLeaseLost } from "../../../src/client/leases/lease-keeper.ts";
 import { LocalLockd } from "../../../src/embedded/local-lockd.ts";
 import { storeFindings } from "../../../src/features/diagnostics/cli/doctor/store-findings.ts";
-import { cacheRoot } from "../../../src/features/shared-log/storage/log/cache/cache-layout.ts";
+import { cacheRoot } from "../../../src/platform/files/cache-directory.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 
 let top: string;

@@ -2,21 +2,18 @@
 
 import type { BackupCounts, RestoreResult } from "../../../api/backups.ts";
 import type { Credentials } from "../../../api/credentials.ts";
-import { failure } from "../../../api/errors.ts";
 import { backupCalls } from "../../../api/operations/backups.ts";
 import { writeFields } from "../../../api/operations/fields.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import type { ConnectInput } from "../../../cli/connection/mode.ts";
 import { sizeText } from "../../../cli/output/progress.ts";
+import { refuseDamage } from "../../../cli/store/refuse-damage.ts";
 import { inlineStoreOf } from "../../../cli/store/store-options.ts";
 import { requireStore } from "../../../embedded/existing-store.ts";
 import { plural } from "../../../platform/text.ts";
-import { inlineKeys } from "../../encryption/cli/inline-keys.ts";
+import { inlineKeys } from "../../encryption/entry.ts";
 import { emptyBackupText, isEmptyBackup } from "../client/backup-files.ts";
 import type { BackupHeader } from "../engine/backup-format.ts";
-
-/** Damaged records named in the error; the JSON output lists all. */
-const namedMax = 5;
 
 /** A short summary of a backup's contents. */
 export function countsText({
@@ -68,13 +65,6 @@ function warnings(
 /** Fails an incomplete backup, so that scripts notice. @throws store_corrupt */
 export function refuseIncomplete({ damaged }: BackupCounts): void {
   refuseDamage("the backup lacks what the store could not read", damaged);
-}
-
-/** @throws store_corrupt unless the list is empty */
-export function refuseDamage(consequence: string, damaged: readonly string[]): void {
-  if (damaged.length === 0) return;
-  const more = damaged.length > namedMax ? ` and ${damaged.length - namedMax} more` : "";
-  throw failure("store_corrupt", `${consequence}: ${damaged.slice(0, namedMax).join(", ")}${more}`);
 }
 
 /** The counts as JSON, with their wire names. */

@@ -9,6 +9,7 @@ import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import type { Store } from "../../../ports/store.ts";
 import type { Cipher } from "../../../ports/store-encryption.ts";
 import type { LogOptions } from "../../../storage/persistent-store.ts";
+import { cipherOfKey, encryptEmptyStore } from "../../encryption/entry.ts";
 import type { BackupHeader } from "../engine/backup-format.ts";
 
 interface RestoreTarget {
@@ -87,14 +88,11 @@ export async function backupCipher(keyId: string, encryption: EncryptionOptions)
     const wayOut = "to restore it in plaintext, say --disable-storage-encryption";
     throw failure("store_encrypted", `${detail}; ${wayOut}`);
   }
-  const { keysFor } = await import("../../encryption/storage/find-keys.ts");
-  const { ValueCipher } = await import("../../encryption/storage/value-cipher.ts");
-  return new ValueCipher(keysFor("the backup", [keyId], encryption));
+  return cipherOfKey("the backup", keyId, encryption);
 }
 
 /** @throws store errors */
 async function encryptEmpty({ storeUrl, encryption = {}, log }: RestoreTarget): Promise<void> {
-  const { encryptStore } = await import("../../encryption/storage/encrypt-store.ts");
   const { callStore } = await import("../../../engine/store-failure.ts");
-  await callStore(() => encryptStore(storeUrl, { encryption, log, isEmpty: true }));
+  await callStore(() => encryptEmptyStore(storeUrl, { encryption, log }));
 }

@@ -8,6 +8,7 @@ import path from "node:path";
 import { Worker } from "node:worker_threads";
 import type { LogOptions } from "../../../storage/persistent-store.ts";
 import type { LogUrl } from "../../../storage/store-url.ts";
+import { timedWrites } from "../../shared-log/entry.ts";
 import { type Baseline, loadOf, runLoad } from "./bench.ts";
 
 /** About the size of a lease record. */
@@ -38,7 +39,7 @@ export async function measureBaselines(options: BaselineOptions): Promise<Baseli
       baselines.push(await syncedWriteBaseline(location.directory, options));
     }
     if (location.kind === "log") {
-      baselines.push(await storeWriteBaseline(location.url, { ...options, log: store.log }));
+      baselines.push(await storeWriteBaseline(location.url, options));
     }
   }
   if (transport !== undefined) baselines.push(await bareHttpBaseline({ ...options, transport }));
@@ -54,40 +55,23 @@ async function syncedWriteBaseline(
   const options = { directory, bytes: recordBytes, writesMax: 1_000_000, msMax: ms, signal };
   const times = await syncedWrites(options);
   signal.throwIfAborted();
-  const totalMs = times.reduce((sum, time) => sum + time, 0);
-  return { name: "synced write", load: loadOf(times, times.length, totalMs) };
+  return baselineOf("synced write", times);
 }
 
 /** Each write costs money, and has to be deleted again. */
 const storeWritesMax = 200;
 
-/** One writer that creates one object after the other, as a shared log does. */
 async function storeWriteBaseline(
   url: LogUrl,
-  options: {
-    readonly ms: number;
-    readonly signal: AbortSignal;
-    readonly log?: LogOptions | undefined;
-  },
+  { store, ms, signal }: BaselineOptions,
 ): Promise<Baseline> {
-  const { ms, signal, log } = options;
-  const { openNode } = await import("../../shared-log/storage/log/open-log.ts");
-  const { StoreProbe } = await import("../../shared-log/storage/log/create-once.ts");
-  const node = await openNode(url, { accessMode: "shared", log });
-  const probe = new StoreProbe(node.requests, { signal });
-  const times: number[] = [];
-  let totalMs = 0;
-  try {
-    while (totalMs < ms && times.length < storeWritesMax) {
-      const beganMs = performance.now();
-      await node.requests.ensure(probe.newName(), Buffer.alloc(recordBytes), signal);
-      times.push(performance.now() - beganMs);
-      totalMs += times.at(-1) ?? 0;
-    }
-  } finally {
-    await probe.remove().finally(node.close);
-  }
-  return { name: "store write", load: loadOf(times, times.length, totalMs) };
+  const limits = { bytes: recordBytes, writesMax: storeWritesMax, msMax: ms, signal };
+  return baselineOf("store write", await timedWrites(url, { ...limits, log: store?.log }));
+}
+
+function baselineOf(name: Baseline["name"], times: number[]): Baseline {
+  const totalMs = times.reduce((sum, time) => sum + time, 0);
+  return { name, load: loadOf(times, times.length, totalMs) };
 }
 
 /** A bare `node:http` server, run in a worker thread, that reads a body and sends one back. */

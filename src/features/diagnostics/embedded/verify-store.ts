@@ -3,7 +3,8 @@ import { pagesOf } from "../../../api/call.ts";
 import type { Transactions } from "../../../api/transactions.ts";
 import { reasonOf } from "../../../api/usage-error.ts";
 import type { StoreTarget } from "../../../embedded/existing-store.ts";
-import type { StoreCheck, StoreReport, VerifyOptions } from "../storage/verify.ts";
+import type { StoreCheck } from "../../../storage/store-checks.ts";
+import type { StoreReport, VerifyOptions } from "../storage/verify.ts";
 
 const checkName = "StoredTransactions";
 

@@ -1,7 +1,7 @@
 /** The checks of `verify store` for a directory; all probes are removed again. */
 import { randomUUID } from "node:crypto";
 import { statSync } from "node:fs";
-import { mkdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
+import { readFile, rename, stat, writeFile } from "node:fs/promises";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import Database from "better-sqlite3";
@@ -16,12 +16,7 @@ import {
 } from "../../../platform/files/file-systems.ts";
 import { holderText, lockHolderOf } from "../../../platform/files/lock-holder.ts";
 import { syncDirectory } from "../../../platform/files/replace-file.ts";
-import {
-  codeOf,
-  retryWhileBusy,
-  storeFailureOf,
-  unless,
-} from "../../../platform/files/sqlite-failure.ts";
+import { codeOf, retryWhileBusy, storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
 import { tagOf } from "../../../storage/common/entry-frame.ts";
 import { Contender } from "../../../storage/disk/contender.ts";
 import { DirectoryMutex } from "../../../storage/disk/directory-mutex.ts";
@@ -32,7 +27,15 @@ import { diskSpaceOf, heldBytesMin, sizeOrZero } from "../../../storage/disk/res
 import { checkVersion } from "../../../storage/disk/rows-schema.ts";
 import { SqliteRows } from "../../../storage/disk/sqlite-rows.ts";
 import { deniedPart } from "../../../storage/disk/store-directory.ts";
-import { type NamedCheck, runChecks, type StoreCheck, StoreUnfitError } from "./report.ts";
+import {
+  type NamedCheck,
+  removeProbe,
+  rootExists,
+  rootWritable,
+  runChecks,
+  type StoreCheck,
+  StoreUnfitError,
+} from "../../../storage/store-checks.ts";
 
 /** A larger difference between the file system's clock and ours is reported. */
 const clockSkewMs = 2_000;
@@ -100,18 +103,6 @@ async function heldWriteLock(database: string): Promise<StoreCheck[]> {
   return [{ name: "WriteLock", ...result, fix }];
 }
 
-export async function rootExists(directory: string): Promise<undefined> {
-  const found = await stat(directory).catch(unless("ENOENT"));
-  if (!found) throw new Error(`${directory} is not there; the first command that uses it makes it`);
-  if (!found.isDirectory()) throw new Error(`${directory} is not a directory`);
-}
-
-export async function rootWritable(probe: string): Promise<undefined> {
-  await mkdir(probe, { mode: 0o700 });
-  await writeSynced(path.join(probe, "write"), "probe");
-  await rm(path.join(probe, "write"));
-}
-
 function writeSynced(file: string, text: string): Promise<void> {
   return writeFile(file, text, { mode: 0o600, flush: true });
 }
@@ -144,10 +135,6 @@ async function clockSkew(probe: string): Promise<string | undefined> {
   await writeSynced(file, "x");
   const skewMs = Math.abs((await stat(file)).mtimeMs - Date.now());
   return skewMs < clockSkewMs ? undefined : `files are ${Math.round(skewMs)} ms off our clock`;
-}
-
-export async function removeProbe(probe: string): Promise<undefined> {
-  await rm(probe, { recursive: true, force: true });
 }
 
 /** Milliseconds to wait for a database that is being created or recovered. */

@@ -3,9 +3,9 @@ import { failure, LockdApiError } from "../../../api/errors.ts";
 import { UsageError } from "../../../api/usage-error.ts";
 import { asLines } from "../../../cli/output/plain-text.ts";
 import { Progress, type ProgressMode, sizeText } from "../../../cli/output/progress.ts";
+import { refuseDamage } from "../../../cli/store/refuse-damage.ts";
 import type { StoreTarget } from "../../../embedded/existing-store.ts";
 import { plural } from "../../../platform/text.ts";
-import { refuseDamage } from "../../backup/cli/backup.ts";
 import type { Encrypted } from "../storage/encrypt-store.ts";
 
 /** @throws invalid_store, invalid_bundle, store_encrypted, UsageError, store errors */

@@ -10,7 +10,7 @@ import { firstGiven } from "../../../platform/values.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import { isSeparate } from "../../../security/separate-files.ts";
 
-interface InlineKeys {
+export interface InlineKeys {
   readonly encryption: EncryptionOptions;
   readonly variables: Variables;
   /** The bundle that was named, if it is a client's and so of no use here. */

@@ -240,7 +240,7 @@ async function ownCluster({ input, home }: Lookup): Promise<KnownCluster | undef
 }
 
 async function cacheFile(env: Env, endpoints: string): Promise<string | undefined> {
-  const { cacheRoot } = await import("../../shared-log/storage/log/cache/cache-layout.ts");
+  const { cacheRoot } = await import("../../../platform/files/cache-directory.ts");
   const root = cacheRoot(env);
   return root && path.join(root, "islands", `${hash("sha256", endpoints).slice(0, 32)}.json`);
 }

@@ -7,7 +7,7 @@ import type { BlobSettings } from "../../../ports/blob-settings.ts";
 import { type OpenStoreOptions, openStore } from "../../../storage/open.ts";
 import { locationOf } from "../../../storage/store-location.ts";
 import { type LogUrl, type PostgresUrl, parseStoreUrl } from "../../../storage/store-url.ts";
-import { azureAccess } from "../../shared-log/storage/blobs/azure-access.ts";
+import { azureAccess } from "../../shared-log/entry.ts";
 import type { Witness } from "../ports/peers.ts";
 import { voterLocation } from "./voter-location.ts";
 

@@ -8,7 +8,7 @@ import path from "node:path";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import type { BlobSettings } from "../../../ports/blob-settings.ts";
 import type { StoreLocation } from "../../../storage/store-location.ts";
-import { azureAccess } from "../../shared-log/storage/blobs/azure-access.ts";
+import { azureAccess, s3Location } from "../../shared-log/entry.ts";
 
 /** All of these lead to the same bucket; a load balancer at AWS does not. */
 const s3OfAws = /^(?!.*\.elb\.)(.*\.)?s3([.-].*)?\.amazonaws\.com(\.cn)?$/;
@@ -33,7 +33,6 @@ export async function voterLocation(
     return `postgres|endpoint=${host}:${port}|database=${database}|schema=${schema}|${prefix}`;
   }
   if (url.kind !== "azure") {
-    const { s3Location } = await import("../../shared-log/storage/blobs/s3-location.ts");
     const chosen = url.host ? undefined : await s3Location({ ...url, region: "any" }, settings);
     const { host = "", pathname = "/" } = chosen?.url ?? {};
     const other = s3OfAws.test(host) ? "" : host + pathname.replace(/\/$/, "");

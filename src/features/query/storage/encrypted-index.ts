@@ -11,7 +11,7 @@ import { StoreFailure } from "../../../ports/store.ts";
 import { type LogFields, type Telemetry, telemetryOf } from "../../../ports/telemetry.ts";
 import { serveRequests } from "../../../storage/common/worker-thread.ts";
 import { ContentFiles } from "../../../storage/disk/content-files.ts";
-import { EncryptedBodies } from "../../encryption/storage/encrypted-bodies.ts";
+import { encryptedBodies } from "../../encryption/entry.ts";
 import type { OpenState } from "./document-terms.ts";
 import {
   freeBatch,
@@ -277,21 +277,24 @@ const skipQueue: ReadonlySet<keyof EncryptedIndex> = new Set([
   "interrupt",
 ]);
 
-export function serveEncryptedIndex(
+export async function serveEncryptedIndex(
   port: MessagePort,
   directory: string,
   encryption: IndexEncryption,
   openRemoteState?: OpenState,
-): void {
+): Promise<void> {
   const memory = Math.min(process.constrainedMemory() || totalmem(), totalmem());
   const bytesMax = Math.floor(memory * memoryShare);
   const limits = { bytesMax, partBytes: partBytesDefault, ...encryption.limits };
   const content = new ContentFiles(directory);
   const files = { getStream: (name: string) => content.read(name) };
-  const bodies = new EncryptedBodies(encryption.keys);
+  const bodies = await encryptedBodies(encryption.keys);
   const log: LogRecord[] = [];
   const index = new EncryptedIndex({
-    snapshots: new IndexSnapshots({ ...encryption, directory, bytesMax: limits.bytesMax }),
+    snapshots: new IndexSnapshots(
+      { ...encryption, directory, bytesMax: limits.bytesMax },
+      bodies.cipher,
+    ),
     openState: openRemoteState ?? ((name) => bodies.read(files, name)),
     limits,
     telemetry: telemetryOf((level) => (sys, event, fields = {}) => {

@@ -19,7 +19,7 @@ import { StoreFailure } from "../../../ports/store.ts";
 import type { StorageKeys } from "../../../security/storage-keys.ts";
 import { openBody } from "../../../storage/disk/content-files.ts";
 import { diskSpaceOf, requireRoom } from "../../../storage/disk/reserve.ts";
-import { BodyCipher } from "../../encryption/storage/body-cipher.ts";
+import type { BodyCipher } from "../../encryption/entry.ts";
 import { storeFileIdentity } from "./index-database.ts";
 import {
   deleteFormerFormat,
@@ -73,9 +73,9 @@ export class IndexSnapshots {
   /** The version of the file that this process last read or wrote. */
   #knownVersion: string | undefined;
 
-  constructor(options: SnapshotOptions) {
+  constructor(options: SnapshotOptions, cipher: BodyCipher) {
     this.#options = options;
-    this.#cipher = new BodyCipher(options.keys);
+    this.#cipher = cipher;
     this.#temporaries = path.join(indexDirectory(options.directory), "tmp");
   }
 

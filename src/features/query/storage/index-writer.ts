@@ -200,7 +200,7 @@ export async function serveIndex(
   const openRemoteState = data.states && remoteStates(data.states);
   if (encryption === undefined) return serveFile(port, directory, busyMs, openRemoteState);
   const { serveEncryptedIndex } = await import("./encrypted-index.ts");
-  serveEncryptedIndex(port, directory, encryption, openRemoteState);
+  await serveEncryptedIndex(port, directory, encryption, openRemoteState);
 }
 
 /**

@@ -1,8 +1,5 @@
 /** `lockd status --ha`: who owns the store, and how far each standby is behind. */
 
-import { LockdApiError } from "../../../api/errors.ts";
-import type { Lockd, LockdCall } from "../../../api/lockd.ts";
-import type { HaStatus } from "../../../api/observation.ts";
 import { writeFields } from "../../../api/operations/fields.ts";
 import { haStatus } from "../../../api/operations/observation.ts";
 import type { Connection } from "../../../cli/connection/connect.ts";
@@ -37,26 +34,6 @@ async function rowsOf(connection: Connection): Promise<readonly StoreServer[]> {
 /** Undefined for a connection that names a store instead of servers. */
 export async function ownerProbes({ mode, credentials }: Connection) {
   return mode.kind === "inline" ? undefined : await probeServers(mode.endpoints, credentials);
-}
-
-/** True for an error that the server's own status explains. */
-export function isAboutStore(error: unknown): boolean {
-  return error instanceof LockdApiError && /^(node_passive$|store_)/.test(error.code);
-}
-
-/**
- * What the server itself knows, also as a standby. Undefined for a store or a Go or 0.1.0 server.
- */
-export async function haStatusOf(
-  lockd: Lockd,
-  call?: LockdCall,
-): Promise<Partial<HaStatus> | undefined> {
-  const { HttpLockd } = await import("../../../client/transports/http/http-lockd.ts");
-  if (!(lockd instanceof HttpLockd)) return undefined;
-  return lockd.haStatus(call).catch((error: unknown) => {
-    if (!(error instanceof LockdApiError) || error.code !== "store_failed") return undefined;
-    return { storeFault: { code: error.code, detail: error.detail, needsRestart: true } };
-  });
 }
 
 function cellsOf({ endpoint, status, error }: StoreServer): string[] {

@@ -64,8 +64,9 @@ export async function waitQueueOf(
   url: LogUrl,
   env: NodeJS.ProcessEnv,
 ): Promise<WaitQueue | undefined> {
-  const [{ cacheRoot, storeDirectory }, { makeDirectory }] = await Promise.all([
+  const [{ storeDirectory }, { cacheRoot }, { makeDirectory }] = await Promise.all([
     import("../storage/log/cache/cache-layout.ts"),
+    import("../../../platform/files/cache-directory.ts"),
     import("../../../platform/files/make-directory.ts"),
   ]);
   const root = cacheRoot(env);

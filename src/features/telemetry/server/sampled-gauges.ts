@@ -12,7 +12,7 @@ import type { StoreEncryption } from "../../../ports/store-encryption.ts";
 import type { StoreSpace } from "../../../ports/store-space.ts";
 import type { CallsInFlight } from "../../../server/protection/calls-in-flight.ts";
 import type { LoadShedder } from "../../../server/protection/load-shedder.ts";
-import { quorumOf } from "../../islands/api/island-health.ts";
+import { quorumOf } from "../../islands/entry.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
 
 /** The commits of one namespace that are not indexed yet. */

@@ -15,7 +15,7 @@ import { asLines } from "../../../cli/output/plain-text.ts";
 import { type ColumnShape, gap, layOut } from "../../../cli/output/table.ts";
 import { isRefusal } from "../../../client/queue/reconnect.ts";
 import { plainText, spanText } from "../../../platform/text.ts";
-import { islandsSummary } from "../../islands/api/island-health.ts";
+import { islandsSummary } from "../../islands/entry.ts";
 
 /** Each screen overwrites the last and erases the remainder; clearing first would flicker. */
 const home = "\u001b[H";

@@ -21,8 +21,8 @@ import {
 import { findProblems, problemText } from "../../../../cli/queue/queue-problems.ts";
 import { listedQueues } from "../../../../client/queue/bulk-calls.ts";
 import { spanText } from "../../../../platform/text.ts";
-import { islandProblems, islandsSummary, quorumOf } from "../../../islands/api/island-health.ts";
-import { haStatusOf, isAboutStore } from "../../../shared-log/cli/ha-report.ts";
+import { islandProblems, islandsSummary, quorumOf } from "../../../islands/entry.ts";
+import { haStatusOf, isAboutStore } from "../server-status.ts";
 import type { CheckFinding, Metric, ProbeResult } from "./verdict.ts";
 
 const metric = (name: string, value: number, unit: Metric["unit"] = "") => ({ name, value, unit });
@@ -204,7 +204,7 @@ async function probeCalls(lockd: Lockd, probe: ServerProbe, call: LockdCall): Pr
     ({ part, code, detail }) => `${part}: ${part === "revocations" ? detail : code}`,
   );
   const asServer = `lockd ${version ?? "of an unknown version"}, up ${spanText(uptimeMs)}`;
-  const done = write ? "a lease was taken and given back" : "it answers";
+  const done = write ? "a lease was taken and given back" : "it responds";
   return {
     subject: mode === "server" ? asServer : `${overview.store}, nobody serves it`,
     metrics: [

@@ -9,6 +9,12 @@ import {
   type LoadedConfig,
   serverValue,
 } from "../../../../cli/connection/config-file.ts";
+import {
+  type Finding,
+  failFinding,
+  okFinding,
+  warnFinding,
+} from "../../../../cli/output/finding.ts";
 import { serveOptionsOf } from "../../../../cli/serve/serve-options.ts";
 import {
   readSettings,
@@ -20,7 +26,6 @@ import { knownConfigDirectory } from "../../../../platform/files/home-directory.
 import { shellWord, withoutSecrets } from "../../../../platform/text.ts";
 import { bundleFilesIn, readBlocks } from "../../../../security/bundle-file.ts";
 import { isOpenToOthers } from "../../../../security/key-file-mode.ts";
-import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
 /** Valid keys under `client:`. */
 const clientKeys = [

@@ -4,6 +4,12 @@ import path from "node:path";
 import { orUndefined } from "../../../../api/or-undefined.ts";
 import { reasonOf } from "../../../../api/usage-error.ts";
 import { type ServerPaths, serverPathsIn } from "../../../../cli/auth/bundle-paths.ts";
+import {
+  type Finding,
+  failFinding,
+  okFinding,
+  warnFinding,
+} from "../../../../cli/output/finding.ts";
 import type { SettingValues } from "../../../../cli/serve/settings.ts";
 import { plural, shellWord } from "../../../../platform/text.ts";
 import { issuerAmong } from "../../../../security/bundle.ts";
@@ -41,7 +47,6 @@ import { isSeparate } from "../../../../security/separate-files.ts";
 import { rootKeysIn } from "../../../../security/storage-keys.ts";
 import { readTrustDirectory } from "../../../../security/trust-directory.ts";
 import { bundlesMax, openDirectoryFindings, readableFindings, statOf } from "./config-findings.ts";
-import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
 export interface CredentialSetup {
   /** The config directory; undefined for a user without a home. */
@@ -113,19 +118,6 @@ function admissionFindings(server: string, paths: ServerPaths) {
       findings: isReadable ? [failFinding(name, reasonOf(error), fix)] : [],
     };
   }
-}
-
-/** The list of islands records which servers have said that they have `ca.pem`. */
-export async function lostCaFindings(directory: string | undefined): Promise<Finding[]> {
-  if (directory === undefined || existsSync(path.join(directory, "ca.pem"))) return [];
-  if (!existsSync(path.join(directory, "islands.json"))) return [];
-  const { IslandFile } = await import("../../../islands/storage/island-file.ts");
-  const { servers = [], former = [] } = orUndefined(() => new IslandFile(directory).current) ?? {};
-  const holder = former.findLast(({ holdsCa }) => holdsCa);
-  if (holder === undefined || servers.some(({ holdsCa }) => holdsCa)) return [];
-  const effect = "so the cluster can neither invite nor renew certificates";
-  const text = `no island has had ca.pem since ${holder.name ?? holder.endpoint} left, ${effect}`;
-  return [warnFinding(name, text, `restore ca.pem from its backup into ${shellWord(directory)}`)];
 }
 
 function rightsFindings(paths: ServerPaths): Finding[] {

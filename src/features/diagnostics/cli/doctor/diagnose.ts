@@ -19,6 +19,7 @@ import {
   type Mode,
   selectMode,
 } from "../../../../cli/connection/mode.ts";
+import { type Finding, failFinding, warnFinding } from "../../../../cli/output/finding.ts";
 import { haOptionsOf } from "../../../../cli/serve/ha-options.ts";
 import { readSettings } from "../../../../cli/serve/settings.ts";
 import { encryptionOptionsOf } from "../../../../cli/store/encryption-options.ts";
@@ -30,15 +31,13 @@ import {
 } from "../../../../platform/files/home-directory.ts";
 import { shellWord } from "../../../../platform/text.ts";
 import { expandPath } from "../../../../security/bundle-file.ts";
-import { inlineKeys } from "../../../encryption/cli/inline-keys.ts";
-import { answeringInput } from "../../../islands/cli/other-islands.ts";
-import { haStatusOf } from "../../../shared-log/cli/ha-report.ts";
-import { namedDatabase, poolOf } from "../../../sql/cli/postgres.ts";
+import { checkKeys, inlineKeys } from "../../../encryption/entry.ts";
+import { contextFindings, lostCaFindings, respondingInput } from "../../../islands/entry.ts";
+import { databaseFindings } from "../../../sql/entry.ts";
+import { haStatusOf } from "../server-status.ts";
 import { configFindings } from "./config-findings.ts";
-import { contextFindings } from "./context-findings.ts";
-import { credentialFindings, lostCaFindings } from "./credential-findings.ts";
-import { encryptionFindings } from "./encryption-findings.ts";
-import { type Diagnosis, diagnosisOf, type Finding, failFinding, warnFinding } from "./finding.ts";
+import { credentialFindings } from "./credential-findings.ts";
+import { type Diagnosis, diagnosisOf } from "./diagnosis.ts";
 import { logFindings } from "./log-findings.ts";
 import {
   clockFinding,
@@ -49,7 +48,12 @@ import {
   readLimits,
   versionFindings,
 } from "./machine-findings.ts";
-import { serverFindings, storeSocket, unnamedOwnerFindings } from "./server-findings.ts";
+import {
+  isListening,
+  serverFindings,
+  storeSocket,
+  unnamedOwnerFindings,
+} from "./server-findings.ts";
 import { storeFindings } from "./store-findings.ts";
 
 /** The most servers that one run checks. */
@@ -102,15 +106,14 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
     const served = expandStoreUrl(settings.store.text.trim(), env);
     if (mode.kind === "server" || mode.storeUrl !== served) {
       const log = await logOptionsOf(served, config, env).catch(() => undefined);
-      const shared = { log, isServed: log !== undefined && mode.kind === "server" };
-      findings.push(
-        ...(await encryptionFindings(served, encryptionOptionsOf(settings, env), shared)),
-      );
+      const access = { log, isServed: log !== undefined && mode.kind === "server", isListening };
+      const keys = await checkKeys(served, encryptionOptionsOf(settings, env), access);
+      findings.push(...keys.findings);
     }
     if (mode.kind === "server") {
       const [own, other] = await Promise.all([
         serversFindings(input, version),
-        answeringInput(input, { isQuiet: true }),
+        respondingInput(input),
       ]);
       const ofOther = other === input ? [] : await serversFindings(other, version);
       return [...findings, ...own, ...ofOther, ...(await contextFindings(input, config))];
@@ -138,22 +141,6 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
     return [...findings, ...store, ...(await ownerFindings(mode.storeUrl, version))];
   } catch (error) {
     return [...findings, failFinding("server", reasonOf(error), "see lockd config show")];
-  }
-}
-
-async function databaseFindings(input: ConnectInput): Promise<Finding[]> {
-  // A wrong context is reported by `targetFindings`.
-  const database = await namedDatabase(input).catch(() => undefined);
-  if (database === undefined) return [];
-  try {
-    const { inspectPostgres } = await import("../../../sql/client/postgres/inspect.ts");
-    const { isDurableWithoutFsync } = await import("../../../../platform/postgres-url.ts");
-    const found = await inspectPostgres(await poolOf(database), {
-      isDurableWithoutFsync: isDurableWithoutFsync(database.url),
-    });
-    return found.map(({ check, ...finding }) => ({ name: check, ...finding }));
-  } catch (error) {
-    return [failFinding("postgres", reasonOf(error), "write postgres://USER@HOST:PORT/DATABASE")];
   }
 }
 

@@ -1,13 +1,18 @@
 /** Checks a store that is a shared log, and the server that owns it. */
 
 import { reasonOf } from "../../../../api/usage-error.ts";
-import type { LogInfo } from "../../../shared-log/storage/log/stored-log.ts";
+import {
+  type Finding,
+  failFinding,
+  okFinding,
+  warnFinding,
+} from "../../../../cli/output/finding.ts";
+import { checkKeys } from "../../../encryption/entry.ts";
+import type { LogInfo } from "../../../shared-log/entry.ts";
 import { type CheckedStore, verifyStoreAndTransactions } from "../../embedded/verify-store.ts";
 import type { StoreReport } from "../../storage/verify.ts";
 import { statOf } from "./config-findings.ts";
-import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
-import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
-import { isRefusalFinding } from "./server-findings.ts";
+import { isListening, isRefusalFinding } from "./server-findings.ts";
 import {
   checkFindings,
   logDirectoryFindings,
@@ -40,9 +45,9 @@ async function contentFindings(target: CheckedStore, checkServer: CheckServer): 
   const { log, hint } = report;
   if (log === undefined) return checkFindings(store, report.checks);
   const isServed = log.owner?.alive === true;
-  const keys = await encryptionFindings(store, encryption, { log: target.log, isServed });
+  const access = { log: target.log, isServed, isListening };
   // Without its keys, every check of what is stored would only repeat that.
-  const opens = !keys.some(isLockedOut);
+  const { findings: keys, opens } = await checkKeys(store, encryption, access);
   const checks = report.checks.filter(
     ({ name }) => opens || !/^(Crypto|StoredTransactions)/.test(name),
   );

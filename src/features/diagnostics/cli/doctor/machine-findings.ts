@@ -4,9 +4,14 @@ import { readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { orUndefined } from "../../../../api/or-undefined.ts";
 import { reasonOf } from "../../../../api/usage-error.ts";
+import {
+  type Finding,
+  failFinding,
+  okFinding,
+  warnFinding,
+} from "../../../../cli/output/finding.ts";
 import { shellWord } from "../../../../platform/text.ts";
 import { abandonedDirectories } from "../../../../runner/work/payload-directories.ts";
-import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
 /** Tolerated drift between the wall clock and the monotonic clock during the run. */
 const clockJumpMsWarn = 50;

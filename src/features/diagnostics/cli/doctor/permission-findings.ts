@@ -1,9 +1,14 @@
 /** Checks who may use a store directory: too few, or too many. */
 import type { Stats } from "node:fs";
 import path from "node:path";
+import {
+  type Finding,
+  failFinding,
+  okFinding,
+  warnFinding,
+} from "../../../../cli/output/finding.ts";
 import { shellWord } from "../../../../platform/text.ts";
 import { modeText, statOf } from "./config-findings.ts";
-import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
 const what = "permissions";
 

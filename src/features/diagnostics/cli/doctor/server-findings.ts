@@ -13,17 +13,22 @@ import { repairCommand } from "../../../../api/revocations.ts";
 import { type HealthProblem, healthOf } from "../../../../api/server-health.ts";
 import type { TxnSummary } from "../../../../api/transactions.ts";
 import { reasonOf } from "../../../../api/usage-error.ts";
+import {
+  type Finding,
+  failFinding,
+  okFinding,
+  warnFinding,
+} from "../../../../cli/output/finding.ts";
 import { clockAdvice, clockProblem, leadOf } from "../../../../cli/store/store-clock.ts";
 import { isLinkedSocket, socketName } from "../../../../embedded/owner-socket.ts";
 import { usableSocketPath } from "../../../../platform/socket-path.ts";
 import { plural, shellWord, spanText } from "../../../../platform/text.ts";
-import { islandProblems, islandsSummary } from "../../../islands/api/island-health.ts";
-import { haStatusOf, isAboutStore } from "../../../shared-log/cli/ha-report.ts";
+import { islandProblems, islandsSummary } from "../../../islands/entry.ts";
+import { haStatusOf, isAboutStore } from "../server-status.ts";
 import { statOf } from "./config-findings.ts";
-import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 import { islandVersionFindings, serverVersionFindings } from "./version-findings.ts";
 
-/** Above this latency, lease requests are likely to take longer than the work they guard. */
+/** Above this latency, lease requests are likely to take longer than the work they protect. */
 const latencyMsWarn = 250;
 
 const refusing = " cannot be used: ";
@@ -129,7 +134,7 @@ export function isRefusalFinding({ level, text }: Finding): boolean {
 export function errorFinding(label: string, error: unknown): Finding {
   const code = error instanceof LockdError ? error.code : "";
   if (code === "namespace_forbidden") {
-    return okFinding("server", `${label} answers; this bundle may not read its clock`);
+    return okFinding("server", `${label} responds; this bundle may not read its clock`);
   }
   if (reasonOf(error).includes(repairCommand)) {
     return failFinding("server", `${label}: ${reasonOf(error)}`, repairCommand);
@@ -153,7 +158,7 @@ export function errorFinding(label: string, error: unknown): Finding {
     return failFinding("server", `${label} hangs up: ${reasonOf(error)}`, fix);
   }
   const fix = "start it (lockd serve), or correct the address; lockd config show says its source";
-  return failFinding("server", `${label} gives no answer: ${reasonOf(error)}`, fix);
+  return failFinding("server", `${label} does not respond: ${reasonOf(error)}`, fix);
 }
 
 export function sampleFindings(label: string, sample: ServerSample): Finding[] {
@@ -162,7 +167,7 @@ export function sampleFindings(label: string, sample: ServerSample): Finding[] {
   const findings = [
     tripMs > latencyMsWarn
       ? warnFinding("server", `${label} takes ${tripMs} ms`, "look for load, or a slow network")
-      : okFinding("server", `${label} answers in ${tripMs} ms, up ${spanText(overview.uptimeMs)}`),
+      : okFinding("server", `${label} responds in ${tripMs} ms, up ${spanText(overview.uptimeMs)}`),
     clockFinding(label, sample),
   ];
   // The role and the store are reported by `roleFinding`: `overview.ha` may be another server's.
@@ -212,6 +217,10 @@ export async function storeSocket(storeUrl: string) {
   if (via === undefined) return { socketPath, via, listens: false };
   if (statOf(socketPath)?.isSocket() !== true || isLinkedSocket(socketPath)) return undefined;
   return { socketPath, via, listens: await listens(via) };
+}
+
+export async function isListening(storeUrl: string): Promise<boolean> {
+  return (await storeSocket(storeUrl))?.listens === true;
 }
 
 function listens(socketPath: string): Promise<boolean> {

@@ -3,6 +3,12 @@
 import { accessSync, constants } from "node:fs";
 import path from "node:path";
 import { reasonOf } from "../../../../api/usage-error.ts";
+import {
+  type Finding,
+  failFinding,
+  okFinding,
+  warnFinding,
+} from "../../../../cli/output/finding.ts";
 import { lostPayloadLines } from "../../../../cli/queue/queue-output.ts";
 import { clockAdvice, storeClockProblem } from "../../../../cli/store/store-clock.ts";
 import { checkedQueues } from "../../../../client/queue/bulk-calls.ts";
@@ -11,13 +17,12 @@ import type { FileSystem } from "../../../../platform/files/file-systems.ts";
 import { shellWord, withoutSecrets } from "../../../../platform/text.ts";
 import type { EncryptionOptions } from "../../../../ports/encryption-options.ts";
 import type { StoreSpace } from "../../../../ports/store-space.ts";
+import type { StoreCheck } from "../../../../storage/store-checks.ts";
+import { checkKeys } from "../../../encryption/entry.ts";
 import { verifyStoreAndTransactions } from "../../embedded/verify-store.ts";
-import type { StoreCheck } from "../../storage/verify.ts";
 import { namesIn, statOf } from "./config-findings.ts";
-import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
-import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 import { deniedFinding, permissionFindings } from "./permission-findings.ts";
-import { preparedFindings } from "./server-findings.ts";
+import { isListening, preparedFindings } from "./server-findings.ts";
 import { sweepFindings } from "./sweep-findings.ts";
 
 /** Fewer free inodes than this trigger a warning. */
@@ -63,9 +68,8 @@ export async function storeFindings(
   const denied = await deniedFinding(directory);
   // Every other check would only repeat it.
   if (denied !== undefined) return [...ofDisk, denied];
-  const keys = await encryptionFindings(storeUrl, encryption);
   // Without its keys, every check of what is stored would only repeat that.
-  const opens = !keys.some(isLockedOut);
+  const { findings: keys, opens } = await checkKeys(storeUrl, encryption, { isListening });
   const target = { store: storeUrl, encryption };
   return [
     ...ofDisk,

@@ -1,8 +1,8 @@
 /** Reports a failure of the sweep that commands run on a store without a server. */
 
+import { type Finding, warnFinding } from "../../../../cli/output/finding.ts";
 import type { StoreTarget } from "../../../../embedded/existing-store.ts";
 import { isoTime, withoutSecrets } from "../../../../platform/text.ts";
-import { type Finding, warnFinding } from "./finding.ts";
 
 /** An older failure is not reported: a server may have taken the sweep over since. */
 const reportedMs = 7 * 24 * 3_600_000;

@@ -2,9 +2,9 @@
 
 import type { IslandsStatus } from "../../../../api/islands.ts";
 import type { HaStatus, Overview } from "../../../../api/observation.ts";
+import { type Finding, okFinding, warnFinding } from "../../../../cli/output/finding.ts";
 import { islandVersion, unnumbered } from "../../../../cli/server-versions.ts";
-import { voterIn } from "../../../islands/api/island-health.ts";
-import { type Finding, okFinding, warnFinding } from "./finding.ts";
+import { voterIn } from "../../../islands/entry.ts";
 
 const fix = "upgrade the older of the two; see docs/operations/upgrading.md";
 

@@ -1,7 +1,5 @@
-import { failure } from "../../../../api/errors.ts";
-import { reasonOf } from "../../../../api/usage-error.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
-import { type LogUrl, type PostgresUrl, storeLabel } from "../../../../storage/store-url.ts";
+import type { LogUrl } from "../../../../storage/store-url.ts";
 import type { Blobs } from "./blobs.ts";
 
 /**
@@ -18,20 +16,9 @@ export async function openBlobs(url: LogUrl, settings: BlobSettings): Promise<Bl
       return (await import("./azure-blobs.ts")).openAzureBlobs(url, settings);
 
     case "postgres":
-      await checkConnection(url, settings);
-      return new (await import("./postgres-blobs.ts")).PostgresBlobs(url, settings);
+      return (await import("./postgres-blobs.ts")).openPostgresBlobs(url, settings);
 
     case "disk":
       return (await import("../log-directory.ts")).directoryBlobs(url.directory);
-  }
-}
-
-/** A wrong variable or file of the connection is the user's mistake, and no outage. */
-async function checkConnection(url: PostgresUrl, { env }: BlobSettings): Promise<void> {
-  const { Connector } = await import("../../../sql/platform/connector.ts");
-  try {
-    new Connector(url.connection, env ?? process.env);
-  } catch (error) {
-    throw failure("invalid_store", `${storeLabel(url.connection)}: ${reasonOf(error)}`);
   }
 }

@@ -6,15 +6,21 @@
 
 import { Socket } from "node:net";
 import type { Pool, PoolClient, QueryResultRow } from "pg";
-import { UsageError } from "../../../../api/usage-error.ts";
+import { failure } from "../../../../api/errors.ts";
+import { reasonOf, UsageError } from "../../../../api/usage-error.ts";
 import { ExactReads } from "../../../../platform/bytes/exact-reads.ts";
 import { isDurableWithoutFsync } from "../../../../platform/postgres-url.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { StoreFailure, type StoreFailureKind } from "../../../../ports/store.ts";
 import { type PostgresUrl, storeLabel } from "../../../../storage/store-url.ts";
-import { diagnose, sqlState } from "../../../sql/platform/failures.ts";
-import { openPool } from "../../../sql/platform/pool.ts";
-import { duplicateStates, literal } from "../../../sql/platform/statements.ts";
+import {
+  checkConnection,
+  diagnose,
+  duplicateStates,
+  literal,
+  openPool,
+  sqlState,
+} from "../../../sql/entry.ts";
 import {
   type BlobBody,
   type BlobPage,
@@ -74,6 +80,14 @@ interface Request {
 }
 
 type Work<Result> = (client: PoolClient, progress: RequestProgress) => Promise<Result>;
+
+/** A wrong variable or file of the connection is the user's mistake, and no outage. */
+export async function openPostgresBlobs(url: PostgresUrl, settings: BlobSettings): Promise<Blobs> {
+  await checkConnection(url.connection, settings.env ?? process.env).catch((error: unknown) => {
+    throw failure("invalid_store", `${storeLabel(url.connection)}: ${reasonOf(error)}`);
+  });
+  return new PostgresBlobs(url, settings);
+}
 
 export class PostgresBlobs implements Blobs {
   readonly label: string;

@@ -4,7 +4,7 @@
  *
  * No statement relies on the session, because a pooler may run each one in another.
  */
-import { literal, synchronous } from "../../../sql/platform/statements.ts";
+import { literal, synchronous } from "../../../sql/entry.ts";
 import type { Condition } from "./blobs.ts";
 
 /** The first columns of every response. */

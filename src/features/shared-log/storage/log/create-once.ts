@@ -4,7 +4,7 @@
  * lease.
  */
 import { failure } from "../../../../api/errors.ts";
-import { StoreUnfitError } from "../../../diagnostics/storage/report.ts";
+import { StoreUnfitError } from "../../../../storage/store-checks.ts";
 import type { Blob } from "../blobs/blobs.ts";
 import type { LogNode } from "./log-handle.ts";
 import type { LogRequests, RequestOptions } from "./log-requests.ts";

@@ -1,7 +1,6 @@
-/** The doctor's findings about bundles and storage keys. */
-import { chmodSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
-import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
+/** The doctor's findings about bundles. */
+import { chmodSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { beforeEach, expect, test } from "vitest";
 import { failure } from "../../../../../src/api/errors.ts";
 import { readSettings } from "../../../../../src/cli/serve/settings.ts";
 import { configFindings } from "../../../../../src/features/diagnostics/cli/doctor/config-findings.ts";
@@ -9,16 +8,7 @@ import {
   type CredentialSetup,
   credentialFindings,
 } from "../../../../../src/features/diagnostics/cli/doctor/credential-findings.ts";
-import { encryptionFindings } from "../../../../../src/features/diagnostics/cli/doctor/encryption-findings.ts";
 import { errorFinding } from "../../../../../src/features/diagnostics/cli/doctor/server-findings.ts";
-import { storeFindings } from "../../../../../src/features/diagnostics/cli/doctor/store-findings.ts";
-import {
-  encodeMetadata,
-  newMetadata,
-} from "../../../../../src/features/encryption/storage/encryption-metadata.ts";
-import { keysFor } from "../../../../../src/features/encryption/storage/find-keys.ts";
-import type { EncryptionOptions } from "../../../../../src/ports/encryption-options.ts";
-import { openPersistentStore, openStore } from "../../../../../src/storage/open.ts";
 import {
   at,
   blocksOf,
@@ -145,61 +135,4 @@ test("a server that refuses the bundle is distinguished from one that is down", 
   expect(of("namespace_forbidden").level).toBe("ok");
   expect(of("tls_fatal")).toMatchObject({ level: "fail", fix: expect.stringContaining("auth") });
   expect(of("transport").fix).toContain("start it");
-});
-
-describe("a store", () => {
-  const url = () => `disk://${at("store")}`;
-  const withKey = (): EncryptionOptions => ({ bundle: at("server.pem") });
-  const open = async (encryption: EncryptionOptions) =>
-    (await openStore(url(), { accessMode: "shared", encryption })).close();
-  const found = async (options: EncryptionOptions) =>
-    (await encryptionFindings(url(), options)).map(
-      ({ level, text, fix }) => `${level} ${text} | ${fix}`,
-    );
-
-  test("in plaintext is pointed out only where there is a key to encrypt it with", async () => {
-    expect(await found(withKey())).toEqual([]);
-    await open({});
-    expect(await found(withKey())).toEqual(like(/^warn .* is plaintext.* lockd encrypt --store /));
-    expect(await found({ ...withKey(), disabled: true })).toEqual([]);
-    expect(await found({ defaultBundle: at("none.pem") })).toEqual([]);
-  });
-
-  test("that is encrypted fails without its key, and names that key", async () => {
-    await open(withKey());
-    const { storage_key: id } = await inspect("server.pem");
-    expect(await found(withKey())).toEqual(like(new RegExp(`^ok .*${id}`)));
-    expect(await found({ ...withKey(), disabled: true })).toEqual(like(/^fail .*disabled/));
-    for (const name of ["ca.pem", "server.pem"]) rmSync(at(name));
-    const missing = like(new RegExp(`^fail .*needs storage key ${id}`));
-    expect(await found(withKey())).toEqual(missing);
-    for (const kind of ["ca", "server"]) await issue(kind);
-    expect(await found(withKey())).toEqual(missing);
-  });
-
-  test("that is served does not fail for lack of a key, but does with a wrong one", async () => {
-    await open(withKey());
-    const owner = createServer((socket) => socket.destroy()).listen(at("store/lockd.sock"));
-    onTestFinished(() => void owner.close());
-    const missingKeyName = await storeFindings(url(), { defaultBundle: at("none.pem") });
-    expect(missingKeyName.filter(({ name }) => /key|encryption|verify/.test(name))).toMatchObject([
-      { level: "warn", text: expect.stringContaining("not checked without its key") },
-    ]);
-    await issue("ca", "--out", at("other.pem"));
-    expect(await found({ bundle: at("other.pem") })).toEqual(like(/^fail .*needs storage key/));
-  });
-
-  test("in the middle of a rotation or a conversion says how to finish", async () => {
-    await open(withKey());
-    await issue("ca", "--rotate-storage-key");
-    const { storage_key: id = "" } = await issue("server", "--force");
-    expect(await found(withKey())).toEqual(like(/^warn .*needs the retired.*restart its server/));
-    await open(withKey());
-    expect(await found(withKey())).toEqual(like(/^warn .*still needs the retired.*lockd encrypt/));
-    const bare = await openPersistentStore(url(), { accessMode: "exclusive" });
-    const roots = keysFor(url(), [id], withKey());
-    await bare.replaceMetadata(encodeMetadata(newMetadata(id, { isConverting: true }), roots));
-    await bare.close();
-    expect(await found(withKey())).toEqual(like(/^fail .*partly encrypted.*lockd encrypt/));
-  });
 });

@@ -5,13 +5,12 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Overview } from "../../../../../src/api/observation.ts";
+import { okFinding, warnFinding } from "../../../../../src/cli/output/finding.ts";
 import { configFindings } from "../../../../../src/features/diagnostics/cli/doctor/config-findings.ts";
 import {
   diagnosisOf,
   diagnosisText,
-  okFinding,
-  warnFinding,
-} from "../../../../../src/features/diagnostics/cli/doctor/finding.ts";
+} from "../../../../../src/features/diagnostics/cli/doctor/diagnosis.ts";
 import {
   clockFinding,
   nodeFinding,

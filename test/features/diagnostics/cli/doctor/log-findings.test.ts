@@ -1,10 +1,7 @@
 /** What `lockd doctor` says about the owner of a shared log, and about standbys. */
 import { expect, test } from "vitest";
 import type { HaStatus } from "../../../../../src/api/observation.ts";
-import {
-  failFinding,
-  okFinding,
-} from "../../../../../src/features/diagnostics/cli/doctor/finding.ts";
+import { failFinding, okFinding } from "../../../../../src/cli/output/finding.ts";
 import { ownerFindings } from "../../../../../src/features/diagnostics/cli/doctor/log-findings.ts";
 import { roleFinding } from "../../../../../src/features/diagnostics/cli/doctor/server-findings.ts";
 

@@ -3,7 +3,7 @@ import type { IslandsStatus } from "../../../../../src/api/islands.ts";
 import {
   diagnosisOf,
   diagnosisText,
-} from "../../../../../src/features/diagnostics/cli/doctor/finding.ts";
+} from "../../../../../src/features/diagnostics/cli/doctor/diagnosis.ts";
 import {
   islandVersionFindings,
   serverVersionFindings,

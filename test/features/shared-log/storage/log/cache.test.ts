@@ -4,7 +4,6 @@ import fs from "node:fs";
 import path from "node:path";
 import { assert, describe, expect, onTestFinished, test, vi } from "vitest";
 import { openInlineEngine } from "../../../../../src/embedded/inline-engine.ts";
-import { cacheRoot } from "../../../../../src/features/shared-log/storage/log/cache/cache-layout.ts";
 import { checkpointBytesMin } from "../../../../../src/features/shared-log/storage/log/cache/cached-replica.ts";
 import { beforeFirstFrame } from "../../../../../src/features/shared-log/storage/log/log-frame.ts";
 import { logTimes } from "../../../../../src/features/shared-log/storage/log/log-ports.ts";
@@ -14,6 +13,7 @@ import {
   openNode,
 } from "../../../../../src/features/shared-log/storage/log/open-log.ts";
 import type { RecordBlocks } from "../../../../../src/features/shared-log/storage/log/replica.ts";
+import { cacheRoot } from "../../../../../src/platform/files/cache-directory.ts";
 import type { Store } from "../../../../../src/ports/store.ts";
 import { type LogUrl, parseStoreUrl } from "../../../../../src/storage/store-url.ts";
 import { until } from "../../../../support/until.ts";

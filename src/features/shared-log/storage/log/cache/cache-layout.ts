@@ -9,27 +9,12 @@ import { rm } from "node:fs/promises";
 import path from "node:path";
 import { orUndefined } from "../../../../../api/or-undefined.ts";
 import { hash } from "../../../../../platform/bytes/checksums.ts";
-import { passwdHome } from "../../../../../platform/files/home-directory.ts";
-import { existingAbove } from "../../../../../platform/files/make-directory.ts";
 import { StoreFailure } from "../../../../../ports/store.ts";
 import { identityOf, type LogUrl } from "../../../../../storage/store-url.ts";
 
 const storeName = /^[0-9a-f]{32}$/;
 const slotName = /^[0-9]+$/;
 const copyName = /^copy-/;
-
-/**
- * Undefined for a user without a home. Root does not use another user's home, as after `sudo -E`.
- */
-export function cacheRoot(env: Readonly<Record<string, string | undefined>>): string | undefined {
-  const { LOCKD_CACHE_DIR: chosen, XDG_CACHE_HOME: base = "", HOME: home = "" } = env;
-  if (chosen) return path.resolve(chosen);
-  const inHome = (one = "") =>
-    path.isAbsolute(one) ? path.join(one, ".cache", "lockd") : undefined;
-  const root = path.isAbsolute(base) ? path.join(base, "lockd") : inHome(home);
-  if (root === undefined || process.geteuid?.() !== 0) return root;
-  return orUndefined(() => statSync(existingAbove(root)).uid) ? inHome(passwdHome()) : root;
-}
 
 /** The directory of one store's slots. */
 export function storeDirectory(root: string, url: LogUrl): string {

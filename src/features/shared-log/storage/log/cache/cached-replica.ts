@@ -3,6 +3,8 @@
  * memory. A server always tries the file. A command does so only for a store so large that loading
  * its checkpoint takes longer than loading SQLite.
  */
+
+import { cacheRoot } from "../../../../../platform/files/cache-directory.ts";
 import type { LogCache } from "../../../../../ports/shared-log.ts";
 import { StoreFailure } from "../../../../../ports/store.ts";
 import type { LogUrl } from "../../../../../storage/store-url.ts";
@@ -12,7 +14,6 @@ import { MemoryReplica, type RecordBlocks, type Replica } from "../replica.ts";
 import type { CacheCopy } from "./cache-copy.ts";
 import {
   cacheFullError,
-  cacheRoot,
   copiesIn,
   sizeOfCopy,
   slotOf,

@@ -3,12 +3,12 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
-import { verifyText } from "../../../../src/features/diagnostics/cli/verify-output.ts";
-import { serviceWarning } from "../../../../src/features/diagnostics/storage/bucket-checks.ts";
-import { mountOptions } from "../../../../src/features/diagnostics/storage/shared-directory-checks.ts";
-import { verifyStore } from "../../../../src/features/diagnostics/storage/verify.ts";
-import { parseStoreUrl } from "../../../../src/storage/store-url.ts";
-import { ownS3 } from "../../../support/test-blobs.ts";
+import { verifyText } from "../../../../../src/features/diagnostics/cli/verify-output.ts";
+import { verifyStore } from "../../../../../src/features/diagnostics/storage/verify.ts";
+import { serviceWarning } from "../../../../../src/features/shared-log/storage/checks/bucket-checks.ts";
+import { mountOptions } from "../../../../../src/features/shared-log/storage/checks/shared-directory-checks.ts";
+import { parseStoreUrl } from "../../../../../src/storage/store-url.ts";
+import { ownS3 } from "../../../../support/test-blobs.ts";
 
 test.for([
   "gs://bucket/prefix",

@@ -1,7 +1,8 @@
-/** The report of `verify store`, and how a list of checks is run to fill it. */
+/** How a list of checks of a store is run, and the checks that every directory gets. */
+import { mkdir, rm, stat, writeFile } from "node:fs/promises";
+import path from "node:path";
+import { unless } from "../platform/files/sqlite-failure.ts";
 
-import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
-import type { OpenLogOptions } from "../../shared-log/storage/log/log-ports.ts";
 export interface StoreCheck {
   readonly name: string;
   readonly ok: boolean;
@@ -66,50 +67,18 @@ export async function runChecks(
   return results;
 }
 
-/** Printed as it is, so it holds no secret. */
-export interface StoreReport {
-  readonly store: string;
-  readonly provider: "disk" | "mem" | "s3" | "aws" | "azure" | "postgres";
-  readonly endpoint?: string;
-  readonly insecure?: boolean;
-  /** On Azure, the container. */
-  readonly bucket?: string;
-  readonly prefix?: string;
-  readonly credentials?: {
-    /** On Azure, the account. */
-    readonly access_key: string;
-    readonly has_secret: boolean;
-    readonly source: string;
-  };
-  readonly hint?: string;
-  readonly log?: LogInfo;
-  readonly checks: readonly StoreCheck[];
-  /** For AWS, when a check has failed. */
-  readonly recommended_policy?: object;
-  readonly passed: boolean;
+export async function rootExists(directory: string): Promise<undefined> {
+  const found = await stat(directory).catch(unless("ENOENT"));
+  if (!found) throw new Error(`${directory} is not there; the first command that uses it makes it`);
+  if (!found.isDirectory()) throw new Error(`${directory} is not a directory`);
 }
 
-/** All but `encryption` is only for shared logs. */
-export interface VerifyOptions {
-  readonly encryption?: EncryptionOptions | undefined;
-  readonly log?: OpenLogOptions | undefined;
-  /** The lease time of the servers, which has to allow for the store's clocks. */
-  readonly leaseMs?: number | undefined;
-  readonly msMax?: number | undefined;
-  readonly signal?: AbortSignal | undefined;
+export async function rootWritable(probe: string): Promise<undefined> {
+  await mkdir(probe, { mode: 0o700 });
+  await writeFile(path.join(probe, "write"), "probe", { mode: 0o600, flush: true });
+  await rm(path.join(probe, "write"));
 }
 
-/**
- * The tail of the log as the check found it. The fields are printed as they are in the JSON report.
- */
-export interface LogInfo {
-  /** 0 if no store was created yet. */
-  readonly frame: number;
-  readonly checkpoint: number;
-  readonly owner?: {
-    readonly node: string;
-    readonly endpoints: readonly string[];
-    /** False once it has been silent for longer than its lease. */
-    readonly alive: boolean;
-  };
+export async function removeProbe(probe: string): Promise<undefined> {
+  await rm(probe, { recursive: true, force: true });
 }

@@ -4,20 +4,26 @@
  */
 import { StoreFailure } from "../../../../ports/store.ts";
 import type { PersistentStore } from "../../../../storage/persistent-store.ts";
-import {
-  type CheckWarning,
-  type LogInfo,
-  messageOf,
-  type StoreReport,
-  StoreUnfitError,
-} from "../../../diagnostics/storage/report.ts";
-import type { LogHandle, LogNode } from "./log-handle.ts";
-import type { LogRequests } from "./log-requests.ts";
-import { LogStore } from "./log-store.ts";
-import { LogWriter } from "./log-writer.ts";
-import { openHandle } from "./open-handle.ts";
+import type { StoreCheck } from "../../../../storage/store-checks.ts";
+import { type CheckWarning, messageOf, StoreUnfitError } from "../../../../storage/store-checks.ts";
+import type { LogHandle, LogNode } from "../log/log-handle.ts";
+import type { LogRequests } from "../log/log-requests.ts";
+import { LogStore } from "../log/log-store.ts";
+import { LogWriter } from "../log/log-writer.ts";
+import { openHandle } from "../log/open-handle.ts";
 
-export type { LogInfo };
+/** The tail of the log as the check found it. The JSON report has these fields as they are. */
+export interface LogInfo {
+  /** 0 if no store was created yet. */
+  readonly frame: number;
+  readonly checkpoint: number;
+  readonly owner?: {
+    readonly node: string;
+    readonly endpoints: readonly string[];
+    /** False once it has been silent for longer than its lease. */
+    readonly alive: boolean;
+  };
+}
 
 export class StoredLog {
   readonly #node: LogNode;
@@ -90,4 +96,22 @@ export interface LogCheckContext {
   readonly signal: AbortSignal;
 }
 
-export type LogCheckReport = Omit<StoreReport, "store" | "provider" | "passed">;
+/** Printed as it is, so it holds no secret. */
+export interface LogCheckReport {
+  readonly endpoint?: string;
+  readonly insecure?: boolean;
+  /** On Azure, the container. */
+  readonly bucket?: string;
+  readonly prefix?: string;
+  readonly credentials?: {
+    /** On Azure, the account. */
+    readonly access_key: string;
+    readonly has_secret: boolean;
+    readonly source: string;
+  };
+  readonly hint?: string;
+  readonly log?: LogInfo;
+  readonly checks: readonly StoreCheck[];
+  /** For AWS, when a check has failed. */
+  readonly recommended_policy?: object;
+}

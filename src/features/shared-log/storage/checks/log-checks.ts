@@ -4,12 +4,14 @@ import { randomUUID } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import type { LogUrl } from "../../../storage/store-url.ts";
-import type { Blobs } from "../../shared-log/storage/blobs/blobs.ts";
-import { openBlobs } from "../../shared-log/storage/blobs/open-blobs.ts";
-import { openNode } from "../../shared-log/storage/log/open-log.ts";
-import { type LogCheckReport, StoredLog } from "../../shared-log/storage/log/stored-log.ts";
-import { runCheck, type StoreCheck, type VerifyOptions } from "./report.ts";
+import type { PersistentStore } from "../../../../storage/persistent-store.ts";
+import type { StoreCheck } from "../../../../storage/store-checks.ts";
+import type { LogUrl } from "../../../../storage/store-url.ts";
+import type { Blobs } from "../blobs/blobs.ts";
+import { openBlobs } from "../blobs/open-blobs.ts";
+import type { OpenLogOptions } from "../log/log-ports.ts";
+import { openNode } from "../log/open-log.ts";
+import { type LogCheckReport, StoredLog } from "./stored-log.ts";
 
 /** The time limit. Its last quarter is reserved for deleting the probes. */
 const wholeMsMax = 20_000;
@@ -20,8 +22,23 @@ const retry = { attempts: 3, baseDelayMs: 100, maxDelayMs: 500, multiplier: 2 };
 
 const leaseMsDefault = 10_000;
 
+export interface LogCheckOptions {
+  readonly log?: OpenLogOptions | undefined;
+  /** The lease time of the servers, which has to allow for the store's clocks. */
+  readonly leaseMs?: number | undefined;
+  readonly msMax?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Further checks of what the log holds. `store` is read-only, and is closed by the caller. */
+export type ContentChecks = (store: PersistentStore, leftMs: number) => Promise<StoreCheck[]>;
+
 /** @throws invalid_store; the reason of `options.signal`, once the probes are removed */
-export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<LogCheckReport> {
+export async function logChecks(
+  url: LogUrl,
+  options: LogCheckOptions,
+  contentChecks: ContentChecks,
+): Promise<LogCheckReport> {
   const { settings = {}, ports } = options.log ?? {};
   const blobs: Blobs = ports?.blobs ?? (await openBlobs(url, settings));
   // A temporary cache: the usual one could hide what the store has lost, and a large store may not
@@ -32,7 +49,7 @@ export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Lo
   const { requests } = node;
   const { msMax = wholeMsMax, leaseMs = leaseMsDefault } = options;
   const endsMs = requests.clock.monotonicMs() + msMax;
-  const text = `${blobs.label} did not answer in time`;
+  const text = `${blobs.label} did not respond in time`;
   const limited = (delayMs: number) => requests.deadline(delayMs, text, options.signal);
   const [first, whole] = [limited(msMax * checksShare), limited(msMax)];
   try {
@@ -47,24 +64,13 @@ export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Lo
     options.signal?.throwIfAborted();
     const info = stored.info();
     const leftMs = endsMs - requests.clock.monotonicMs();
-    const crypto = await cryptoChecks(stored, { ...options, signal: whole.signal, leftMs });
+    const store = stored.store(whole.signal);
+    const more = store ? await contentChecks(store, leftMs).finally(() => store.close()) : [];
     options.signal?.throwIfAborted();
-    return { ...report, ...(info && { log: info }), checks: [...report.checks, ...crypto] };
+    return { ...report, ...(info && { log: info }), checks: [...report.checks, ...more] };
   } finally {
     for (const { timer } of [first, whole]) timer.cancel();
     await node.close();
     await rm(cacheDirectory, { recursive: true, force: true }).catch(() => {});
   }
-}
-
-/** None for a plaintext store. */
-async function cryptoChecks(
-  stored: StoredLog,
-  options: VerifyOptions & { readonly signal: AbortSignal; readonly leftMs: number },
-): Promise<StoreCheck[]> {
-  const inner = stored.store(options.signal);
-  if (inner?.encryptionMetadata === undefined) return [];
-  const { checkCrypto } = await import("./encryption-check.ts");
-  const check = () => checkCrypto(inner, options.encryption ?? {}, options.leftMs / 3);
-  return [await runCheck("CryptoRoundTrip", check).finally(() => inner.close())];
 }

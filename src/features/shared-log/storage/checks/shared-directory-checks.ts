@@ -3,13 +3,19 @@
 import { randomUUID } from "node:crypto";
 import { readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import path from "node:path";
-import { orUndefined } from "../../../api/or-undefined.ts";
-import { FileBlobs } from "../../shared-log/storage/blobs/file-blobs.ts";
-import { leftoverMs, StoreProbe } from "../../shared-log/storage/log/create-once.ts";
-import { LogRequests } from "../../shared-log/storage/log/log-requests.ts";
-import type { LogCheckContext, LogCheckReport } from "../../shared-log/storage/log/stored-log.ts";
-import { removeProbe, rootExists, rootWritable } from "./disk-checks.ts";
-import { type CheckWarning, runChecks, StoreUnfitError } from "./report.ts";
+import { orUndefined } from "../../../../api/or-undefined.ts";
+import {
+  type CheckWarning,
+  removeProbe,
+  rootExists,
+  rootWritable,
+  runChecks,
+  StoreUnfitError,
+} from "../../../../storage/store-checks.ts";
+import { FileBlobs } from "../blobs/file-blobs.ts";
+import { leftoverMs, StoreProbe } from "../log/create-once.ts";
+import { LogRequests } from "../log/log-requests.ts";
+import type { LogCheckContext, LogCheckReport } from "./stored-log.ts";
 
 const probeStart = ".lockd-verify-";
 
@@ -21,7 +27,7 @@ const asyncExport =
 const unsafeOptions = [
   ["soft", "a request that times out fails, although it may have been carried out"],
   ["softerr", "a request that times out fails, although it may have been carried out"],
-  ["softreval", "cached answers are used while the file server is away"],
+  ["softreval", "cached responses are used while the file server is away"],
   ["nostrictsync", "a sync does not reach the file server's disk"],
   ["cache=loose", "reads may miss what other machines have written"],
 ] as const;

@@ -1,12 +1,11 @@
 /** Checks whether a store is encrypted, and whether its keys are available. */
-import { LockdError } from "../../../../api/errors.ts";
-import { orUndefined } from "../../../../api/or-undefined.ts";
-import { reasonOf } from "../../../../api/usage-error.ts";
-import { shellWord, withoutSecrets } from "../../../../platform/text.ts";
-import type { EncryptionOptions } from "../../../../ports/encryption-options.ts";
-import type { LogOptions } from "../../../../storage/persistent-store.ts";
-import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
-import { storeSocket } from "./server-findings.ts";
+import { LockdError } from "../../../api/errors.ts";
+import { orUndefined } from "../../../api/or-undefined.ts";
+import { reasonOf } from "../../../api/usage-error.ts";
+import { type Finding, failFinding, okFinding, warnFinding } from "../../../cli/output/finding.ts";
+import { shellWord, withoutSecrets } from "../../../platform/text.ts";
+import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
+import type { LogOptions } from "../../../storage/persistent-store.ts";
 
 const name = "encryption";
 
@@ -18,22 +17,28 @@ export function isLockedOut(finding: Finding): boolean {
   return finding.level === "fail" || finding.name === missingKeyName;
 }
 
-/**
- * Returns no findings for a store that does not exist yet.
- * @param shared for a shared log: how to reach it, and whether calls go through a server
- */
+export interface StoreAccess {
+  /** How to reach the store, if it is a shared log. */
+  readonly log?: LogOptions | undefined;
+  /** True if the calls to that log go through a server. */
+  readonly isServed?: boolean;
+  /** Whether a server listens in the store's directory. Asked only if the key is missing. */
+  readonly isListening?: (url: string) => Promise<boolean>;
+}
+
+/** Returns no findings for a store that does not exist yet. */
 export async function encryptionFindings(
   url: string,
   options: EncryptionOptions,
-  shared: { readonly log?: LogOptions | undefined; readonly isServed?: boolean } = {},
+  { log, isServed, isListening }: StoreAccess = {},
 ): Promise<Finding[]> {
-  const { storeEncryption, storeExists } = await import("../../../../storage/open.ts");
-  const label = (await import("../../../../storage/store-url.ts")).storeLabel(url);
+  const { storeEncryption, storeExists } = await import("../../../storage/open.ts");
+  const label = (await import("../../../storage/store-url.ts")).storeLabel(url);
   // A store that cannot be read is reported by its other checks.
-  if (!(await storeExists(url, shared.log).catch(() => false))) return [];
-  const note = await storeEncryption(url, shared.log).catch(() => null);
+  if (!(await storeExists(url, log).catch(() => false))) return [];
+  const note = await storeEncryption(url, log).catch(() => null);
   if (note === null) return [];
-  const { keysFor, searchKeys } = await import("../../../encryption/storage/find-keys.ts");
+  const { keysFor, searchKeys } = await import("../storage/find-keys.ts");
   const word = shellWord(withoutSecrets(url));
   const encrypt = ["lockd encrypt --store", word, ...bundleWords(options)].join(" ");
   const search = orUndefined(() => searchKeys(options));
@@ -44,12 +49,12 @@ export async function encryptionFindings(
   }
   const lacksKeys = search !== undefined && !search.keys;
   // Client machines of a shared log that a server owns are not meant to have the key.
-  if (lacksKeys && shared.isServed === true) {
+  if (lacksKeys && isServed === true) {
     return [
       okFinding(missingKeyName, `${label} is encrypted; calls through its server need no key here`),
     ];
   }
-  if (lacksKeys && (await storeSocket(url))?.listens) {
+  if (lacksKeys && (await isListening?.(url))) {
     const text = `${label} is served, but not checked without its key: ${search.report}`;
     return [
       warnFinding(

@@ -4,10 +4,10 @@ import { LockdError } from "../../../api/errors.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import { refuseUnreadable, type Store } from "../../../ports/store.ts";
 import type { PersistentStore } from "../../../storage/persistent-store.ts";
-import { isCorrupt } from "../../encryption/storage/data-keys.ts";
-import { encryptedStore, unlock } from "../../encryption/storage/encrypted-store.ts";
-import { keysOfStore } from "../../encryption/storage/find-keys.ts";
-import { ValueCipher } from "../../encryption/storage/value-cipher.ts";
+import { isCorrupt } from "./data-keys.ts";
+import { encryptedStore, unlock } from "./encrypted-store.ts";
+import { keysOfStore } from "./find-keys.ts";
+import { ValueCipher } from "./value-cipher.ts";
 
 /** Milliseconds of reading records, and as many of reading bodies; a large store is sampled. */
 const readMsDefault = 10_000;

@@ -1,29 +1,8 @@
 /** The report of `lockd doctor`: one line per check, and a fix for each problem. */
 
+import type { Finding, Level } from "../../../../cli/output/finding.ts";
 import { asLines, columns } from "../../../../cli/output/plain-text.ts";
 import { plural, withoutSecrets } from "../../../../platform/text.ts";
-
-export type Level = "ok" | "warn" | "fail";
-
-export interface Finding {
-  readonly name: string;
-  readonly level: Level;
-  readonly text: string;
-  /** The remedy, as a command where possible. */
-  readonly fix?: string | undefined;
-  /** In a check of a version: what the server reports, if anything. */
-  readonly version?: string | undefined;
-}
-
-export const okFinding = (name: string, text: string): Finding => ({ name, level: "ok", text });
-
-export function warnFinding(name: string, text: string, fix: string): Finding {
-  return { name, level: "warn", text, fix };
-}
-
-export function failFinding(name: string, text: string, fix: string): Finding {
-  return { name, level: "fail", text, fix };
-}
 
 export interface Diagnosis {
   readonly findings: readonly Finding[];

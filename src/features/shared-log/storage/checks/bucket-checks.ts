@@ -1,14 +1,7 @@
 /** The checks of `verify store` for a bucket of S3 or a container of Azure. */
 
-import type { BlobSettings } from "../../../ports/blob-settings.ts";
-import { StoreFailure } from "../../../ports/store.ts";
-import { type AzureUrl, hostnameOf, type S3Url } from "../../../storage/url-parts.ts";
-import type { S3Blobs } from "../../shared-log/storage/blobs/s3-blobs.ts";
-import { contentPrefix } from "../../shared-log/storage/log/body-parts.ts";
-import { leftoverMs, probePrefix, StoreProbe } from "../../shared-log/storage/log/create-once.ts";
-import { checkpointPrefix, framePrefix } from "../../shared-log/storage/log/log-objects.ts";
-import { checkReachable } from "../../shared-log/storage/log/open-handle.ts";
-import type { LogCheckContext, LogCheckReport } from "../../shared-log/storage/log/stored-log.ts";
+import type { BlobSettings } from "../../../../ports/blob-settings.ts";
+import { StoreFailure } from "../../../../ports/store.ts";
 import {
   type CheckWarning,
   messageOf,
@@ -16,7 +9,15 @@ import {
   runChecks,
   type StoreCheck,
   StoreUnfitError,
-} from "./report.ts";
+} from "../../../../storage/store-checks.ts";
+import { type AzureUrl, hostnameOf, type S3Url } from "../../../../storage/url-parts.ts";
+import { azureAccess } from "../blobs/azure-access.ts";
+import type { S3Blobs } from "../blobs/s3-blobs.ts";
+import { contentPrefix } from "../log/body-parts.ts";
+import { leftoverMs, probePrefix, StoreProbe } from "../log/create-once.ts";
+import { checkpointPrefix, framePrefix } from "../log/log-objects.ts";
+import { checkReachable } from "../log/open-handle.ts";
+import type { LogCheckContext, LogCheckReport } from "./stored-log.ts";
 
 const logFolders = [framePrefix, checkpointPrefix, contentPrefix];
 
@@ -37,10 +38,7 @@ export async function bucketChecks(
 ): Promise<LogCheckReport> {
   const prefix = url.prefix.slice(0, -1);
   if (url.kind === "azure") {
-    const { access } = (await import("../../shared-log/storage/blobs/azure-access.ts")).azureAccess(
-      url,
-      settings,
-    );
+    const { access } = azureAccess(url, settings);
     const { endpoint, account, source } = access;
     const checks = await objectChecks(run, ["ContainerExists", "ListBlobs"], []);
     return {

@@ -5,14 +5,14 @@ import { mkdtempSync, readdirSync, rmSync, utimesSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test, vi } from "vitest";
-import { verifyText } from "../../../../src/features/diagnostics/cli/verify-output.ts";
+import { verifyText } from "../../../../../src/features/diagnostics/cli/verify-output.ts";
 import type {
   StoreReport,
   VerifyOptions,
-} from "../../../../src/features/diagnostics/storage/report.ts";
-import { verifyStore } from "../../../../src/features/diagnostics/storage/verify.ts";
-import { type AccessMode, openStore } from "../../../../src/storage/open.ts";
-import { blobsAt, ownS3 } from "../../../support/test-blobs.ts";
+} from "../../../../../src/features/diagnostics/storage/verify.ts";
+import { verifyStore } from "../../../../../src/features/diagnostics/storage/verify.ts";
+import { type AccessMode, openStore } from "../../../../../src/storage/open.ts";
+import { blobsAt, ownS3 } from "../../../../support/test-blobs.ts";
 
 async function bucket(context: TestContext) {
   const s3 = await ownS3(context);
@@ -143,11 +143,11 @@ test("an interrupted check removes its probes, and old ones of others", async (c
   expect([...s3.objects.keys()]).toEqual(["store/lockd-diagnostics/running"]);
 });
 
-test("a store that never answers fails within the time limit", async (context) => {
+test("a store that never responds fails within the time limit", async (context) => {
   const { s3, verify } = await bucket(context);
   s3.before = () => "hang";
   const { checks } = await verify({ msMax: 100 });
-  expect(checks[0]).toMatchObject({ ok: false, error: expect.stringMatching(/answer in time/) });
+  expect(checks[0]).toMatchObject({ ok: false, error: expect.stringMatching(/respond in time/) });
   expect(checks.at(-1)?.error).toBe("not tried, as BucketExists failed");
 });
 

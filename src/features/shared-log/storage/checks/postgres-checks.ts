@@ -1,13 +1,12 @@
 /** The checks of `verify store` for a table in PostgreSQL. */
 
-import type { PostgresUrl } from "../../../storage/store-url.ts";
-import type { PostgresBlobs } from "../../shared-log/storage/blobs/postgres-blobs.ts";
-import { tableIn } from "../../shared-log/storage/blobs/postgres-sql.ts";
-import type { LogCheckContext, LogCheckReport } from "../../shared-log/storage/log/stored-log.ts";
-import { replicationOf, replicationSql } from "../../sql/platform/replication.ts";
-import { literal } from "../../sql/platform/statements.ts";
+import { type Check, StoreUnfitError } from "../../../../storage/store-checks.ts";
+import type { PostgresUrl } from "../../../../storage/store-url.ts";
+import { literal, replicationOf, replicationSql } from "../../../sql/entry.ts";
+import type { PostgresBlobs } from "../blobs/postgres-blobs.ts";
+import { tableIn } from "../blobs/postgres-sql.ts";
 import { objectChecks } from "./bucket-checks.ts";
-import { type Check, StoreUnfitError } from "./report.ts";
+import type { LogCheckContext, LogCheckReport } from "./stored-log.ts";
 
 const harm = "a lock can then be held twice";
 const loss = `can lose acknowledged writes, and ${harm}`;
