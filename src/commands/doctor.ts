@@ -32,9 +32,10 @@ export default class Doctor extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Doctor);
     const { diagnose } = await import("../features/diagnostics/cli/doctor/diagnose.ts");
+    const { databaseFindings } = await import("../features/sql/cli/database-findings.ts");
     const limits = { timeout: flags.timeout ?? timeoutDefault, retries: flags.retries ?? "-1" };
     const input = { ...this.input, flags: { ...flags, ...limits } };
-    const diagnosis = await diagnose(input, this.context.version);
+    const diagnosis = await diagnose(input, this.context.version, databaseFindings);
     await writeResult(flags, diagnosisJson(diagnosis), diagnosisText(diagnosis));
     const problems = diagnosis.failures + (flags.strict ? diagnosis.warnings : 0);
     if (problems > 0) process.exitCode = 1;

@@ -1,6 +1,9 @@
 /**
  * What other features use of encryption. Each function loads its code when it is called, so that
  * nothing is loaded for a plaintext store.
+ *
+ * Import this file statically. With `import()` the bundler keeps every export, and the library
+ * would contain the command line.
  */
 import type { LoadedConfig } from "../../cli/connection/config-file.ts";
 import type { ConnectInput } from "../../cli/connection/mode.ts";

@@ -1,10 +1,8 @@
 /**
- * What other features use of PostgreSQL: connections and pieces of SQL for a shared log in a table,
- * and the checks of `lockd doctor`. What connects is loaded when it is called.
+ * What a shared log in a table uses of PostgreSQL: connections and pieces of SQL. What connects is
+ * loaded when it is called.
  */
 import type { Pool } from "pg";
-import type { ConnectInput } from "../../cli/connection/mode.ts";
-import type { Finding } from "../../cli/output/finding.ts";
 import type { PoolOptions } from "./platform/pool.ts";
 
 export { diagnose, sqlState } from "./platform/failures.ts";
@@ -19,9 +17,4 @@ export async function checkConnection(url: string, env: NodeJS.ProcessEnv): Prom
 /** A pool that connects when it is first used. @throws UsageError */
 export async function openPool(url: string, options: PoolOptions): Promise<Pool> {
   return (await import("./platform/pool.ts")).openPool(url, options);
-}
-
-/** Checks the database of `--postgres`; no findings if none is named. */
-export async function databaseFindings(input: ConnectInput): Promise<Finding[]> {
-  return (await import("./cli/database-findings.ts")).databaseFindings(input);
 }

@@ -33,7 +33,6 @@ import { shellWord } from "../../../../platform/text.ts";
 import { expandPath } from "../../../../security/bundle-file.ts";
 import { checkKeys, inlineKeys } from "../../../encryption/entry.ts";
 import { contextFindings, lostCaFindings, respondingInput } from "../../../islands/entry.ts";
-import { databaseFindings } from "../../../sql/entry.ts";
 import { haStatusOf } from "../server-status.ts";
 import { configFindings } from "./config-findings.ts";
 import { credentialFindings } from "./credential-findings.ts";
@@ -59,8 +58,15 @@ import { storeFindings } from "./store-findings.ts";
 /** The most servers that one run checks. */
 const serversMax = 16;
 
-/** Problems are returned as findings, not thrown. */
-export async function diagnose(input: ConnectInput, version: string): Promise<Diagnosis> {
+/**
+ * Problems are returned as findings, not thrown.
+ * @param databaseFindings checks the application's database, if the settings name one
+ */
+export async function diagnose(
+  input: ConnectInput,
+  version: string,
+  databaseFindings: (input: ConnectInput) => Promise<Finding[]>,
+): Promise<Diagnosis> {
   const before = readClocks();
   const findings = await versionFindings(version);
   const config = await readConfig(input, findings);
