@@ -43,7 +43,7 @@ import { storedNamespaces } from "./stored-names.ts";
 import { Orphans } from "./sweep/orphans.ts";
 import { sweepShared } from "./sweep/shared-sweep.ts";
 import { type SweepBudget, Sweeper, type SweepSummary } from "./sweep/sweeper.ts";
-import type { DistributedCommit, LocalLayers } from "./transactions/distributed-commit.ts";
+import type { TxnDependencies } from "./transactions/assemble.ts";
 import { EngineTransactions } from "./transactions/engine-transactions.ts";
 import { localOnly } from "./transactions/local-only.ts";
 import { LeasedTxns } from "./transactions/txn-scope.ts";
@@ -66,12 +66,12 @@ export interface ChangeObserver {
 }
 
 /**
- * The ports through which features take part in the core's calls. Only `distributed` may be called
+ * The ports through which features take part in the core's calls. Only `transactions` may be called
  * before the constructor has returned.
  */
-export interface EngineFeatures<Distributed extends DistributedCommit> {
+export interface EngineFeatures<Transactions extends EngineTransactions> {
   /** Called once, when the engine first needs its transactions. */
-  readonly distributed: (layers: LocalLayers) => Distributed;
+  readonly transactions: (deps: TxnDependencies) => Transactions;
   /** Turns a random id into that of a transaction whose caller has named none. */
   readonly tagTxnId?: ((txnId: string) => string) | undefined;
   /** Yields undefined until somebody observes the engine. */
@@ -82,7 +82,9 @@ export interface EngineFeatures<Distributed extends DistributedCommit> {
   readonly close?: () => Promise<void>;
 }
 
-export const noFeatures: EngineFeatures<DistributedCommit> = { distributed: localOnly };
+export const noFeatures: EngineFeatures<EngineTransactions> = {
+  transactions: (deps) => new EngineTransactions(deps, localOnly),
+};
 
 /** The calls of `ServedLockd` that only features provide. */
 type FeatureCalls = "backups" | "cluster" | "islands" | "mutate" | "observation" | "queries";
@@ -102,10 +104,10 @@ export class Lazy<Part> {
   }
 }
 
-export class CoreEngine<Distributed extends DistributedCommit = DistributedCommit>
+export class CoreEngine<Transactions extends EngineTransactions = EngineTransactions>
   implements Omit<api.ServedLockd, FeatureCalls>
 {
-  readonly #features: EngineFeatures<Distributed>;
+  readonly #features: EngineFeatures<Transactions>;
   readonly #options: ReturnType<typeof resolveOptions>;
   readonly #deps;
   readonly #startedAt: Monotonic;
@@ -138,14 +140,14 @@ export class CoreEngine<Distributed extends DistributedCommit = DistributedCommi
     const nowMs = (): number => this.#options.clock.monotonicMs();
     return this.#newSweeper(new Orphans({ nowMs, countMax: orphansTrackedMax }));
   });
-  readonly #transactions = new Lazy((): EngineTransactions<Distributed> => {
-    const deps = { ...this.#deps, options: this.#options, distributed: this.#features.distributed };
-    return new EngineTransactions(deps, this.meter, this.#leased.get());
+  readonly #transactions = new Lazy((): Transactions => {
+    const own = { options: this.#options, meter: this.meter, leased: this.#leased.get() };
+    return this.#features.transactions({ ...this.#deps, ...own });
   });
   readonly #replacer = new Lazy(() => new StateReplacer(this.#deps, this.#startedAt));
   readonly #writer = new Lazy(() => new StateWriter(this.#deps));
 
-  constructor(options: EngineOptions, features: EngineFeatures<Distributed>) {
+  constructor(options: EngineOptions, features: EngineFeatures<Transactions>) {
     const { store, clock } = options;
     this.#features = features;
     this.#options = resolveOptions(options);
@@ -234,7 +236,7 @@ export class CoreEngine<Distributed extends DistributedCommit = DistributedCommi
     return this.queues.schedules;
   }
 
-  get transactions(): EngineTransactions<Distributed> {
+  get transactions(): Transactions {
     return this.#transactions.get();
   }
 
@@ -360,7 +362,7 @@ export class CoreEngine<Distributed extends DistributedCommit = DistributedCommi
     this.#watch?.close();
     this.#waitQueues.made?.close();
     // First, since calls to other islands would keep the queues from closing.
-    await this.#transactions.made?.distributed.stop();
+    await this.#transactions.made?.stopDistributed();
     this.#features.observer?.()?.close();
     this.#queues.made?.close();
     await this.#transactions.made?.close();

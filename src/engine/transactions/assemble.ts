@@ -29,14 +29,15 @@ interface PortsAndOptions extends EnginePorts, TtlLimits {
 }
 
 /** What the engine provides to its transactions. */
-export interface TxnDependencies<Distributed extends DistributedCommit> {
+export interface TxnDependencies {
   readonly options: PortsAndOptions;
   readonly keys: KeyRepository;
   readonly queues: () => { readonly participants: MessageApplier };
   /** Loads the leases that were granted before startup into `LeasedTxns`. @throws store errors */
   readonly loadLeases: () => Promise<void> | undefined;
   readonly publish: Publish;
-  readonly distributed: (layers: LocalLayers) => Distributed;
+  readonly meter: Meter;
+  readonly leased: LeasedTxns;
 }
 
 export type TxnLayers<Distributed extends DistributedCommit> = ReturnType<
@@ -44,12 +45,12 @@ export type TxnLayers<Distributed extends DistributedCommit> = ReturnType<
 >;
 
 export function assembleLayers<Distributed extends DistributedCommit>(
-  deps: TxnDependencies<Distributed>,
-  meter: Meter,
-  leased: LeasedTxns,
+  deps: TxnDependencies,
+  distributedOver: (below: LocalLayers) => Distributed,
 ) {
+  const { leased } = deps;
   // `distributed` is built on the lower layers, so these reach it only when they are called.
-  const services = servicesOf(deps, meter, () => distributed.term());
+  const services = servicesOf(deps, () => distributed.term());
   const roleOfStore: DistributedJoins["roleOfStore"] = (view) =>
     distributed.joins.roleOfStore(view);
   const notify: Notify = (...sent) => distributed.outcomes.notify(...sent);
@@ -70,7 +71,7 @@ export function assembleLayers<Distributed extends DistributedCommit>(
   const recorder = new DecisionRecorder({ ...services, applier, onDecided });
   const local = new LocalDecider({ ...services, recorder, participants });
   const below = { ...services, scope, leased, applier, recorder };
-  const distributed: Distributed = deps.distributed(below);
+  const distributed: Distributed = distributedOver(below);
 
   const router = new TxnRouter({ ...below, local, distributed: distributed.outcomes });
   const recovery = new Recovery({ ...below, router, finisher, distributed: distributed.recovery });
@@ -79,8 +80,7 @@ export function assembleLayers<Distributed extends DistributedCommit>(
 }
 
 function servicesOf(
-  { options, keys, queues }: TxnDependencies<DistributedCommit>,
-  meter: Meter,
+  { options, keys, queues, meter }: TxnDependencies,
   term: DistributedCommit["term"],
 ): TxnServices {
   const { store, clock, telemetry, defaultTtlMs, maxTtlMs } = options;

@@ -7,7 +7,6 @@
  * an engine without that feature, by refusing.
  */
 import type { Caller } from "../../api/access.ts";
-import type * as api from "../../api/transactions.ts";
 import type { View } from "../records/decision.ts";
 import type {
   DurableDecision,
@@ -21,16 +20,13 @@ import type {
   OutcomeRequest,
 } from "./decide/decision-recorder.ts";
 import type { TxnServices } from "./dependencies.ts";
-import type { Outcome, Participant, StoredTxn, TxnRecord } from "./txn-record.ts";
-import type { Authorizer } from "./txn-rights.ts";
+import type { Participant, StoredTxn, TxnRecord } from "./txn-record.ts";
 import type { ClusterRole, LeasedTxns, TxnScope } from "./txn-scope.ts";
 
 export interface DistributedCommit {
   readonly joins: DistributedJoins;
   readonly outcomes: DistributedOutcomes;
   readonly recovery: DistributedRecovery;
-  readonly calls: ClusterCalls;
-  readonly views: DistributedViews;
   /** The leader's term, for log lines: 0 without a leader, undefined unless this is an island. */
   term(): number | undefined;
   /** Ends all calls to other islands; idempotent. */
@@ -91,41 +87,4 @@ export interface DistributedRecovery {
   removedIslands(): Promise<readonly string[]>;
   /** Records an outcome that an operator has forced on this store. */
   recordForced(request: OutcomeRequest): Promise<DurableDecision>;
-}
-
-/** For `engine-transactions.ts`: what the calls of the API mean in a cluster. */
-export interface ClusterCalls {
-  /** Checks the rights that a decision takes beyond those for its participants. */
-  authorizer(request: api.DecideRequest, caller: Caller): Authorizer;
-  /** @throws tc_unavailable unless this is an island of that cluster */
-  checkCluster(clusterId: string): void;
-  /** On the leader: decides and applies a request that another island has forwarded. */
-  decideForwarded(request: DecisionRequest, clusterId: string | undefined): Promise<TxnStatus>;
-  /** The voters' outcome, if this store has learned it. Asks nobody. */
-  learnedOutcome(txnId: string): Promise<Outcome | undefined>;
-  /** True if a commit or rollback for the island `target` carries the voters' outcome. */
-  isFanOut(
-    request: DecisionRequest,
-    clusterId: string | undefined,
-    target: string,
-  ): Promise<boolean>;
-  /** Records the voters' outcome, and applies it on this store. */
-  learn(request: OutcomeRequest): Promise<TxnStatus>;
-}
-
-/** For `explain/txn-views.ts`. Nothing here writes. */
-export interface DistributedViews {
-  /** Summarises the records, and adds what is known without one; all in the order of the ids. */
-  summaries(
-    records: AsyncIterable<TxnRecord | api.DamagedTxn>,
-    after: string | undefined,
-  ): AsyncIterable<api.TxnSummary | api.DamagedTxn>;
-  /** Adds what each distributed transaction in doubt is waiting for. */
-  withReasons(all: readonly api.TxnSummary[]): Promise<readonly api.TxnSummary[]>;
-  /** Completes `own`, which explains this store's record or marker. @throws txn_not_found */
-  explain(
-    request: api.ExplainRequest & { readonly txnId: string },
-    own: api.TxnExplanation | undefined,
-    caller: Caller | undefined,
-  ): Promise<api.TxnExplanation>;
 }

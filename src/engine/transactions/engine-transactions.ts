@@ -7,9 +7,8 @@ import { allNamespaces, anyNamespace, type Caller } from "../../api/access.ts";
 import { preparedError } from "../../api/deciders.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
-import { decidePermissions, operatorPermissions } from "../../api/operations/transactions.ts";
+import { decidePermissions } from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
-import type { Meter } from "../../ports/metrics.ts";
 import type { LogFields } from "../../ports/telemetry.ts";
 import {
   type KeyRecord,
@@ -22,27 +21,28 @@ import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { type ChangeExtras, keep, write } from "../keys/transition.ts";
 import type { JoinOptions } from "../queues/message-transactions.ts";
 import { BatchTooLarge, type View, type Write } from "../records/decision.ts";
-import { ceilToSecond, floorToSecond, toSeconds } from "../time/seconds.ts";
+import { ceilToSecond, floorToSecond } from "../time/seconds.ts";
 import { checkTxnId } from "../txn-ids.ts";
 import { stateOrThrow } from "./apply/outcome-applier.ts";
 import { assembleLayers, type TxnDependencies, type TxnLayers } from "./assemble.ts";
 import { checkApply, checkDecide, tooManyKeys, withStoredKeys } from "./checked-txn.ts";
-import type { DistributedCommit } from "./distributed-commit.ts";
+import type { DistributedCommit, LocalLayers } from "./distributed-commit.ts";
+import { explainMarker } from "./explain/explain-txn.ts";
 import { TxnViews } from "./explain/txn-views.ts";
 import type { Joining } from "./joining.ts";
+import { refuseDistributed } from "./local-only.ts";
 import type { Recovery } from "./recovery.ts";
+import type { TxnRouter } from "./route/router.ts";
 import {
   conflict,
   type DecidedRecord,
   isDecided,
   isPrepared,
   localParticipant,
-  notLocal,
   type Outcome,
   type ParticipantAddress,
 } from "./txn-record.ts";
 import { type Authorizer, requireRights } from "./txn-rights.ts";
-import type { LeasedTxns } from "./txn-scope.ts";
 
 /** The lease or delivery through which its holder decides a transaction. */
 type DecidingLease = Omit<JoinOptions, "sends">;
@@ -50,102 +50,92 @@ type DecidingLease = Omit<JoinOptions, "sends">;
 /** Errors that leave the outcome in doubt: the lease and its staged changes must be kept. */
 const inDoubtCodes = /^(txn_(conflict|prepared|not_found|coordinator_unavailable)|tc_.*)$/;
 
+/** A decision that has passed the checks of its request. */
+type CheckedDecision = Omit<Parameters<TxnRouter["decide"]>[0], "caller">;
+
+/** The calls that islands make to each other are refused here; the feature `islands` adds them. */
 export class EngineTransactions<Distributed extends DistributedCommit = DistributedCommit>
   implements api.Transactions
 {
   readonly recovery: Recovery;
   readonly joining: Joining;
-  readonly distributed: Distributed;
-  readonly #deps: TxnDependencies<Distributed>;
-  readonly #layers: TxnLayers<Distributed>;
-  readonly #views: TxnViews;
+  protected readonly layers: TxnLayers<Distributed>;
+  protected readonly views: TxnViews;
+  readonly #deps: TxnDependencies;
 
-  constructor(deps: TxnDependencies<Distributed>, meter: Meter, leased: LeasedTxns) {
+  constructor(deps: TxnDependencies, distributed: (below: LocalLayers) => Distributed) {
     this.#deps = deps;
-    this.#layers = assembleLayers(deps, meter, leased);
-    this.recovery = this.#layers.recovery;
-    this.joining = this.#layers.joining;
-    this.distributed = this.#layers.distributed;
-    this.#views = new TxnViews({ ...this.#layers, distributed: this.distributed.views });
+    this.layers = assembleLayers(deps, distributed);
+    this.recovery = this.layers.recovery;
+    this.joining = this.layers.joining;
+    this.views = new TxnViews(this.layers);
+  }
+
+  /** Ends the calls to other islands; idempotent. */
+  stopDistributed(): Promise<void> {
+    return this.layers.distributed.stop();
   }
 
   async close(): Promise<void> {
-    await this.distributed.stop();
+    await this.stopDistributed();
     await this.recovery.stop();
-    await this.#layers.finisher.idle();
+    await this.layers.finisher.idle();
   }
 
   async decide(request: api.DecideRequest, call?: LockdCall): Promise<api.TxnResult> {
-    const { router, settings } = this.#layers;
-    const { calls } = this.distributed;
-    const inCluster = call?.caller && calls.authorizer(request, call.caller);
-    const authorize = authorizerOf(request, call, inCluster);
-    const checked = await withStoredKeys(this.#layers, checkDecide(request, settings.backendHash));
-    const { txnId, decider } = checked;
-    const { forwarded, clusterId, onBehalfOf } = request;
-    if (forwarded !== undefined) {
-      if (decider !== undefined) throw notLocal(txnId);
-      const caller = onBehalfOf && call?.caller?.actingFor?.(onBehalfOf);
-      const status = await calls.decideForwarded({ ...checked, caller }, clusterId);
-      const { expiresAtMs } = status;
-      const state = stateOrThrow(status);
-      if (expiresAtMs === undefined) return { txnId, state };
-      return { txnId, state, expiresAtUnix: toSeconds(expiresAtMs) };
-    }
-    if (clusterId !== undefined) calls.checkCluster(clusterId);
+    const { backendHash } = this.layers.settings;
+    const checked = await withStoredKeys(this.layers, checkDecide(request, backendHash));
+    if ((request.forwarded ?? request.clusterId) !== undefined) refuseDistributed();
+    return await this.decideChecked({ ...checked, authorize: authorizerOf(request, call) }, call);
+  }
+
+  protected async decideChecked(
+    request: CheckedDecision,
+    call?: LockdCall,
+  ): Promise<api.TxnResult> {
+    const { txnId, decider } = request;
     try {
       const caller = call?.caller && (await this.#checkLeaseRights(txnId, call.caller));
-      const routed = { ...checked, authorize, caller, needsLeader: clusterId === undefined };
-      const state = stateOrThrow(await router.decide(routed));
+      const state = stateOrThrow(await this.layers.router.decide({ ...request, caller }));
       return { txnId, state, ...(decider && { decider }) };
     } catch (error) {
-      if (error instanceof BatchTooLarge && decider !== undefined) throw tooManyKeys(txnId);
-      // A release or an ack takes fewer rights than this call, and its sender must be able to find
-      // out the outcome.
-      const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
-      const isInquiry = isForbidden && clusterId !== undefined;
-      const state = isInquiry ? await calls.learnedOutcome(txnId) : undefined;
-      if (state === undefined) throw error;
-      return { txnId, state };
+      throw error instanceof BatchTooLarge && decider !== undefined ? tooManyKeys(txnId) : error;
     }
   }
 
-  /** The call by which a leader, or an external coordinator, has this store apply an outcome. */
+  /** The call by which an external coordinator has this store apply an outcome. */
   async apply(
     outcome: Outcome,
     request: api.ApplyRequest,
     call?: LockdCall,
   ): Promise<api.TxnResult> {
-    const { router, log } = this.#layers;
-    const { calls } = this.distributed;
-    const checked = await withStoredKeys(this.#layers, checkApply(outcome, request));
-    const { txnId } = checked;
-    const target = request.targetBackendHash?.trim() ?? "";
-    const isFanOut = await calls.isFanOut(checked, request.clusterId, target);
-    this.#checkTarget(target);
-    if (checked.participants.length === 0) {
+    const checked = await withStoredKeys(this.layers, checkApply(outcome, request));
+    if (request.clusterId !== undefined) refuseDistributed();
+    this.checkTarget(request);
+    return await this.applyChecked({ ...checked, authorize: authorizerOf(request, call) }, call);
+  }
+
+  protected async applyChecked(
+    request: Omit<Parameters<TxnRouter["decideHere"]>[0], "caller">,
+    call?: LockdCall,
+  ): Promise<api.TxnResult> {
+    const { router, log } = this.layers;
+    const { txnId, participants = [] } = request;
+    if (participants.length === 0) {
       const record = await log.find(txnId);
       if (record === undefined) return { txnId, state: (await log.requireMarker(txnId)).state };
       if (!isDecided(record)) throw isPrepared(record) ? preparedError(record) : pending(txnId);
       return { txnId, state: stateOrThrow(await router.finishHere(record, "client")) };
     }
-    if (isFanOut) {
-      // Other islands learn the outcome from this one's votes, so the caller needs rights in all
-      // namespaces, and not only in those that take part here.
-      call?.caller?.require(operatorPermissions());
-      return { txnId, state: stateOrThrow(await calls.learn(checked)) };
-    }
     const caller = call?.caller && (await this.#checkLeaseRights(txnId, call.caller));
-    const authorize = authorizerOf(request, call);
-    const status = await router.decideHere({ ...checked, authorize, caller });
-    return { txnId, state: stateOrThrow(status) };
+    return { txnId, state: stateOrThrow(await router.decideHere({ ...request, caller })) };
   }
 
   async replay(request: api.TxnIdRequest, call?: LockdCall): Promise<api.TxnResult> {
-    const { log } = this.#layers;
+    const { log } = this.layers;
     const txnId = checkTxnId(request.txnId);
     const caller = call?.caller;
-    await this.distributed.recovery.catchUp(txnId, caller);
+    await this.layers.distributed.recovery.catchUp(txnId, caller);
     if (caller !== undefined) {
       const { participants } = (await log.find(txnId)) ?? (await log.requireMarker(txnId));
       caller.require(decidePermissions(participants, anyNamespace));
@@ -160,11 +150,14 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
   }
 
   list(request: api.TxnListRequest, call?: LockdCall): Promise<api.TxnListResult> {
-    return this.#views.list(request, call?.caller);
+    return this.views.list(request, call?.caller);
   }
 
-  explain(request: api.ExplainRequest, call?: LockdCall): Promise<api.TxnExplanation> {
-    return this.#views.explain(request, call);
+  async explain(request: api.ExplainRequest): Promise<api.TxnExplanation> {
+    const txnId = checkTxnId(request.txnId);
+    if (request.clusterId !== undefined) refuseDistributed();
+    const own = await this.views.explain(txnId);
+    return own ?? explainMarker(await this.layers.log.requireMarker(txnId), []);
   }
 
   /**
@@ -186,7 +179,7 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
     stage: (finalWrites: ChangeExtras["finalWrites"]) => Promise<Result>,
     caller: Caller | undefined,
   ): Promise<Result> {
-    const { keys, router } = this.#layers;
+    const { keys, router } = this.layers;
     const name = recordName(claim.namespace, claim.key);
     let isCommitted = false;
     const commitWrites = (batch: View): readonly Write[] => {
@@ -225,7 +218,7 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
    * nothing changes. @throws store errors
    */
   async resolveLease(name: string, { staged, lease }: KeyRecord): Promise<void> {
-    const { meter, settings, router } = this.#layers;
+    const { meter, settings, router } = this.layers;
     const txnId = staged?.txnId ?? "";
     const address = addressOf(name);
     const participants = [localParticipant(settings, address)];
@@ -247,7 +240,7 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
    * transaction was already decided, and "in doubt" if the message must stay where it is.
    */
   async resolveExpiredDelivery(txnId: string): Promise<DecidedRecord | "in doubt" | undefined> {
-    const { log, router } = this.#layers;
+    const { log, router } = this.layers;
     const record = await log.find(txnId);
     if (record === undefined) return undefined;
     if (isDecided(record)) {
@@ -263,13 +256,13 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
 
   /** True if an implicit lease's transaction has got a record, as far as this process knows. */
   isJoined(txnId: string): boolean {
-    return this.#layers.log.isKnown(txnId);
+    return this.layers.log.isKnown(txnId);
   }
 
   /** Rolls back a transaction whose deadline has passed, so that it cannot be revived. */
   async expire(txnId: string): Promise<void> {
-    const record = await this.#layers.log.find(txnId);
-    if (record !== undefined) await this.#layers.router.finish(record, "cleanup");
+    const record = await this.layers.log.find(txnId);
+    if (record !== undefined) await this.layers.router.finish(record, "cleanup");
   }
 
   /**
@@ -277,7 +270,7 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
    * implicit lease, that lease becomes explicit, and its key a participant. Best effort.
    */
   async join({ txnId, shared }: Lease, name: string, caller?: Caller): Promise<void> {
-    const { keys, meter, leased } = this.#layers;
+    const { keys, meter, leased } = this.layers;
     const first = leased.implicitKeyOf(txnId);
     if (first === undefined || first === name) return;
     try {
@@ -303,7 +296,7 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
     outcome: Outcome,
     { addresses, expiresAtMs, shared, caller }: DecidingLease,
   ): Promise<Outcome> {
-    const { settings, router } = this.#layers;
+    const { settings, router } = this.layers;
     const participants = addresses.map((address) => localParticipant(settings, address));
     const request = {
       txnId,
@@ -321,7 +314,7 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
   /** Checks the rights for the keys that are leased under the id. @throws namespace_forbidden */
   async #checkLeaseRights(txnId: string, caller: Caller): Promise<Caller> {
     await this.#deps.loadLeases();
-    requireRights(caller, txnId, this.#layers.leased.requiredRights(txnId));
+    requireRights(caller, txnId, this.layers.leased.requiredRights(txnId));
     return caller;
   }
 
@@ -331,15 +324,17 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
     if (!isDistributed && !inDoubtCodes.test(error.code)) throw error;
     // The in-doubt resolver warns of distributed transactions, once for all calls that wait.
     // Waiting for a prepared one is normal, and its waiters ask every second.
-    const { hasResolver } = this.distributed.recovery;
+    const { hasResolver } = this.layers.distributed.recovery;
     const isQuiet = error.code === "txn_prepared" || (isDistributed && hasResolver);
     const level = isQuiet ? "debug" : "warn";
-    this.#layers.meter.log(level, "txn.in_doubt", { ...fields, code: error.code });
+    this.layers.meter.log(level, "txn.in_doubt", { ...fields, code: error.code });
     return "in doubt";
   }
 
-  #checkTarget(target: string): void {
-    const { backendHash } = this.#layers.settings;
+  /** @throws unless the request is meant for this store */
+  protected checkTarget({ targetBackendHash }: api.ApplyRequest): void {
+    const target = targetBackendHash?.trim() ?? "";
+    const { backendHash } = this.layers.settings;
     if (target === "" || target === backendHash) return;
     if (backendHash === "") {
       throw failure("backend_hash_unavailable", "this island does not know its own hash");
@@ -360,7 +355,7 @@ function addressOf(name: string): ParticipantAddress {
  * A decision also affects the recorded participants, which only the engine knows. An id without
  * any could belong to anybody's transaction, unless the caller declares it local.
  */
-function authorizerOf(
+export function authorizerOf(
   { participants: named = [], decider, txnLocal = decider !== undefined }: api.DecideRequest,
   { caller }: LockdCall = {},
   inCluster?: Authorizer,

@@ -6,20 +6,19 @@
 import { failure } from "../../api/errors.ts";
 import { jsonCodec } from "../records/envelope.ts";
 import { RecordKind } from "../records/record-kind.ts";
-import type { DistributedCommit, LocalLayers } from "./distributed-commit.ts";
-import { explainMarker, summaryOf } from "./explain/explain-txn.ts";
+import type { DistributedCommit } from "./distributed-commit.ts";
 import { notEverywhere } from "./txn-record.ts";
 import { islandRecord } from "./txn-scope.ts";
 
 const reason = "this engine reaches no other island";
 
-function refuse(): never {
+export function refuseDistributed(): never {
   throw failure("tc_unavailable", reason);
 }
 
-const reject = async (): Promise<never> => refuse();
+const reject = async (): Promise<never> => refuseDistributed();
 
-export function localOnly({ keys, log }: LocalLayers): DistributedCommit {
+export function localOnly(): DistributedCommit {
   const kind = new RecordKind(jsonCodec(islandRecord), {
     bytesMax: 1024 * 1024,
     isPermanent: true,
@@ -31,10 +30,10 @@ export function localOnly({ keys, log }: LocalLayers): DistributedCommit {
       roleOfStore: (view) => (view.read(islandRef) === undefined ? "none" : "member"),
       refuseForeignId() {},
       closedError: () => undefined,
-      checkTakesPart: refuse,
+      checkTakesPart: refuseDistributed,
       enlisted: () => [],
       withEnlistment: (change) => change(),
-      requireEnlisted: refuse,
+      requireEnlisted: refuseDistributed,
       extendLater() {},
     },
     outcomes: {
@@ -51,24 +50,6 @@ export function localOnly({ keys, log }: LocalLayers): DistributedCommit {
       async catchUp() {},
       removedIslands: async () => [],
       recordForced: reject,
-    },
-    calls: {
-      authorizer: () => () => {},
-      checkCluster: refuse,
-      decideForwarded: reject,
-      learnedOutcome: reject,
-      isFanOut: async (_request, clusterId) => clusterId !== undefined && refuse(),
-      learn: reject,
-    },
-    views: {
-      async *summaries(records) {
-        for await (const one of records) yield "detail" in one ? one : summaryOf(one, keys.nowMs());
-      },
-      withReasons: async (all) => all,
-      async explain({ txnId, clusterId }, own) {
-        if (clusterId !== undefined) refuse();
-        return own ?? explainMarker(await log.requireMarker(txnId), []);
-      },
     },
     term: () => undefined,
     async stop() {},

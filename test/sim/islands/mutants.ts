@@ -245,7 +245,7 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.unnamedCluster,
     patches: [
       [
-        "engine/transactions/engine-transactions",
+        "features/islands/engine/commit/island-transactions",
         "needsLeader: clusterId === undefined",
         "needsLeader: false",
       ],

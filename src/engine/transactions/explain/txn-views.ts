@@ -2,25 +2,33 @@
 
 import { anyNamespace, type Caller, isAllowed } from "../../../api/access.ts";
 import { awaitedDecider } from "../../../api/deciders.ts";
-import type { LockdCall } from "../../../api/lockd.ts";
 import { decidePermissions } from "../../../api/operations/transactions.ts";
 import type * as api from "../../../api/transactions.ts";
 import { recordName } from "../../keys/key-record.ts";
 import { txnReplayRecordsMax } from "../../limits.ts";
 import { scanPages, unlessDamaged } from "../../store-failure.ts";
-import { checkTxnId } from "../../txn-ids.ts";
 import type { ParticipantApplier } from "../apply/participant-applier.ts";
 import { checkList } from "../checked-txn.ts";
 import type { TxnServices } from "../dependencies.ts";
-import type { DistributedViews } from "../distributed-commit.ts";
 import { decodeTxn } from "../txn-codec.ts";
 import { isLocal, type Participant, type TxnRecord, txnName, txnPrefix } from "../txn-record.ts";
-import { describeParticipant, explainMarker, explainRecord, keyStatusIn } from "./explain-txn.ts";
+import {
+  describeParticipant,
+  explainMarker,
+  explainRecord,
+  keyStatusIn,
+  summaryOf,
+} from "./explain-txn.ts";
 
 interface Dependencies extends Pick<TxnServices, "store" | "settings" | "keys" | "log"> {
   readonly participants: Pick<ParticipantApplier, "messageStatus">;
-  readonly distributed: DistributedViews;
 }
+
+/** Turns the records after an id into the rows of a list, in the order of their ids. */
+type Summarise = (
+  records: AsyncIterable<TxnRecord | api.DamagedTxn>,
+  after: string | undefined,
+) => AsyncIterable<api.TxnSummary | api.DamagedTxn>;
 
 export class TxnViews {
   readonly #deps: Dependencies;
@@ -29,8 +37,11 @@ export class TxnViews {
     this.#deps = deps;
   }
 
-  async list(request: api.TxnListRequest, caller?: Caller): Promise<api.TxnListResult> {
-    const { distributed } = this.#deps;
+  async list(
+    request: api.TxnListRequest,
+    caller?: Caller,
+    summarise: Summarise = (records) => this.#summaries(records),
+  ): Promise<api.TxnListResult> {
     const { state, inDoubt, after, limit, decider } = checkList(request);
     // A listing by decider takes no right to read, so it shows only what its caller may decide.
     const isForDecider = (txn: api.TxnSummary | api.DamagedTxn): boolean =>
@@ -40,7 +51,7 @@ export class TxnViews {
     const found: api.TxnSummary[] = [];
     const damaged: api.DamagedTxn[] = [];
     let cursor: string | undefined;
-    for await (const txn of distributed.summaries(this.#records(after), after)) {
+    for await (const txn of summarise(this.#records(after), after)) {
       if (decider !== undefined && !isForDecider(txn)) continue;
       if ("detail" in txn) damaged.push(txn);
       else if ((state ?? txn.state) === txn.state && (!inDoubt || txn.inDoubt)) found.push(txn);
@@ -48,7 +59,12 @@ export class TxnViews {
       cursor = txn.txnId;
       break;
     }
-    return { transactions: await distributed.withReasons(found), damaged, cursor };
+    return { transactions: found, damaged, cursor };
+  }
+
+  async *#summaries(records: Parameters<Summarise>[0]): ReturnType<Summarise> {
+    const { keys } = this.#deps;
+    for await (const one of records) yield "detail" in one ? one : summaryOf(one, keys.nowMs());
   }
 
   async *#records(after: string | undefined): AsyncGenerator<TxnRecord | api.DamagedTxn> {
@@ -62,15 +78,8 @@ export class TxnViews {
     }
   }
 
-  async explain(request: api.ExplainRequest, call?: LockdCall): Promise<api.TxnExplanation> {
-    const txnId = checkTxnId(request.txnId);
-    const own = await this.#explainOwn(txnId);
-    if (request.clusterId === undefined && own !== undefined && own.shared !== true) return own;
-    return await this.#deps.distributed.explain({ ...request, txnId }, own, call?.caller);
-  }
-
-  /** Explains this island's record or marker. */
-  async #explainOwn(txnId: string): Promise<api.TxnExplanation | undefined> {
+  /** Explains this store's record or marker; undefined if it has neither. */
+  async explain(txnId: string): Promise<api.TxnExplanation | undefined> {
     const { log, keys } = this.#deps;
     const known = (await log.find(txnId)) ?? (await log.findMarker(txnId));
     if (known === undefined) return undefined;

@@ -6,10 +6,7 @@ import { coordinatorPermissions } from "../../../../api/operations/transactions.
 import type * as api from "../../../../api/transactions.ts";
 import { type RestoreMark, readRestoreMark } from "../../../../engine/records/store-mark.ts";
 import { toSeconds } from "../../../../engine/time/seconds.ts";
-import type {
-  DistributedViews,
-  LocalLayers,
-} from "../../../../engine/transactions/distributed-commit.ts";
+import type { LocalLayers } from "../../../../engine/transactions/distributed-commit.ts";
 import { explainMarker, summaryOf } from "../../../../engine/transactions/explain/explain-txn.ts";
 import { isDecided, isLocal, type TxnRecord } from "../../../../engine/transactions/txn-record.ts";
 import { birthOf } from "../../../../engine/txn-ids.ts";
@@ -25,7 +22,7 @@ interface Dependencies extends Pick<LocalLayers, "store" | "settings" | "keys" |
   readonly served: () => ServedIsland | undefined;
 }
 
-export class ClusterViews implements DistributedViews {
+export class ClusterViews {
   readonly #deps: Dependencies;
 
   constructor(deps: Dependencies) {
@@ -51,6 +48,7 @@ export class ClusterViews implements DistributedViews {
     while (ids.length > 0) yield voted(ids.pop());
   }
 
+  /** Adds what each distributed transaction in doubt is waiting for. */
   async withReasons(all: readonly api.TxnSummary[]): Promise<readonly api.TxnSummary[]> {
     const waits = ({ shared, inDoubt }: api.TxnSummary): boolean => shared === true && inDoubt;
     if (!all.some(waits)) return all;
@@ -67,6 +65,7 @@ export class ClusterViews implements DistributedViews {
     });
   }
 
+  /** Completes what this store's record or marker says. @throws txn_not_found */
   async explain(
     request: api.ExplainRequest & { readonly txnId: string },
     stored: api.TxnExplanation | undefined,

@@ -1,16 +1,6 @@
-/**
- * Implements `DistributedCommit`, and is the place to begin reading this folder. Every engine has
- * one, because any store may hold votes. Only in a server with `--self` does it reach other
- * islands; elsewhere it decides what a store that is alone in its cluster can, and refuses the
- * rest.
- */
-import type { Caller } from "../../../../api/access.ts";
 import type { Islands } from "../../../../api/islands.ts";
-import { coordinatorPermissions } from "../../../../api/operations/transactions.ts";
-import type { DecideRequest } from "../../../../api/transactions.ts";
 import type * as port from "../../../../engine/transactions/distributed-commit.ts";
 import type { Recovery } from "../../../../engine/transactions/recovery.ts";
-import type { Authorizer } from "../../../../engine/transactions/txn-rights.ts";
 import type { EnginePorts } from "../../../../ports/engine-ports.ts";
 import type { IslandOptions } from "../../ports/peers.ts";
 import type { Island } from "../consensus/island.ts";
@@ -26,7 +16,7 @@ import { Enlister } from "./leader-calls.ts";
 import { PaxosDecider } from "./paxos-decider.ts";
 import { Resolutions } from "./resolutions.ts";
 
-interface Options extends Pick<EnginePorts, "random" | "telemetry"> {
+export interface IslandCommitOptions extends Pick<EnginePorts, "random" | "telemetry"> {
   readonly island?: IslandOptions | undefined;
 }
 
@@ -34,18 +24,17 @@ export class IslandCommit implements port.DistributedCommit {
   readonly joins: port.DistributedJoins;
   readonly outcomes: port.DistributedOutcomes;
   readonly recovery: port.DistributedRecovery;
-  readonly calls: port.ClusterCalls;
-  readonly views: port.DistributedViews;
-  readonly #options: Options;
-  readonly #parts: ReturnType<typeof assembleParts>;
+  readonly views: ClusterViews;
+  readonly #options: IslandCommitOptions;
+  readonly parts: ReturnType<typeof assembleParts>;
   /** In a server with `--self`, from `start` on. */
   #served: ServedIsland | undefined;
 
-  constructor(layers: port.LocalLayers, options: Options) {
+  constructor(layers: port.LocalLayers, options: IslandCommitOptions) {
     this.#options = options;
-    this.#parts = assembleParts(layers, () => this.#served?.island);
-    const { votes, joinRules, enlister, paxos, recorder, distributed, resolutions } = this.#parts;
-    const fanOut = new FanOut(this.#parts);
+    this.parts = assembleParts(layers, () => this.#served?.island);
+    const { votes, joinRules, enlister, paxos, recorder, distributed, resolutions } = this.parts;
+    const fanOut = new FanOut(this.parts);
     this.joins = {
       roleOfStore: (view) => joinRules.roleOfStore(view),
       refuseForeignId: (view, txnId) => joinRules.refuseForeignId(view, txnId),
@@ -71,32 +60,24 @@ export class IslandCommit implements port.DistributedCommit {
         }),
       recordForced: (request) => recorder.recordForced(request),
     };
-    this.calls = {
-      authorizer: (request, caller) => this.#authorizer(request, caller),
-      checkCluster: (clusterId) => distributed.checkCluster(clusterId),
-      decideForwarded: (request, clusterId) => distributed.decideForwarded(request, clusterId),
-      learnedOutcome: (txnId) => votes.learnedOutcome(txnId),
-      isFanOut: (request, clusterId, target) => distributed.isFanOut(request, clusterId, target),
-      learn: (request) => distributed.learn(request),
-    };
     const islands = (): Islands => this.islands;
-    this.views = new ClusterViews({ ...this.#parts, islands, served: () => this.#served });
+    this.views = new ClusterViews({ ...this.parts, islands, served: () => this.#served });
   }
 
   /** Undefined except in a server with `--self`. */
-  get island(): Islands | undefined {
+  get island(): Island | undefined {
     return this.#served?.island;
   }
 
   get islands(): Islands {
-    return this.island ?? noIslands(this.#parts.settings.backendHash, this.#parts.votes);
+    return this.island ?? noIslands(this.parts.settings.backendHash, this.parts.votes);
   }
 
   /** Does nothing unless the engine has island options. @throws store errors */
   async start(code: IslandCode, recovery: Recovery): Promise<void> {
     const { island: options, random, telemetry } = this.#options;
     if (options === undefined) return;
-    this.#served = new code.ServedIsland({ ...this.#parts, recovery, random, telemetry }, options);
+    this.#served = new code.ServedIsland({ ...this.parts, recovery, random, telemetry }, options);
     await this.#served.start();
   }
 
@@ -107,22 +88,6 @@ export class IslandCommit implements port.DistributedCommit {
   term(): number | undefined {
     const node = this.#options.island?.node;
     return node && (node.liveLeader()?.term ?? 0);
-  }
-
-  /** A decision that may reach other islands takes the rights of a coordinator. */
-  #authorizer({ participants = [] }: DecideRequest, caller: Caller): Authorizer {
-    const { votes } = this.#parts;
-    const hasOthers = this.#served?.island.hasOthers === true;
-    const namesIslands = participants.some(({ backendHash = "" }) => backendHash !== "");
-    return ({ view, txnId, stored, isDistributed }) => {
-      if (!isDistributed || !hasOthers) return;
-      // A holder that has decided by a release or an ack may ask what the outcome is. If the
-      // voters' outcome is recorded here already, its request decides nothing.
-      const acceptorState = namesIslands ? undefined : votes.acceptorState(view);
-      const learned = acceptorState && votes.vote(view, acceptorState, txnId).told;
-      if (learned !== undefined && learned === (stored.record ?? stored.marker)?.state) return;
-      caller.require(coordinatorPermissions());
-    };
   }
 }
 
