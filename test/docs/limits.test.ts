@@ -52,7 +52,7 @@ a path | features/query/lql/path pathSegmentsMax pathLengthMax
 clauses of a selector | features/query/lql/selector/selector selectorClausesMax
 nesting of a selector | features/query/lql/selector/selector selectorNestingMax
 path segments and listed values | features/query/lql/selector/selector selectorPartsMax
-numbers in a selector that have | platform/json/parse-keeping-digits preciseNumbersMax
+numbers in a selector that | features/query/platform/json/parse-keeping-digits preciseNumbersMax
 rows in a page of a query | features/query/engine/query-request queryRowsMax
 expressions of a mutate | features/query/lql/mutation/lql-text mutationsMax
 separators in a block | features/query/lql/mutation/lql-text separatorsMax

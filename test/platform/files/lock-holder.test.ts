@@ -37,7 +37,7 @@ async function reportOf(call: () => Promise<unknown>): Promise<string> {
 test("a stopped writer is named by a write and by doctor, and does not block reads", async () => {
   const url = `disk://${directory}`;
   await (await openStore(url, { accessMode: "shared" })).close();
-  const program = path.join(import.meta.dirname, "put-process.ts");
+  const program = path.join(import.meta.dirname, "../../storage/disk/put-process.ts");
   const writer = spawn(process.execPath, [program, directory, "secret", "stopped"]);
   onTestFinished(() => void writer.kill("SIGKILL"));
   await until(() => lockHolderOf(path.join(directory, "lockd.db"))?.isStopped === true);
