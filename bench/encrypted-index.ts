@@ -29,7 +29,7 @@ type Kind = (typeof kinds)[number];
 async function open(kind: Kind, role: "server" | "inline") {
   const storeUrl = `disk://${path.join(root, kind)}`;
   const store = await openStore(storeUrl, {
-    accessMode: role === "server" ? "exclusive" : "shared",
+    accessMode: role === "server" ? "exclusive" : "multi-process",
     encryption: { bundle: kind === "encrypted" ? pem : undefined },
   });
   const ports = { store, clock: new SystemClock(), telemetry: silentTelemetry };

@@ -66,7 +66,7 @@ async function checkpointed({ log }: Store): Promise<void> {
   while (log?.ended.aborted === false && log.status().checkpoint < frame) await sleep(20);
 }
 
-const accessMode = task === "command" ? "shared" : "exclusive";
+const accessMode = task === "command" ? "multi-process" : "exclusive";
 const store = await measured("open", () => openStore(url, { accessMode }));
 if (task === "fill") await measured("fill", () => fill(store, Number(amount)));
 if (task === "server") await measured("checkpoint", () => checkpointed(store));

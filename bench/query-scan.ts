@@ -44,7 +44,7 @@ async function cpuMs(run: () => Promise<unknown>): Promise<number> {
 }
 
 async function openEngine(
-  accessMode: "exclusive" | "shared",
+  accessMode: "exclusive" | "multi-process",
   clock: Clock = new SystemClock(),
 ): Promise<Engine> {
   return new Engine({
@@ -103,7 +103,7 @@ class NotingClock extends SystemClock {
 /** A scan without its store: records in memory are decoded and matched. */
 async function evaluation(matches: (document: Uint8Array) => boolean): Promise<() => void> {
   const url = `disk://${path.join(directory, "small")}`;
-  const store = await openStore(url, { accessMode: "shared" });
+  const store = await openStore(url, { accessMode: "multi-process" });
   const records: Uint8Array[] = [];
   for (let after = "k/"; ; ) {
     const page = await store.scan("k/", { after, limit: 1000 });
@@ -121,7 +121,7 @@ async function evaluation(matches: (document: Uint8Array) => boolean): Promise<(
   };
 }
 
-async function scans(accessMode: "exclusive" | "shared", text: string): Promise<void> {
+async function scans(accessMode: "exclusive" | "multi-process", text: string): Promise<void> {
   const clock = new NotingClock();
   const engine = await openEngine(accessMode, clock);
   // A scan's pauses are timers that do not keep the process alive.
@@ -198,7 +198,7 @@ try {
   await fill();
   for (const text of ["/status=nowhere", "/status=nowhere,/total>=1e9,exists{/deleted_at}"]) {
     await scans("exclusive", text);
-    await scans("shared", text);
+    await scans("multi-process", text);
   }
   if (process.env.SMALL === undefined) await gigabyte();
 } finally {

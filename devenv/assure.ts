@@ -136,7 +136,7 @@ async function textAt(base: string, route: string): Promise<string> {
     signal: AbortSignal.timeout(requestMsMax),
   });
   const text = await response.text();
-  if (!response.ok) throw new Error(`${route} answers ${response.status}`);
+  if (!response.ok) throw new Error(`${route} responds with ${response.status}`);
   return text;
 }
 

@@ -6,7 +6,7 @@ groups:
         expr: up{job="lockd"} == 0
         for: 1m
         annotations:
-          summary: "{{ $labels.instance }} does not answer; see its log, and start it again"
+          summary: "{{ $labels.instance }} does not respond; see its log, and start it again"
       # Also fires when service discovery has dropped all servers, so that `up` is gone. With several
       # stores, copy the rule for each, with a label that selects its servers.
       - alert: LockdNoOwner
@@ -115,7 +115,7 @@ groups:
         expr: lockd_tc_voters_answering < lockd_tc_voters
         for: 15m
         annotations:
-          summary: "a voter does not answer {{ $labels.instance }}; see lockd tc list"
+          summary: "a voter does not respond {{ $labels.instance }}; see lockd tc list"
       - alert: LockdInDoubtForLong
         expr: lockd_tc_in_doubt_age_seconds > 300
         annotations:

@@ -24,11 +24,11 @@ export interface LockdCall {
    * Set by a server, so that the engine can end a stream that its client does not read when another
    * call needs the capacity.
    */
-  readonly reader?: AnswerReader | undefined;
+  readonly reader?: ResponseReader | undefined;
 }
 
 /** The client that reads a streamed response. */
-export interface AnswerReader {
+export interface ResponseReader {
   /** How long the server has been waiting for the client to read; 0 if it is not waiting. */
   stalledMs(): number;
   /** Aborts the response, so that the client cannot mistake it for a complete one. */
@@ -59,3 +59,6 @@ export async function* pagesOf<Page extends { readonly cursor?: string | undefin
     if (cursor === undefined) return;
   }
 }
+
+/** @deprecated The name of {@link ResponseReader} in 0.3.0 and before. */
+export type AnswerReader = ResponseReader;

@@ -257,7 +257,7 @@ export interface NamesRequest {
   readonly limit?: number | undefined;
 }
 
-export interface NamesAnswer {
+export interface NamesResult {
   /** In byte order. Keys that exceed the limit are collapsed to common prefixes ending in `/`. */
   readonly names: readonly string[];
   /** True when there are more than these. */
@@ -306,7 +306,7 @@ export function isHeldUntilDecided({ state, notVisibleUntilUnix }: QueuedMessage
   return state === "in_flight" && notVisibleUntilUnix >= neverUnix;
 }
 
-export interface MessagesAnswer {
+export interface MessagesResult {
   /** Oldest first. */
   readonly messages: readonly QueuedMessage[];
   readonly more: boolean;
@@ -316,13 +316,13 @@ export interface MessagesAnswer {
 
 export interface Observation {
   /** Shows messages without delivering them. @throws invalid_queue, invalid_namespace */
-  messages(request: MessagesRequest, call?: LockdCall): Promise<MessagesAnswer>;
+  messages(request: MessagesRequest, call?: LockdCall): Promise<MessagesResult>;
   /**
    * Lists names that start with a prefix. Meant for shell completion: the number of look-ups is
    * bounded, however many names there are.
    * @throws invalid_observation, invalid_namespace
    */
-  names(request: NamesRequest, call?: LockdCall): Promise<NamesAnswer>;
+  names(request: NamesRequest, call?: LockdCall): Promise<NamesResult>;
   /** Summarizes leases, queues and transactions. @throws invalid_observation, invalid_namespace */
   overview(request: OverviewRequest, call?: LockdCall): Promise<Overview>;
   /**

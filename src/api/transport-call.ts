@@ -20,7 +20,7 @@ export interface TransportCall extends LockdCall {
   /** Called with the endpoint that gave the response. */
   readonly onEndpoint?: ((endpoint: string) => void) | undefined;
   /** Called for each request that got no response from lockd, and so may still arrive there. */
-  readonly onLostAnswer?: (() => void) | undefined;
+  readonly onLostResponse?: (() => void) | undefined;
   /** The key of an enqueue or batch that has none; used only where responses can get lost. */
   readonly repeatKey?: string | undefined;
   /** Overrides the client's backoff for a waiting acquire. */

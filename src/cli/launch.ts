@@ -5,7 +5,7 @@ import path from "node:path";
 import { UsageError } from "../api/usage-error.ts";
 import { homeDirectory } from "../platform/files/home-directory.ts";
 import { withoutSecrets } from "../platform/text.ts";
-import { exactWords } from "../runner/process/raw-bytes.ts";
+import { undecodedWords } from "../runner/process/raw-bytes.ts";
 import { keepIgnoring } from "../runner/process/signals.ts";
 import { loadConfig, serverValue } from "./connection/config-file.ts";
 import { ownWords } from "./output/eval-output.ts";
@@ -27,7 +27,7 @@ import {
 /** Runs one command line; the exit code is left in `process.exitCode`. Never rejects. */
 export async function launch(provided: readonly string[], root: string): Promise<void> {
   keepIgnoring();
-  const words = exactWords(provided);
+  const words = undecodedWords(provided);
   hideSecrets(words);
   leavePipesBlocking();
   quietOnClosedPipe();

@@ -4,7 +4,7 @@ import path from "node:path";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import type { EncryptionOptions } from "../ports/encryption-options.ts";
-import type { LogOptions } from "../storage/persistent-store.ts";
+import type { LogOptions } from "../ports/persistent-store.ts";
 
 export interface StoreTarget {
   /** Store URL. */

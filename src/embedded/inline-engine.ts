@@ -61,7 +61,7 @@ export async function openInlineEngine(
   if (notice !== undefined && onNotice !== undefined) onNotice(notice.message, notice.isUnsafe);
   else if (notice?.isUnsafe === true) process.emitWarning(notice.message);
   const opened = await openStore(store, {
-    accessMode: "shared",
+    accessMode: "multi-process",
     encryption: options.encryption,
     log: { ...options.log, catchesUp: true },
     ...(onNotice && { onNotice: (_event, { message }) => message && onNotice(String(message)) }),
@@ -96,7 +96,7 @@ function manualClockOf({ clock }: InlineOptions): Clock | undefined {
 /** Loaded before the store is opened, as what is read from a shared log is soon out of date. */
 async function loadEngineCode() {
   const urls = await import("../storage/store-url.ts");
-  const sweeps = await import("../engine/sweep/shared-sweep.ts");
+  const sweeps = await import("../engine/sweep/sweep-turns.ts");
   const [engine, clocks, limits, stores, random, indexing, marks, failures] = await Promise.all([
     import("../engine/engine.ts"),
     import("../engine/store-clock/store-clock.ts"),
@@ -209,7 +209,7 @@ async function waiterRegistryOf(
  */
 export async function finishForDeadOwner(store: string): Promise<void> {
   const { openPersistentStore } = await import("../storage/open.ts");
-  const opened = await openPersistentStore(store, { accessMode: "shared" });
+  const opened = await openPersistentStore(store, { accessMode: "multi-process" });
   await opened.close();
 }
 

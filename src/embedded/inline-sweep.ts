@@ -19,7 +19,7 @@ const closeWaitMsMax = 2_000;
 const retryMs = 60_000;
 
 interface InlineSweepOptions {
-  readonly engine: Pick<Engine, "sweepShared">;
+  readonly engine: Pick<Engine, "takeSweepTurn">;
   readonly clock: Clock;
   /** It would retry the run's requests for minutes before it closes. */
   readonly log?: Pick<SharedLog, "abandon"> | undefined;
@@ -80,7 +80,7 @@ export class InlineSweep {
   async #run(): Promise<number> {
     const { engine, onFailure } = this.#options;
     try {
-      return await engine.sweepShared(this.#signal);
+      return await engine.takeSweepTurn(this.#signal);
     } catch (error) {
       if (!this.#signal.aborted) onFailure?.(error);
       return retryMs;

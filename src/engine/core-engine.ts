@@ -26,7 +26,7 @@ import type { CommitIndex } from "./keys/key-retention.ts";
 import { abandonAcquire, acquireLease } from "./keys/leases/acquire.ts";
 import { keepAlive, release } from "./keys/leases/holder-calls.ts";
 import { KnownLeases } from "./keys/leases/known-leases.ts";
-import { SlotOffers } from "./keys/leases/slot-offers.ts";
+import { SlotReservations } from "./keys/leases/slot-reservations.ts";
 import { WaitQueues } from "./keys/leases/wait-queues.ts";
 import { NamespaceConfigs } from "./keys/namespace-configs.ts";
 import { readState } from "./keys/state/read-state.ts";
@@ -41,7 +41,7 @@ import { StoredRevocations } from "./revocations/revoked-serials.ts";
 import { storeIdOf } from "./store-id.ts";
 import { storedNamespaces } from "./stored-names.ts";
 import { Orphans } from "./sweep/orphans.ts";
-import { sweepShared } from "./sweep/shared-sweep.ts";
+import { takeSweepTurn } from "./sweep/sweep-turns.ts";
 import { type SweepBudget, Sweeper, type SweepSummary } from "./sweep/sweeper.ts";
 import type { TxnDependencies } from "./transactions/assemble.ts";
 import { EngineTransactions } from "./transactions/engine-transactions.ts";
@@ -134,7 +134,7 @@ export class CoreEngine<Transactions extends EngineTransactions = EngineTransact
     if (this.#drainUntil !== undefined) queues.drain(() => this.#drainingError());
     return queues;
   });
-  readonly #slotOffers = new Lazy(() => new SlotOffers(this.#deps));
+  readonly #slotReservations = new Lazy(() => new SlotReservations(this.#deps));
   readonly #waitQueues = new Lazy(() => new WaitQueues(this.#options));
   readonly #sweeper = new Lazy(() => {
     const nowMs = (): number => this.#options.clock.monotonicMs();
@@ -265,7 +265,7 @@ export class CoreEngine<Transactions extends EngineTransactions = EngineTransact
   }
 
   awaitSlot(request: api.SlotRequest, call = noCall): Promise<api.SlotResult> {
-    return this.#slotOffers.get().awaitSlot(request, call);
+    return this.#slotReservations.get().awaitSlot(request, call);
   }
 
   keepAlive(request: api.KeepAliveRequest, call = noCall): Promise<api.KeepAliveResult> {
@@ -342,8 +342,8 @@ export class CoreEngine<Transactions extends EngineTransactions = EngineTransact
   }
 
   /** Takes a turn at the sweep of a store without a server; returns the time until the next. */
-  sweepShared(signal?: SweepBudget["signal"]): Promise<number> {
-    return sweepShared(this.#options, (orphans) => this.#newSweeper(orphans), signal);
+  takeSweepTurn(signal?: SweepBudget["signal"]): Promise<number> {
+    return takeSweepTurn(this.#options, (orphans) => this.#newSweeper(orphans), signal);
   }
 
   /** Every namespace with a key, sorted. */

@@ -6,8 +6,8 @@ import { failure } from "../api/errors.ts";
 import { foldKey, keyBytesMax, normalizeNamespace } from "../api/names.ts";
 import {
   type NameKind,
-  type NamesAnswer,
   type NamesRequest,
+  type NamesResult,
   nameKinds,
   namesDefault,
   namesMax,
@@ -39,7 +39,7 @@ export async function storedNames(
   request: NamesRequest,
   signal: AbortSignal | undefined,
   isExact = false,
-): Promise<NamesAnswer> {
+): Promise<NamesResult> {
   const kind = checkKind(request.kind);
   const { limit = namesDefault } = request;
   const { prefix: typed = "" } = request;

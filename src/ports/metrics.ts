@@ -42,12 +42,12 @@ export const engineCounters = {
 
 export const engineHistograms = {
   "txn.decide.duration_ms": byState("time until a decision is durable"),
-  "txn.tc.decide.duration_ms": byState("total time until a decision is answered"),
+  "txn.tc.decide.duration_ms": byState("total time until a decision gets its response"),
   "txn.apply.duration_ms": byState("time to apply a decision"),
   "txn.replay.duration_ms": byState("time of a replay of one transaction"),
   "txn.sweep.duration_ms": bySweepMode("time of a transaction sweep"),
   "txn.fanout.duration_ms": metric(["txn.state", "txn.result"], "time to notify another island"),
-  "tc.vote.duration_ms": metric(["tc.voter"], "time until a voter has answered"),
+  "tc.vote.duration_ms": metric(["tc.voter"], "time until a voter has responded"),
   "sweeper.idle.duration_ms": metric(["sweeper.result"], "time of a run of the sweeper"),
   "sweeper.idle.ops": metric(["sweeper.result"], "objects visited in a run of the sweeper"),
 } as const;

@@ -26,7 +26,7 @@ export interface WaiterRegistry {
   publish(waiters: readonly ListedWaiter[]): void;
   /**
    * The waiters of the other living processes by record name; undefined if they cannot be read.
-   * Every acquire asks, so the answer may be a few milliseconds old.
+   * Every acquire asks, so the result may be a few milliseconds old.
    */
   others(): ReadonlyMap<string, readonly ListedWaiter[]> | undefined;
   /** Wakes the process of a waiter that `others` has returned. Only a hint. */

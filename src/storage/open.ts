@@ -10,16 +10,16 @@ import type {
 } from "../features/shared-log/storage/log/log-ports.ts";
 import { hash } from "../platform/bytes/checksums.ts";
 import type { EncryptionOptions } from "../ports/encryption-options.ts";
+import type { AccessMode, PersistentStore } from "../ports/persistent-store.ts";
 import type { Random } from "../ports/random.ts";
 import { refuseUnreadable, type Store, StoreFailure, type WriteBatch } from "../ports/store.ts";
 import type { Cipher } from "../ports/store-encryption.ts";
 import { kindHeldIn } from "./disk/directory-layout.ts";
-import type { AccessMode, PersistentStore } from "./persistent-store.ts";
 import type { Standby } from "./standby.ts";
 import { locationOf, type StoreLocation, wantsLog } from "./store-location.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
-export type { AccessMode } from "./persistent-store.ts";
+export type { AccessMode } from "../ports/persistent-store.ts";
 export { networkNotice } from "./store-location.ts";
 
 /** For a caller whose access mode is fixed, such as a standby. */

@@ -7,7 +7,7 @@ import {
   advancing,
   leaseExpired,
   leaseRequired,
-  lostAnswer,
+  lostResponse,
   request,
   sessionFixture,
 } from "./leases/session-fixture.ts";
@@ -37,7 +37,7 @@ describe("a transaction", () => {
     const { client, lockd, run } = counting();
     const probe = new TxnProbe(lockd);
     const { decide } = lockd.transactions;
-    probe.lose(lostAnswer(), 1);
+    probe.lose(lostResponse(), 1);
     lockd.transactions.decide = (asked) =>
       probe.decisions.length === 0 ? decide(asked) : Promise.reject(refusal);
     await expect(run()).rejects.toMatchObject(unknown);
@@ -112,28 +112,28 @@ describe("acquireForUpdate", () => {
 
   test("finds its commit when the repeated release is refused", async () => {
     const { client, lockd, run } = counting();
-    lockd.lose("release", lostAnswer()).fail("release", leaseExpired);
+    lockd.lose("release", lostResponse()).fail("release", leaseExpired);
     await run();
     expect(await countOf(client)).toBe(1);
   });
 
   test("does not run again after the work's own release got no response", async () => {
     const { client, lockd, run } = counting(({ session }) => session.release());
-    lockd.lose("release", lostAnswer()).fail("release", lostAnswer(), 3);
+    lockd.lose("release", lostResponse()).fail("release", lostResponse(), 3);
     await expect(run()).rejects.toMatchObject(unknown);
     expect(await countOf(client)).toBe(1);
   });
 
   test("does not run again while a commit may still arrive", async () => {
     const { lockd, run } = counting();
-    lockd.fail("release", lostAnswer(), 12);
+    lockd.fail("release", lostResponse(), 12);
     await expect(run()).rejects.toMatchObject(unknown);
     expect(lockd.requests("acquire")).toHaveLength(1);
   });
 
   test("does not take the commits of later holders for its own", async () => {
     const { client, lockd, run } = counting();
-    lockd.fail("release", lostAnswer(), 8).next("describe", async (_probed, through) => {
+    lockd.fail("release", lostResponse(), 8).next("describe", async (_probed, through) => {
       for (const n of [7, 8]) await write(client, n);
       return await through();
     });
@@ -150,7 +150,7 @@ test("a repeated release that finds its lease expired claims neither outcome", a
   const { client, clock, lockd } = sessionFixture();
   const lease = await client.acquire(request);
   await lease.save({ n: 1 });
-  lockd.fail("release", lostAnswer(), 4);
+  lockd.fail("release", lostResponse(), 4);
   await expect(advancing(clock, lease.release())).rejects.toMatchObject(unknown);
   await clock.advance(40_000);
   for (const n of [7, 8]) await write(client, n);
@@ -174,17 +174,17 @@ describe("a message that is gone after an ack without a response", () => {
 
   test("was not acked by us if our nack may have given it to another", async () => {
     const { message, lose, fail, take } = await taken();
-    lose("nack", lostAnswer());
+    lose("nack", lostResponse());
     await expect(message.defer()).rejects.toMatchObject(unknown);
     await (await take()).ack();
-    fail("ack", lostAnswer());
+    fail("ack", lostResponse());
     await expect(message.ack()).rejects.toMatchObject(unknown);
     await expect(message.ack()).rejects.toMatchObject({ ...unknown, code: "not_found" });
   });
 
   test("was not acked by us if its transaction was rolled back", async () => {
     const { client, message, fail, take } = await taken(txnId);
-    fail("ack", lostAnswer());
+    fail("ack", lostResponse());
     await expect(message.ack()).rejects.toMatchObject(unknown);
     await client.txn.rollback({ txnId });
     await (await take()).ack();
@@ -193,7 +193,7 @@ describe("a message that is gone after an ack without a response", () => {
 
   test("was acked by us if its transaction is committed, however long ago", async () => {
     const { clock, message, lose } = await taken(txnId);
-    lose("ack", lostAnswer());
+    lose("ack", lostResponse());
     await expect(message.ack()).rejects.toMatchObject(unknown);
     await clock.advance(60_000);
     await message.ack();

@@ -9,7 +9,7 @@ import {
   withRetention,
 } from "../engine/keys/retention-steps.ts";
 import { ProbedLockd } from "../support/probed-lockd.ts";
-import { advancing, lostAnswer } from "./leases/session-fixture.ts";
+import { advancing, lostResponse } from "./leases/session-fixture.ts";
 
 async function setUp(exclusive: boolean) {
   const tested = await withRetention(exclusive);
@@ -50,7 +50,7 @@ test("modify does not run again if a deletion hides the commit of a lost respons
     await tested.other.replace(request as unknown as ReplaceRequest);
     await removeState(tested.other, "k");
     await sweepAfterRetention(tested);
-    throw lostAnswer();
+    throw lostResponse();
   });
   await expect(tested.count()).rejects.toMatchObject({ outcomeUnknown: true });
   expect(await tested.client.getBytes("k")).toBeNull();
@@ -63,7 +63,7 @@ test("a removal is not called lost if its key is deleted before the release repe
   tested.lockd.next("release", async (_, through) => {
     await through();
     await sweepAfterRetention(tested);
-    throw lostAnswer();
+    throw lostResponse();
   });
   await advancing(tested.clock, session.release());
   expect(tested.lockd.verbs).toContain("release release describe");

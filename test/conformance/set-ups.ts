@@ -119,7 +119,10 @@ export const setUps: Readonly<Record<string, SetUp>> = {
     suites: general,
     open: inDirectory((directory) => closing(new LocalLockd({ store: `disk://${directory}` }))),
   },
-  "inline on disk://, shared mode": { suites: ["queues"], open: engineOnDisk("shared") },
+  "inline on disk://, multi-process mode": {
+    suites: ["queues"],
+    open: engineOnDisk("multi-process"),
+  },
   "inline on disk://, exclusive mode": { suites: general, open: engineOnDisk("exclusive") },
   "inline on a shared log": {
     tier: "fast",
@@ -152,9 +155,9 @@ export const setUps: Readonly<Record<string, SetUp>> = {
     suites: indexed,
     open: engineOnDisk("exclusive", { indexed: true }),
   },
-  "inline on disk:// with its index, shared mode": {
+  "inline on disk:// with its index, multi-process mode": {
     suites: indexed,
-    open: engineOnDisk("shared", { indexed: true }),
+    open: engineOnDisk("multi-process", { indexed: true }),
   },
   "over HTTP on disk:// with its index": {
     suites: indexed,

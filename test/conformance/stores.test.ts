@@ -73,13 +73,13 @@ describeStore("mem:// behind metrics and traces", async () => {
   const store = observedStore(new MemoryStore(), (_call, run) => run());
   return { store, close: () => store.close() };
 });
-describeStore("disk://, shared mode", () => onDisk("shared"));
+describeStore("disk://, multi-process mode", () => onDisk("multi-process"));
 describeStore("disk://, exclusive mode", () => onDisk("exclusive"));
 describeStore("disk://, encrypted", async () => {
   const { pem } = await (await TestCa.make()).server();
   return onDisk("exclusive", { bundle: pem });
 });
-describeStore("a shared log, as a command", () => onLog("shared"));
+describeStore("a shared log, as a command", () => onLog("multi-process"));
 describeStore("a shared log, as its owner", () => onLog("exclusive"));
 describeStore("a shared log, cached in a file", onCachedLog);
 describeStore("a shared log, encrypted", async () => {

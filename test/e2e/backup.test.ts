@@ -228,7 +228,7 @@ test("backup and restore name a transaction that other islands may commit", asyn
   const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
   const txnId = fixture.txnId();
   await stage(fixture, "b1", txnId);
-  const store = await openStore(sandbox.storeUrl, { accessMode: "shared" });
+  const store = await openStore(sandbox.storeUrl, { accessMode: "multi-process" });
   for (const [name, { bytes }] of fixture.store("b1").objects) {
     await store.apply([{ kind: "put", name, bytes, when: { kind: "any" } }]);
   }

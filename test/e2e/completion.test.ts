@@ -170,7 +170,7 @@ describe("through a server", () => {
     expect((await bash("lockd status many/a/1")).length).toBe(11);
   });
 
-  test("a server that does not answer in time is not waited for", async () => {
+  test("a server that does not respond in time is not waited for", async () => {
     server.child.kill("SIGSTOP");
     try {
       // The request timeout is an hour, so returning at all proves the completion timeout.

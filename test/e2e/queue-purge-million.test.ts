@@ -15,7 +15,7 @@ async function fill(directory: string): Promise<void> {
   const model = testEngine();
   const { messageId } = await model.engine.queues.enqueue({ queue: "jobs" }, Buffer.alloc(100));
   const { bytes = Buffer.of() } = model.store.objects.get(`m/default/jobs/${messageId}`) ?? {};
-  const store = await openDiskStore({ directory, accessMode: "shared" });
+  const store = await openDiskStore({ directory, accessMode: "multi-process" });
   const copy = (at: number) => {
     const name = `m/default/jobs/${messageId.slice(0, -12)}${String(at).padStart(12, "0")}`;
     return { kind: "put", name, bytes, when: { kind: "any" } } as const;

@@ -7,7 +7,7 @@ import {
   readSweepRecord,
   type SweepRecord,
   sweepRecordName,
-} from "../../src/engine/sweep/shared-sweep.ts";
+} from "../../src/engine/sweep/sweep-turns.ts";
 import { sweepFindings } from "../../src/features/diagnostics/cli/doctor/sweep-findings.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { MemoryBlobs } from "../support/memory-blobs.ts";
@@ -22,7 +22,7 @@ test("a run that is due is made by a command that writes, and clears a failure",
     await lockd.close();
   };
   await command("status", "a");
-  const store = await openStore(target.store, { accessMode: "shared" });
+  const store = await openStore(target.store, { accessMode: "multi-process" });
   // A new store has nothing to sweep.
   expect((await readSweepRecord(store)).record.dueMs).toBeGreaterThan(Date.now());
   const failed: SweepRecord = { dueMs: 0, failure: { atMs: Date.now(), error: "no space" } };
@@ -42,7 +42,7 @@ test("closing does not wait for the sweep's write to a silent bucket", async () 
   const options = { store: "aws://never-asked", log: { ports: { blobs } } };
   const first = new LocalLockd(options);
   await first.acquire(request).finally(() => first.close());
-  const store = await openStore(options.store, { ...options, accessMode: "shared" });
+  const store = await openStore(options.store, { ...options, accessMode: "multi-process" });
   await store.apply([{ kind: "delete", name: sweepRecordName, when: { kind: "any" } }]);
   await store.close();
   const lockd = new LocalLockd(options);

@@ -123,7 +123,10 @@ test("a running owner reports a damaged list, and repairs it without loss", asyn
 test("an owner that starts on a damaged list refuses clients until a repair", async (context) => {
   const { ca, server, as, settings } = await site(context);
   const store = `disk://${path.dirname(settings.bundle)}/store`;
-  const opened = await openStore(store, { accessMode: "shared", encryption: { disabled: true } });
+  const opened = await openStore(store, {
+    accessMode: "multi-process",
+    encryption: { disabled: true },
+  });
   await damage(opened).finally(() => opened.close());
   const owner = await new Fleet(context).start({ ...settings, store, ha: "failover" });
   const client = await ca.client({ ALL: "rw" });

@@ -311,7 +311,7 @@ export class SimStore implements Store {
   }
 
   #unavailable(name: string): StoreFailure {
-    return new StoreFailure("unavailable", `${name}: the simulated store does not answer`);
+    return new StoreFailure("unavailable", `${name}: the simulated store does not respond`);
   }
 
   #note(text: string): void {

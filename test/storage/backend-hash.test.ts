@@ -26,7 +26,7 @@ async function freshDirectory(): Promise<string> {
 
 async function hashOf(directory: string): Promise<string> {
   const storeUrl = `disk://${directory}`;
-  const store = await openStore(storeUrl, { accessMode: "shared" });
+  const store = await openStore(storeUrl, { accessMode: "multi-process" });
   try {
     return await backendHash({ store, storeUrl, random });
   } finally {

@@ -12,11 +12,11 @@ let beside: Store;
 
 beforeEach(async () => {
   directory = mkdtempSync(path.join(tmpdir(), "lockd-beside-"));
-  const before = await openStore(`disk://${directory}`, { accessMode: "shared" });
+  const before = await openStore(`disk://${directory}`, { accessMode: "multi-process" });
   for (const name of ["k/old", "k/changed", "m/deleted"]) await put(before, name, "before");
   await before.close();
   owner = await openStore(`disk://${directory}`, { accessMode: "exclusive" });
-  beside = await openStore(`disk://${directory}`, { accessMode: "shared" });
+  beside = await openStore(`disk://${directory}`, { accessMode: "multi-process" });
 });
 
 afterEach(async () => {

@@ -51,7 +51,7 @@ describe("on a full copy-on-write file system", () => {
     rmSync(ballast, { force: true });
   });
 
-  test.each(["exclusive", "shared"] as const)(
+  test.each(["exclusive", "multi-process"] as const)(
     "in %s mode writes are refused until there is room; reads keep working",
     async (accessMode) => {
       const url = `disk://${directory}/${accessMode}`;
@@ -87,7 +87,7 @@ describe("on a full copy-on-write file system", () => {
     owner.kill("SIGKILL");
     await once(owner, "exit");
     fill(0);
-    const beside = await openStore(`disk://${store}`, { accessMode: "shared" });
+    const beside = await openStore(`disk://${store}`, { accessMode: "multi-process" });
     expect((await beside.get("k/1"))?.bytes.toString()).toBe("one");
     expect((await beside.list("", { limit: 10 })).names).toEqual(["k/1"]);
     const step = { kind: "delete", name: "k/1", when: { kind: "any" } } as const;
@@ -99,7 +99,7 @@ describe("on a full copy-on-write file system", () => {
     await beside.close();
   });
 
-  test.each(["exclusive", "shared"] as const)(
+  test.each(["exclusive", "multi-process"] as const)(
     "a process that used a store in %s mode exits normally",
     async (accessMode) => {
       const used = await storeProcess(path.join(directory, `ended-${accessMode}`), accessMode);

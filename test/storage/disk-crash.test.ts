@@ -72,27 +72,30 @@ async function killedWriter(
   return acknowledged;
 }
 
-describe.each(["shared", "exclusive"] as const)("kill -9 of a writer in %s mode", (accessMode) => {
-  test("nothing acknowledged is lost, nothing is torn, ten times over", async () => {
-    const directory = directoryOf("kill");
-    let acknowledgedInAll = 0;
-    for (let round = 0; round < 10; round += 1) {
-      const acknowledged = await killedWriter(directory, accessMode, round * 1_000_000);
-      acknowledgedInAll += acknowledged.size;
-      // Alternate who recovers the store: an inline process or the next server.
-      const store = await openStore(`disk://${directory}`, {
-        accessMode: round % 2 === 0 ? "shared" : "exclusive",
-      });
-      for (const [lane, number] of acknowledged) {
-        const text = (await textOf(store, `n/${lane}`)) ?? "";
-        expect(Number(text.split(":")[0])).toBeGreaterThanOrEqual(number);
-        expect((await store.get(`n/${lane}`))?.bytes.length).toBe(text.indexOf(":") + 1 + 200);
+describe.each(["multi-process", "exclusive"] as const)(
+  "kill -9 of a writer in %s mode",
+  (accessMode) => {
+    test("nothing acknowledged is lost, nothing is torn, ten times over", async () => {
+      const directory = directoryOf("kill");
+      let acknowledgedInAll = 0;
+      for (let round = 0; round < 10; round += 1) {
+        const acknowledged = await killedWriter(directory, accessMode, round * 1_000_000);
+        acknowledgedInAll += acknowledged.size;
+        // Alternate who recovers the store: an inline process or the next server.
+        const store = await openStore(`disk://${directory}`, {
+          accessMode: round % 2 === 0 ? "multi-process" : "exclusive",
+        });
+        for (const [lane, number] of acknowledged) {
+          const text = (await textOf(store, `n/${lane}`)) ?? "";
+          expect(Number(text.split(":")[0])).toBeGreaterThanOrEqual(number);
+          expect((await store.get(`n/${lane}`))?.bytes.length).toBe(text.indexOf(":") + 1 + 200);
+        }
+        await store.close();
       }
-      await store.close();
-    }
-    expect(acknowledgedInAll).toBeGreaterThan(50);
-  });
-});
+      expect(acknowledgedInAll).toBeGreaterThan(50);
+    });
+  },
+);
 
 test("a second owner is refused with the first one's process id; a shared writer too", async () => {
   const directory = directoryOf("owned");
@@ -104,7 +107,7 @@ test("a second owner is refused with the first one's process id; a shared writer
       detail: expect.stringContaining(String(process.pid)),
     },
   );
-  const shared = await opened(directory, "shared");
+  const shared = await opened(directory, "multi-process");
   const write = shared.apply([{ kind: "put", name: "a", bytes: Buffer.from("2"), when: any }]);
   await expect(write).rejects.toMatchObject({ kind: "owned" });
   await owner.close();
@@ -114,7 +117,7 @@ test("a second owner is refused with the first one's process id; a shared writer
 
 test("an owner that takes a store over from inline processes stops their writes", async () => {
   const directory = directoryOf("takeover");
-  const shared = await opened(directory, "shared");
+  const shared = await opened(directory, "multi-process");
   await put(shared, "a", "1");
   const owner = await opened(directory, "exclusive");
   expect(await textOf(owner, "a")).toBe("1");
@@ -131,7 +134,7 @@ test("a copy made while the owner runs opens consistent, and says that it is a c
   cpSync(directory, copy, { recursive: true, filter: (file) => !file.endsWith(".sock") });
   const notices: string[] = [];
   const store = await openStore(`disk://${copy}`, {
-    accessMode: "shared",
+    accessMode: "multi-process",
     onNotice: (event) => notices.push(event),
   });
   cleanUps.push(() => store.close());
@@ -146,7 +149,9 @@ test("a copy made while the owner runs opens consistent, and says that it is a c
 test("concurrent openers of a new directory all succeed", async () => {
   for (let round = 0; round < 5; round += 1) {
     const directory = path.join(directoryOf("crowd"), "store");
-    const stores = await Promise.all(Array.from({ length: 12 }, () => opened(directory, "shared")));
+    const stores = await Promise.all(
+      Array.from({ length: 12 }, () => opened(directory, "multi-process")),
+    );
     await Promise.all(stores.map((store, n) => put(store, `n/${n}`, String(n))));
     const names = await stores[0]?.list("n/", { limit: 100 });
     expect(names?.names).toHaveLength(12);
@@ -157,7 +162,7 @@ test("what cannot be a store is refused at open, with place and reason", async (
   const directory = directoryOf("refused");
   const file = path.join(directory, "file");
   writeFileSync(file, "x");
-  const refused = (place: string) => openStore(`disk://${place}`, { accessMode: "shared" });
+  const refused = (place: string) => openStore(`disk://${place}`, { accessMode: "multi-process" });
   await expect(refused(file)).rejects.toMatchObject({
     code: "store_unusable",
     detail: expect.stringContaining(file),
@@ -173,7 +178,7 @@ test("what cannot be a store is refused at open, with place and reason", async (
   db.close();
   await expect(refused(newer)).rejects.toMatchObject({ code: "store_version_unknown" });
   for (const url of ["disk://", "disc:///x", "/tmp/x", "s3://h", "mem://x", "disk:///a/../b"]) {
-    await expect(openStore(url, { accessMode: "shared" })).rejects.toMatchObject({
+    await expect(openStore(url, { accessMode: "multi-process" })).rejects.toMatchObject({
       code: "invalid_store",
     });
   }
@@ -189,7 +194,7 @@ function mounted(options: string): string | undefined {
 }
 
 describe("on a file system of our own", () => {
-  test.for(["shared", "exclusive"] as const)(
+  test.for(["multi-process", "exclusive"] as const)(
     "a full disk in %s mode",
     async (accessMode, { skip }) => {
       const directory = mounted("size=24m") ?? skip("needs the right to mount");
@@ -221,9 +226,11 @@ describe("on a file system of our own", () => {
 
   test("a read-only file system is refused at open", async ({ skip }) => {
     const directory = mounted("size=24m") ?? skip("needs the right to mount");
-    await (await openStore(`disk://${directory}`, { accessMode: "shared" })).close();
+    await (await openStore(`disk://${directory}`, { accessMode: "multi-process" })).close();
     execFileSync("mount", ["-o", "remount,ro", directory]);
-    await expect(openStore(`disk://${directory}`, { accessMode: "shared" })).rejects.toMatchObject({
+    await expect(
+      openStore(`disk://${directory}`, { accessMode: "multi-process" }),
+    ).rejects.toMatchObject({
       code: "store_unusable",
     });
     expect(readdirSync(directory)).toContain("lockd.db");

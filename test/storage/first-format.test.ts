@@ -32,7 +32,7 @@ async function textOf(body: BodyOut): Promise<string> {
 
 describe.each([
   ["in exclusive mode", "exclusive", "sqlite"],
-  ["in shared mode", "shared", "sqlite"],
+  ["in multi-process mode", "multi-process", "sqlite"],
   ["turned into a shared log", "exclusive", "log"],
 ] as const)("%s", (_title, accessMode, kind) => {
   let directory: string;

@@ -8,7 +8,7 @@ import { SystemClock } from "../../src/platform/clock.ts";
 import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { type AccessMode, openStore } from "../../src/storage/open.ts";
 
-const [directory = "", accessMode = "shared"] = process.argv.slice(2);
+const [directory = "", accessMode = "multi-process"] = process.argv.slice(2);
 const storeUrl = `disk://${directory}`;
 const store = await openStore(storeUrl, { accessMode: accessMode as AccessMode });
 const bytes = Buffer.from("one");

@@ -6,7 +6,7 @@ import { randomBytes } from "node:crypto";
 import type { AccessMode } from "../../src/storage/open.ts";
 import { openStore } from "../../src/storage/open.ts";
 
-const [directory = "", accessMode = "shared", first = "0"] = process.argv.slice(2);
+const [directory = "", accessMode = "multi-process", first = "0"] = process.argv.slice(2);
 const store = await openStore(`disk://${directory}`, { accessMode: accessMode as AccessMode });
 process.stdout.write("ready\n");
 const names = 16;

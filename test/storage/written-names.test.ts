@@ -17,7 +17,7 @@ async function onDisk() {
     onTestFinished(() => store.close());
     return store;
   };
-  const store = await open("shared");
+  const store = await open("multi-process");
   let cursor = (await store.writtenSince?.("m/", undefined))?.cursor;
   const next = async () => {
     const written = await store.writtenSince?.("m/", cursor);

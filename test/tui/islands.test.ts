@@ -156,7 +156,7 @@ describe("losing an island", () => {
   test("its data stays, and another island reports the cluster", () => {
     const driver = new ClusterDriver().hearsAll().loses(0).hears(1, "us", afterLoss);
     expect(driver.header).toMatch(/\[✗ eu\] ● us .*not reachable.* leader us$/);
-    expect(driver.screen).toMatch(/2 of 3 voters answer.*\(as seen\s+by\s+us\)/s);
+    expect(driver.screen).toMatch(/2 of 3 voters respond.*\(as seen\s+by\s+us\)/s);
     expect(driver.type("2").selected).toBe("key-of-eu");
     expect(driver.type("5").screen).toMatch(/as seen by +us\n leader +us /);
     expect(driver.speech).toContain("The cluster as seen by us.");
@@ -171,14 +171,14 @@ describe("losing an island", () => {
 
   test("a voter that is down is in the headline, although nothing is stuck", () => {
     const { screen } = new ClusterDriver().hearsAll({ down: ["ap"] });
-    expect(screen).toMatch(/! Nothing is stuck on eu, but island ap \S+ does not\s+answer/);
+    expect(screen).toMatch(/! Nothing is stuck on eu, but island ap \S+ does not\s+respond/);
   });
 
   test("a lost majority is on the first screen although the selected island is down", () => {
     const driver = new ClusterDriver().hearsAll().loses(0).loses(1);
     driver.hears(2, "ap", { down: ["eu", "us"] });
     expect(driver.header).toMatch(/no majority$/);
-    expect(driver.screen).toContain("no majority: 1 of 3 voters answer");
+    expect(driver.screen).toContain("no majority: 1 of 3 voters respond");
   });
 
   test("an island of another cluster does not report for it", () => {

@@ -3,7 +3,7 @@
 import { UsageError } from "../../api/usage-error.ts";
 import type { StoreTarget } from "../../embedded/existing-store.ts";
 import { shellWord } from "../../platform/text.ts";
-import type { LogOptions } from "../../storage/persistent-store.ts";
+import type { LogOptions } from "../../ports/persistent-store.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { type ConnectInput, clientConfig, locationText, selectMode } from "../connection/mode.ts";
 import { flagSettings, serverStore } from "../serve/settings.ts";

@@ -23,7 +23,7 @@ const withoutCallerFrame = new WeakSet<object>();
  * Wraps the methods of `target` that `signatures` names. They then refuse wrong arguments, and
  * their errors point at the caller. The methods named in `synchronous` return no promise.
  */
-export function guard<Target extends object>(
+export function checkCalls<Target extends object>(
   target: Target,
   signatures: { readonly [Name in keyof Target]?: Signature },
   synchronous: readonly string[] = [],

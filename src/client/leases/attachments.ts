@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import type { AttachmentInfo as ProtocolAttachment } from "../../api/attachments.ts";
 import { LockdConfigError, LockdTransportError, SessionClosedError } from "../../api/errors.ts";
 import type { BodyOut, BodyOutStream } from "../../api/lockd.ts";
-import { guard } from "../arguments/checked-calls.ts";
+import { checkCalls } from "../arguments/checked-calls.ts";
 import { streamedBody } from "../calls/body-input.ts";
 import type { Call } from "../calls/call-types.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
@@ -71,7 +71,7 @@ export function attachmentReader(
       }
     },
   };
-  return guard(reader, readerSignatures, ["retrieveAll"]);
+  return checkCalls(reader, readerSignatures, ["retrieveAll"]);
 }
 
 /** Attachments under a session's lease. Bodies still open when the session ends are closed. */
@@ -140,7 +140,7 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
         return { deleted, ...(version > 0 ? { version } : {}) };
       }),
   };
-  return guard(store, attachmentSignatures);
+  return checkCalls(store, attachmentSignatures);
 }
 
 async function* untilSessionEnds(

@@ -1,5 +1,5 @@
 import { ServerDrainingError } from "../../api/errors.ts";
-import { guard } from "../arguments/checked-calls.ts";
+import { checkCalls } from "../arguments/checked-calls.ts";
 import { callOptions, protocolSeconds } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import { call, type Signatures } from "../calls/signatures.ts";
@@ -58,7 +58,7 @@ export class Session extends StateCalls implements LeaseSession {
   #drained = false;
 
   static {
-    guard(Session.prototype, sessionSignatures);
+    checkCalls(Session.prototype, sessionSignatures);
   }
 
   constructor(lease: HeldLease, endedBy: LeaseEnd) {

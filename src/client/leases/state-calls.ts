@@ -9,7 +9,7 @@ import type {
   UpdateRequest,
 } from "../../api/lockd.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import { guard } from "../arguments/checked-calls.ts";
+import { checkCalls } from "../arguments/checked-calls.ts";
 import { copyOfBody } from "../arguments/copies.ts";
 import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "../calls/body-input.ts";
 import { callOptions } from "../calls/call-options.ts";
@@ -70,7 +70,7 @@ export class StateCalls implements StateAccess {
   readonly lease: HeldLease;
 
   static {
-    guard(StateCalls.prototype, stateSignatures);
+    checkCalls(StateCalls.prototype, stateSignatures);
   }
 
   constructor(lease: HeldLease) {

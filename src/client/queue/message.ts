@@ -8,7 +8,7 @@ import type {
 } from "../../api/queues.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import { guard } from "../arguments/checked-calls.ts";
+import { checkCalls } from "../arguments/checked-calls.ts";
 import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import { isRetryable } from "../calls/error-tests.ts";
@@ -105,7 +105,7 @@ export class Message implements QueueMessage {
   #closing: Promise<void> | undefined;
 
   static {
-    guard(Message.prototype, messageSignatures);
+    checkCalls(Message.prototype, messageSignatures);
   }
 
   constructor(host: MessageHost, info: MessageInfo, state?: QueueState) {

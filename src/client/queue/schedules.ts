@@ -5,7 +5,7 @@ import { plainJson } from "../../api/json-text.ts";
 import type * as protocol from "../../api/schedules.ts";
 import { utf8Text } from "../../platform/bytes/buffers.ts";
 import { invalidOption, isJsonPayload } from "../arguments/argument-checks.ts";
-import { guard } from "../arguments/checked-calls.ts";
+import { checkCalls } from "../arguments/checked-calls.ts";
 import { copyOfJson } from "../arguments/copies.ts";
 import { jsonBody } from "../calls/body-input.ts";
 import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
@@ -84,7 +84,7 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
       return client.lockd.schedules.run(request, transportOptions(client, o));
     },
   };
-  return guard(api, signatures, ["list"]);
+  return checkCalls(api, signatures, ["list"]);
 }
 
 function payloadOf({ payload, contentType }: ScheduleOptions) {

@@ -22,7 +22,7 @@ import { assertFinished } from "./failed-calls.ts";
 import { type DecisionRequest, decideLocal, isRefusal, mintTxnId } from "./own-txn.ts";
 import { transactionOverError } from "./transaction-messages.ts";
 import { type TransactionContext, TransactionPart, WaitBudget } from "./transaction-part.ts";
-import type { DistributedCommit, StoreTransaction } from "./txn-ports.ts";
+import type { DistributedRun, StoreTransaction } from "./txn-ports.ts";
 import type { TransactionCalls, TransactionOptions } from "./txn-types.ts";
 
 /** Codes, besides the retryable ones, after which a new run may succeed. */
@@ -88,7 +88,7 @@ export class RunningTransaction implements TransactionCalls {
   #over = false;
 
   /** Without `distributed`, the transaction is local. */
-  constructor(client: QueueCalls, context: RunOptions, distributed?: DistributedCommit) {
+  constructor(client: QueueCalls, context: RunOptions, distributed?: DistributedRun) {
     this.txnId = context.txnId;
     this.attempt = context.attempt;
     this.signal = context.signal;

@@ -12,7 +12,7 @@ import {
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { checkOptions } from "../arguments/argument-checks.ts";
-import { guard } from "../arguments/checked-calls.ts";
+import { checkCalls } from "../arguments/checked-calls.ts";
 import { anySignal, callOptions, transportOptions, type WaitMs } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
 import type { Signatures } from "../calls/signatures.ts";
@@ -29,7 +29,7 @@ import {
   TransactionMessages,
   transactionOverError,
 } from "./transaction-messages.ts";
-import type { DistributedCommit } from "./txn-ports.ts";
+import type { DistributedRun } from "./txn-ports.ts";
 import type { TransactionAcquire, TransactionCalls, TransactionKey } from "./txn-types.ts";
 
 const anyOptions = ["options?", "object"] as const;
@@ -47,7 +47,7 @@ export interface TransactionContext extends RunContext {
   readonly correlationId: string | undefined;
   readonly budget: WaitBudget;
   /** Undefined if the transaction is local. */
-  readonly distributed: DistributedCommit | undefined;
+  readonly distributed: DistributedRun | undefined;
 }
 
 type KeyRequest = TransactionAcquire & { readonly namespace: string };
@@ -75,7 +75,7 @@ export class TransactionPart implements TransactionCalls {
     const admit = context.distributed && ((call: TransportCall) => this.#admit(call));
     const clusterId = () => this.member?.clusterId;
     this.messages = new TransactionMessages(client, { ...context, admit, clusterId });
-    guard<TransactionPart>(this, transactionSignatures);
+    checkCalls<TransactionPart>(this, transactionSignatures);
   }
 
   /** A key whose lease ended while the body kept this process too busy to renew it. */

@@ -11,7 +11,7 @@ import type { DecisionRequest, Island } from "./own-txn.ts";
 import type { TransactionCalls } from "./txn-types.ts";
 
 /** What takes one run of a transaction beyond its own store: the islands of one cluster. */
-export interface DistributedCommit {
+export interface DistributedRun {
   /** Milliseconds for all attempts of the commit together. */
   readonly commitMsMax: number;
   /** Enqueues that are still looking for their island. The commit waits for them. */

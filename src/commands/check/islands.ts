@@ -21,8 +21,8 @@ export default class CheckIslands extends CheckCommand {
 
   protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckIslands);
-    const { answeringInput } = await import("../../features/islands/cli/other-islands.ts");
-    this.input = await answeringInput(this.input);
+    const { respondingInput } = await import("../../features/islands/cli/other-islands.ts");
+    this.input = await respondingInput(this.input);
     const { probeIslands, islandMetrics } = await import(
       "../../features/diagnostics/cli/check/probes.ts"
     );

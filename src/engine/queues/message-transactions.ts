@@ -60,7 +60,7 @@ export interface MessageTransactions {
      * The writes that make a batch conditional on the transaction staying undecided. Undefined if
      * the transaction must be resolved first.
      */
-    undecidedGuard(view: View, txnId: string): readonly Write[] | undefined;
+    whileUndecided(view: View, txnId: string): readonly Write[] | undefined;
     /** @throws txn_conflict if the transaction is decided already */
     participants(txnId: string): Promise<readonly Omit<ParticipantAddress, "staged">[]>;
     membership(txnId: string, address: ParticipantAddress): Promise<Membership>;

@@ -25,7 +25,7 @@ const openPayloadsMax = 16;
 export async function queuedMessages(
   { store, clock, defaultNamespace }: PeekDependencies,
   request: observation.MessagesRequest,
-): Promise<observation.MessagesAnswer> {
+): Promise<observation.MessagesResult> {
   const prefix = nameOf(messagePrefix, checkQueue(request, defaultNamespace));
   if (request.messageId === undefined) {
     const limit = rowLimit(request.limit);

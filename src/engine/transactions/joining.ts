@@ -197,7 +197,7 @@ export class Joining {
    * The writes that make a write batch conditional on the transaction staying undecided, for taking
    * over one of its expired deliveries. Undefined if the transaction must be resolved first.
    */
-  undecidedGuard(view: View, txnId: string): readonly Write[] | undefined {
+  whileUndecided(view: View, txnId: string): readonly Write[] | undefined {
     const { log } = this.#deps;
     const record = view.read(log.ref(txnId));
     if (record === undefined) return [];

@@ -8,9 +8,9 @@
 import type { LoadedConfig } from "../../cli/connection/config-file.ts";
 import type { ConnectInput } from "../../cli/connection/mode.ts";
 import type { EncryptionOptions } from "../../ports/encryption-options.ts";
+import type { LogOptions, PersistentStore } from "../../ports/persistent-store.ts";
 import type { Cipher } from "../../ports/store-encryption.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
-import type { LogOptions, PersistentStore } from "../../storage/persistent-store.ts";
 import type { StoreAccess } from "./cli/encryption-findings.ts";
 
 export type { BodyCipher } from "./storage/body-cipher.ts";

@@ -10,7 +10,7 @@ export { islandProblems, islandsSummary, quorumOf, voterIn } from "./api/island-
 
 /** The input for another island if the usual one does not respond, else `input`. Prints nothing. */
 export async function respondingInput(input: ConnectInput): Promise<ConnectInput> {
-  return (await import("./cli/other-islands.ts")).answeringInput(input, { isQuiet: true });
+  return (await import("./cli/other-islands.ts")).respondingInput(input, { isQuiet: true });
 }
 
 /** Warns of contexts that name an island which has left the cluster. */

@@ -109,7 +109,7 @@ export class RenewalTtl {
   }
 
   /** For a request that got no response, and that the transport has sent again by itself. */
-  readonly onLostAnswer = (): void => {
+  readonly onLostResponse = (): void => {
     this.#unconfirmed += 1;
   };
 

@@ -44,7 +44,7 @@ function withRawBytes(text: string, candidates: readonly (Buffer | undefined)[])
 }
 
 /** Our arguments with their original bytes. Call it before the process's title is set. */
-export function exactWords(words: readonly string[]): readonly string[] {
+export function undecodedWords(words: readonly string[]): readonly string[] {
   if (!words.some((word) => word.includes(replacement))) return words;
   const argvs = sources().map((pid) => entriesOf("cmdline", pid));
   return words.map((word, at) =>

@@ -132,11 +132,11 @@ class MeasuredLease {
 
   async renew(timing: LeaseTiming, signal: AbortSignal): Promise<void> {
     const lease = this.#lease;
-    const { onLostAnswer } = this.#renewalTtl;
+    const { onLostResponse } = this.#renewalTtl;
     const expiryBeforeMs = lease.expiryMs;
     const passedMs = Math.max(0, this.#clock.nowMs() - this.#respondedAt);
     await this.#renewalTtl.send(timing, async (ttlSeconds) => {
-      await lease.renew({ signal, onLostAnswer }, ttlSeconds);
+      await lease.renew({ signal, onLostResponse }, ttlSeconds);
       this.#extraSeconds = ttlSeconds - timing.ttlSeconds;
     });
     this.#respondedAt = this.#clock.nowMs();

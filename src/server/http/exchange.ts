@@ -4,7 +4,7 @@ import type { Cluster } from "../../api/cluster.ts";
 import type { Enrolment, EnrolRequest } from "../../api/enrolment.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
-import type { AnswerReader, LockdCall, ServedLockd } from "../../api/lockd.ts";
+import type { LockdCall, ResponseReader, ServedLockd } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import type { AnyOperation } from "../../api/operations/operation.ts";
 import { webSocketHeader, webSocketProtocol } from "../../api/websocket/protocol.ts";
@@ -57,7 +57,7 @@ interface ExchangeServer {
  * One request and its response; also the call context that the engine gets. The signals are created
  * lazily, because most requests finish without waiting.
  */
-export class Exchange implements LockdCall, AnswerReader {
+export class Exchange implements LockdCall, ResponseReader {
   readonly request: HttpRequest;
   readonly response: HttpResponse;
   readonly correlationId: string;
@@ -171,7 +171,7 @@ export class Exchange implements LockdCall, AnswerReader {
     return { signal: waitSignal, waitSignal, correlationId, caller, reader };
   }
 
-  get reader(): AnswerReader {
+  get reader(): ResponseReader {
     return this;
   }
 

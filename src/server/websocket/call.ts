@@ -5,7 +5,7 @@ import { type Caller, permissionsFor } from "../../api/access.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import { joinExact } from "../../api/exact-seconds.ts";
 import { printJson } from "../../api/json-text.ts";
-import type { AnswerReader } from "../../api/lockd.ts";
+import type { ResponseReader } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type AnyFields, type Json, writeFields } from "../../api/operations/fields.ts";
 import { keepsCaseHeader } from "../../api/operations/keys.ts";
@@ -42,7 +42,7 @@ interface CallDependencies {
   readonly session: CallSession;
 }
 
-export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
+export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   readonly id: number;
   readonly correlationId: string;
   readonly caller: Caller | undefined;
@@ -119,7 +119,7 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
     return this.#window >= this.#wholeWindow;
   }
 
-  get reader(): AnswerReader {
+  get reader(): ResponseReader {
     return this;
   }
 

@@ -1,4 +1,5 @@
 import { retryWhileBusy } from "../../platform/files/sqlite-failure.ts";
+import type { PersistentStore } from "../../ports/persistent-store.ts";
 import type {
   ApplyResult,
   ObjectStream,
@@ -10,7 +11,6 @@ import type {
 import { type Snapshot, StoreFailure } from "../../ports/store.ts";
 import type { StoreSpace } from "../../ports/store-space.ts";
 import { RecordStore } from "../common/record-store.ts";
-import type { PersistentStore } from "../persistent-store.ts";
 import type { ContentFiles } from "./content-files.ts";
 import type { SpaceKeeper } from "./space-keeper.ts";
 import { SqliteRows } from "./sqlite-rows.ts";

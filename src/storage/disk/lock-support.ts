@@ -8,8 +8,8 @@ import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { brokenLocksAdvice, failingLocksReason } from "../../platform/files/file-systems.ts";
 import { databaseLock, isListed } from "../../platform/files/own-locks.ts";
+import type { PersistentStoreOptions } from "../../ports/persistent-store.ts";
 import { StoreFailure } from "../../ports/store.ts";
-import type { PersistentStoreOptions } from "../persistent-store.ts";
 import { OwnerLock } from "./ownership.ts";
 
 /**

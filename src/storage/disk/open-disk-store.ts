@@ -20,8 +20,8 @@ import {
   retryWhileBusy,
   storeFailureOf,
 } from "../../platform/files/sqlite-failure.ts";
+import type { PersistentStore, PersistentStoreOptions } from "../../ports/persistent-store.ts";
 import { StoreFailure } from "../../ports/store.ts";
-import type { PersistentStore, PersistentStoreOptions } from "../persistent-store.ts";
 import { ContentFiles } from "./content-files.ts";
 import { DirectoryMutex } from "./directory-mutex.ts";
 import { segmentsIn } from "./journal/segment-format.ts";
@@ -57,7 +57,11 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
     // Even an empty database would keep the directory from becoming a shared log instead.
     if (!existsSync(file)) refuseFailingLocks(directory);
     // On a nearly full disk SQLite cannot create its side files. Open the database for each use.
-    if (options.accessMode === "shared" && existsSync(file) && !hasFreeSpace(file, freeBytesMin)) {
+    if (
+      options.accessMode === "multi-process" &&
+      existsSync(file) &&
+      !hasFreeSpace(file, freeBytesMin)
+    ) {
       return await multiProcessStore(directory, new MultiProcessRows(file, undefined));
     }
     // Other processes may be creating, closing or recovering the database at this moment.

@@ -4,8 +4,8 @@
 import type { StatusResult } from "../../api/lockd.ts";
 import type {
   ChangeEvent,
-  MessagesAnswer,
-  NamesAnswer,
+  MessagesResult,
+  NamesResult,
   Overview,
   OverviewCounts,
   OverviewOrder,
@@ -87,7 +87,7 @@ export interface Content {
 
 /** What a page shows. */
 export type Detail =
-  | ({ readonly kind: "namespaces" } & NamesAnswer)
+  | ({ readonly kind: "namespaces" } & NamesResult)
   | ({ readonly kind: "stored" } & Pick<QueryKeys, "namespace" | "keys" | "cursor">)
   | { readonly kind: "key"; readonly status: StatusResult; readonly state: Content | undefined }
   | {
@@ -96,7 +96,7 @@ export type Detail =
       readonly stats: QueueStats;
       readonly dead: DeadLetterList;
       /** Undefined from a Go or 0.1.0 server. */
-      readonly live: MessagesAnswer | undefined;
+      readonly live: MessagesResult | undefined;
     }
   | {
       readonly kind: "message";

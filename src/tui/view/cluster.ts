@@ -141,7 +141,7 @@ export function islandLines(context: RenderContext): readonly Line[] {
     ...fieldLines(state, "leader", ...leaderField(status, nowMs)),
     ...(config === undefined
       ? fieldLines(state, "votes", "no cluster yet", "bad")
-      : fieldLines(state, "votes", votes, quorum.answering < quorum.needed ? "bad" : "plain")),
+      : fieldLines(state, "votes", votes, quorum.responding < quorum.needed ? "bad" : "plain")),
     ...fieldLines(
       state,
       "servers",

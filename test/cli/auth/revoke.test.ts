@@ -167,7 +167,7 @@ test("with separate files only the store changes, and --repair replaces its list
   await run("acquire", "k", "--store", store);
   const revoking = (...words: string[]) => run("auth:revoke", ...words, ...flags, "--store", store);
   expect((await revoking("a")).stdout).toMatch(/^saved in the store/);
-  const opened = await openStore(store, { accessMode: "shared" });
+  const opened = await openStore(store, { accessMode: "multi-process" });
   const step = { name: ".lockd/revoked", bytes: Buffer.from("x"), when: { kind: "any" } } as const;
   await opened.apply([{ kind: "put", ...step }]).finally(() => opened.close());
   expect((await revoking("b")).stderr).toContain("lockd auth revoke --repair");

@@ -162,7 +162,7 @@ test("an encrypted store gets no new CA; with the old one put back, all is made"
   const store = `disk://${at("../store")}`;
   await boot({}, { store });
   const encryption = { bundle: at("server.pem") };
-  await (await openStore(store, { accessMode: "shared", encryption })).close();
+  await (await openStore(store, { accessMode: "multi-process", encryption })).close();
   const ca = textAt("ca.pem");
   for (const name of ["ca.pem", "server.pem"]) rmSync(at(name));
   const wanted = new RegExp(`${(await storeEncryption(store))?.keyIds[0]}.* put \\S+ca.pem back`);
@@ -171,7 +171,7 @@ test("an encrypted store gets no new CA; with the old one put back, all is made"
   expect([existsSync(at("ca.pem")), existsSync(at("../new"))]).toEqual([false, false]);
   writeFileSync(at("ca.pem"), ca);
   await boot();
-  await (await openStore(store, { accessMode: "shared", encryption })).close();
+  await (await openStore(store, { accessMode: "multi-process", encryption })).close();
 });
 
 test("a second run changes nothing, and warns of bundles that are about to expire", async () => {

@@ -12,7 +12,7 @@ import {
   advancing,
   leaseExpired,
   leaseRequired,
-  lostAnswer,
+  lostResponse,
   passive,
   request,
   sessionFixture,
@@ -227,7 +227,7 @@ describe("acquireForUpdate", () => {
 
   it("does not run the handler again when a lost response turns out to be a commit", async () => {
     const { client, lockd, clock } = sessionFixture();
-    lockd.lose("release", lostAnswer());
+    lockd.lose("release", lostResponse());
     let runs = 0;
     const update = client.acquireForUpdate(request, async (context) => {
       runs += 1;
@@ -243,7 +243,7 @@ describe("acquireForUpdate", () => {
   function diesAfterCommit(refusals: number) {
     const { client, lockd, clock } = sessionFixture();
     const refused = new LockdTransportError("transport", "connection refused");
-    lockd.lose("release", lostAnswer()).fail("release", refused, refusals);
+    lockd.lose("release", lostResponse()).fail("release", refused, refusals);
     const update = client.acquireForUpdate(request, async (context) => {
       await context.save((await context.loadOr(0)) + 1);
     });
@@ -295,7 +295,7 @@ describe("acquireForUpdate", () => {
 
   it("gives the lease back and runs again when the commit was certainly not made", async () => {
     const { client, lockd, clock } = sessionFixture({ failureRetries: 1 });
-    lockd.fail("release", lostAnswer(), 2 * (1 + lostReleaseRetries));
+    lockd.fail("release", lostResponse(), 2 * (1 + lostReleaseRetries));
     let runs = 0;
     const update = client.acquireForUpdate(request, async (context) => {
       runs += 1;
@@ -308,7 +308,7 @@ describe("acquireForUpdate", () => {
 
   it("never runs the handler again after a fused commit of unknown outcome", async () => {
     const { client, lockd, clock } = sessionFixture();
-    lockd.lose("update", lostAnswer());
+    lockd.lose("update", lostResponse());
     let runs = 0;
     const update = client.acquireForUpdate(request, async (context) => {
       runs += 1;

@@ -16,7 +16,7 @@ import { failureOf, httpLockdAt, lease, serve } from "../transports/http/http-fi
 import {
   advancing,
   leaseRequired,
-  lostAnswer,
+  lostResponse,
   request,
   sessionFixture,
 } from "./session-fixture.ts";
@@ -147,7 +147,7 @@ describe("staged attachments and a lease that is gone", () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.attachments.attach({ name: "f", body: "mine" });
-    lockd.lose("release", lostAnswer()).fail("release", leaseRequired);
+    lockd.lose("release", lostResponse()).fail("release", leaseRequired);
     await advancing(clock, session.release(), 10);
     const body = await client.publicAttachments("orders/1").retrieve({ name: "f" });
     expect(await body.text()).toBe("mine");
@@ -160,7 +160,7 @@ describe("staged attachments and a lease that is gone", () => {
     const { key, leaseId, txnId, fencingToken } = await client.acquire(request);
     const view = client.attachSession({ key, leaseId, txnId, fencingToken });
     await view.attachments.attach({ name: "f", body: "mine" });
-    lockd.lose("release", lostAnswer()).fail("release", leaseRequired);
+    lockd.lose("release", lostResponse()).fail("release", leaseRequired);
     await advancing(clock, view.release(), 10);
     const body = await client.publicAttachments("orders/1").retrieve({ name: "f" });
     expect(await body.text()).toBe("mine");
@@ -176,7 +176,7 @@ describe("staged attachments and a lease that is gone", () => {
     const other = await client.acquire({ ...request, owner: "w2" });
     await other.attachments.attach({ name: "f", body: "theirs" });
     await other.release();
-    lockd.fail("release", lostAnswer()).fail("release", leaseRequired);
+    lockd.fail("release", lostResponse()).fail("release", leaseRequired);
     const released = failureOf(advancing(clock, view.release(), 10));
     expect(await released).toMatchObject({ name: "LeaseLostError", staged: true });
     const body = await client.publicAttachments("orders/1").retrieve({ name: "f" });

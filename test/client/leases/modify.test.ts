@@ -10,7 +10,7 @@ import { openTestLockd } from "../../../src/testing/testing.ts";
 import { ProbedLockd } from "../../support/probed-lockd.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { advancing, lostAnswer } from "./session-fixture.ts";
+import { advancing, lostResponse } from "./session-fixture.ts";
 
 const notFound = apiErrorOf("not_found", "there is no /v1/x/replace here", { status: 404 });
 
@@ -205,7 +205,7 @@ describe("a lost response", () => {
     lockd.next("replace", async (_, through) => {
       if (arrives) await through();
       await meanwhile();
-      throw lostAnswer();
+      throw lostResponse();
     });
   }
 
@@ -235,7 +235,7 @@ describe("a lost response", () => {
     let arrive: () => Promise<unknown> = () => Promise.reject(new Error("nothing was sent"));
     lockd.next("replace", (_, through) => {
       arrive = through;
-      throw lostAnswer();
+      throw lostResponse();
     });
     lockd.next("acquire", async (_, through) => {
       await holder.release();
@@ -283,7 +283,9 @@ describe("a lost response", () => {
   test("is unknown if no server responds, and the next call is a new change", async () => {
     const { client, lockd } = await setUp();
     await count(client);
-    lockd.lose("replace", lostAnswer()).fail("replace", new LockdTimeoutError("timeout", "silent"));
+    lockd
+      .lose("replace", lostResponse())
+      .fail("replace", new LockdTimeoutError("timeout", "silent"));
     await expect(count(client)).rejects.toMatchObject({ code: "timeout", outcomeUnknown: true });
     expect(await count(client)).toBe(3);
   });

@@ -42,7 +42,7 @@ export const leaseRequired = apiErrorOf("lease_required", "gone", { status: 403 
 export const leaseExpired = apiErrorOf("lease_expired", "ran out", { status: 403 });
 
 /** The response of a request that may have taken effect was lost. */
-export function lostAnswer(): LockdTransportError {
+export function lostResponse(): LockdTransportError {
   return new LockdTransportError("transport", "cut", { outcomeUnknown: true });
 }
 

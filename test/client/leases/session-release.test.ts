@@ -6,7 +6,7 @@ import { failureOf } from "../transports/http/http-fixture.ts";
 import {
   advancing,
   leaseRequired,
-  lostAnswer,
+  lostResponse,
   passive,
   request,
   sessionFixture,
@@ -105,7 +105,7 @@ describe("release", () => {
   it("an update of unknown outcome counts as staged", async () => {
     const { client, lockd } = sessionFixture();
     const session = await client.acquire(request);
-    lockd.fail("update", lostAnswer());
+    lockd.fail("update", lostResponse());
     expect(await failureOf(session.save(1))).toMatchObject({ outcomeUnknown: true });
     lockd.fail("release", leaseRequired);
     expect(await failureOf(session.release())).toMatchObject({ staged: true });
@@ -123,7 +123,7 @@ describe("release", () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.save(1);
-    lockd.lose("release", lostAnswer()).fail("release", leaseRequired);
+    lockd.lose("release", lostResponse()).fail("release", leaseRequired);
     await advancing(clock, session.release(), 10);
     expect(session.released).toBe(true);
   });
@@ -132,7 +132,7 @@ describe("release", () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.save(1);
-    lockd.lose("release", lostAnswer()).fail("release", lostAnswer(), lostReleaseRetries);
+    lockd.lose("release", lostResponse()).fail("release", lostResponse(), lostReleaseRetries);
     const lost = failureOf(advancing(clock, session.release(), 10));
     expect(await lost).toMatchObject({ outcomeUnknown: true });
     expect(lockd.requests("release")).toHaveLength(1 + lostReleaseRetries);
@@ -151,7 +151,7 @@ describe("release", () => {
         await new Promise<void>((resolve) =>
           clock.schedule(Math.min(400, Number(call.timeoutMs)), resolve),
         );
-        throw lostAnswer();
+        throw lostResponse();
       });
     }
     const startMs = clock.monotonicMs();
@@ -169,7 +169,7 @@ describe("release", () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.save(1);
-    lockd.lose("release", lostAnswer()).fail("release", leaseRequired);
+    lockd.lose("release", lostResponse()).fail("release", leaseRequired);
     await advancing(clock, session.release({ timeoutMs: 1_000 }), 10);
     const lookupMs = lockd.calls.find(({ verb }) => verb === "describe")?.call.timeoutMs;
     expect(lookupMs).toBeGreaterThan(0);
@@ -179,7 +179,7 @@ describe("release", () => {
   it("is not sent again when its caller has given up", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
-    lockd.fail("release", lostAnswer(), 2);
+    lockd.fail("release", lostResponse(), 2);
     const given = new AbortController();
     const released = failureOf(session.release({ signal: given.signal }));
     await until(() => expect(lockd.requests("release")).toHaveLength(1));
@@ -302,7 +302,7 @@ describe("fused save and release", () => {
   it("can be repeated after a lost response", async () => {
     const { client, lockd } = sessionFixture();
     const session = await client.acquire(request);
-    lockd.lose("update", lostAnswer());
+    lockd.lose("update", lostResponse());
     expect(await failureOf(session.saveAndRelease(1))).toMatchObject({ outcomeUnknown: true });
     expect(await session.saveAndRelease(1)).toMatchObject({ newVersion: 1 });
     expect(await client.load("orders/1")).toBe(1);

@@ -3,7 +3,7 @@ import { describe, expect, test, vi } from "vitest";
 import { apiErrorOf } from "../../../src/api/errors.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { until } from "../../support/until.ts";
-import { advancing, lostAnswer, sessionFixture } from "./session-fixture.ts";
+import { advancing, lostResponse, sessionFixture } from "./session-fixture.ts";
 
 const request = { key: "Jobs", owner: "me", ttlMs: 600_000, slots: 3 };
 
@@ -124,14 +124,14 @@ test("without a change stream or the right to read, a slot that expires is found
 
 test("a grant whose response was lost is found again, and no second slot is taken", async () => {
   const { client, lockd, clock } = sessionFixture();
-  lockd.lose("acquire", lostAnswer());
+  lockd.lose("acquire", lostResponse());
   const lease = await advancing(clock, client.acquire(request));
   expect(lease).toMatchObject({ key: "Jobs/1", fencingToken: 1 });
 });
 
 test("a server that remains unreachable ends the wait after the usual retries", async () => {
   const { client, lockd, clock } = sessionFixture({ failureRetries: 2 });
-  lockd.fail("acquire", lostAnswer(), 9);
+  lockd.fail("acquire", lostResponse(), 9);
   await expect(advancing(clock, client.acquire(request))).rejects.toMatchObject({
     code: "transport",
   });

@@ -5,7 +5,12 @@ import type { TransactionKey } from "../../../src/client/txn/txn-types.ts";
 import type { LockdClient, Transaction } from "../../../src/client/types.ts";
 import type { ClientClock } from "../../../src/platform/client-ports.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
-import { advancing, leaseExpired, lostAnswer, sessionFixture } from "../leases/session-fixture.ts";
+import {
+  advancing,
+  leaseExpired,
+  lostResponse,
+  sessionFixture,
+} from "../leases/session-fixture.ts";
 import { TxnProbe } from "./txn-probe.ts";
 
 function fixture() {
@@ -113,7 +118,7 @@ test("a change nobody waited for is committed all the same", async () => {
 
 test("a commit whose response is lost is decided again, and once only", async () => {
   const { client, read, clock, probe } = fixture();
-  probe.lose(lostAnswer(), 3);
+  probe.lose(lostResponse(), 3);
   await advancing(clock, client.transaction(twoKeys), 10);
   expect(probe.decisions.map(({ state }) => state)).toEqual(Array(4).fill("commit"));
   expect(await read("a")).toEqual({ by: "a" });
@@ -122,7 +127,7 @@ test("a commit whose response is lost is decided again, and once only", async ()
 
 test("a commit of unknown outcome is reported as such and not run again", async () => {
   const { client, clock, probe } = fixture();
-  probe.lose(lostAnswer(), 10_000);
+  probe.lose(lostResponse(), 10_000);
   let runs = 0;
   const running = client.transaction(
     async (tx) => {
@@ -270,7 +275,7 @@ function losingOneDequeue(lockd: ReturnType<typeof fixture>["lockd"]): void {
         const response: unknown = await Reflect.apply(member, target, call);
         if (name !== "dequeue" || losses === 0) return response;
         losses -= 1;
-        throw lostAnswer();
+        throw lostResponse();
       };
     },
   });

@@ -30,11 +30,11 @@ const stores = {
   async disk() {
     const directory = await mkdtemp(path.join(tmpdir(), "lockd-long-"));
     onTestFinished(() => rm(directory, { recursive: true }));
-    return () => openStore(`disk://${directory}`, { accessMode: "shared" });
+    return () => openStore(`disk://${directory}`, { accessMode: "multi-process" });
   },
   async log() {
     const log = { ports: { blobs: new MemoryBlobs(Date.now) } };
-    return () => openStore("aws://unused", { accessMode: "shared", log });
+    return () => openStore("aws://unused", { accessMode: "multi-process", log });
   },
 };
 

@@ -192,7 +192,7 @@ class Stage {
       if (racesRedrive) await engine.queues.redrive({ queue, all: true });
       return [...first, ...(await store.getMany(names.slice(1)))];
     };
-    await engine.sweepShared();
+    await engine.takeSweepTurn();
     store.getMany = getMany;
     const names = [...store.objects.keys(), ...store.streams.keys()];
     const kinds = { messages: "m/", dead: "x/", groups: "g/", keys: "d/", payloads: "p/" };

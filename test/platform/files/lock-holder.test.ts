@@ -36,7 +36,7 @@ async function reportOf(call: () => Promise<unknown>): Promise<string> {
 
 test("a stopped writer is named by a write and by doctor, and does not block reads", async () => {
   const url = `disk://${directory}`;
-  await (await openStore(url, { accessMode: "shared" })).close();
+  await (await openStore(url, { accessMode: "multi-process" })).close();
   const program = path.join(import.meta.dirname, "../../storage/disk/put-process.ts");
   const writer = spawn(process.execPath, [program, directory, "secret", "stopped"]);
   onTestFinished(() => void writer.kill("SIGKILL"));
@@ -44,7 +44,7 @@ test("a stopped writer is named by a write and by doctor, and does not block rea
   const holder = `held by process ${writer.pid} (node put-process.ts), which is stopped`;
   const advice = `resume that process with \`kill -CONT ${writer.pid}\``;
 
-  const store = await openStore(url, { accessMode: "shared" });
+  const store = await openStore(url, { accessMode: "multi-process" });
   onTestFinished(() => store.close());
   expect(await store.get("a")).toBeUndefined();
   const report = await reportOf(() => put(store, "a", "x"));

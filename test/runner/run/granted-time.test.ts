@@ -133,7 +133,7 @@ test.for(["given up", "sent again"])("a late renewal, %s, undercuts no longer on
   lockd.next("keepAlive", async ({ call }, through) => {
     arrive = through;
     if (how === "given up") throw new Error("no response");
-    call.onLostAnswer?.();
+    call.onLostResponse?.();
     return await through();
   });
   if (how === "given up") await expect(leases.renew(signal)).rejects.toThrow("no response");

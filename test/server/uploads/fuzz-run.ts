@@ -164,7 +164,7 @@ export class FuzzRun {
     // Before it is opened, which would remove temporary files.
     const files = contentFiles(`${this.#directory}/store`).length;
     const log = { settings, ports: blobs && { blobs } };
-    const store = await openStore(url, { accessMode: "shared", encryption, log });
+    const store = await openStore(url, { accessMode: "multi-process", encryption, log });
     try {
       return Math.max(files, (await store.listStreams("", { limit: 1_000 })).names.length);
     } finally {

@@ -96,7 +96,7 @@ export class EngineLife {
         const result = await (partOf(engine) as Methods)[name]?.(...args);
         if (name !== "sweep") return result;
         // A long pause closes the engine, and only the shared sweep remembers orphans beyond that.
-        if (this.#dependencies.cluster.isAtRest) await engine.sweepShared();
+        if (this.#dependencies.cluster.isAtRest) await engine.takeSweepTurn();
         // What a sweep has deleted is deferred to the next frame, and the checks do not wait for
         // one.
         await store.listStreams("", { limit: 1 });

@@ -13,7 +13,7 @@ export function sweepUser({ scenario, scheduler, network, nodes, rng }: ActorDep
         const opsMax = rng.pick([5, 100]);
         const run: QueueCall["run"] = async (_queues, signal) =>
           isShared
-            ? { dueInMs: await node.engine.sweepShared(signal) }
+            ? { dueInMs: await node.engine.takeSweepTurn(signal) }
             : node.engine.sweep({ opsMax, signal });
         await network.call(node, { verb: "sweep", about: { isShared }, run }, callTimeoutMs);
       }

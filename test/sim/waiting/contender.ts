@@ -67,7 +67,9 @@ export class Contender {
     return outcome;
   }
 
-  /** As the library does it: waits for an offer, and comes back if somebody else was faster. */
+  /**
+   * As the library does it: waits for a reservation, and comes back if somebody else was faster.
+   */
   async #takeSlot(turn: Turn): Promise<QueueOutcome> {
     const { rng, oracle, slots = 1 } = this.#deps;
     const request = { ...identityOf(turn), slots };

@@ -45,8 +45,8 @@ export const waitingMutants: readonly WaitingMutant[] = [
     }),
   },
   {
-    name: "an offer ignores the registry",
-    bug: "a free slot is offered although an older waiter of another node has none",
+    name: "a reservation ignores the registry",
+    bug: "a free slot is reserved although an older waiter of another node has none",
     property: "W02 order",
     install: withWaiters((waiter, { attempt, slots }) => {
       if (slots !== undefined) waiter.attempt = () => attempt(() => 0);

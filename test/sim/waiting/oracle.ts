@@ -75,7 +75,9 @@ export class Oracle {
   readonly #scheduler: Scheduler;
   readonly #options: OracleOptions;
   readonly #stored = new Map<string, { readonly record: KeyRecord; readonly atMs: number }>();
-  /** By node, and over all: when a process or a caller with an offer last stopped or went on. */
+  /**
+   * By node, and over all: when a process or a caller with a reservation last stopped or went on.
+   */
   readonly #stoppedMs = new Map<SimNode, number>();
   #disturbedMs = 0;
   #lastNode: SimNode | undefined;

@@ -1,4 +1,6 @@
-/** The record cache of shared mode: it saves reads, and never hides a write of anybody else. */
+/**
+ * The record cache of multi-process mode: it saves reads, and never hides a write of anybody else.
+ */
 import { mkdtempSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -30,7 +32,7 @@ function kept<T extends { close(): unknown }>(one: T): T {
   return one;
 }
 
-const open = async (accessMode: AccessMode = "shared") =>
+const open = async (accessMode: AccessMode = "multi-process") =>
   kept(await openStore(`disk://${directory}`, { accessMode }));
 const any = { kind: "any" } as const;
 const put = (name: string, text: string) =>

@@ -47,8 +47,8 @@ test("while the version cannot be read, a write to the WAL counts as a commit", 
 
 test("a store reports its own commits and those of others", async () => {
   const url = `disk://${newDirectory()}/store`;
-  const own = await openStore(url, { accessMode: "shared" });
-  const other = await openStore(url, { accessMode: "shared" });
+  const own = await openStore(url, { accessMode: "multi-process" });
+  const other = await openStore(url, { accessMode: "multi-process" });
   const changed = vi.fn();
   const watcher = own.watch?.(changed);
   onTestFinished(async () => {

@@ -73,7 +73,7 @@ async function* body(size: number): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < size; at += 65_536) yield Buffer.alloc(65_536);
 }
 
-describe.each(["shared", "exclusive"] as const)("in %s mode", (accessMode) => {
+describe.each(["multi-process", "exclusive"] as const)("in %s mode", (accessMode) => {
   test("data stops at the reserve, keys later, and a purge shrinks the files", async (context) => {
     const disk = smallDisk(context, accessMode);
     const store = await disk.open();
@@ -112,7 +112,7 @@ describe.each(["shared", "exclusive"] as const)("in %s mode", (accessMode) => {
 
   test("a tiny store opens again and again on a disk that is kept full", async (context) => {
     const disk = smallDisk(context, accessMode);
-    const made = await disk.open("shared");
+    const made = await disk.open("multi-process");
     await renew(made);
     await made.close();
     for (let round = 0; round < 3; round += 1) {
@@ -142,7 +142,7 @@ describe.each(["shared", "exclusive"] as const)("in %s mode", (accessMode) => {
 
   test("a database that never could shrink does so after a purge", async (context) => {
     const disk = smallDisk(context, accessMode);
-    await (await disk.open("shared")).close();
+    await (await disk.open("multi-process")).close();
     const db = new Database(path.join(disk.directory, "lockd.db"));
     const insert = db.prepare("INSERT INTO objects VALUES(?, 0, zeroblob(3000))");
     db.transaction(() => Array.from({ length: 2_200 }, (_, at) => insert.run(`r/${at}`)))();
@@ -168,7 +168,7 @@ describe.each(["shared", "exclusive"] as const)("in %s mode", (accessMode) => {
 });
 
 test("a query scans when the disk has no room to update the index", async (context) => {
-  const disk = smallDisk(context, "shared");
+  const disk = smallDisk(context, "multi-process");
   const lockd = new LocalLockd({ store: `disk://${disk.directory}` });
   context.onTestFinished(() => lockd.close());
   const lease = await lockd.acquire({ key: "k", owner: "o" });

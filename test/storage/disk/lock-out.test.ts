@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { lockOutOlderReleases } from "../../../src/engine/records/store-mark.ts";
 import { openDiskStore } from "../../../src/storage/disk/open-disk-store.ts";
 
-test.each(["shared", "exclusive"] as const)(
+test.each(["multi-process", "exclusive"] as const)(
   "the format has changed when the lock-out returns (%s)",
   async (accessMode) => {
     const directory = mkdtempSync(path.join(tmpdir(), "lockd-lock-out-"));

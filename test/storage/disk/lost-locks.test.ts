@@ -36,7 +36,7 @@ beforeEach(({ skip }) => {
 });
 
 async function open(): Promise<Store> {
-  const store = await openStore(`disk://${directory}`, { accessMode: "shared" });
+  const store = await openStore(`disk://${directory}`, { accessMode: "multi-process" });
   onTestFinished(() => store.close());
   return store;
 }
@@ -182,7 +182,7 @@ async function storeInThread(): Promise<Worker & { readonly gate: Int32Array }> 
   const source = `
     const { parentPort, workerData } = process.getBuiltinModule("node:worker_threads");
     import(workerData.module).then(async ({ openStore }) => {
-      globalThis.store = await openStore(workerData.url, { accessMode: "shared" });
+      globalThis.store = await openStore(workerData.url, { accessMode: "multi-process" });
       parentPort.once("message", () => {
         parentPort.postMessage("blocked");
         Atomics.wait(workerData.gate, 0, 0);
@@ -274,7 +274,7 @@ test("a mutex that is never freed delays a store, but does not block it", async 
 
 describe("the index", () => {
   test("finds what another process has published since", async () => {
-    const indexed = await IndexedStore.onDisk("shared", { directory });
+    const indexed = await IndexedStore.onDisk("multi-process", { directory });
     onTestFinished(() => indexed.index.close().then(() => indexed.store.close()));
     const selector = checkSelector(parseSelector("/n=1"));
     await indexed.put("a:first", '{"n":1}');
@@ -294,7 +294,7 @@ describe("the index", () => {
   });
 
   test("is replaced if the locks are lost during a write", async () => {
-    const indexed = await IndexedStore.onDisk("shared", { directory });
+    const indexed = await IndexedStore.onDisk("multi-process", { directory });
     onTestFinished(() => indexed.store.close());
     await indexed.put("a:large", '{"n":1}', { apart: true });
     const { objects: records = [], cursor = "" } =

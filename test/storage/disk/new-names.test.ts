@@ -10,20 +10,26 @@ const create = (name: string) =>
 
 const names = (folder: string) => Array.from({ length: 20 }, (_, at) => `${folder}/${at + 10}`);
 
-test.each(["shared", "exclusive"] as const)("any name that exists conflicts: %s", async (mode) => {
-  const directory = mkdtempSync(path.join(tmpdir(), "lockd-new-names-"));
-  const open = () => openStore(`disk://${directory}`, { accessMode: mode });
-  const first = await open();
-  await first.apply(["a/10", "b/19", "c/29"].map(create));
-  // Closing moves the records from the journal into rows.
-  await first.close();
-  const store = await open();
-  onTestFinished(async () => {
-    await store.close();
-    rmSync(directory, { recursive: true });
-  });
-  const batches = [names("a"), names("b"), names("c"), [...names("d"), "a/10"], names("d")];
-  const results = [];
-  for (const batch of batches) results.push(await store.apply(batch.map(create)));
-  expect(results).toMatchObject([...[0, 9, 19, 20].map((step) => ({ step })), { kind: "applied" }]);
-});
+test.each(["multi-process", "exclusive"] as const)(
+  "any name that exists conflicts: %s",
+  async (mode) => {
+    const directory = mkdtempSync(path.join(tmpdir(), "lockd-new-names-"));
+    const open = () => openStore(`disk://${directory}`, { accessMode: mode });
+    const first = await open();
+    await first.apply(["a/10", "b/19", "c/29"].map(create));
+    // Closing moves the records from the journal into rows.
+    await first.close();
+    const store = await open();
+    onTestFinished(async () => {
+      await store.close();
+      rmSync(directory, { recursive: true });
+    });
+    const batches = [names("a"), names("b"), names("c"), [...names("d"), "a/10"], names("d")];
+    const results = [];
+    for (const batch of batches) results.push(await store.apply(batch.map(create)));
+    expect(results).toMatchObject([
+      ...[0, 9, 19, 20].map((step) => ({ step })),
+      { kind: "applied" },
+    ]);
+  },
+);

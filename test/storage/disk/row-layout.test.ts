@@ -59,10 +59,10 @@ async function readAll(store: Store) {
   return { objects, changes, names: (await store.list("k/", { limit: 1_000 })).names };
 }
 
-test.each<AccessMode>(["shared", "exclusive"])(
+test.each<AccessMode>(["multi-process", "exclusive"])(
   "%s: answers like a new database",
   async (accessMode) => {
-    await withStore("old", "shared", async () => {});
+    await withStore("old", "multi-process", async () => {});
     for (const end of ["", "-wal", "-shm"])
       rmSync(`${directory}/old/lockd.db${end}`, { force: true });
     makeFirstLayout();

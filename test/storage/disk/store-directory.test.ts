@@ -47,7 +47,7 @@ async function partsOf(url: string, accessMode: AccessMode) {
 
 const kinds = [
   ["a database", "", "exclusive"],
-  ["a shared log", "?shared=1", "shared"],
+  ["a shared log", "?shared=1", "multi-process"],
 ] as const;
 
 test.each(kinds)("all of %s is open to its directory's group", async (_, option, accessMode) => {
@@ -87,7 +87,7 @@ test.skipIf(!isRoot)("root's store does not go to the owner of a database beside
   chmodSync(top, 0o1777);
   writeFileSync(path.join(top, "lockd.db"), "");
   chownSync(path.join(top, "lockd.db"), user, user);
-  const parts = await partsOf(`disk://${top}/store`, "shared");
+  const parts = await partsOf(`disk://${top}/store`, "multi-process");
   expect(parts.filter(({ found }) => found.uid !== 0).map(({ name }) => name)).toEqual([
     "lockd.db",
   ]);
@@ -109,7 +109,7 @@ test.skipIf(!isRoot)("root keeps no cache in a user's home", () => {
 });
 
 test("a private store stays private in a group's directory, and doctor says so", async () => {
-  await partsOf(`disk://${top}`, "shared");
+  await partsOf(`disk://${top}`, "multi-process");
   chmodSync(top, 0o2770);
   const parts = await partsOf(`disk://${top}`, "exclusive");
   expect(parts.filter(({ found }) => (found.mode & 0o077) !== 0)).toEqual([]);
@@ -124,7 +124,7 @@ test.each([
   ["~/store", "no shell has expanded ~"],
   ["caf\ufffd", "not UTF-8"],
 ])("%s is not made, but used if it is there", async (name, reason) => {
-  const open = () => openStore(`disk://${top}/${name}`, { accessMode: "shared" });
+  const open = () => openStore(`disk://${top}/${name}`, { accessMode: "multi-process" });
   await expect(open()).rejects.toThrow(reason);
   expect(readdirSync(top)).toEqual([]);
   mkdirSync(path.join(top, name), { recursive: true });
@@ -133,7 +133,8 @@ test.each([
 
 test("a directory with an escape in its name is not taken for another", async () => {
   mkdirSync(path.join(top, "feature%2Fx"));
-  const open = (name: string) => openStore(`disk://${top}/${name}/store`, { accessMode: "shared" });
+  const open = (name: string) =>
+    openStore(`disk://${top}/${name}/store`, { accessMode: "multi-process" });
   await expect(open("feature%2Fx")).rejects.toThrow("write % as %25");
   await (await open("feature%252Fx")).close();
   expect(readdirSync(top)).toEqual(["feature%2Fx"]);
@@ -166,7 +167,7 @@ test("an owner whose directory was moved writes neither there nor in the new one
   await fresh.close();
 });
 
-test.each(["exclusive", "shared"] as const)(
+test.each(["exclusive", "multi-process"] as const)(
   "a store that is moved back works again (%s)",
   async (accessMode) => {
     const [here, away] = [path.join(top, "store"), path.join(top, "away")];

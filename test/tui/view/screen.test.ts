@@ -122,7 +122,7 @@ describe("on an island", () => {
   test("what blocks is in the header, and is explained, also in speech", () => {
     const state = cluster(blocked);
     expect(text(state).split("\n")[1]).toMatch(/no majority$/);
-    expect(text(state)).toMatch(/no, 40s.*1 of 3 voters answer.*bring back island us/s);
+    expect(text(state)).toMatch(/no, 40s.*1 of 3 voters respond.*bring back island us/s);
     expect(screenReaderLines(state).join()).toContain("Problem: no majority");
     expect(text(cluster(blocked, { rows: 14 }))).toContain("more lines below");
   });

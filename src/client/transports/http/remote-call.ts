@@ -135,7 +135,7 @@ export class RemoteCall<Result> {
     const { history, decision, retriedError } = result;
     this.history = history;
     for (const endpoint of result.skipped) shared.sender.health.probeAgain(endpoint);
-    if (history.lostResponses > before.lostResponses) this.#options.scope.call.onLostAnswer?.();
+    if (history.lostResponses > before.lostResponses) this.#options.scope.call.onLostResponse?.();
     if (history.pollSecondsMax !== before.pollSecondsMax) {
       shared.pollSecondsMax = history.pollSecondsMax ?? shared.pollSecondsMax;
     }

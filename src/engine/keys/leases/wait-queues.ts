@@ -312,7 +312,7 @@ export class WaitQueues {
 
   #removeAt(queue: WaitQueue, at: number): void {
     const [left] = queue.waiters.splice(at, 1);
-    // A caller that was offered a slot comes back if somebody else was faster.
+    // A caller for whom a slot was reserved comes back if somebody else was faster.
     const mayReturn = left?.keyHash !== undefined && (left.gone || left.slots !== undefined);
     if (mayReturn) this.#savePosition(left);
     this.#count(-1);

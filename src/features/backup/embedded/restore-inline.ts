@@ -6,9 +6,9 @@ import type { LockdCall } from "../../../api/lockd.ts";
 import { SystemClock } from "../../../platform/clock.ts";
 import { systemRandom } from "../../../platform/random.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
+import type { LogOptions } from "../../../ports/persistent-store.ts";
 import type { Store } from "../../../ports/store.ts";
 import type { Cipher } from "../../../ports/store-encryption.ts";
-import type { LogOptions } from "../../../storage/persistent-store.ts";
 import { cipherOfKey, encryptEmptyStore } from "../../encryption/entry.ts";
 import type { BackupHeader } from "../engine/backup-format.ts";
 

@@ -22,7 +22,7 @@ import { orUndefined } from "../../../api/or-undefined.ts";
 import { type EnrolledClient, isSerial } from "../../../api/revocations.ts";
 import { isDamage } from "../../../engine/store-failure.ts";
 import { crc32 } from "../../../platform/bytes/checksums.ts";
-import { ExactReads } from "../../../platform/bytes/exact-reads.ts";
+import { FixedReads } from "../../../platform/bytes/fixed-reads.ts";
 import { nameBytesMax } from "../../../ports/store.ts";
 import type { Cipher } from "../../../ports/store-encryption.ts";
 
@@ -157,11 +157,11 @@ export class FrameWriter {
 export class FrameReader {
   /** Set after the header of an encrypted backup; "missing" if it is verified without its key. */
   cipher: Cipher | "missing" | undefined;
-  readonly #reads: ExactReads;
+  readonly #reads: FixedReads;
   readonly #hash = createHash("sha256");
 
   constructor(source: AsyncIterable<Uint8Array>) {
-    this.#reads = new ExactReads(source);
+    this.#reads = new FixedReads(source);
   }
 
   /** Call this first. @throws backup_damaged, backup_version_unknown */

@@ -6,7 +6,7 @@ import { locationText, type Mode } from "../../../cli/connection/mode.ts";
 import { note } from "../../../cli/output/output.ts";
 import { asLines, columns } from "../../../cli/output/plain-text.ts";
 import { parseWhole } from "../../../platform/values.ts";
-import type { LogOptions } from "../../../storage/persistent-store.ts";
+import type { LogOptions } from "../../../ports/persistent-store.ts";
 import {
   type Baseline,
   type BenchOptions,

@@ -6,7 +6,7 @@ import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { Worker } from "node:worker_threads";
-import type { LogOptions } from "../../../storage/persistent-store.ts";
+import type { LogOptions } from "../../../ports/persistent-store.ts";
 import type { LogUrl } from "../../../storage/store-url.ts";
 import { timedWrites } from "../../shared-log/entry.ts";
 import { type Baseline, loadOf, runLoad } from "./bench.ts";
@@ -51,7 +51,7 @@ async function syncedWriteBaseline(
   directory: string,
   { ms, signal }: { readonly ms: number; readonly signal: AbortSignal },
 ): Promise<Baseline> {
-  const { syncedWrites } = await import("../../../storage/disk/synced-writes.ts");
+  const { syncedWrites } = await import("./synced-writes.ts");
   const options = { directory, bytes: recordBytes, writesMax: 1_000_000, msMax: ms, signal };
   const times = await syncedWrites(options);
   signal.throwIfAborted();

@@ -53,7 +53,7 @@ export async function verifyStore(url: string, options: VerifyOptions = {}): Pro
 async function cryptoChecks(url: string, encryption: EncryptionOptions): Promise<StoreCheck[]> {
   try {
     if ((await storeEncryption(url)) === undefined) return [];
-    const inner = await openPersistentStore(url, { accessMode: "shared" });
+    const inner = await openPersistentStore(url, { accessMode: "multi-process" });
     return [
       {
         name: cryptoName,

@@ -5,7 +5,7 @@ import { reasonOf } from "../../../api/usage-error.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "../../../cli/output/finding.ts";
 import { shellWord, withoutSecrets } from "../../../platform/text.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
-import type { LogOptions } from "../../../storage/persistent-store.ts";
+import type { LogOptions } from "../../../ports/persistent-store.ts";
 
 const name = "encryption";
 

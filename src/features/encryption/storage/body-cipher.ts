@@ -8,7 +8,7 @@
 import { createCipheriv, createDecipheriv, type KeyObject } from "node:crypto";
 import { freeBytes } from "../../../platform/bytes/buffers.ts";
 import { readAll } from "../../../platform/bytes/chunks.ts";
-import { ExactReads } from "../../../platform/bytes/exact-reads.ts";
+import { FixedReads } from "../../../platform/bytes/fixed-reads.ts";
 import type { BodyStream, ObjectStream } from "../../../ports/store.ts";
 import type { StorageKeys } from "../../../security/storage-keys.ts";
 import { streamOf } from "../../../storage/common/record-store.ts";
@@ -44,7 +44,7 @@ export class BodyCipher {
 
   /** Each chunk, of the source and of the result, is valid until the next one is asked for. */
   async *encrypt(context: string, source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    const reads = new ExactReads(source);
+    const reads = new FixedReads(source);
     try {
       const { key, header } = this.#dataKeys.make("B");
       const aheadBytes = this.#compression.isOn ? compressedBodyBytesMax : chunkBytes;
@@ -81,7 +81,7 @@ export class BodyCipher {
   async decrypt(context: string, stored: ObjectStream): Promise<ObjectStream> {
     const { body } = stored;
     try {
-      const reads = new ExactReads(body.lent?.() ?? body);
+      const reads = new FixedReads(body.lent?.() ?? body);
       const header = Buffer.from(await reads.take(headerBytes));
       checkHeader(context, "B", header);
       const message = messages(this.#dataKeys.unwrap(context, header), header, context);

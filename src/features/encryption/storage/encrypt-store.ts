@@ -5,10 +5,10 @@
  */
 import { failure } from "../../../api/errors.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
+import type { PersistentStore } from "../../../ports/persistent-store.ts";
 import { listLimitMax } from "../../../ports/store.ts";
 import type { StorageKeys } from "../../../security/storage-keys.ts";
 import { openPersistentStore, type StoreOptions, storeEncryption } from "../../../storage/open.ts";
-import type { PersistentStore } from "../../../storage/persistent-store.ts";
 import { parseStoreUrl, storeLabel } from "../../../storage/store-url.ts";
 import {
   decodeMetadata,

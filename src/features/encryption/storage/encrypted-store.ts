@@ -1,5 +1,6 @@
 import { failure } from "../../../api/errors.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
+import type { PersistentStore } from "../../../ports/persistent-store.ts";
 import {
   type BatchStep,
   type ObjectPage,
@@ -13,7 +14,6 @@ import type { StoreEncryption } from "../../../ports/store-encryption.ts";
 import type { StorageKeys } from "../../../security/storage-keys.ts";
 import { scanPage } from "../../../storage/common/record-store.ts";
 import { storeWith } from "../../../storage/decorators/store-with.ts";
-import type { PersistentStore } from "../../../storage/persistent-store.ts";
 import { isCorrupt } from "./data-keys.ts";
 import { EncryptedBodies } from "./encrypted-bodies.ts";
 import {

@@ -2,8 +2,8 @@
 import { randomBytes } from "node:crypto";
 import { LockdError } from "../../../api/errors.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
+import type { PersistentStore } from "../../../ports/persistent-store.ts";
 import { refuseUnreadable, type Store } from "../../../ports/store.ts";
-import type { PersistentStore } from "../../../storage/persistent-store.ts";
 import { isCorrupt } from "./data-keys.ts";
 import { encryptedStore, unlock } from "./encrypted-store.ts";
 import { keysOfStore } from "./find-keys.ts";

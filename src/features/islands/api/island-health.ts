@@ -47,17 +47,17 @@ export function serverIn({ islands }: Islands, endpoint: string): string {
 }
 
 /** Why the leader does not lead, although its lease still runs; undefined if it seems to. */
-export function leaderTrouble(status: IslandsStatus): "does not answer" | "has left" | undefined {
+export function leaderTrouble(status: IslandsStatus): "does not respond" | "has left" | undefined {
   const { leaderEndpoint: leader, islands, members } = status;
   if (leader === undefined || islands.length === 0) return undefined;
   const at = islands.filter(({ endpoint }) => endpoint === leader);
-  if (at.length > 0) return at.some(({ reachable }) => reachable) ? undefined : "does not answer";
+  if (at.length > 0) return at.some(({ reachable }) => reachable) ? undefined : "does not respond";
   const mayBeAt = ({ endpoint, endpoints }: IslandPeerStatus) =>
     endpoint === undefined || endpoints?.includes(leader);
   return members.includes(leader) || islands.some(mayBeAt) ? undefined : "has left";
 }
 
-/** `term 3`, or `term 3, does not answer`. */
+/** `term 3`, or `term 3, does not respond`. */
 export function termText(status: IslandsStatus): string {
   const trouble = leaderTrouble(status);
   return `term ${status.term}${trouble === undefined ? "" : `, ${trouble}`}`;
@@ -70,7 +70,7 @@ export function majorityOf(voters: readonly unknown[]): number {
 export interface Quorum {
   readonly voters: number;
   /** Voters that responded to the last poll, and have started voting. */
-  readonly answering: number;
+  readonly responding: number;
   readonly needed: number;
   /** The names of the remaining voters. */
   readonly missing: readonly string[];
@@ -85,14 +85,14 @@ export function quorumOf({ config, islands, witnesses }: IslandsStatus): Quorum 
     if (votes(island ?? witnesses.find(({ store }) => store === voter.store))) return [];
     return island === undefined ? voterName(voter) : islandName(island);
   });
-  const answering = voters.length - missing.length;
-  return { voters: voters.length, answering, needed: majorityOf(voters), missing };
+  const responding = voters.length - missing.length;
+  return { voters: voters.length, responding, needed: majorityOf(voters), missing };
 }
 
-/** `2 of 3 voters answer`. */
-export function quorumText({ answering, voters }: Quorum): string {
-  if (voters === 1) return `the only voter ${answering === 1 ? "answers" : "does not answer"}`;
-  return `${answering} of ${voters} voters answer`;
+/** `2 of 3 voters respond`. */
+export function quorumText({ responding, voters }: Quorum): string {
+  if (voters === 1) return `the only voter ${responding === 1 ? "responds" : "does not respond"}`;
+  return `${responding} of ${voters} voters respond`;
 }
 
 /** The text that follows `quorumText`; empty if there is only one voter. */
@@ -130,7 +130,7 @@ export function islandProblems(status: IslandsStatus): readonly IslandProblem[] 
   const exclusion = exclusionOf(status);
   if (exclusion !== undefined) return [exclusion];
   const quorum = quorumOf(status);
-  const lacksMajority = quorum.answering < quorum.needed;
+  const lacksMajority = quorum.responding < quorum.needed;
   const lacksLeader = status.leaderEndpoint === undefined && isClustered(status);
   return [
     ...(lacksMajority
@@ -236,7 +236,7 @@ function notBootstrapped({ awaited = [], name }: IslandsStatus): IslandProblem {
     ...head,
     text: `the founding waits for ${awaited.join(", ")}`,
     fix:
-      "every server of --join has to answer once: start it and let it trust this CA " +
+      "every server of --join has to respond once: start it and let it trust this CA " +
       `(lockd tc trust add), or take it off the list${name ? " and out of islands.json" : ""}`,
   };
 }
@@ -257,11 +257,11 @@ function whileExpired({ islands }: IslandsStatus, { missing }: Quorum) {
 }
 
 /** Voters that respond but are still catching up are not lost, so do not advise a recovery. */
-function whileCatchingUp({ islands, witnesses }: IslandsStatus, { answering, needed }: Quorum) {
+function whileCatchingUp({ islands, witnesses }: IslandsStatus, { responding, needed }: Quorum) {
   const late = [...islands, ...witnesses].filter(
     (one) => one.reachable && one.role === "catching up",
   );
-  if (answering + late.length < needed) return undefined;
+  if (responding + late.length < needed) return undefined;
   return {
     text: "the voters have changed, and no majority of them is known to have begun",
     fix: "that takes seconds; if it lasts, see tc.voters.waiting in the servers' logs",
@@ -281,7 +281,7 @@ export function problemsOf(
   if (successorOf(backendHash, status) !== undefined) {
     // The name and the endpoint now refer to the new store.
     const hash = shortHash(backendHash);
-    const text = `the store ${hash} does not answer, and another one has taken ${endpoint}`;
+    const text = `the store ${hash} does not respond, and another one has taken ${endpoint}`;
     return [{ kind: "replaced", blocks: false, text, fix: `lockd tc remove ${hash}` }];
   }
   if (island.leaving === true) {
@@ -316,12 +316,12 @@ function absenceOf({ name, expired, refuses }: IslandPeerStatus, leave: string):
     return ["runs, but its certificate has expired", fix];
   }
   if (refuses) return ["refuses this server's certificate", "see mtls.refused in its log"];
-  return ["does not answer", `start it; if it is gone for good, ${leave}`];
+  return ["does not respond", `start it; if it is gone for good, ${leave}`];
 }
 
 function silentWitness(store: string): IslandProblem {
   const fix = "see tc.witness.silent in the server's log; lockd tc vote names another one";
-  return { kind: "away", blocks: false, text: `the witness ${store} does not answer`, fix };
+  return { kind: "away", blocks: false, text: `the witness ${store} does not respond`, fix };
 }
 
 /** A witness that other islands cannot reach goes unnoticed until this island is lost. */

@@ -10,8 +10,8 @@ import type { TxnCluster } from "../../../cli/txn/txn-cluster.ts";
 export abstract class MultiIslandCommand extends BaseCommand {
   /** For a question about the cluster: `input`, or another island if the one in use is silent. */
   protected async anyIsland(input: ConnectInput = this.input): Promise<ConnectInput> {
-    const { answeringInput } = await import("./other-islands.ts");
-    return await answeringInput(input, { usesOwnServer: this.context.id.startsWith("tc:") });
+    const { respondingInput } = await import("./other-islands.ts");
+    return await respondingInput(input, { usesOwnServer: this.context.id.startsWith("tc:") });
   }
 
   /**

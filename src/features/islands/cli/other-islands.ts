@@ -62,7 +62,7 @@ async function askBriefly(lookup: Lookup, endpoints?: string, signal?: AbortSign
  * `input` with the `clusterIsland` that responds first.
  * @param usesOwnServer the command defaults to the server of this machine
  */
-export async function answeringInput(
+export async function respondingInput(
   input: ConnectInput,
   { usesOwnServer = false, isQuiet = input.typed.has("json") } = {},
 ): Promise<ConnectInput> {

@@ -25,7 +25,7 @@ export async function openWitness(
   const awsRegion = "region" in parsed ? parsed.region : undefined;
   const overrides = { awsRegion, s3KmsKeyId: undefined, awsKmsKeyId: undefined };
   const store = await openStore(url, {
-    accessMode: "shared",
+    accessMode: "multi-process",
     encryption: { disabled: true },
     log: { settings: { ...settings, ...overrides }, catchesUp: true },
     ...(onNotice && { onNotice }),

@@ -10,7 +10,7 @@
 import { statSync } from "node:fs";
 import path from "node:path";
 import { freeBytes } from "../../../platform/bytes/buffers.ts";
-import { ExactReads } from "../../../platform/bytes/exact-reads.ts";
+import { FixedReads } from "../../../platform/bytes/fixed-reads.ts";
 import { removeAbandoned, writeAtomically } from "../../../platform/files/atomic-file.ts";
 import { fileSystemOf } from "../../../platform/files/file-systems.ts";
 import { makeStorePart } from "../../../platform/files/make-directory.ts";
@@ -194,7 +194,7 @@ async function* decodeSections(
   source: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
 ): AsyncGenerator<Buffer> {
-  const reads = new ExactReads(source);
+  const reads = new FixedReads(source);
   for (let length = await reads.take(4); length.length > 0; length = await reads.take(4)) {
     const section = Buffer.allocUnsafeSlow(length.readUInt32LE());
     for (let at = 0; at < section.length; at += pieceBytes) {

@@ -228,7 +228,7 @@ export class LogOwnerLink implements OwnerLink {
     const { openPersistentStore } = await import("../../../storage/open.ts");
     const gone = new StoreFailure("corrupt", "the store was deleted while in use");
     const initialMetadata = () => Promise.reject(gone);
-    return await openPersistentStore(store, { accessMode: "shared", log, initialMetadata });
+    return await openPersistentStore(store, { accessMode: "multi-process", log, initialMetadata });
   }
 
   async #waitAtMost(limitMs: number, work: Promise<unknown>): Promise<void> {

@@ -76,7 +76,7 @@ async function writeLog(
   const store = await openLogStore(
     { kind: "disk", directory },
     {
-      accessMode: "shared",
+      accessMode: "multi-process",
       initialMetadata: async () => rows.encryptionMetadata(),
       log: { ...options.log, catchesUp: true, ports: { ...options.log?.ports, blobs } },
     },

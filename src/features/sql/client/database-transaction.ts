@@ -1,5 +1,5 @@
 import { invalidOption } from "../../../client/arguments/argument-checks.ts";
-import { guard } from "../../../client/arguments/checked-calls.ts";
+import { checkCalls } from "../../../client/arguments/checked-calls.ts";
 import type { QueueCalls } from "../../../client/queue/queue-calls.ts";
 import { RunningTransaction, type RunOptions } from "../../../client/txn/running-transaction.ts";
 import type { TxnState } from "../../../client/txn/txn-types.ts";
@@ -47,7 +47,7 @@ export class RunningDatabaseTransaction<Handle>
     this.#database = database;
     this.#options = { ...options, hasDatabase: true };
     this.sqlTransaction = new SqlTransaction(database.recovery, options.txnId);
-    guard<SqlCalls<Handle>>(this, sqlSignatures);
+    checkCalls<SqlCalls<Handle>>(this, sqlSignatures);
   }
 
   readonly sql: SqlCalls<Handle>["sql"] = (work) => this.sqlTransaction.sql(work);
@@ -56,7 +56,7 @@ export class RunningDatabaseTransaction<Handle>
     if (!this.#database.managers.has(other)) return this.#on(other);
     const sql: SqlCalls<unknown>["sql"] = (work) =>
       this.sqlTransaction.sqlOn(other as ResourceManager<unknown>, work);
-    return guard({ sql }, sqlSignatures);
+    return checkCalls({ sql }, sqlSignatures);
   }) as DatabaseTransaction<Handle>["on"] & RunningTransaction["on"];
 
   /** Everything that may fail before a participant is prepared. */

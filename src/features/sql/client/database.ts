@@ -1,7 +1,7 @@
 import { isDecider } from "../../../api/deciders.ts";
 import { closedError } from "../../../api/transport-call.ts";
 import { invalidOption } from "../../../client/arguments/argument-checks.ts";
-import { guard } from "../../../client/arguments/checked-calls.ts";
+import { checkCalls } from "../../../client/arguments/checked-calls.ts";
 import { type ClientLogger, warnProgram } from "../../../client/calls/client-options.ts";
 import type { QueueCalls } from "../../../client/queue/queue-calls.ts";
 import { runTransaction, transactionParameters } from "../../../client/txn/run-transaction.ts";
@@ -77,7 +77,7 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
     const { outbox }: Partial<WithOutbox> = Object(adapter);
     this.forwarder = outbox && forwarderOf(client, outbox);
     this.#unregister = client.atClose(() => this.close());
-    guard<Database<Handle>>(this, databaseSignatures);
+    checkCalls<Database<Handle>>(this, databaseSignatures);
   }
 
   readonly enqueue: Database<Handle>["enqueue"] = async (db, queue, payload, o) => {

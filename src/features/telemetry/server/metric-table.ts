@@ -147,8 +147,8 @@ export const metricTable = {
   "lockd.tc.members": gauge([], "live servers of all islands, standbys included"),
   "lockd.tc.epoch": gauge([], "epoch of the voters; 0 until the cluster is founded"),
   "lockd.tc.voters": gauge([], "islands and witnesses that have a vote"),
-  "lockd.tc.voters.answering": gauge([], "voters that answered when they were last asked"),
-  "lockd.tc.island.up": gauge(island, "1 if the island answered when it was last asked"),
+  "lockd.tc.voters.answering": gauge([], "voters that responded when they were last asked"),
+  "lockd.tc.island.up": gauge(island, "1 if the island responded when it was last asked"),
   "lockd.tc.island.lag": gauge(island, "votes and outcomes that have yet to be sent there"),
   "lockd.tc.in_doubt": gauge([], "transactions over islands that are in doubt here"),
   "lockd.tc.in_doubt.age_seconds": gauge([], "for how long the oldest of them has been in doubt"),
@@ -175,9 +175,9 @@ export const metricTable = {
   "lockd.storage.retired_keys": gauge([], "retired keys that the store still depends on"),
 
   // HTTP requests and store calls.
-  "lockd.http.requests": counter(http, "requests answered, by operation and status"),
+  "lockd.http.requests": counter(http, "finished requests, by operation and status"),
   "lockd.http.errors": counter(["lockd_error_code"], "requests refused or failed, by error code"),
-  "lockd.http.duration_ms": ms(["lockd_operation"], "time of a request until its answer is out"),
+  "lockd.http.duration_ms": ms(["lockd_operation"], "time of a request until its response is out"),
   "lockd.http.inflight": gauge([], "requests in flight"),
   "lockd.storage.operations": counter(storage, "calls of the store"),
   "lockd.storage.duration_ms": ms(["lockd_storage_operation"], "time of a call of the store"),

@@ -271,12 +271,12 @@ export function setIslandGauges(metrics: LockdMetrics, overview: Overview | unde
   metrics.gauge("lockd.tc.leader").set(leads ? 1 : 0);
   metrics.gauge("lockd.tc.term").set(status?.term ?? 0);
   if (overview === undefined || status === undefined) return;
-  const { voters, answering } = quorumOf(status);
+  const { voters, responding } = quorumOf(status);
   metrics.gauge("lockd.tc.leader.known").set(status.leaderEndpoint === undefined ? 0 : 1);
   metrics.gauge("lockd.tc.members").set(status.members.length);
   metrics.gauge("lockd.tc.epoch").set(status.config?.epoch ?? 0);
   metrics.gauge("lockd.tc.voters").set(voters);
-  metrics.gauge("lockd.tc.voters.answering").set(answering);
+  metrics.gauge("lockd.tc.voters.answering").set(responding);
   for (const { backendHash, reachable, lag } of status.islands) {
     const labels = { lockd_txn_backend_hash: backendHash };
     metrics.gauge("lockd.tc.island.up").set(labels, reachable ? 1 : 0);

@@ -55,14 +55,14 @@ export class EngineObservation implements api.Observation {
     return makeOverview(this.#deps, this.#engine, request, call);
   }
 
-  async names(request: api.NamesRequest, call?: LockdCall): Promise<api.NamesAnswer> {
+  async names(request: api.NamesRequest, call?: LockdCall): Promise<api.NamesResult> {
     const { lookup } = this.#deps.keys;
     const address = { namespace: request.namespace, key: request.prefix };
     const { isExact } = lookup.plain(address) ?? (await lookup.read(address));
     return storedNames(this.#deps, request, call?.signal, isExact);
   }
 
-  messages(request: api.MessagesRequest): Promise<api.MessagesAnswer> {
+  messages(request: api.MessagesRequest): Promise<api.MessagesResult> {
     return queuedMessages(this.#deps, request);
   }
 

@@ -5,6 +5,7 @@
  */
 
 import { retryWhileBusy } from "../../../platform/files/sqlite-failure.ts";
+import type { PersistentStore } from "../../../ports/persistent-store.ts";
 import {
   type ApplyResult,
   lockOutName,
@@ -13,7 +14,6 @@ import {
   type StoreFailure,
   type WriteBatch,
 } from "../../../ports/store.ts";
-import type { PersistentStore } from "../../persistent-store.ts";
 import type { ContentFiles } from "../content-files.ts";
 import { DiskStore, takeSnapshot } from "../disk-store.ts";
 import { blockingLimits } from "../shrink.ts";

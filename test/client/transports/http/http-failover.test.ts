@@ -52,7 +52,7 @@ describe("failover", () => {
   it("tells the caller of a request that was sent in vain, but not of a refused one", async () => {
     const [a, b] = [await serve([cut]), await serve([ok(described)])];
     let lost = 0;
-    const call: TransportCall = { onLostAnswer: () => (lost += 1) };
+    const call: TransportCall = { onLostResponse: () => (lost += 1) };
     await httpLockdAt([await refusingUrl(), a.url, b.url]).describe({ key: "k" }, call);
     expect(lost).toBe(1);
   });

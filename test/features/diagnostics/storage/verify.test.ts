@@ -65,7 +65,7 @@ test("passes a healthy store, a new one, and one that a server owns", async () =
 
 test("names a damaged database", async () => {
   const directory = newDirectory();
-  await (await filled(directory, "shared")).close();
+  await (await filled(directory, "multi-process")).close();
   const file = path.join(directory, "lockd.db");
   const { size } = statSync(file);
   const open = openSync(file, "r+");
@@ -79,7 +79,7 @@ test("names a damaged database", async () => {
 
 test("fails a store of a newer lockd", async () => {
   const directory = newDirectory();
-  await (await filled(directory, "shared")).close();
+  await (await filled(directory, "multi-process")).close();
   const db = new Database(path.join(directory, "lockd.db"));
   db.prepare("UPDATE meta SET value = 3 WHERE key = 'format'").run();
   db.close();

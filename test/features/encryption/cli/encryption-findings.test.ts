@@ -24,7 +24,7 @@ describe("a store", () => {
   const url = () => `disk://${at("store")}`;
   const withKey = (): EncryptionOptions => ({ bundle: at("server.pem") });
   const open = async (encryption: EncryptionOptions) =>
-    (await openStore(url(), { accessMode: "shared", encryption })).close();
+    (await openStore(url(), { accessMode: "multi-process", encryption })).close();
   const found = async (options: EncryptionOptions) =>
     (await encryptionFindings(url(), options)).map(
       ({ level, text, fix }) => `${level} ${text} | ${fix}`,

@@ -97,7 +97,7 @@ describe("a new store", () => {
   test("in memory is never encrypted", async () => {
     const encryption = { bundle: new EncryptedPlace().bundle("old") };
     expect(
-      (await openStore("mem://", { accessMode: "shared", encryption })).encryption,
+      (await openStore("mem://", { accessMode: "multi-process", encryption })).encryption,
     ).toBeUndefined();
   });
 });

@@ -207,7 +207,7 @@ describe("converting a plaintext store", () => {
     const bytes = Buffer.alloc(200_000, marker);
     await owned.apply([{ kind: "put", name: "t/gone", bytes, when: { kind: "any" } }]);
     await owned.close();
-    const shared = await openStore(place.url, { accessMode: "shared" });
+    const shared = await openStore(place.url, { accessMode: "multi-process" });
     await shared.apply([{ kind: "delete", name: "t/gone", when: { kind: "any" } }]);
     await place.using({}, fill);
     await place.using({}, (lockd) => lockd.queries.flushIndex({ mode: "wait" }));
@@ -271,7 +271,7 @@ describe("converting a plaintext store", () => {
     const place = new EncryptedPlace();
     const encryption = { bundle: place.bundle("old") };
     await place.using(encryption, (lockd) => setState(lockd, "a"));
-    const inner = await openPersistentStore(place.url, { accessMode: "shared" });
+    const inner = await openPersistentStore(place.url, { accessMode: "multi-process" });
     const { crc: _crc, ...fields } = {
       ...JSON.parse(inner.encryptionMetadata ?? ""),
       isConverting: true,

@@ -9,7 +9,7 @@ import { connect, connectEach } from "../../../../src/cli/connection/connect.ts"
 import type { ConnectFlags, ConnectInput } from "../../../../src/cli/connection/mode.ts";
 import { IslandNames } from "../../../../src/features/islands/cli/island-names.ts";
 import { connectIsland } from "../../../../src/features/islands/cli/named-islands.ts";
-import { answeringInput } from "../../../../src/features/islands/cli/other-islands.ts";
+import { respondingInput } from "../../../../src/features/islands/cli/other-islands.ts";
 import { clusterText } from "../../../../src/features/islands/cli/tc/cluster-output.ts";
 import { statusOf } from "../../../../src/features/islands/client/cluster.ts";
 import { createClient } from "../../../../src/index.ts";
@@ -89,7 +89,7 @@ test("a client that knows one server uses all islands by name", { timeout: 90_00
 
   await eu.stop();
   const asked = async (flags: ConnectFlags) =>
-    (await answeringInput(input(flags), { isQuiet: true })).clusterIsland;
+    (await respondingInput(input(flags), { isQuiet: true })).clusterIsland;
   await expect.poll(() => asked({}), patiently).toEqual({ name: "us", endpoints: us.url });
   expect(await asked({ server: eu.url })).toBeUndefined();
   expect(await reached(connect(input({ island: "us" })))).toMatchObject(onUs);

@@ -6,7 +6,7 @@ import type { LockdCall } from "../../../../src/api/lockd.ts";
 import { txnCalls } from "../../../../src/api/operations/transactions.ts";
 import type { LockdClient, Transaction } from "../../../../src/client/types.ts";
 import { pause } from "../../../../src/platform/pause.ts";
-import { lostAnswer, sessionFixture } from "../../../client/leases/session-fixture.ts";
+import { lostResponse, sessionFixture } from "../../../client/leases/session-fixture.ts";
 import { hashOf, Islands } from "../../../support/islands.ts";
 import { centsAt, clientOf, type Decide, founded, late } from "./islands-fixture.ts";
 
@@ -116,7 +116,7 @@ describe("the commit", () => {
 
   test("has an unknown outcome when no response comes, and nothing runs again", async () => {
     const { fixture, here, there, runs, transfer } = await founded();
-    here.decide = (request) => here.real(request).then(() => Promise.reject(lostAnswer()));
+    here.decide = (request) => here.real(request).then(() => Promise.reject(lostResponse()));
     there.decide = () => Promise.reject(apiErrorOf("unauthorized", "who", { status: 401 }));
     await expect(fixture.run(transfer())).rejects.toMatchObject({
       outcomeUnknown: true,
@@ -143,7 +143,7 @@ describe("the commit", () => {
     here.decide = async (request) => {
       here.decide = refuse;
       await here.real(request);
-      throw lostAnswer();
+      throw lostResponse();
     };
     there.decide = (request) =>
       pause(fixture.clock, 4_000, undefined).then(() => there.real(request));
@@ -172,7 +172,7 @@ describe("the commit", () => {
       await fixture.start(leader);
       await fixture.elected();
       await here.real(request).catch(() => {});
-      throw lostAnswer();
+      throw lostResponse();
     };
     const options = { islands: true, retries: 2, ttlMs: 120_000 };
     await fixture.run(there.client.transaction(work, options));
@@ -288,7 +288,7 @@ describe("a certificate that may not coordinate", () => {
 
 test("the function does not run again after a rollback that nobody confirmed", async () => {
   const { fixture, here, there, runs, transfer } = await founded();
-  for (const site of [here, there]) site.decide = () => Promise.reject(lostAnswer());
+  for (const site of [here, there]) site.decide = () => Promise.reject(lostResponse());
   const busy = failure("tc_unavailable", "no leader");
   await expect(fixture.run(transfer(() => Promise.reject(busy)))).rejects.toBe(busy);
   expect(runs.count).toBe(1);

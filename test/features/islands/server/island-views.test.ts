@@ -28,7 +28,7 @@ test("a user of one island sees the other's part, and the cluster", async (conte
 
   const overview = await until(async () => {
     const found = await user.observation.overview({});
-    expect(overviewText(found)).toMatch(/^2 islands, the only voter answers, leader https/m);
+    expect(overviewText(found)).toMatch(/^2 islands, the only voter responds, leader https/m);
     return found;
   });
   const metrics = new LockdMetrics({ version: "0", profiling: false, defaultNamespace: "default" });

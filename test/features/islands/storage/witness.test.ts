@@ -72,6 +72,6 @@ test("a store with encrypted data is no witness", async (context) => {
   context.onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const [url, bundle] = [`disk://${directory}/store`, `${directory}/server.pem`];
   writeFileSync(bundle, (await (await TestCa.make()).server()).pem);
-  await (await openStore(url, { accessMode: "shared", encryption: { bundle } })).close();
+  await (await openStore(url, { accessMode: "multi-process", encryption: { bundle } })).close();
   await expect(openWitness(url, { settings })).rejects.toThrow("name an empty place instead");
 });

@@ -6,7 +6,7 @@ import { afterAll, describe, expect, it } from "vitest";
 import { ConflictError, LqlSyntaxError } from "../../../../src/api/errors.ts";
 import { mutate } from "../../../../src/client/free-functions.ts";
 import { Document } from "../../../../src/features/query/client/document.ts";
-import { lostAnswer, request, sessionFixture } from "../../../client/leases/session-fixture.ts";
+import { lostResponse, request, sessionFixture } from "../../../client/leases/session-fixture.ts";
 import {
   failureOf,
   httpLockdAt,
@@ -60,7 +60,7 @@ describe("session.mutate", () => {
   it("a lost response leaves the session with possibly staged work", async () => {
     const { client, lockd } = sessionFixture();
     const session = await client.acquire(request);
-    lockd.lose("mutate", lostAnswer());
+    lockd.lose("mutate", lostResponse());
     expect(await failureOf(session.mutate("/n++"))).toMatchObject({ outcomeUnknown: true });
     expect(await session.load()).toEqual({ n: 1 });
   });

@@ -66,7 +66,7 @@ async function closed(indexed: IndexedStore): Promise<void> {
 
 /** A store with forty documents, published and closed. */
 async function prepared(): Promise<void> {
-  const indexed = await reopened("shared");
+  const indexed = await reopened("multi-process");
   for (let n = 0; n < 40; n += 1) {
     const document = { round: n, at: n % 7, owner: "a", text: `text of round ${n}` };
     await indexed.put(`default:key-${n}`, JSON.stringify(document));
@@ -96,7 +96,7 @@ function filesWithMarker(): string[] {
 }
 
 describe("a process killed while it commits and publishes", () => {
-  for (const accessMode of ["exclusive", "shared"] as const) {
+  for (const accessMode of ["exclusive", "multi-process"] as const) {
     test(`${accessMode} mode`, async () => {
       for (const reports of [1, 2, 5, 12, 31]) {
         const child = await startWriter(accessMode, "a", reports);
@@ -117,7 +117,7 @@ describe("a process killed while it commits and publishes", () => {
     onTestFinished(() => rmSync(bundle));
     writeFileSync(bundle, await serverBundle());
     const children = await Promise.all(
-      ["a", "b"].map((name) => startWriter("shared", name, 9, bundle)),
+      ["a", "b"].map((name) => startWriter("multi-process", name, 9, bundle)),
     );
     await until(() => existsSync(path.join(directory, "index", "1.sealed-v2")));
     for (const child of children) {
@@ -125,7 +125,7 @@ describe("a process killed while it commits and publishes", () => {
       await once(child, "exit");
     }
     expect(filesWithMarker()).toEqual([]);
-    const indexed = await IndexedStore.onDisk("shared", { directory, bundle });
+    const indexed = await IndexedStore.onDisk("multi-process", { directory, bundle });
     await indexed.index.flush("default");
     expect(indexed.log).toMatchObject([{ event: "index.snapshot_loaded" }]);
     expect(await expectIndexEqualsScan(indexed)).toBeGreaterThan(40);
@@ -173,7 +173,7 @@ describe("an index file that is", () => {
     test(`${name}: queries stay correct, and it is rebuilt`, async () => {
       await prepared();
       for (const file of indexFiles()) damage(file);
-      const indexed = await reopened("shared");
+      const indexed = await reopened("multi-process");
       await expectNothingMissed(indexed);
       await indexed.put("default:one-more", '{"round":7,"at":3,"owner":"a"}');
       await indexed.index.flush("default");
@@ -187,7 +187,7 @@ describe("an index file that is", () => {
 
   test("deleted under a process that uses it", async () => {
     await prepared();
-    const indexed = await reopened("shared");
+    const indexed = await reopened("multi-process");
     await indexed.index.flush("default");
     expect(await expectIndexEqualsScan(indexed)).toBe(40);
     rmSync(path.join(directory, "index"), { recursive: true });
@@ -214,7 +214,7 @@ describe("an index that belongs to another store", () => {
     const copy = `${directory}-copy`;
     cpSync(directory, copy, { recursive: true });
     // The original continues; the copy's store is reset to the time of the copy.
-    const original = await reopened("shared");
+    const original = await reopened("multi-process");
     for (let n = 0; n < 20; n += 1) await original.put(`default:new-${n}`, '{"round":5}');
     await original.index.flush("default");
     await closed(original);
@@ -222,7 +222,7 @@ describe("an index that belongs to another store", () => {
     const own = directory;
     directory = copy;
     try {
-      const indexed = await reopened("shared");
+      const indexed = await reopened("multi-process");
       await indexed.put("default:own", '{"round":3,"at":3,"owner":"a"}');
       await indexed.index.flush("default");
       expect(await expectIndexEqualsScan(indexed)).toBe(41);
@@ -237,7 +237,7 @@ describe("an index that belongs to another store", () => {
     await prepared();
     const saved = path.join(directory, "saved.db");
     cpSync(path.join(directory, "lockd.db"), saved);
-    const indexed = await reopened("shared");
+    const indexed = await reopened("multi-process");
     for (let n = 0; n < 20; n += 1) await indexed.put(`default:new-${n}`, '{"round":5}');
     await indexed.index.flush("default");
     await closed(indexed);
@@ -245,7 +245,7 @@ describe("an index that belongs to another store", () => {
     writeFileSync(path.join(directory, "lockd.db"), readFileSync(saved));
     for (const side of ["-wal", "-shm"])
       rmSync(path.join(directory, `lockd.db${side}`), { force: true });
-    const back = await reopened("shared");
+    const back = await reopened("multi-process");
     await back.put("default:own", '{"round":3,"at":3,"owner":"a"}');
     await back.index.flush("default");
     expect(await expectIndexEqualsScan(back)).toBe(41);
@@ -256,8 +256,10 @@ describe("an index that belongs to another store", () => {
 
 describe("several processes on one store", () => {
   test("each publishes what all of them commit", async () => {
-    const children = await Promise.all(["a", "b"].map((name) => startWriter("shared", name, 12)));
-    const indexed = await reopened("shared");
+    const children = await Promise.all(
+      ["a", "b"].map((name) => startWriter("multi-process", name, 12)),
+    );
+    const indexed = await reopened("multi-process");
     await indexed.index.flush("default");
     for (const child of children) {
       child.kill("SIGKILL");
@@ -274,7 +276,10 @@ test("queries scan when the worker of an encrypted index dies, until it is back"
   const started = (worker: Worker): number => workers.push(worker);
   process.on("worker", started);
   onTestFinished(() => void process.off("worker", started));
-  const indexed = await IndexedStore.onDisk("shared", { directory, bundle: await serverBundle() });
+  const indexed = await IndexedStore.onDisk("multi-process", {
+    directory,
+    bundle: await serverBundle(),
+  });
   await indexed.reopenIndex(true);
   await Promise.all([1, 2].map((n) => indexed.put(`default:k${n}`, `{"n":${n}}`)));
   await indexed.index.flush("default");

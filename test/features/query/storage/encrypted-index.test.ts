@@ -206,7 +206,10 @@ describe("a snapshot is named in the log and rebuilt when it is", () => {
         await indexed.store.close();
         cpSync(indexed.directory, directory, { recursive: true });
         await indexed.close();
-        indexed = await IndexedStore.onDisk("shared", { directory, bundle: await serverBundle() });
+        indexed = await IndexedStore.onDisk("multi-process", {
+          directory,
+          bundle: await serverBundle(),
+        });
       },
       "another store",
     ],

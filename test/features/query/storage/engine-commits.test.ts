@@ -10,7 +10,7 @@ import { IndexedStore } from "./indexed-store.ts";
 let indexed: IndexedStore;
 let engine: Engine;
 beforeEach(async () => {
-  indexed = await IndexedStore.onDisk("shared");
+  indexed = await IndexedStore.onDisk("multi-process");
   engine = new Engine({
     store: indexed.store,
     clock: indexed.clock,

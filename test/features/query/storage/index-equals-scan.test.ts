@@ -9,7 +9,7 @@ import { IndexedStore, serverBundle } from "./indexed-store.ts";
 
 const kinds = {
   "disk://, exclusive mode": () => IndexedStore.onDisk("exclusive"),
-  "disk://, shared mode": () => IndexedStore.onDisk("shared"),
+  "disk://, multi-process mode": () => IndexedStore.onDisk("multi-process"),
   "disk://, encrypted": async () =>
     IndexedStore.onDisk("exclusive", {
       bundle: await serverBundle(),

@@ -7,7 +7,7 @@ import { checkSelector } from "../../../../src/features/query/lql/selector/check
 import type { AccessMode } from "../../../../src/storage/open.ts";
 import { IndexedStore, marker } from "./indexed-store.ts";
 
-const [directory = "", accessMode = "shared", name = "p", bundle] = process.argv.slice(2);
+const [directory = "", accessMode = "multi-process", name = "p", bundle] = process.argv.slice(2);
 const indexed = await IndexedStore.onDisk(accessMode as AccessMode, { directory, bundle });
 const keys = 40;
 for (let round = 1; round <= 1_000_000; round += 1) {

@@ -44,7 +44,7 @@ export function serverBundle(): Promise<string> {
 
 /** Both kinds of index. The encrypted one has shards so small that every batch begins a new one. */
 export const indexKinds = {
-  plaintext: () => IndexedStore.onDisk("shared"),
+  plaintext: () => IndexedStore.onDisk("multi-process"),
   encrypted: async () =>
     IndexedStore.onDisk("exclusive", { bundle: await serverBundle(), limits: { partBytes: 1 } }),
 };

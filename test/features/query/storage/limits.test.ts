@@ -152,7 +152,7 @@ describe.each(Object.entries(indexKinds))("an index on disk, %s", (_kind, open) 
 
 describe("when a server publishes", () => {
   test("after many commits, after a while, and when it closes", async () => {
-    const indexed = await IndexedStore.onDisk("shared");
+    const indexed = await IndexedStore.onDisk("multi-process");
     const index = indexed.openIndex(true);
     const found = () => indexed.candidates("default", selector("/a=1"), 10, index);
     await index.flush("default");

@@ -9,7 +9,7 @@ import { IndexedStore, marker, serverBundle } from "./indexed-store.ts";
 
 const open = checkSelector(parseSelector("/status=open"));
 
-async function opened(log: CachedLog, accessMode: "shared" | "exclusive", bundle?: string) {
+async function opened(log: CachedLog, accessMode: "multi-process" | "exclusive", bundle?: string) {
   const store = await openStore(logUrl, { ...log.options(accessMode), encryption: { bundle } });
   const indexed = IndexedStore.over(store, log.root);
   await indexed.reopenIndex(accessMode === "exclusive");
@@ -35,21 +35,21 @@ test.each(["plaintext", "encrypted"])("%s: it narrows, also by large states", as
   await close(server);
   const inIndex = log.filesWith(marker.toLowerCase()).filter((file) => file.includes("/index/"));
   expect([inIndex.length > 0, log.filesWith(marker).length > 0]).toEqual([!bundle, !bundle]);
-  const command = await opened(log, "shared", bundle);
+  const command = await opened(log, "multi-process", bundle);
   expect(await command.candidates("n", open)).toHaveLength(4);
   await close(command);
 });
 
 test("it goes with the cache when the store was set back", async () => {
   const log = new CachedLog();
-  await close(await opened(log, "shared"));
+  await close(await opened(log, "multi-process"));
   const early = new Map(log.blobs.objects);
   const first = await opened(log, "exclusive");
   await first.put("n:lost", '{"status":"open"}');
   await first.index.flush("n");
   await close(first);
   for (const name of log.blobs.objects.keys()) if (!early.has(name)) log.blobs.objects.delete(name);
-  const command = await opened(log, "shared");
+  const command = await opened(log, "multi-process");
   for (const key of ["a", "b", "c"]) await command.put(`n:${key}`, '{"status":"open"}');
   await close(command);
   const second = await opened(log, "exclusive");

@@ -9,7 +9,7 @@ vi.mock("../../../../src/storage/common/worker-thread.ts", async (original) => {
 });
 
 test("indexes that publish concurrently in one thread do not block it", async () => {
-  const indexed = await IndexedStore.onDisk("shared");
+  const indexed = await IndexedStore.onDisk("multi-process");
   for (let n = 0; n < 20; n += 1) {
     await indexed.put(`default:${n}`, `{"n":${n}}`, { apart: true });
   }

@@ -248,7 +248,10 @@ test.concurrent("a program advises a server for more than 100,000 keys", async (
   await first.lockd.acquire(acquireRequest);
   expect(first.routes.join()).not.toContain("lockd serve");
   const url = parseStoreUrl(store) as LogUrl;
-  const filling = await openLogStore(url, { accessMode: "shared", log: { ports: { blobs } } });
+  const filling = await openLogStore(url, {
+    accessMode: "multi-process",
+    log: { ports: { blobs } },
+  });
   const step = { kind: "put", bytes: Buffer.of(1), when: { kind: "any" } } as const;
   const plan: WriteBatch = Array.from({ length: 100_000 }, (_, at) => ({
     ...step,

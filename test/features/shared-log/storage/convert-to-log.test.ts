@@ -19,7 +19,7 @@ const names = Array.from({ length: 1_250 }, (_, at) => `k/${1000 + at}`);
 async function filled(directory: string, encryptionMetadata?: string): Promise<void> {
   const initialMetadata = async () => encryptionMetadata;
   const store = await openPersistentStore(`disk://${directory}`, {
-    accessMode: "shared",
+    accessMode: "multi-process",
     initialMetadata,
   });
   for (let at = 0; at < names.length; at += 250) {
@@ -51,7 +51,7 @@ describe("a conversion", () => {
     expect(await prepareLocation(`disk://${directory}`, {})).toMatchObject({ kind: "sqlite" });
     await prepareLocation(`disk://${directory}?shared=1`, {});
 
-    const store = await openPersistentStore(`disk://${directory}`, { accessMode: "shared" });
+    const store = await openPersistentStore(`disk://${directory}`, { accessMode: "multi-process" });
     expect([store.encryptionMetadata, store.log?.status().owner]).toEqual(["a note", undefined]);
     await expectWhole(store);
     const left = readdirSync(directory).filter((name) => !name.startsWith("owner.db"));
@@ -62,16 +62,16 @@ describe("a conversion", () => {
   test("shuts out who had the database open, and who opens it later", async (context) => {
     const directory = ownDirectory(context);
     await filled(directory);
-    const earlier = await openStore(`disk://${directory}`, { accessMode: "shared" });
+    const earlier = await openStore(`disk://${directory}`, { accessMode: "multi-process" });
     await prepareLocation(`disk://${directory}?shared=1`, {});
 
     await expect(earlier.apply([put("late")])).rejects.toThrow();
     await expect(earlier.get("k/1000")).rejects.toThrow();
     await earlier.close();
-    await expect(openDiskStore({ directory, accessMode: "shared" })).rejects.toThrow(
+    await expect(openDiskStore({ directory, accessMode: "multi-process" })).rejects.toThrow(
       "has format 3",
     );
-    await expectWhole(await openStore(`disk://${directory}`, { accessMode: "shared" }));
+    await expectWhole(await openStore(`disk://${directory}`, { accessMode: "multi-process" }));
   });
 
   test("is refused while a server owns the database", async (context) => {
@@ -109,7 +109,7 @@ describe("a conversion", () => {
     await prepareLocation(`disk://${directory}?shared=1`, { onNotice });
 
     expect(existsSync(path.join(crashed, "shared-log"))).toBe(false);
-    const open = () => openStore(`disk://${crashed}`, { accessMode: "shared" });
+    const open = () => openStore(`disk://${crashed}`, { accessMode: "multi-process" });
     for (const store of await Promise.all([open(), open()])) await expectWhole(store);
     expect(existsSync(path.join(crashed, "content"))).toBe(false);
   });
@@ -118,8 +118,10 @@ describe("a conversion", () => {
 describe("a new directory", () => {
   test("that holds a log is refused as a database", async (context) => {
     const directory = ownDirectory(context);
-    await (await openStore(`disk://${directory}?shared=1`, { accessMode: "shared" })).close();
-    await expect(openDiskStore({ directory, accessMode: "shared" })).rejects.toMatchObject({
+    await (
+      await openStore(`disk://${directory}?shared=1`, { accessMode: "multi-process" })
+    ).close();
+    await expect(openDiskStore({ directory, accessMode: "multi-process" })).rejects.toMatchObject({
       code: "store_unusable",
     });
     expect(await locationOf(`disk://${directory}?shared=0`)).toMatchObject({ kind: "log" });
@@ -128,19 +130,19 @@ describe("a new directory", () => {
   test("becomes one store when the creator of a log overtakes", async (context) => {
     const url = `disk://${ownDirectory(context)}/new`;
     async function initialMetadata(): Promise<undefined> {
-      const first = await openStore(`${url}?shared=1`, { accessMode: "shared" });
+      const first = await openStore(`${url}?shared=1`, { accessMode: "multi-process" });
       await first.apply([put("first")]);
       await first.close();
     }
-    const second = await openPersistentStore(url, { accessMode: "shared", initialMetadata });
+    const second = await openPersistentStore(url, { accessMode: "multi-process", initialMetadata });
     expect(await second.get("first")).toBeDefined();
     await second.close();
   });
 
   test("becomes one store when the creator of a database overtakes", async (context) => {
     const directory = ownDirectory(context);
-    const opening = openStore(`disk://${directory}?shared=1`, { accessMode: "shared" });
-    const first = await openDiskStore({ directory, accessMode: "shared" });
+    const opening = openStore(`disk://${directory}?shared=1`, { accessMode: "multi-process" });
+    const first = await openDiskStore({ directory, accessMode: "multi-process" });
     const second = await opening;
     await first.apply([put("first")]);
     expect(await second.get("first")).toBeDefined();

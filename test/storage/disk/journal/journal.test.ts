@@ -202,7 +202,7 @@ describe("failing writes", () => {
     await expect(put(store, "a", "4")).rejects.toMatchObject({ kind: "failed" });
     expect((await store.get("a"))?.bytes.toString()).toBe("1");
     await store.close();
-    const again = await openStore(`disk://${directory}`, { accessMode: "shared" });
+    const again = await openStore(`disk://${directory}`, { accessMode: "multi-process" });
     expect(["1", "2"]).toContain((await again.get("a"))?.bytes.toString());
     await again.close();
   });
@@ -216,7 +216,7 @@ describe("failing writes", () => {
     expect((await store.get("a"))?.bytes.toString()).toBe("1");
     expect((await put(store, "a", "3")).kind).toBe("applied");
     await store.close();
-    const again = await openStore(`disk://${directory}`, { accessMode: "shared" });
+    const again = await openStore(`disk://${directory}`, { accessMode: "multi-process" });
     expect((await again.get("a"))?.bytes.toString()).toBe("3");
     await again.close();
   });
@@ -255,7 +255,7 @@ test("many segments are rolled, checkpointed and reused without losing anything"
   await until(() => expect(moved()).toBe(true));
   await store.close();
   expect(segmentsIn(directory)).toEqual([]);
-  const again = await openStore(`disk://${directory}`, { accessMode: "shared" });
+  const again = await openStore(`disk://${directory}`, { accessMode: "multi-process" });
   for (let n = 0; n < 50; n += 1) {
     expect((await again.get(`n/${n}`))?.bytes.toString()).toBe(text(39 * 50 + n));
   }

@@ -287,11 +287,11 @@ export async function probeIslands(lockd: Lockd, call: LockdCall): Promise<Probe
     const text = "ask a server with --self";
     return { subject, metrics: [], findings: findings.length > 0 ? findings : [none], text };
   }
-  const { answering, voters } = quorumOf(status);
+  const { responding, voters } = quorumOf(status);
   const sum = (of: "inDoubt" | "lag"): number =>
     status.islands.reduce((before, island) => before + island[of], 0);
   const metrics = [
-    metric("answering", answering),
+    metric("answering", responding),
     metric("voters", voters),
     metric("members", status.members.length),
     metric("in-doubt", sum("inDoubt")),

@@ -199,7 +199,7 @@ export async function payloadFindings({ store, encryption, log }: StoreTarget): 
 }
 
 async function speedFindings(directory: string): Promise<Finding[]> {
-  const { syncedWrites } = await import("../../../../storage/disk/synced-writes.ts");
+  const { syncedWrites } = await import("../../embedded/synced-writes.ts");
   try {
     const options = { directory, bytes: syncBytes, writesMax: syncWrites, msMax: syncMsMax };
     return [speedFinding(await syncedWrites(options))];

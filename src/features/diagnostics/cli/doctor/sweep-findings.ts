@@ -10,8 +10,8 @@ const reportedMs = 7 * 24 * 3_600_000;
 /** The store must exist. @throws store errors */
 export async function sweepFindings({ store, encryption, log }: StoreTarget): Promise<Finding[]> {
   const { openStore } = await import("../../../../storage/open.ts");
-  const { readSweepRecord } = await import("../../../../engine/sweep/shared-sweep.ts");
-  const opened = await openStore(store, { accessMode: "shared", encryption, log });
+  const { readSweepRecord } = await import("../../../../engine/sweep/sweep-turns.ts");
+  const opened = await openStore(store, { accessMode: "multi-process", encryption, log });
   const { failure } = (await readSweepRecord(opened).finally(() => opened.close())).record;
   if (failure === undefined || Date.now() - failure.atMs > reportedMs) return [];
   const at = isoTime(Math.floor(failure.atMs / 1000));

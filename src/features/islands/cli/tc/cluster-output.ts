@@ -53,8 +53,8 @@ export function clusterJson(status: IslandsStatus, names: IslandNames) {
 export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: number): string {
   const { leaderEndpoint: leader, members, config } = status;
   const servers = members.length === 0 ? ["none"] : members.map((one) => names.server(one));
-  const { voters: all, answering, needed } = quorumOf(status);
-  const voters = `${answering} of ${all} respond, ${needed} needed (epoch ${config?.epoch})`;
+  const { voters: all, responding, needed } = quorumOf(status);
+  const voters = `${responding} of ${all} respond, ${needed} needed (epoch ${config?.epoch})`;
   const head = columns([
     ["leader", leader === undefined ? "none" : `${names.server(leader)}, ${termText(status)}`],
     ...servers.map((server, at) => [at === 0 ? "members" : "", server]),

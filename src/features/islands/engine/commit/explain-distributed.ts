@@ -81,7 +81,7 @@ export function waitReasonOf(problem: IslandProblem | undefined): string {
   if (problem?.kind === "not served") return "a server with --self";
   if (problem?.kind === "not founded") return "the founding of the cluster";
   if (problem?.kind === "left") return "this island's return to the cluster";
-  return problem?.kind === "no majority" ? "a majority of the voters" : "the voters' answer";
+  return problem?.kind === "no majority" ? "a majority of the voters" : "the voters' response";
 }
 
 function unknown({ txnId, islands, voters, status }: Inquiry): Error {
@@ -89,7 +89,7 @@ function unknown({ txnId, islands, voters, status }: Inquiry): Error {
   const silent = islands
     .filter((one) => one.failure !== undefined)
     .map((one) => voterIn(status, one));
-  const but = silent.length === 0 ? "" : `, but there is no answer from ${silent.join(", ")}`;
+  const but = silent.length === 0 ? "" : `, but there is no response from ${silent.join(", ")}`;
   return failure("txn_not_found", `nothing is known of transaction ${txnId}${but}`);
 }
 
@@ -172,7 +172,7 @@ function islandSentence(report: IslandReport, status: IslandsStatus): string {
   const { backendHash, found, failure: error } = report;
   const isHere = backendHash === status.backendHash;
   const name = isHere ? `${voterIn(status, report)} (here)` : nameIn(status, report);
-  if (error !== undefined) return `${name} does not answer: ${error}`;
+  if (error !== undefined) return `${name} does not respond: ${error}`;
   const own = found?.participants.filter(({ now }) => now !== "elsewhere") ?? [];
   if (found === undefined || own.length === 0) return `${name} holds nothing of it`;
   const count = counted(own.length, "participant");
@@ -204,7 +204,7 @@ function quorumNow({ voters: reports, status }: Inquiry): Quorum {
   });
   return {
     voters: voters.length,
-    answering: voters.length - missing.length,
+    responding: voters.length - missing.length,
     needed: majorityOf(voters),
     missing: missing.map((voter) => nameIn(status, voter)),
   };
@@ -217,7 +217,8 @@ function leaderSentence(inquiry: Inquiry): string {
   const island = inquiry.status.islands.find(({ endpoint }) => endpoint === leaderEndpoint);
   const report =
     island && inquiry.voters.find((one) => one.voter.backendHash === island.backendHash);
-  const trouble = report?.failure === undefined ? leaderTrouble(inquiry.status) : "does not answer";
+  const trouble =
+    report?.failure === undefined ? leaderTrouble(inquiry.status) : "does not respond";
   const state = trouble ? `was elected in term ${term}, and ${trouble}` : `leads in term ${term}`;
   const leader = server ? `${server} ${state}` : "no leader is known";
   const isAsked = config !== undefined && inquiry.voters.length > 0;
@@ -235,7 +236,7 @@ function problemOf(inquiry: Inquiry): IslandProblem | undefined {
   const found = islandProblems(inquiry.status).find(
     ({ blocks, kind }) => blocks && kind !== "no majority",
   );
-  const lacksMajority = isAsked && quorum.answering < quorum.needed;
+  const lacksMajority = isAsked && quorum.responding < quorum.needed;
   return lacksMajority && found?.kind !== "left" ? noMajority(quorum) : found;
 }
 
@@ -356,7 +357,7 @@ function remainingOn(
     return waits(text, `next: if it is gone for good, ${force} stops waiting for it`);
   }
   if (report === undefined || error !== undefined) {
-    if (!isBehind) return doubt(`${name} gave no answer, and may hold participants that wait`);
+    if (!isBehind) return doubt(`${name} gave no response, and may hold participants that wait`);
     const restored = `if ${name} is restored from a backup instead, it does not follow`;
     return waits(
       `${name} follows when it is back; start it`,

@@ -84,7 +84,7 @@ async function awaitBriefly<Found>(
 ): Promise<PeerResponse<Found>> {
   const [endpoint = ""] = directory.endpointsOf(backendHash ?? "");
   const waitMs = detector.isSilent(endpoint) ? silentWaitMs : responseWaitMs;
-  let response: PeerResponse<Found> = { failure: `no answer within ${waitMs} ms` };
+  let response: PeerResponse<Found> = { failure: `no response within ${waitMs} ms` };
   const waiting = call.then(
     (found) => {
       response = { found };

@@ -250,7 +250,7 @@ export class Departures {
   /** The operator would take another island's error to be about this one. */
   #responseOf<Result>(backendHash: string, call: Promise<Result>): Promise<Result> {
     return call.catch((cause: unknown) => {
-      const detail = `${this.#nameOf(backendHash)} does not answer: ${reasonOf(cause)}`;
+      const detail = `${this.#nameOf(backendHash)} does not respond: ${reasonOf(cause)}`;
       throw failure("tc_unavailable", detail, { cause });
     });
   }
@@ -262,7 +262,7 @@ export class Departures {
   #checkStarted(config: api.VoterConfig): void {
     if (this.#hasStarted(config)) return;
     const advice = "bring them back; if that can never be, run `lockd tc recover` first";
-    throw failure("tc_unavailable", `no majority of the voters answers; ${advice}`);
+    throw failure("tc_unavailable", `no majority of the voters responds; ${advice}`);
   }
 
   #hasStarted({ voters, epoch }: api.VoterConfig): boolean {

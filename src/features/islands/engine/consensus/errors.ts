@@ -6,7 +6,8 @@ export function notAnIsland(): LockdError {
 }
 
 export function notBootstrapped(): LockdError {
-  const detail = "this island belongs to no cluster yet; every server of --join has to answer once";
+  const detail =
+    "this island belongs to no cluster yet; every server of --join has to respond once";
   return failure("tc_unavailable", detail, { retryAfterMs: 1_000 });
 }
 
@@ -32,7 +33,7 @@ export function notLeader(leaderEndpoint: string, cause?: unknown): LockdError {
   const detail =
     cause === undefined
       ? `${leaderEndpoint} leads`
-      : `the leader ${leaderEndpoint} does not answer`;
+      : `the leader ${leaderEndpoint} does not respond`;
   return failure("tc_not_leader", detail, {
     leaderEndpoint,
     cause,

@@ -348,7 +348,7 @@ export class MembershipReconciler {
       .flatMap((one) => directory.liveReport(one) ?? [])
       .filter((one) => one.config?.clusterId === config.clusterId)
       .find((one) => isVoting(one) && one.votedEpoch === config.epoch);
-    if (voter === undefined) throw new Error(`no voter of epoch ${config.epoch} answers`);
+    if (voter === undefined) throw new Error(`no voter of epoch ${config.epoch} responds`);
     if (newcomer.votesFrom > this.#deps.acceptorState().votesFrom) {
       await advanceWatermark(this.#deps, config, newcomer.votesFrom);
     }

@@ -73,7 +73,7 @@ export class OperatorChanges {
       if (!isIsland && !node.backends().has(backendHash)) throw invalid(`${name} is not known`);
       const seen = this.#deps.directory.islands.get(backendHash);
       if (seen?.isReachable && node.liveMembers().includes(seen.report.endpoint)) {
-        throw invalid(`${name} answers at ${seen.report.endpoint}; stop it first`);
+        throw invalid(`${name} responds at ${seen.report.endpoint}; stop it first`);
       }
       if (config.named === true && config.voters.some((one) => one.backendHash === backendHash)) {
         throw invalid(
@@ -190,7 +190,7 @@ export class OperatorChanges {
       const known = [...this.stores(config), ...config.voters];
       const voter = known.find((one) => isSameAddress(one, { backendHash }));
       if (voter !== undefined) return voter;
-      const why = config.islands.includes(backendHash) ? "does not answer" : "is not known";
+      const why = config.islands.includes(backendHash) ? "does not respond" : "is not known";
       throw invalid(`${directory.nameOf(address)} ${why}`);
     }
     const store = await directory.witnesses.label(url).catch((error: unknown) => {

@@ -196,7 +196,7 @@ export class Reconfigurer {
       if (first !== undefined) passes.set(storeId, first.pass);
     }
     if (targets.size < majorityOf(wanted.voters))
-      throw cannotStart(wanted, ["too few new voters answer"]);
+      throw cannotStart(wanted, ["too few new voters respond"]);
     return { passes, targets: [...targets] };
   }
 
@@ -251,7 +251,7 @@ export class Reconfigurer {
 
   #requireMajority(voters: readonly api.Voter[], which: string): void {
     if (this.#hasMajority(voters)) return;
-    const detail = `no majority of the ${which} voters answers; missing: ${this.#missing(voters)}`;
+    const detail = `no majority of the ${which} voters responds; missing: ${this.#missing(voters)}`;
     throw failure("tc_unavailable", detail);
   }
 }

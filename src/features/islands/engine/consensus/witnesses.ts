@@ -74,7 +74,7 @@ export class Witnesses {
       }
     };
     await within(clock, fanOut.timeoutMs, work(), ended);
-    if (result === undefined) throw failure("tc_unavailable", "the witness does not answer");
+    if (result === undefined) throw failure("tc_unavailable", "the witness does not respond");
     return result.value;
   }
 

@@ -181,7 +181,7 @@ export class Membership {
     return this.#leaveMutex.run(async () => {
       if (this.hasLeft) return;
       const { clock, fanOut, telemetry, ended } = this.#deps;
-      const pending = new Map(this.#leaveRecipients().map((endpoint) => [endpoint, "no answer"]));
+      const pending = new Map(this.#leaveRecipients().map((endpoint) => [endpoint, "no response"]));
       const over = new AbortController();
       const notifyAll = async (): Promise<void> => {
         for (let round = 0; round < fanOut.attempts && pending.size > 0; round += 1) {

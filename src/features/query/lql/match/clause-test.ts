@@ -2,8 +2,8 @@
 import {
   canonicalNumber,
   compareDecimals,
-  type ExactDecimal,
-  parseExactDecimal,
+  type PreciseDecimal,
+  parsePreciseDecimal,
   plainDecimal,
 } from "../../platform/json/decimal.ts";
 import { decodeString, foldCase, type StringSpan } from "../../platform/json/decode-string.ts";
@@ -74,7 +74,7 @@ export function compileClause(clause: Clause, nowMs: number): ClauseTest {
 function compileEq({ value = "" }: EqClause): ClauseTest {
   const term = termOfText(value);
   const time = parseTemporal(value);
-  const decimal = parseExactDecimal(value);
+  const decimal = parsePreciseDecimal(value);
   const isBoolean = value === "true" || value === "false";
   return {
     string: (string) => {
@@ -132,10 +132,10 @@ function ordered(operator: OrderOperator, comparison: number): boolean {
 
 function compileNumberRange(written: readonly Comparator[]): ClauseTest {
   const bounds = written.flatMap(({ operator, text }) => {
-    const decimal = parseExactDecimal(text);
+    const decimal = parsePreciseDecimal(text);
     return decimal === undefined ? [] : [{ operator, decimal }];
   });
-  const within = (decimal: ExactDecimal | undefined): boolean =>
+  const within = (decimal: PreciseDecimal | undefined): boolean =>
     decimal !== undefined &&
     bounds.every((bound) => ordered(bound.operator, compareDecimals(decimal, bound.decimal)));
   return {
@@ -224,11 +224,11 @@ export class StringValue {
   }
 
   /** Undefined unless the whole string is a JSON number. */
-  decimal(): ExactDecimal | undefined {
+  decimal(): PreciseDecimal | undefined {
     const { from, escaped } = this.#span;
     const first = this.#bytes[from];
     if (!escaped && first !== 0x2d && !isDigit(first)) return undefined;
-    return parseExactDecimal(this.text());
+    return parsePreciseDecimal(this.text());
   }
 }
 
@@ -239,15 +239,15 @@ function isDigit(byte: number | undefined): boolean {
 /** A number in a document, as written. One that is too long to compare has no text. */
 export class NumberValue {
   readonly #written: string;
-  #decimal: ExactDecimal | undefined;
+  #decimal: PreciseDecimal | undefined;
   #canonical: string | undefined;
 
   constructor(written: string) {
     this.#written = written;
   }
 
-  decimal(): ExactDecimal | undefined {
-    this.#decimal ??= parseExactDecimal(this.#written);
+  decimal(): PreciseDecimal | undefined {
+    this.#decimal ??= parsePreciseDecimal(this.#written);
     return this.#decimal;
   }
 
@@ -260,7 +260,7 @@ export class NumberValue {
     return this.#canonical;
   }
 
-  equals(other: ExactDecimal): boolean {
+  equals(other: PreciseDecimal): boolean {
     const decimal = this.decimal();
     return decimal !== undefined && compareDecimals(decimal, other) === 0;
   }

@@ -7,7 +7,7 @@
  * The value is 0.`digits` times ten to the power of `point`. `digits` has no leading or trailing
  * zeros; zero has no digits and no sign.
  */
-export interface ExactDecimal {
+export interface PreciseDecimal {
   readonly negative: boolean;
   readonly digits: string;
   /** A bigint only when the written exponent is too large for exact double arithmetic. */
@@ -21,7 +21,7 @@ export interface ExactDecimal {
 const paddingZerosMax = 1_000;
 
 /** Exponents of up to this many digits can be added exactly as doubles. */
-const exactExponentDigits = 15;
+const preciseExponentDigits = 15;
 
 /**
  * Most digits of an exponent, not counting leading zeros. Parsing a bigint takes superlinear time,
@@ -29,7 +29,7 @@ const exactExponentDigits = 15;
  */
 const exponentDigitsMax = 1_000;
 
-const zero: ExactDecimal = { negative: false, digits: "", point: 0 };
+const zero: PreciseDecimal = { negative: false, digits: "", point: 0 };
 
 const code0 = 0x30;
 const code9 = 0x39;
@@ -89,7 +89,7 @@ export function isJsonNumber(text: string): boolean {
  * The decimal a JSON number text denotes; undefined when the text is no JSON number, or has an
  * exponent of more than a thousand digits.
  */
-export function parseExactDecimal(text: string): ExactDecimal | undefined {
+export function parsePreciseDecimal(text: string): PreciseDecimal | undefined {
   const parts = numberParts(text);
   if (parts === undefined) return undefined;
   const { integerFrom, integerEnd, fractionFrom, fractionEnd, exponentFrom } = parts;
@@ -110,7 +110,7 @@ function addExponent(point: number, exponent: string): number | bigint | undefin
   const negative = exponent.startsWith("-");
   while (from < exponent.length - 1 && exponent.charCodeAt(from) === code0) from += 1;
   const digits = exponent.slice(from);
-  if (digits.length <= exactExponentDigits) {
+  if (digits.length <= preciseExponentDigits) {
     return negative ? point - Number(digits) : point + Number(digits);
   }
   if (digits.length > exponentDigitsMax) return undefined;
@@ -118,7 +118,7 @@ function addExponent(point: number, exponent: string): number | bigint | undefin
 }
 
 /** Negative, zero or positive, as `a` is below, equal to or above `b`. */
-export function compareDecimals(a: ExactDecimal, b: ExactDecimal): number {
+export function compareDecimals(a: PreciseDecimal, b: PreciseDecimal): number {
   const signA = signOf(a);
   const signB = signOf(b);
   if (signA !== signB) return signA - signB;
@@ -126,12 +126,12 @@ export function compareDecimals(a: ExactDecimal, b: ExactDecimal): number {
   return signA * compareMagnitudes(a, b);
 }
 
-function signOf({ negative, digits }: ExactDecimal): number {
+function signOf({ negative, digits }: PreciseDecimal): number {
   if (digits === "") return 0;
   return negative ? -1 : 1;
 }
 
-function compareMagnitudes(a: ExactDecimal, b: ExactDecimal): number {
+function compareMagnitudes(a: PreciseDecimal, b: PreciseDecimal): number {
   if (a.point < b.point) return -1;
   if (a.point > b.point) return 1;
   // The digits follow the point and have no trailing zeros, so string order is numeric order.
@@ -143,7 +143,7 @@ function compareMagnitudes(a: ExactDecimal, b: ExactDecimal): number {
  * The canonical text of a decimal: plain digits (`1.0` and `10e-1` are `1`, `-0` is `0`), or
  * `d.ddde±n` where plain digits need more than 1,000 padding zeros. Always a JSON number.
  */
-export function plainDecimal({ negative, digits, point }: ExactDecimal): string {
+export function plainDecimal({ negative, digits, point }: PreciseDecimal): string {
   if (digits === "") return "0";
   const sign = negative ? "-" : "";
   if (typeof point === "bigint" || point < -paddingZerosMax) {
@@ -163,6 +163,6 @@ function scientific(digits: string, point: number | bigint): string {
 
 /** {@link plainDecimal} of a number's text; undefined when it is not a JSON number. */
 export function canonicalNumber(text: string): string | undefined {
-  const decimal = parseExactDecimal(text);
+  const decimal = parsePreciseDecimal(text);
   return decimal === undefined ? undefined : plainDecimal(decimal);
 }

@@ -8,7 +8,7 @@ import { Socket } from "node:net";
 import type { Pool, PoolClient, QueryResultRow } from "pg";
 import { failure } from "../../../../api/errors.ts";
 import { reasonOf, UsageError } from "../../../../api/usage-error.ts";
-import { ExactReads } from "../../../../platform/bytes/exact-reads.ts";
+import { FixedReads } from "../../../../platform/bytes/fixed-reads.ts";
 import { isDurableWithoutFsync } from "../../../../platform/postgres-url.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { StoreFailure, type StoreFailureKind } from "../../../../ports/store.ts";
@@ -222,7 +222,7 @@ export class PostgresBlobs implements Blobs {
   ): Promise<Created> {
     const size = sizeOfBody(body);
     const isWhole = body instanceof Uint8Array && size <= wholeBytesMax;
-    const source = isWhole ? body : new ExactReads(progress.upload(body));
+    const source = isWhole ? body : new FixedReads(progress.upload(body));
     const hasTransaction = !isWhole && size > rowBytes;
     let at: number | null = 0;
     let holds = true;
@@ -230,7 +230,7 @@ export class PostgresBlobs implements Blobs {
     if (hasTransaction) await client.query("BEGIN ISOLATION LEVEL READ COMMITTED");
     try {
       for (let start = 0; start < size && at !== null; ) {
-        const bytes = source instanceof ExactReads ? await source.take(rowBytes) : source;
+        const bytes = source instanceof FixedReads ? await source.take(rowBytes) : source;
         const { rows } = await client.query(text, [name, start, size, bytes]);
         ({ made: at, holds } = this.#accept<sql.InsertRow>(rows[0]));
         start += bytes.length;

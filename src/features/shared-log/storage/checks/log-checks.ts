@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import type { PersistentStore } from "../../../../storage/persistent-store.ts";
+import type { PersistentStore } from "../../../../ports/persistent-store.ts";
 import type { StoreCheck } from "../../../../storage/store-checks.ts";
 import type { LogUrl } from "../../../../storage/store-url.ts";
 import type { Blobs } from "../blobs/blobs.ts";
@@ -45,7 +45,7 @@ export async function logChecks(
   // fit into memory.
   const cacheDirectory = path.join(tmpdir(), `lockd-verify-${randomUUID()}`);
   const log = { cacheDirectory, ports: { retry, ...ports, blobs } };
-  const node = await openNode(url, { accessMode: "shared", log });
+  const node = await openNode(url, { accessMode: "multi-process", log });
   const { requests } = node;
   const { msMax = wholeMsMax, leaseMs = leaseMsDefault } = options;
   const endsMs = requests.clock.monotonicMs() + msMax;

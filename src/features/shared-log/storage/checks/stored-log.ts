@@ -2,8 +2,9 @@
  * Reads a log for `verify store`: without the local cache, without a write, and while it has an
  * owner.
  */
+
+import type { PersistentStore } from "../../../../ports/persistent-store.ts";
 import { StoreFailure } from "../../../../ports/store.ts";
-import type { PersistentStore } from "../../../../storage/persistent-store.ts";
 import type { StoreCheck } from "../../../../storage/store-checks.ts";
 import { type CheckWarning, messageOf, StoreUnfitError } from "../../../../storage/store-checks.ts";
 import type { LogHandle, LogNode } from "../log/log-handle.ts";

@@ -1,5 +1,5 @@
 /** Measures the writes of a log's store without lockd, as a baseline for `lockd bench`. */
-import type { LogOptions } from "../../../../storage/persistent-store.ts";
+import type { LogOptions } from "../../../../ports/persistent-store.ts";
 import type { LogUrl } from "../../../../storage/store-url.ts";
 import { StoreProbe } from "../log/create-once.ts";
 import { openNode } from "../log/open-log.ts";
@@ -18,7 +18,7 @@ export interface TimedWritesOptions {
  */
 export async function timedWrites(url: LogUrl, options: TimedWritesOptions): Promise<number[]> {
   const { log, bytes, writesMax, msMax, signal } = options;
-  const node = await openNode(url, { accessMode: "shared", log });
+  const node = await openNode(url, { accessMode: "multi-process", log });
   const probe = new StoreProbe(node.requests, { signal });
   const times: number[] = [];
   let totalMs = 0;

@@ -7,7 +7,7 @@
  */
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { orUndefined } from "../../../../api/or-undefined.ts";
-import { ExactReads } from "../../../../platform/bytes/exact-reads.ts";
+import { FixedReads } from "../../../../platform/bytes/fixed-reads.ts";
 import { type ObjectPage, StoreFailure } from "../../../../ports/store.ts";
 import {
   decodeFrame,
@@ -99,7 +99,7 @@ export async function* decodeCheckpointBlocks(
   source: AsyncIterable<Uint8Array>,
   label: string,
 ): AsyncGenerator<readonly JournalEntry[]> {
-  const reads = new ExactReads(source);
+  const reads = new FixedReads(source);
   const damaged = (): Error => new StoreFailure("corrupt", `${label} is damaged`);
   const next = async (): Promise<readonly JournalEntry[] | undefined> => {
     const head = await reads.take(lengthBytes);

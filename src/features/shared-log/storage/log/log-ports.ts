@@ -2,9 +2,9 @@
 
 import type { RetryPolicy } from "../../../../ports/blob-settings.ts";
 import type { MachineClock } from "../../../../ports/clock.ts";
+import type { LogOptions, PersistentStoreOptions } from "../../../../ports/persistent-store.ts";
 import type { Random } from "../../../../ports/random.ts";
 import type { Telemetry } from "../../../../ports/telemetry.ts";
-import type { LogOptions, PersistentStoreOptions } from "../../../../storage/persistent-store.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 
 export interface LogTimes {

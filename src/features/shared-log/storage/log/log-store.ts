@@ -1,5 +1,6 @@
 /** The store port over a shared log, for its owner or for a command. */
 import { within } from "../../../../ports/clock.ts";
+import type { PersistentStore } from "../../../../ports/persistent-store.ts";
 import type { WrittenNames } from "../../../../ports/recent-writes.ts";
 import type { SharedLog } from "../../../../ports/shared-log.ts";
 import {
@@ -14,7 +15,6 @@ import {
   type WriteBatch,
 } from "../../../../ports/store.ts";
 import { RecordStore, type Records } from "../../../../storage/common/record-store.ts";
-import type { PersistentStore } from "../../../../storage/persistent-store.ts";
 import { internalPrefix, LogBodies } from "./log-bodies.ts";
 import type { LogFrame, LogPosition } from "./log-frame.ts";
 import { LogMaintenance } from "./log-maintenance.ts";

@@ -1,9 +1,9 @@
 /** Opens the shared log of a URL, with this machine's clock and cache. */
 import { failure } from "../../../../api/errors.ts";
 import type { RetryPolicy } from "../../../../ports/blob-settings.ts";
+import type { PersistentStore } from "../../../../ports/persistent-store.ts";
 import { LogOwned, StoreFailure } from "../../../../ports/store.ts";
 import { silentTelemetry } from "../../../../ports/telemetry.ts";
-import type { PersistentStore } from "../../../../storage/persistent-store.ts";
 import type { LogUrl } from "../../../../storage/store-url.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
@@ -115,7 +115,7 @@ export async function openLogStore(
 ): Promise<PersistentStore> {
   const node = await openNode(url, options);
   try {
-    if (options.accessMode === "shared") return await openAsCommand(node, options);
+    if (options.accessMode === "multi-process") return await openAsCommand(node, options);
     const store = await openExclusively(node);
     if (options.erasesOldData !== true) return store;
     await store.eraseOldData().catch(async (error: unknown) => {
@@ -196,7 +196,7 @@ async function readLog<Result>(
   options: OpenLogOptions | undefined,
   read: (handle: LogHandle) => Result,
 ): Promise<Result> {
-  const node = await openNode(url, { accessMode: "shared", log: options });
+  const node = await openNode(url, { accessMode: "multi-process", log: options });
   try {
     return read(await retryIfOutdated(() => openHandle(node, {})));
   } finally {
@@ -206,7 +206,7 @@ async function readLog<Result>(
 
 /** True if the store has been created. Changes nothing. @throws StoreFailure */
 export async function logExists(url: LogUrl, options: OpenLogOptions | undefined) {
-  const node = await openNode(url, { accessMode: "shared", log: options });
+  const node = await openNode(url, { accessMode: "multi-process", log: options });
   try {
     if ((await checkReachable(node, undefined)).newest > 0) return true;
     const [first] = await getFrames(node.requests, { from: 1, count: 1 });

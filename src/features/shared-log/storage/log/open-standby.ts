@@ -1,8 +1,9 @@
 /** The `Standby` through which a server opens a shared log. */
+
+import type { PersistentStore } from "../../../../ports/persistent-store.ts";
 import type { LogClaim } from "../../../../ports/shared-log.ts";
 import { LogOwned, type Store } from "../../../../ports/store.ts";
 import type { Cipher } from "../../../../ports/store-encryption.ts";
-import type { PersistentStore } from "../../../../storage/persistent-store.ts";
 import type { Occupied, Standby } from "../../../../storage/standby.ts";
 import type { LogUrl } from "../../../../storage/store-url.ts";
 import { verifyAtStart } from "./create-once.ts";

@@ -69,7 +69,7 @@ describe("the advice of tc list", () => {
     ["founding waits for us;", { config: undefined, awaited: ["https://us:9341"] }],
     ["is a standby", { selfEndpoint: "", config: undefined, islands: [] }],
     [
-      "us does not answer; start it; if it is gone for good, lockd tc leave us",
+      "us does not respond; start it; if it is gone for good, lockd tc leave us",
       { islands: usAway },
     ],
     [
@@ -121,7 +121,7 @@ describe("the versions in tc list", () => {
 });
 
 it.each<[string, Partial<IslandsStatus>]>([
-  ["does not answer", { islands: usAway }],
+  ["does not respond", { islands: usAway }],
   ["has left", { islands: [island(eu)], members: ["https://eu:9341"] }],
 ])("a leader whose lease still runs is shown as one that %s", (trouble, change) => {
   const status = { ...healthy, leaderEndpoint: "https://us:9341", ...change };

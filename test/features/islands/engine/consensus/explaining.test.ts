@@ -28,7 +28,7 @@ describe("a witness that fails", () => {
     const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true });
     fixture.down("witness");
     await fixture.clock.advance(70_000);
-    expect((await problemsAt(fixture, "a1"))[0]?.text).toMatch(/witness .* does not answer/);
+    expect((await problemsAt(fixture, "a1"))[0]?.text).toMatch(/witness .* does not respond/);
   });
 
   test("is reported at once when an island is down too", async () => {
@@ -225,7 +225,7 @@ describe("explain claims only what it knows", () => {
       ...{ txnId, status: { ...before, islands: moved }, voters: [], nowMs: 0 },
       islands: [{ backendHash: hashOf(leader), found }, { backendHash: hashOf(other) }],
     });
-    expect(story.join("\n")).toContain("does not answer: island island-new has taken its address");
+    expect(story.join("\n")).toContain("does not respond: island island-new has taken its address");
     expect(story.at(-1)).toContain(`${hashOf(other)} was replaced by another store`);
   });
 });

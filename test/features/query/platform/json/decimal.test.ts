@@ -3,12 +3,12 @@ import {
   canonicalNumber,
   compareDecimals,
   isJsonNumber,
-  parseExactDecimal,
+  parsePreciseDecimal,
 } from "../../../../../src/features/query/platform/json/decimal.ts";
 import { fc } from "../../../../support/seeded-fc.ts";
 
 function compare(a: string, b: string): number {
-  const [x, y] = [parseExactDecimal(a), parseExactDecimal(b)];
+  const [x, y] = [parsePreciseDecimal(a), parsePreciseDecimal(b)];
   if (x === undefined || y === undefined) throw new Error("no number");
   // + 0: a negative zero is a zero.
   return Math.sign(compareDecimals(x, y)) + 0;
@@ -65,9 +65,9 @@ describe("exact decimals", () => {
   );
 
   it("does not read exponents of more than a thousand digits", () => {
-    expect(parseExactDecimal(`1e${"9".repeat(1_000)}`)).toBeDefined();
-    expect(parseExactDecimal(`1e${"9".repeat(1_001)}`)).toBeUndefined();
-    expect(parseExactDecimal(`0e${"9".repeat(1_001)}`)).toBeDefined();
+    expect(parsePreciseDecimal(`1e${"9".repeat(1_000)}`)).toBeDefined();
+    expect(parsePreciseDecimal(`1e${"9".repeat(1_001)}`)).toBeUndefined();
+    expect(parsePreciseDecimal(`0e${"9".repeat(1_001)}`)).toBeDefined();
   });
 
   it("orders like doubles where doubles are exact", () => {

@@ -14,7 +14,7 @@ async function createdStore(context: TestContext) {
   const ports = { pause: async (delayMs: number) => void pauses.push(delayMs) };
   const write = async () => {
     const store = await openStore(azure.url, {
-      accessMode: "shared",
+      accessMode: "multi-process",
       log: { settings: { env }, ports },
     });
     return await store.apply([put]).finally(() => store.close());

@@ -115,7 +115,9 @@ test("nothing is promised before the synchronous standby has it", async (context
   });
 
   // An object that exists already.
-  const node = await openNode(parseStoreUrl(database.url) as LogUrl, { accessMode: "shared" });
+  const node = await openNode(parseStoreUrl(database.url) as LogUrl, {
+    accessMode: "multi-process",
+  });
   onTestFinished(node.close);
   await expectWaits(() => node.requests.ensure("content/a/0", x), 2);
 
@@ -234,7 +236,7 @@ describe("after a dump is restored", () => {
   test("no frame refers to a body that is lost", async (context) => {
     const database = await freshDatabase(context);
     const url = parseStoreUrl(database.url) as LogUrl;
-    const store = await openLogStore(url, { accessMode: "shared" });
+    const store = await openLogStore(url, { accessMode: "multi-process" });
     onTestFinished(() => store.close());
     const restore = await dump(database);
     await store.putStream("body", ReadableStream.from([x]));

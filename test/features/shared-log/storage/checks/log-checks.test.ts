@@ -64,7 +64,7 @@ Storage verification succeeded.
 
 test("a large log is read into a temporary file, which is deleted", async (context) => {
   const { s3, verify, filled } = await bucket(context);
-  const store = await filled("shared");
+  const store = await filled("multi-process");
   const bytes = randomBytes(600_000);
   await store.apply([{ kind: "put", name: "x/large", bytes, when: { kind: "any" } }]);
   await store.close();
@@ -89,7 +89,7 @@ test("the log is read beside its owner, and a gap in it is named", async (contex
   const owner = await filled("exclusive");
   expect(await verify()).toMatchObject({ passed: true, log: { owner: { alive: true } } });
   await owner.close();
-  await (await filled("shared")).close();
+  await (await filled("multi-process")).close();
   const [gone = ""] = [...s3.objects.keys()].filter((key) => key.includes("/log/")).slice(-2);
   // So that the gap is wider than what is read ahead.
   const last = [...s3.objects].findLast(([key]) => key.includes("/log/"));

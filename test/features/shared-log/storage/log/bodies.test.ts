@@ -56,7 +56,7 @@ describe("parts", () => {
   test.each([mebibyte, undefined])("come back whole with %s bytes of memory", async (max) => {
     const { blobs } = new CachedLog();
     const log = { ports: { blobs }, settings: { bufferBytesMax: max } };
-    const store = await openStore(logUrl, { accessMode: "shared", log });
+    const store = await openStore(logUrl, { accessMode: "multi-process", log });
     const bodies = [0, 1, partBytes, partBytes + 4 * mebibyte + 3].map(patterned);
     await Promise.all(bodies.map((body, at) => store.putStream(`b/${at}`, chunksOf(body))));
     for (const [at, body] of bodies.entries()) {
@@ -84,7 +84,7 @@ describe("parts", () => {
 
   test("the next one is filled while one is sent, and no more", async () => {
     const log = new CachedLog();
-    const store = await log.elsewhere("shared");
+    const store = await log.elsewhere("multi-process");
     const sent = Promise.withResolvers<void>();
     log.blobs.create = () => sent.promise.then(() => Promise.reject(new Error("refused")));
     let taken = 0;

@@ -67,7 +67,7 @@ test("its place follows the environment", () => {
 
 test("a server continues its private cache; a second one takes another slot", async () => {
   const { log, copy } = await served();
-  const command = await log.elsewhere("shared");
+  const command = await log.elsewhere("multi-process");
   await put(command, "k/b", "meanwhile");
   await command.close();
   const server = await log.server();
@@ -149,7 +149,7 @@ describe("is thrown away in silence", () => {
 
 describe("says when the store has lost what the cache knows", () => {
   async function write(log: CachedLog, count: number): Promise<void> {
-    const command = await log.elsewhere("shared");
+    const command = await log.elsewhere("multi-process");
     for (let left = count; left > 0; left -= 1) await put(command, "k/a", "other");
     await command.close();
   }
@@ -178,7 +178,7 @@ describe("says when the store has lost what the cache knows", () => {
     const log = await setBack();
     await then(log);
     const { text } = await followAsStandby(log);
-    const command = await log.elsewhere("shared");
+    const command = await log.elsewhere("multi-process");
     expect(text).toBe(await textOf(command, "k/a"));
     await command.close();
     await followAsStandby(log);
@@ -189,7 +189,7 @@ describe("says when the store has lost what the cache knows", () => {
     const log = await setBack();
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     onTestFinished(() => warn.mockRestore());
-    const engine = await openInlineEngine(logUrl, { log: log.options("shared").log });
+    const engine = await openInlineEngine(logUrl, { log: log.options("multi-process").log });
     await engine.lockd.close();
     expect(warn.mock.calls).toEqual([[expect.stringMatching(/has lost frame 8, .*fencing/)]]);
   });
@@ -295,7 +295,7 @@ test("a standby whose cache is deleted makes a new one", async () => {
   await standby.follow();
   for (const name of fs.readdirSync(copy)) fs.rmSync(path.join(copy, name));
   fs.rmSync(path.join(copy, "../owner.db"));
-  const command = await log.elsewhere("shared");
+  const command = await log.elsewhere("multi-process");
   await put(command, "k/b", "new");
   await command.close();
   await standby.follow();
@@ -369,7 +369,7 @@ describe("a command says once that the store wants a server", () => {
 
   test("when it keeps losing to others", async () => {
     const log = new CachedLog();
-    const [rival, loser] = [await log.elsewhere("shared"), await log.command()];
+    const [rival, loser] = [await log.elsewhere("multi-process"), await log.command()];
     const create = log.blobs.create.bind(log.blobs);
     let losses = 0;
     log.blobs.create = async (name, body) => {

@@ -3,13 +3,13 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { onTestFinished } from "vitest";
+import type { PersistentStore } from "../../../../../src/ports/persistent-store.ts";
 import type { Store } from "../../../../../src/ports/store.ts";
 import {
   type AccessMode,
   type OpenStoreOptions,
   openPersistentStore,
 } from "../../../../../src/storage/open.ts";
-import type { PersistentStore } from "../../../../../src/storage/persistent-store.ts";
 import { MemoryBlobs } from "../../../../support/memory-blobs.ts";
 
 export const logUrl = "aws://unused";
@@ -35,7 +35,7 @@ export class CachedLog {
   }
 
   command(cacheDirectory?: string): Promise<PersistentStore> {
-    return openPersistentStore(logUrl, this.options("shared", cacheDirectory));
+    return openPersistentStore(logUrl, this.options("multi-process", cacheDirectory));
   }
 
   /** A process on another machine. */

@@ -52,7 +52,7 @@ class OddBlobs extends MemoryBlobs {
 const lost: Created = { made: false, why: "no answer" };
 
 const optionsOf = (blobs: MemoryBlobs) =>
-  ({ accessMode: "shared", log: { ports: { blobs, pause: async () => {} } } }) as const;
+  ({ accessMode: "multi-process", log: { ports: { blobs, pause: async () => {} } } }) as const;
 
 async function start(blobs: MemoryBlobs, leaseMs = 10_000): Promise<void> {
   const node = await openNode(parseStoreUrl(url) as LogUrl, optionsOf(blobs));

@@ -59,7 +59,7 @@ class CachedReplica implements Replica {
   constructor(store: string, options: LogStoreOptions) {
     this.#store = store;
     this.#options = options;
-    this.#isCommand = options.accessMode === "shared";
+    this.#isCommand = options.accessMode === "multi-process";
   }
 
   get position(): LogPosition {
@@ -181,7 +181,7 @@ class CachedReplica implements Replica {
 
 /** Only a server reports this, because it then needs memory for the whole store. */
 function reportUnusable({ accessMode, onNotice }: LogStoreOptions, reason: string): void {
-  if (accessMode === "shared") return;
+  if (accessMode === "multi-process") return;
   const advice = "all records are kept in memory; set LOCKD_CACHE_DIR to a local directory";
   onNotice?.("storage.log.cache_unusable", { reason, advice });
 }

@@ -1,7 +1,7 @@
 /**
  * Waiting for a slot of a semaphore. The first waiter is told a free slot, and then acquires it
- * like any key. Nothing is written: the offer only keeps the slot from other waiters for a while,
- * so a caller that is dead or frozen never holds one.
+ * like any key. Nothing is written: the reservation only keeps the slot from other waiters for a
+ * while, so a caller that is dead or frozen never holds one.
  */
 import { failure } from "../../../api/errors.ts";
 import { type SlotRequest, type SlotResult, slotsMax } from "../../../api/keys.ts";
@@ -17,14 +17,17 @@ import { type Ahead, type Blocked, yielded } from "./wait-queues.ts";
 /** How many slots are read together. */
 const readBatchMax = 16;
 
-interface Offered extends SlotResult {
-  readonly kind: "offered";
+interface Reserved extends SlotResult {
+  readonly kind: "reserved";
 }
 
-export class SlotOffers {
+export class SlotReservations {
   readonly #deps: AcquireDependencies;
-  /** By record name, oldest first. An offer is over once the slot's token has changed. */
-  readonly #offers = new Map<string, { readonly fencingToken: number; readonly untilMs: number }>();
+  /** By record name, oldest first. A reservation is over once the slot's token has changed. */
+  readonly #reservations = new Map<
+    string,
+    { readonly fencingToken: number; readonly untilMs: number }
+  >();
 
   constructor(deps: AcquireDependencies) {
     this.#deps = deps;
@@ -40,18 +43,18 @@ export class SlotOffers {
     const key = raw.key?.trim() && `${raw.key}/1`;
     const checked = await checkLikeAcquire(deps, { ...raw, key }, call);
     const { name, owner, waitMs, binding, namespace } = checked;
-    const waiting: WaitRequest<Offered> = {
+    const waiting: WaitRequest<Reserved> = {
       ...{ name, slots, owner, waitMs, keyHash: binding?.keyHash },
-      attempt: (ahead) => this.#offer(name.slice(0, -1), slots, ahead),
-      withdraw: async (won) => void this.#offers.delete(`${name.slice(0, -1)}${won?.slot}`),
+      attempt: (ahead) => this.#reserve(name.slice(0, -1), slots, ahead),
+      withdraw: async (won) => void this.#reservations.delete(`${name.slice(0, -1)}${won?.slot}`),
     };
     const result = await wait(deps, waiting, call);
-    if (result.kind === "offered") return { slot: result.slot };
+    if (result.kind === "reserved") return { slot: result.slot };
     throw failure("waiting", `none of the ${slots} slots of ${namespace}/${raw.key} is free`);
   }
 
-  /** Offers the lowest free slot that the older waiters of other processes leave over. */
-  async #offer(prefix: string, slots: number, ahead: Ahead): Promise<Offered | Blocked> {
+  /** Reserves the lowest free slot that the older waiters of other processes leave over. */
+  async #reserve(prefix: string, slots: number, ahead: Ahead): Promise<Reserved | Blocked> {
     const { keys } = this.#deps;
     let firstToEnd: HeldByOther | undefined;
     let [isAnyFree, passed] = [false, 0];
@@ -67,26 +70,29 @@ export class SlotOffers {
           continue;
         }
         isAnyFree = true;
-        if (this.#isOffered(name, record) || passed++ < ahead()) continue;
+        if (this.#isReserved(name, record) || passed++ < ahead()) continue;
         this.#remember(name, record);
-        return { kind: "offered", slot: first + at };
+        return { kind: "reserved", slot: first + at };
       }
     }
     return isAnyFree || firstToEnd === undefined ? yielded : firstToEnd;
   }
 
-  #isOffered(name: string, { fencingToken }: KeyRecord): boolean {
-    const offer = this.#offers.get(name);
-    return offer?.fencingToken === fencingToken && offer.untilMs > this.#deps.clock.monotonicMs();
+  #isReserved(name: string, { fencingToken }: KeyRecord): boolean {
+    const reservation = this.#reservations.get(name);
+    return (
+      reservation?.fencingToken === fencingToken &&
+      reservation.untilMs > this.#deps.clock.monotonicMs()
+    );
   }
 
   #remember(name: string, { fencingToken }: KeyRecord): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    for (const [other, { untilMs }] of this.#offers) {
+    for (const [other, { untilMs }] of this.#reservations) {
       if (untilMs > nowMs) break;
-      this.#offers.delete(other);
+      this.#reservations.delete(other);
     }
-    this.#offers.delete(name);
-    this.#offers.set(name, { fencingToken, untilMs: nowMs + entryValidMs });
+    this.#reservations.delete(name);
+    this.#reservations.set(name, { fencingToken, untilMs: nowMs + entryValidMs });
   }
 }

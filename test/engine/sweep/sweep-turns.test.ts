@@ -8,7 +8,7 @@ import {
   readSweepRecord,
   runPauseMs,
   sweepRecordName,
-} from "../../../src/engine/sweep/shared-sweep.ts";
+} from "../../../src/engine/sweep/sweep-turns.ts";
 import { StoreFailure, type VersionTag } from "../../../src/ports/store.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
@@ -28,7 +28,7 @@ function fixture() {
     [...store.objects.keys()].filter((name) => name.startsWith(prefix)).length;
   const sweepAfter = async (ms: number): Promise<number> => {
     await clock.advance(ms);
-    return await command().sweepShared();
+    return await command().takeSweepTurn();
   };
   return { store, clock, command, count, sweepAfter, engine: command() };
 }
@@ -79,7 +79,7 @@ test("each process makes one bounded run, where the last one stopped", async () 
 
 test("of two processes that find a run due, one makes it", async () => {
   const { command } = fixture();
-  const pauses = await Promise.all([command().sweepShared(), command().sweepShared()]);
+  const pauses = await Promise.all([command().takeSweepTurn(), command().takeSweepTurn()]);
   expect(pauses).toEqual([passPauseMs, runPauseMs]);
 });
 
@@ -153,7 +153,7 @@ test.each([
 ])("a command with %j runs when it closes, and does not fail", async (given) => {
   const failures: unknown[] = [];
   const sweep = new InlineSweep({
-    engine: { sweepShared: () => Promise.reject(new Error("full")) },
+    engine: { takeSweepTurn: () => Promise.reject(new Error("full")) },
     clock: new ManualClock(),
     dueInMs: given.dueInMs,
     onFailure: (error) => failures.push(error),
@@ -166,7 +166,7 @@ test.each([
 test("a long-running program goes on while there is much to delete", async () => {
   const clock = new ManualClock();
   const pauses = [0, 0, passPauseMs, passPauseMs];
-  const engine = { sweepShared: async () => pauses.shift() ?? 0 };
+  const engine = { takeSweepTurn: async () => pauses.shift() ?? 0 };
   const sweep = new InlineSweep({ engine, clock, dueInMs: 0 });
   sweep.changed();
   for (let second = 0; second < 5; second += 1) await clock.advance(1_000);

@@ -66,7 +66,7 @@ function stepOf(record: SweepRecord, when: Precondition): BatchStep {
  * @returns the milliseconds until the run after it is due
  * @throws store errors; those of the run itself are also left in the record
  */
-export async function sweepShared(
+export async function takeSweepTurn(
   { store, clock }: Pick<EnginePorts, "store" | "clock">,
   newSweeper: (orphans: Orphans) => Sweeper,
   signal: SweepBudget["signal"],

@@ -1,7 +1,7 @@
 const nothing: Buffer = Buffer.alloc(0);
 
 /** Reads pieces of given lengths from a source whose chunks have any length and may be reused. */
-export class ExactReads {
+export class FixedReads {
   readonly #source: AsyncIterator<Uint8Array>;
   #rest: Buffer = nothing;
   /** Holds a piece that spans chunks. */

@@ -2,14 +2,14 @@
  * The interface and the options of the stores whose data outlives the process: disk and shared log.
  */
 
-import type { BlobSettings } from "../ports/blob-settings.ts";
-import type { Store } from "../ports/store.ts";
+import type { BlobSettings } from "./blob-settings.ts";
+import type { Store } from "./store.ts";
 
 /**
  * How a store is used: by several processes without a server (`shared`, the multi-process mode),
  * or by one server that owns it (`exclusive`). A memory store is always exclusive.
  */
-export type AccessMode = "shared" | "exclusive";
+export type AccessMode = "multi-process" | "exclusive";
 
 /** What a user can set for a shared log. Other stores ignore it. */
 export interface LogOptions {

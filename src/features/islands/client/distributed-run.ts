@@ -2,7 +2,7 @@
 import assert from "node:assert";
 import type { Lockd } from "../../../api/lockd.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
-import { guard } from "../../../client/arguments/checked-calls.ts";
+import { checkCalls } from "../../../client/arguments/checked-calls.ts";
 import { copyOfTree } from "../../../client/arguments/copies.ts";
 import { anySignal, callOptions, transportOptions } from "../../../client/calls/call-options.ts";
 import type { Call } from "../../../client/calls/call-types.ts";
@@ -13,7 +13,7 @@ import {
 } from "../../../client/queue/queue-calls.ts";
 import type { RunOptions } from "../../../client/txn/running-transaction.ts";
 import { transactionSignatures } from "../../../client/txn/transaction-part.ts";
-import type { DistributedCommit, OpenRun } from "../../../client/txn/txn-ports.ts";
+import type { DistributedRun, OpenRun } from "../../../client/txn/txn-ports.ts";
 import type { TransactionCalls } from "../../../client/txn/txn-types.ts";
 import type { LockdClient } from "../../../client/types.ts";
 import type { ClusterIslands } from "./cluster-islands.ts";
@@ -24,7 +24,7 @@ import { type ClusterMember, OneCluster } from "./one-cluster.ts";
 type NamedIslands = Pick<ClusterIslands<QueueCalls & Pick<LockdClient, "useNamespace">>, "reach">;
 
 /** The islands of one run of a transaction. */
-export class IslandsCommit implements DistributedCommit {
+export class IslandsCommit implements DistributedRun {
   readonly commitMsMax = islandsCommitMsMax;
   readonly enqueueLookups = new Set<Promise<unknown>>();
   readonly decide = decideDistributed;
@@ -85,7 +85,7 @@ export class IslandsCommit implements DistributedCommit {
         return await send(o, (found) => found.enqueueMany(queue, ...messages));
       },
     };
-    return guard(calls, transactionSignatures);
+    return checkCalls(calls, transactionSignatures);
   }
 
   async #lookUp(
