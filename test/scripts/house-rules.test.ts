@@ -3,6 +3,12 @@ import { describe, expect, test } from "vitest";
 import { citationFindings } from "../../scripts/house-rules/citation-rules.ts";
 import { engineFindings } from "../../scripts/house-rules/engine-rules.ts";
 import { exceptionFindings } from "../../scripts/house-rules/exception-rules.ts";
+import {
+  codeLines,
+  composingFiles,
+  featureFindings,
+  sizeReport,
+} from "../../scripts/house-rules/feature-rules.ts";
 import { importFindings } from "../../scripts/house-rules/import-rules.ts";
 import { outputFindings } from "../../scripts/house-rules/output-rules.ts";
 import { sizeFindings } from "../../scripts/house-rules/size-rules.ts";
@@ -26,6 +32,8 @@ describe("import rules", () => {
     ["src/server/a.ts", 'import { x } from "../client/client.ts";'],
     ["src/engine/transactions/apply/a.ts", 'import type { X } from "../route/router.ts";'],
     ["src/engine/keys/a.ts", 'import type { X } from "../transactions/joining.ts";'],
+    ["src/features/query/engine/a.ts", 'import { x } from "../storage/b.ts";'],
+    ["src/features/sql/client/a.ts", 'import { x } from "../../../cli/flags.ts";'],
   ])("%s may not: %s", (file, text) => {
     expect(rulesOf(importFindings([parseModule(file, text)]))).toEqual(["import-direction"]);
   });
@@ -48,6 +56,49 @@ describe("import rules", () => {
     ];
     expect(rulesOf(importFindings(cycle("")))).toEqual(["import-cycle"]);
     expect(rulesOf(importFindings(cycle("type ")))).toEqual(["import-cycle"]);
+  });
+});
+
+describe("the borders of features", () => {
+  const findingsIn = (file: string, text: string) =>
+    rulesOf(featureFindings([parseModule(`src/${file}`, text)]));
+
+  test.each([
+    ["engine/a.ts", 'import type { X } from "../features/query/engine/b.ts";'],
+    ["cli/a.ts", 'const b = await import("../features/sql/entry.ts");'],
+    ["server/a.ts", 'export { x } from "../features/watch/server/b.ts";'],
+    ["features/backup/cli/a.ts", 'import { x } from "../../encryption/cli/b.ts";'],
+    ["features/backup/cli/a.ts", 'const b = await import("../../encryption/entry.ts");'],
+    ["features/backup/engine/a.ts", 'import { x } from "../../islands/entry.ts";'],
+  ])("%s may not: %s", (file, text) => {
+    expect(findingsIn(file, text)).toEqual(["feature-border"]);
+  });
+
+  test.each([
+    ["engine/engine.ts", 'import { x } from "../features/query/engine/b.ts";'],
+    ["commands/a.ts", 'import { x } from "../features/sql/cli/b.ts";'],
+    ["features/backup/cli/a.ts", 'import { x } from "../../encryption/entry.ts";'],
+    ["features/backup/cli/a.ts", 'import { x } from "../client/b.ts";'],
+    ["features/backup/cli/a.ts", 'import { x } from "../../../cli/flags.ts";'],
+  ])("%s may: %s", (file, text) => {
+    expect(findingsIn(file, text)).toEqual([]);
+  });
+
+  test("at most twelve files compose", () => {
+    expect(composingFiles.length).toBeLessThanOrEqual(12);
+  });
+
+  test("lines of code leave out blanks, comments and imports", () => {
+    const head = 'import {\n  a,\n} from "./a.ts";\nexport * from "./b.ts";\n\n';
+    const text = `${head}/**\n * Why.\n */\nconst b = [\n  // Why.\n  a, // Why.\n];\n`;
+    expect(codeLines(parseModule("src/api/a.ts", text))).toBe(3);
+  });
+
+  test("the report has a row for the core, for each feature and for all", () => {
+    const files = ["api/a.ts", "engine/a.ts", "features/sql/cli/a.ts", "tui/a.ts"];
+    const report = sizeReport(files.map((file) => parseModule(`src/${file}`, "run();\n")));
+    const rows = report.map((row) => row.trim().replace(/ +/, " "));
+    expect(rows).toEqual(expect.arrayContaining(["2 core", "1 features/sql", "1 tui", "4 all"]));
   });
 });
 
@@ -85,6 +136,11 @@ describe("engine purity", () => {
     expect(rulesOf(engineFindings([parseModule("src/engine/a.ts", text)]))).toEqual([
       "engine-purity",
     ]);
+  });
+
+  test("the engine code of a feature is checked too", () => {
+    const module = parseModule("src/features/islands/engine/a.ts", "const now = Date.now();");
+    expect(rulesOf(engineFindings([module]))).toEqual(["engine-purity"]);
   });
 
   test.each([
