@@ -1,5 +1,6 @@
 import type { DecideRequest, Transactions } from "../../../src/api/transactions.ts";
 import type { ProbedLockd } from "../../support/probed-lockd.ts";
+import { sessionFixture } from "../leases/session-fixture.ts";
 
 /** Wraps the transactions of a probed lockd, to count decisions and lose their responses. */
 export class TxnProbe {
@@ -31,4 +32,10 @@ export class TxnProbe {
     this.#lost = error;
     this.#losses = count;
   }
+}
+
+export function txnFixture() {
+  const given = sessionFixture();
+  const probe = new TxnProbe(given.lockd);
+  return { ...given, probe, read: (key: string) => given.client.loadOr(key, null) };
 }
