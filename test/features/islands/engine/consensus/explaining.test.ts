@@ -182,7 +182,7 @@ describe("explain claims only what it knows", () => {
     const txn = await fixture.run(fixture.engine(leader).transactions.explain({ txnId }));
     expect([txn.record, txn.story.at(-1)]).toEqual([
       "finished",
-      `island ${hashOf(other)} gave no answer, and may hold participants that wait`,
+      `island ${hashOf(other)} gave no response, and may hold participants that wait`,
     ]);
   });
 
