@@ -70,7 +70,7 @@ export const guides: Readonly<Record<string, readonly string[]>> = {
   tui: ["guides/tui.md"],
   dev: ["guides/tui.md"],
   serve: ["operations/server.md", "operations/security.md", "operations/failover.md"],
-  auth: ["operations/security.md", "operations/certificates.md"],
+  auth: ["operations/security.md", "operations/certificates.md", "reference/security.md"],
   tc: ["operations/islands.md", "operations/security.md"],
   encrypt: ["operations/encryption.md"],
   verify: ["operations/troubleshooting.md", "operations/storage-services.md"],

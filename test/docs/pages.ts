@@ -16,6 +16,7 @@ export function pages(): Map<string, string> {
     "SECURITY.md",
     ...below("docs"),
     ...below("deploy"),
+    ...below("src/features"),
   ];
   files.push(...below("examples"), "bench/README.md", "devenv/README.md", "test/sim/README.md");
   return new Map(files.map((file) => [file, readFileSync(path.join(root, file), "utf8")]));

@@ -1,7 +1,7 @@
 /**
  * The deadlines of self-fencing: until when a command's lease is surely ours, and when the command
  * must therefore be stopped. All times are milliseconds of the lease clock, counted from before a
- * request was sent (see `client/lease-keeper.ts`).
+ * request was sent (see `client/leases/lease-keeper.ts`).
  */
 
 import { LockdError } from "../../api/errors.ts";
