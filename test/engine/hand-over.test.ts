@@ -200,7 +200,7 @@ describe.each(stores)("a hand-over that meets a fault of %s", (_name, exclusive)
   const open = () => testEngine({ store: new ScriptedStore({ exclusive }) });
   const unavailable = new StoreFailure("unavailable", "no response");
 
-  test.each(["lose-answer", "lose-request", "land-late", "conflict"] as const)(
+  test.each(["lose-response", "lose-request", "land-late", "conflict"] as const)(
     "grants the key once: %s",
     async (kind) => {
       const parts = open();
@@ -233,7 +233,7 @@ describe.each(stores)("a hand-over that meets a fault of %s", (_name, exclusive)
       const { engine, store, clock } = parts;
       const { holder, first } = await contended(parts, {}, { txnId: named });
       await clock.advance(1);
-      const written = delayWrite(store, { kind: "lose-answer" });
+      const written = delayWrite(store, { kind: "lose-response" });
       const ending = await started(() => updateAndRelease(engine, holder));
       // The write is applied, but reading it back fails.
       vi.spyOn(store, "get").mockRejectedValueOnce(new StoreFailure("failed", "no reading"));
@@ -247,7 +247,7 @@ describe.each(stores)("a hand-over that meets a fault of %s", (_name, exclusive)
     const parts = open();
     const { store } = parts;
     const { holder, first } = await contended(parts, { idempotencyKey });
-    store.scripts.push({ kind: "answer-late", until: new Promise(() => {}), isLost: true });
+    store.scripts.push({ kind: "respond-late", until: new Promise(() => {}), isLost: true });
     await started(() => updateAndRelease(parts.engine, holder));
     expect(first.result).toBeUndefined();
     const { engine } = testEngine({ store });

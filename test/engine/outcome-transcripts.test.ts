@@ -44,7 +44,7 @@ function scriptOf(word: string, until: Promise<void>): Script {
     case "works":
       return { kind: "work" };
     case "lost":
-      return { kind: "lose-answer" };
+      return { kind: "lose-response" };
     case "dropped":
       return { kind: "lose-request" };
     case "late":
@@ -60,9 +60,9 @@ function scriptOf(word: string, until: Promise<void>): Script {
     case "silent":
       return { kind: "wait", until, next: { kind: "lose-request" } };
     case "unheard":
-      return { kind: "answer-late", until, isLost: false };
+      return { kind: "respond-late", until, isLost: false };
     case "doubtful":
-      return { kind: "answer-late", until, isLost: true };
+      return { kind: "respond-late", until, isLost: true };
     default:
       throw new TypeError(`a store does not know "${word}"`);
   }

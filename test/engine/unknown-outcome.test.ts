@@ -22,7 +22,7 @@ describe.each([
 
   test("a grant that was written is found and answered once", async () => {
     const { engine, store } = open();
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     const lease = await engine.acquire({ key: "k", ...noWait });
     expect(lease.fencingToken).toBe(1);
     await expect(engine.keepAlive(addressOf(lease))).resolves.toMatchObject({ fencingToken: 1 });
@@ -50,13 +50,13 @@ describe.each([
   test("an update whose response was lost is staged once and commits", async () => {
     const { engine, store } = open();
     const lease = await engine.acquire({ key: "k", ...noWait });
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     const updated = await engine.update(
       { ...addressOf(lease), ifVersion: 0 },
       Buffer.from('{"n":1}'),
     );
     expect(updated.newVersion).toBe(1);
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     await engine.release(addressOf(lease));
     const state = await engine.get({ key: "k", public: true });
     expect(state).toMatchObject({ version: 1, etag: updated.newStateEtag });

@@ -70,7 +70,7 @@ test("two processes that open an empty store at once agree", async () => {
 
 test("a write whose response was lost is found again", async () => {
   const store = new ScriptedStore();
-  store.scripts.push({ kind: "lose-answer" });
+  store.scripts.push({ kind: "lose-response" });
   const name = await backendHash({ store, storeUrl: "disk:///somewhere", random });
   expect(Buffer.from(store.objects.get(backendIdName)?.bytes ?? []).toString()).toBe(name);
 });

@@ -20,7 +20,7 @@ import { snapshotOf } from "./snapshot-of.ts";
 export type Script =
   | { readonly kind: "work" }
   /** Takes effect, but reports an unknown outcome. */
-  | { readonly kind: "lose-answer" }
+  | { readonly kind: "lose-response" }
   /** Takes no effect, and reports an unknown outcome. */
   | { readonly kind: "lose-request" }
   /** Takes effect only after the next `apply` has begun. */
@@ -32,7 +32,7 @@ export type Script =
   /** Waits until the promise resolves, then works or follows the nested script. */
   | { readonly kind: "wait"; readonly until: Promise<unknown>; readonly next?: Script }
   /** Takes effect at once, but returns only when the promise resolves. */
-  | { readonly kind: "answer-late"; readonly until: Promise<unknown>; readonly isLost: boolean }
+  | { readonly kind: "respond-late"; readonly until: Promise<unknown>; readonly isLost: boolean }
   | { readonly kind: "fail"; readonly failure: StoreFailure };
 
 /** A memory store whose writes can be scripted one by one. */
@@ -88,7 +88,7 @@ export class ScriptedStore implements Store {
 
   async #follow(script: Script, batch: WriteBatch): Promise<ApplyResult> {
     switch (script.kind) {
-      case "lose-answer":
+      case "lose-response":
         this.#perform(batch);
         return { kind: "unknown", cause: new Error("answer lost") };
       case "lose-request":
@@ -104,7 +104,7 @@ export class ScriptedStore implements Store {
       case "wait":
         await script.until;
         return this.#follow(script.next ?? { kind: "work" }, batch);
-      case "answer-late": {
+      case "respond-late": {
         const result = this.#perform(batch);
         await script.until;
         return script.isLost ? { kind: "unknown", cause: new Error("answer lost") } : result;

@@ -304,7 +304,7 @@ describe("a lost response", () => {
     const { engine } = testEngine({ store, clock, random: systemRandom() });
     const elsewhere = clientOver(() => engine, { clock });
     const { promise: until, resolve } = Promise.withResolvers<void>();
-    store.scripts.push({ kind: "answer-late", until, isLost: true });
+    store.scripts.push({ kind: "respond-late", until, isLost: true });
     const counting = count(client);
     await clock.advance(0);
     await count(elsewhere);

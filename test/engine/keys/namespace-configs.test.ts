@@ -9,7 +9,7 @@ const scan = { query: { preferredEngine: "scan" } };
 describe("a configuration", () => {
   test("whose response was lost is found to have been written, once", async () => {
     const { engine, store } = testEngine();
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     const written = await engine.queries.setNamespaceConfig(scan);
     expect(store.applies).toBe(1);
     expect(await engine.queries.namespaceConfig({})).toEqual(written);
@@ -33,7 +33,7 @@ describe("a configuration", () => {
     const { engine, store } = testEngine({ store: new ScriptedStore({ exclusive: false }) });
     const rival = testEngine({ store, random: systemRandom() }).engine;
     const { etag } = await engine.queries.setNamespaceConfig(scan);
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     const get = store.get.bind(store);
     let reads = 0;
     store.get = async (name) => {

@@ -221,7 +221,7 @@ describe("two processes", () => {
     expect(await arrive()).toMatchObject({ kind: "conflict" });
   });
 
-  test.each(["lose-answer", "lose-request", "land-late"] as const)(
+  test.each(["lose-response", "lose-request", "land-late"] as const)(
     "a deletion with an unknown outcome (%s) raises the floors with it",
     async (kind) => {
       const tested = await withRetention(false);

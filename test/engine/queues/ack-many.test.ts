@@ -39,7 +39,7 @@ test("one write acks and delivers, and the streams take nothing more", async () 
   expect([store.applies - before, await counts()]).toMatchObject([1, { ready: 1, inFlight: 2 }]);
 });
 
-test.each(["lose-answer", "lose-request", "land-late"] as const)(
+test.each(["lose-response", "lose-request", "land-late"] as const)(
   "the deliveries hold after the store's %s",
   async (kind) => {
     const { store, worker, ack } = await queueWith("abc");

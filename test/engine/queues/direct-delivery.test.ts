@@ -33,7 +33,7 @@ test.each([true, false])("it takes one write (exclusive: %s)", async (exclusive)
 test("the consumer gets the lease of the attempt that was applied", async () => {
   const { queues, store, got, wait, put } = emptyQueue();
   await wait();
-  store.scripts.push({ kind: "lose-request" }, { kind: "lose-answer" });
+  store.scripts.push({ kind: "lose-request" }, { kind: "lose-response" });
   await put({ dedupeKey: "k" });
   expect(await queues.ack({ ...got[0] })).toMatchObject({ acked: true });
 });

@@ -45,7 +45,7 @@ test("a message deleted by an ack with unknown outcome does not block its group"
   await put(fixture, "first", { group: "g", maxDeliveries: 1 });
   await put(fixture, "next", { group: "g" });
   const first = await take(fixture, { visibilityTimeoutSeconds: 2 });
-  store.scripts.push({ kind: "lose-answer" });
+  store.scripts.push({ kind: "lose-response" });
   const get = store.get.bind(store);
   store.get = async (name) => {
     await clock.advance(5_000);

@@ -145,12 +145,14 @@ describe("limits", () => {
 });
 
 describe("unknown outcomes", () => {
-  const script = (store: ScriptedStore, kind: "lose-answer" | "lose-request" | "land-late"): void =>
-    void store.scripts.push({ kind });
+  const script = (
+    store: ScriptedStore,
+    kind: "lose-response" | "lose-request" | "land-late",
+  ): void => void store.scripts.push({ kind });
 
   test("an enqueue survives a lost response, and reports a lost request", async () => {
     const fixture = testEngine();
-    script(fixture.store, "lose-answer");
+    script(fixture.store, "lose-response");
     const { messageId } = await put(fixture);
     expect((await take(fixture)).messageId).toBe(messageId);
     script(fixture.store, "lose-request");
@@ -173,7 +175,7 @@ describe("unknown outcomes", () => {
     expect(fixture.store.streams.size).toBe(1);
   });
 
-  test.each(["lose-answer", "lose-request"] as const)(
+  test.each(["lose-response", "lose-request"] as const)(
     "dequeue and ack take effect once despite %s",
     async (kind) => {
       const fixture = testEngine();
@@ -194,7 +196,7 @@ describe("unknown outcomes", () => {
     await put(slow, { visibilityTimeoutSeconds: 1 });
     const delivery = await take(slow);
     // The response is lost, and the lease has expired by the time the record is read back.
-    slow.store.scripts.push({ kind: "lose-answer" });
+    slow.store.scripts.push({ kind: "lose-response" });
     const acking = slow.engine.queues.ack(identityOf(delivery)).catch((error: unknown) => error);
     const { get } = slow.store;
     slow.store.get = async (name) => {

@@ -111,7 +111,7 @@ test("the acks of one process do not wait for each other to read the setting", a
   expect(stored()).toEqual([`qo/default/jobs/${quick.messageId}`]);
 });
 
-test.each(["lose-answer", "lose-request", "land-late"] as const)(
+test.each(["lose-response", "lose-request", "land-late"] as const)(
   "an ack after %s",
   async (kind) => {
     const { store, worker, keep } = processes();

@@ -29,7 +29,7 @@ test("a source id lasts an hour from its first use, a dedupe key its own window"
   expect(await queues.enqueue(row, payload)).toMatchObject({ duplicate: false });
 });
 
-test.each(["work", "lose-answer", "lose-request", "land-late"] as const)(
+test.each(["work", "lose-response", "lose-request", "land-late"] as const)(
   "a duplicate by its dedupe key stays one after the key's window: %s",
   async (kind) => {
     const { store, queues, clock, ready } = fixture();
@@ -43,7 +43,7 @@ test.each(["work", "lose-answer", "lose-request", "land-late"] as const)(
   },
 );
 
-test.each(["lose-answer", "lose-request", "land-late"] as const)(
+test.each(["lose-response", "lose-request", "land-late"] as const)(
   "the source id shows what became of a write: %s",
   async (kind) => {
     const { store, queues, ready } = fixture();

@@ -32,7 +32,7 @@ test.each([undefined, "shop"])(
   },
 );
 
-test.each(["lose-answer", "lose-request", "land-late"] as const)(
+test.each(["lose-response", "lose-request", "land-late"] as const)(
   "a batch is staged once after a write of unknown outcome: %s",
   async (kind) => {
     const { store, engine, staged } = fixture();

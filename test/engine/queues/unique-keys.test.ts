@@ -152,7 +152,7 @@ test("a large payload follows its message, and no object is left over", async ()
   expect(await owners()).toEqual([messageId, successor.messageId]);
 });
 
-test.each(["lose-answer", "lose-request", "land-late"] as const)(
+test.each(["lose-response", "lose-request", "land-late"] as const)(
   "a replace finds out what became of its write: %s",
   async (kind) => {
     const { store, put, take, text } = fixture();
@@ -171,7 +171,7 @@ test.each([
   const { store, clock, put, text, other } = fixture();
   await put("a");
   const gate = Promise.withResolvers<void>();
-  store.scripts.push({ kind: "answer-late", until: gate.promise, isLost: true });
+  store.scripts.push({ kind: "respond-late", until: gate.promise, isLost: true });
   const lost = put("b", { ...replace, dedupeKey }).catch((error: unknown) => error);
   await clock.advance(0);
   await other.put("c", replace);

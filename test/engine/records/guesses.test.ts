@@ -46,7 +46,7 @@ test.each([
   expect(store.gets).toBe(given.gets);
 });
 
-test.each(["work", "lose-request", "lose-answer", "land-late"] as const)(
+test.each(["work", "lose-request", "lose-response", "land-late"] as const)(
   "a write from an outdated guess is made once, on the current record: %s",
   async (kind) => {
     const { store, ours, theirs } = await outdated();

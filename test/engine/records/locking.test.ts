@@ -31,7 +31,7 @@ test("a waiting change gets a record whose creation is acknowledged late", async
       return { kind: "write", writes: [put(ref, { count, writeId: "" })], result: count };
     });
   const [made, changed, changedAgain] = [1, 2, 3].map(() => Promise.withResolvers<void>());
-  store.scripts.push({ kind: "answer-late", until: made?.promise ?? settled(), isLost: true });
+  store.scripts.push({ kind: "respond-late", until: made?.promise ?? settled(), isLost: true });
   const making = records.change(() => {
     const writes = [create(ref, { count: 1, writeId: "" })];
     return { kind: "write", writes, result: "made" };

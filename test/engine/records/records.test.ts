@@ -101,7 +101,7 @@ describe.each([
   test("a batch whose response was lost is recognised by any of its records", async () => {
     const { records, ref, add, store } = open({ exclusive });
     await add("a");
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     let notified = 0;
     const result = await records.change((view) => {
       const writes = [
@@ -141,7 +141,7 @@ describe.each([
 
   test("a new record that exists counts as created by this change", async () => {
     const { records, ref, store } = open({ exclusive });
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     const made = records.change(() => {
       return { kind: "write", writes: [create(ref("new"), 1)], result: "made" };
     });
@@ -152,7 +152,7 @@ describe.each([
     const random = countingRandom();
     const { records, ref, store } = open({ exclusive, random });
     const rival = open({ store, random });
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     // The rival sees this change's write and overwrites it before it can be read back.
     const get = store.get.bind(store);
     let isFirst = true;
@@ -175,7 +175,7 @@ describe.each([
   test("a deletion somebody else may have made is not claimed", async () => {
     const { records, ref, add, store, clock } = open({ exclusive, isPermanent: false });
     await add("a");
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     const take = (oursUntilMs: number | undefined) =>
       records.change<string>((view) => {
         if (view.read(ref("a")) === undefined) return { kind: "keep", result: "nothing there" };
@@ -184,7 +184,7 @@ describe.each([
       });
     expect(await take(undefined)).toBe("nothing there");
     await add("a");
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     expect(await take(clock.wallMs() + 1_000)).toBe("mine");
   });
 

@@ -37,7 +37,7 @@ describe("a prepare", () => {
     const { engine, store } = testEngine();
     await begin(engine);
     const before = store.applies;
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     for (const keys of [["unchanged"], ["unchanged"], []]) {
       expect(await send(engine, "pending", named(...keys))).toBe("pending");
     }

@@ -82,7 +82,7 @@ describe("an upload whose record was written but not acknowledged", () => {
   test("is reported as successful", async () => {
     const { engine, store } = contended();
     const lease = await held(engine);
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     const put = await engine.attachments.attach({ ...lease, name: "f" }, bytes("mine"));
     expect(put).toMatchObject({ noop: false, version: 1 });
     await engine.release(lease);
@@ -94,7 +94,7 @@ describe("an upload whose record was written but not acknowledged", () => {
     async (preventOverwrite) => {
       const { engine, store, rival, clock } = contended();
       const lease = await held(engine);
-      store.scripts.push({ kind: "lose-answer" });
+      store.scripts.push({ kind: "lose-response" });
       beforeRead(store, readsOfUpload, () => rival.keepAlive({ ...lease, ttlSeconds: 900 }));
       const request = { ...lease, name: "f", preventOverwrite };
       const putting = engine.attachments.attach(request, bytes("mine"));
@@ -108,7 +108,7 @@ describe("an upload whose record was written but not acknowledged", () => {
   test("and was replaced by another upload: it is not repeated, the other one stays", async () => {
     const { engine, store, rival, clock } = contended();
     const lease = await held(engine);
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     beforeRead(store, readsOfUpload, () =>
       rival.attachments.attach({ ...lease, name: "f" }, bytes("other")),
     );
@@ -123,7 +123,7 @@ describe("an upload whose record was written but not acknowledged", () => {
     const { engine, store, rival, clock } = contended();
     const lease = await held(engine);
     const state = JSON.stringify({ pad: "x".repeat(20_000) });
-    store.scripts.push({ kind: "lose-answer" });
+    store.scripts.push({ kind: "lose-response" });
     beforeRead(store, readsOfUpdate, () => rival.keepAlive({ ...lease, ttlSeconds: 900 }));
     await engine.update(lease, bytes(state));
     await clock.advance(garbageDelayMs * 5);

@@ -201,7 +201,7 @@ describe("a restore that was interrupted", () => {
 
   test("a write with an unknown outcome is retried", async () => {
     const store = new ScriptedStore();
-    store.scripts.push({ kind: "lose-answer" }, { kind: "lose-request" });
+    store.scripts.push({ kind: "lose-response" }, { kind: "lose-request" });
     await restoring(store, whole);
     const { engine } = testEngine({ store });
     expect((await engine.get({ key: "b", public: true })).exists).toBe(true);

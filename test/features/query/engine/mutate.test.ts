@@ -57,7 +57,7 @@ describe.each([
   test("after a lost response the mutation is applied once", async () => {
     const { engine, store, lease, read } = await held(new ScriptedStore({ exclusive }));
     await engine.update(lease, Buffer.from('{"n":1}'));
-    for (const kind of ["lose-answer", "lose-request", "land-late"] as const) {
+    for (const kind of ["lose-response", "lose-request", "land-late"] as const) {
       store.scripts.push({ kind });
       await engine.mutate({ ...lease, mutations: ["/n++"] });
     }
