@@ -204,3 +204,11 @@ test.each([
   const { json } = await call(`${server.url}/v1/x/queue/enqueue-many`, { body, headers: asJson });
   expect(json.detail).toContain(`messages[1]: ${reason}`);
 });
+
+test("stats counts the workers if a header asks for that", async () => {
+  await post("enqueue", { queue: "counted", payload: "job" });
+  await take("counted");
+  const stats = (headers: object) => post("stats", { queue: "counted" }, headers);
+  expect((await stats({ "x-lockd-with-workers": "true" })).json.workers).toBe(1);
+  expect((await stats({})).json).not.toHaveProperty("workers");
+});

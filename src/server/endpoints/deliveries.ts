@@ -19,10 +19,9 @@ const readSubscribe = requestReader(queueCalls.subscribe);
 
 /** Adds what the headers and the path say. */
 function completed(request: DequeueRequest, exchange: Exchange, withState: boolean) {
-  const { txnLocal, txnBound } = queueCalls.dequeue.request;
+  const { txnBound } = queueCalls.dequeue.request;
   return {
     ...request,
-    txnLocal: request.txnLocal ?? headerFlag(exchange, txnLocal),
     txnBound: request.txnBound ?? headerFlag(exchange, txnBound),
     withState,
   };

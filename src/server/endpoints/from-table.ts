@@ -180,6 +180,7 @@ function fieldValue(row: FieldRow, body: Readonly<Json>, exchange: Exchange): un
   const { orQuery, inQuery, of } = field;
   if (header !== undefined) return headerOf(exchange, row);
   const value = body[wire];
+  if (field.headerOnly) return value ?? headerFlag(exchange, field);
   if (orQuery && isBlank(value)) return exchange.query.get(wire);
   if (inQuery) {
     const inUrl = exchange.query.get(wire);

@@ -11,15 +11,7 @@ import { collectLongText, collectText, stateBody } from "../http/request-body.ts
 import { sendBody } from "../http/response-streams.ts";
 import { bodyBytesMaxDefault, bodyValuesMax } from "../limits.ts";
 import { decodeBody } from "../request-json.ts";
-import {
-  bodyReader,
-  headerFlag,
-  headersOf,
-  jsonOf,
-  readHead,
-  routesOf,
-  sendResult,
-} from "./from-table.ts";
+import { bodyReader, headersOf, jsonOf, readHead, routesOf, sendResult } from "./from-table.ts";
 
 const readAcquire = bodyReader(keyCalls.acquire);
 
@@ -30,7 +22,6 @@ async function acquireRequest(exchange: Exchange): Promise<AcquireRequest> {
   return {
     ...request,
     txnId: nonBlank(request.txnId) ?? exchange.header("x-txn-id"),
-    txnLocal: request.txnLocal ?? headerFlag(exchange, keyCalls.acquire.request.txnLocal),
     returnState: exchange.header("x-lockd-return-state") === "1",
   };
 }
