@@ -78,7 +78,7 @@ export interface EngineFeatures<Transactions extends EngineTransactions> {
   readonly observer?: () => ChangeObserver | undefined;
   /** Absent if the store has no index. */
   readonly index?: (() => CommitIndex | undefined) | undefined;
-  /** Awaited after the core's last write, before the store closes. */
+  /** Awaited after the core's last write of a record, before the store closes. */
   readonly close?: () => Promise<void>;
 }
 
@@ -366,8 +366,9 @@ export class CoreEngine<Transactions extends EngineTransactions = EngineTransact
     this.#features.observer?.()?.close();
     this.#queues.made?.close();
     await this.#transactions.made?.close();
-    await this.#garbage.made?.flush();
+    // Before the garbage goes, which an index may still be reading.
     await this.#features.close?.();
+    await this.#garbage.made?.flush();
     await this.#options.store.close();
   }
 

@@ -83,8 +83,9 @@ function whole(raw: number | undefined, what: string): number {
 
 /** Whole milliseconds within 0..instantMsMax; 0 when absent. @throws invalid_body */
 function durationMs(raw: number | undefined, what: string): number {
-  if (Number.isNaN(raw)) throw failure("invalid_body", `${what} must be a number`);
-  return Math.min(Math.round(Math.max(0, raw ?? 0)), instantMsMax);
+  if (raw === undefined) return 0;
+  if (!Number.isFinite(raw)) throw failure("invalid_body", `${what} must be a finite number`);
+  return Math.min(Math.round(Math.max(0, raw)), instantMsMax);
 }
 
 /** The requested length of a delivery's lease; undefined if there is none. @throws invalid_body */

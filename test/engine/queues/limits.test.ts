@@ -360,3 +360,9 @@ describe("sweeping", () => {
     expect(texts).toEqual(["before", "sent"]);
   });
 });
+
+test.each([Number.NaN, Number.POSITIVE_INFINITY])("a delay of %d in a batch is refused", async (delayMs) => {
+  const messages = [{ payload: Buffer.from("a"), delayMs }];
+  const sent = testEngine().engine.queues.enqueueMany({ queue: "q", messages });
+  await expect(sent).rejects.toMatchObject({ code: "invalid_body" });
+});
