@@ -15,7 +15,7 @@ import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { eligibilityCases } from "./eligibility-cases.ts";
 import { exactKeyCases } from "./key-text-cases.ts";
 import { describe, describeLockd, expect, type OpenedLockd, test } from "./lockd-suite.ts";
-import { modifyCases } from "./modify-cases.ts";
+import { observedModifyCases } from "./modify-cases.ts";
 import { mutateCases, mutateRaceCases, txnMutateCases } from "./mutate-cases.ts";
 import { changeCases, overviewCases } from "./observation-cases.ts";
 import { namespaceCases, queryCases } from "./query-cases.ts";
@@ -29,7 +29,7 @@ const needFeatures = new Set([
   ...[queryCases, eligibilityCases, namespaceCases, queryTxnCases, selectorCases],
   ...[mutateCases, mutateRaceCases, txnMutateCases],
   ...[overviewCases, changeCases, txnWatchCases],
-  ...[exactKeyCases, modifyCases],
+  ...[exactKeyCases, observedModifyCases],
 ]);
 
 /** The API lists these four calls of the core under `queries` and `observation`. */

@@ -132,21 +132,24 @@ export function modifyCases(fixture: LockdFixture): void {
     expect(await attachment.text()).toBe("text");
   });
 
-  test("modify: queries and change streams see the commit", async () => {
-    const [client, key, namespace] = [newClient(), freshKey(), freshKey("n").replace("/", "-")];
-    const reader = await ChangeReader.ready(fixture, { namespace, key });
-    await count(client, key, namespace);
-    await reader.until((events) => events.some(({ kind }) => kind === "state_committed"));
-    await reader.stop();
-    const found = await client.query({ namespace, lql: "/n=1", refresh: "wait_for" });
-    expect(found.keys).toEqual([key]);
-  });
-
   test("modify: an exact namespace keeps the case of its keys", async () => {
     const [client, namespace] = [newClient(), freshKey("n").replace("/", "-")];
     await fixture.lockd.queries.setNamespaceConfig({ namespace, keys: "exact" });
     for (const key of ["Ann", "ann", "Ann", "Ann"]) await count(client, key, namespace);
     expect(await client.load("Ann", { namespace })).toEqual({ n: 3 });
     expect(await client.load("ann", { namespace })).toEqual({ n: 1 });
+  });
+}
+
+export function observedModifyCases(fixture: LockdFixture): void {
+  test("modify: queries and change streams see the commit", async () => {
+    const [key, namespace] = [freshKey(), freshKey("n").replace("/", "-")];
+    const client = clientOver(() => fixture.lockd, {});
+    const reader = await ChangeReader.ready(fixture, { namespace, key });
+    await client.modify(key, () => ({ n: 1 }), { namespace });
+    await reader.until((events) => events.some(({ kind }) => kind === "state_committed"));
+    await reader.stop();
+    const found = await client.query({ namespace, lql: "/n=1", refresh: "wait_for" });
+    expect(found.keys).toEqual([key]);
   });
 }

@@ -4,7 +4,7 @@ import { eligibilityCases } from "./eligibility-cases.ts";
 import { indexCases } from "./index-cases.ts";
 import { exactKeyCases, keyTextCases } from "./key-text-cases.ts";
 import { acquireCases, holdingCases } from "./lease-cases.ts";
-import { modifyCases, replaceCases } from "./modify-cases.ts";
+import { modifyCases, observedModifyCases, replaceCases } from "./modify-cases.ts";
 import { mutateCases, mutateRaceCases, txnMutateCases } from "./mutate-cases.ts";
 import { namesCases } from "./names-cases.ts";
 import { changeCases, overviewCases, queueChangeCases } from "./observation-cases.ts";
@@ -52,6 +52,7 @@ export const suites = {
     selectorCases,
     replaceCases,
     modifyCases,
+    observedModifyCases,
     mutateCases,
     mutateRaceCases,
     namesCases,

@@ -86,7 +86,7 @@ export const recordMutants: readonly Mutant[] = [
   {
     name: "plan without conditions",
     bug: "a decision is written without checking that the record is unchanged",
-    install: writing((write) => ({ unseen: "any", ...write })),
+    install: writing((write) => ({ withoutRead: "any", ...write })),
   },
   {
     name: "refusal after an open attempt",

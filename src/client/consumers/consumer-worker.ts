@@ -20,7 +20,7 @@ import {
   subscriptionConfig,
 } from "../queue/subscription.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
-import type { MessageTransactions } from "../txn/txn-ports.ts";
+import type { HandlerTransactions } from "../txn/txn-ports.ts";
 import type { BatchedAcks } from "./batched-acks.ts";
 import type { ConsumerConfig, ConsumerEvent } from "./consumer-types.ts";
 import type { WorkerSignals } from "./group-signals.ts";
@@ -31,10 +31,10 @@ import { useRetryDelay, warnOfFailure, warnOfUnreadPayload } from "./job-failure
 function transactionsOf(
   client: InternalClient,
   { queue, database, settle }: ConsumerConfig,
-): MessageTransactions | undefined {
+): HandlerTransactions | undefined {
   if (database === undefined) return undefined;
   // The database's code is loaded only by programs that open one.
-  const opened: { client?: InternalClient; messageTransactions(): MessageTransactions } =
+  const opened: { client?: InternalClient; messageTransactions(): HandlerTransactions } =
     Object(database);
   const consumer = `the consumer of "${queue}"`;
   if (opened.client?.shared !== client.shared) {
@@ -60,7 +60,7 @@ export class ConsumerWorker {
   readonly #subscribeOptions: SubscribeOptions;
   readonly #policy: ResolvedRestartPolicy;
   /** Set for a consumer with a database. */
-  readonly #transactions: MessageTransactions | undefined;
+  readonly #transactions: HandlerTransactions | undefined;
   readonly #acks: BatchedAcks;
   /** True if the subscription may be waiting for the ack of a message that never arrived. */
   #mustResubscribe = false;

@@ -54,7 +54,7 @@ export interface HandlerFailure {
 }
 
 /** Runs the messages of one worker of a consumer in transactions, one for each message. */
-export interface MessageTransactions {
+export interface HandlerTransactions {
   /** The transaction of the latest message, which its handler is given. */
   readonly tx: { readonly signal: AbortSignal } | undefined;
   /** True after a failure that the next message would meet too, until that is over. */

@@ -243,7 +243,7 @@ export class MessageRecords {
     return {
       ref: this.#message(at),
       next: { message, etag: view.writeId },
-      unseen: "new",
+      withoutRead: "new",
       isUncached,
       done: () => this.#directory.changed(at, message),
       unsure: () => this.#directory.peek(at)?.markIncomplete(),

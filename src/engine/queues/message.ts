@@ -92,7 +92,9 @@ export interface Message {
   readonly previous?: string | undefined;
   readonly unique?: UniqueKey | undefined;
 
+  /** The deliveries so far; see `maxDeliveries`. */
   readonly attempts: number;
+  /** The failures so far; see `maxAttempts`. */
   readonly failureAttempts: number;
   /** Last token handed out; 0 before the first delivery. */
   readonly fencingToken: number;

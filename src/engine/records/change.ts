@@ -1,5 +1,6 @@
 /**
- * Carries out one change of records, from the first read to a definite result.
+ * Carries out one change of records, from the first read to a definite result. `run` is the loop:
+ * it reads, calls the pure function, writes with compare-and-swap, and repeats after a conflict.
  *
  * On a multi-process store a change may start from a guess: the version that this process wrote
  * last. A guess counts only if the batch's precondition checks it; otherwise the record is read
@@ -154,10 +155,11 @@ export class Change<Result> implements View {
         dependsOn: this.#dependsOn,
       };
       for (const write of writes) {
-        const { ref, unseen } = write;
+        const { ref, withoutRead } = write;
         // A new record is not locked: others may find it before this write is acknowledged.
-        const entry = unseen === "new" || unseen === "absent" ? newEntry(write) : this.#lock(ref);
-        if (unseen === undefined && !entry.loaded && !entry.isGuess) throw notYet;
+        const entry =
+          withoutRead === "new" || withoutRead === "absent" ? newEntry(write) : this.#lock(ref);
+        if (withoutRead === undefined && !entry.loaded && !entry.isGuess) throw notYet;
         entries.push(entry);
         steps.push(stepOf(write, entry, batch));
       }
@@ -172,7 +174,9 @@ export class Change<Result> implements View {
 
   #hasUncheckedGuess(writes: readonly Write[] = []): boolean {
     if (!this.#locked.some(({ isGuess }) => isGuess)) return false;
-    const checked = new Set(writes.map(({ ref, unseen }) => unseen === undefined && ref.name));
+    const checked = new Set(
+      writes.map(({ ref, withoutRead }) => withoutRead === undefined && ref.name),
+    );
     return this.#locked.some(({ isGuess, name }) => isGuess && !checked.has(name));
   }
 
@@ -241,15 +245,15 @@ export class Change<Result> implements View {
     let finding: ReadBack = "overtaken";
     let isGone = true;
     for (const [at, write] of (decision.writes ?? []).entries()) {
-      const { ref, next, unseen, oursUntilMs = 0, movedTo } = write;
-      if (unseen === "absent") continue;
+      const { ref, next, withoutRead, oursUntilMs = 0, movedTo } = write;
+      if (withoutRead === "absent") continue;
       const current = await this.#current(ref);
       if (current.damage !== undefined) throw current.damage;
       if (next !== undefined && current.writeId === writeId) return "applied";
       // Nobody else creates this name, so if the record exists at all, this attempt made it.
-      if (unseen === "new" && current.value !== undefined) return "applied";
-      if (unseen === "new" && finding === "overtaken") finding = "absent";
-      if (unseen === undefined && isUntouched(ref, current, steps[at])) finding = "pending";
+      if (withoutRead === "new" && current.value !== undefined) return "applied";
+      if (withoutRead === "new" && finding === "overtaken") finding = "absent";
+      if (withoutRead === undefined && isUntouched(ref, current, steps[at])) finding = "pending";
       const isOurs = this.#ports.clock.wallMs() < oursUntilMs;
       isGone &&= next === undefined && current.value === undefined && isOurs;
       if (isGone && movedTo) isGone = (await this.#current(movedTo())).tag === undefined;
@@ -368,7 +372,7 @@ function cacheWrites(
   for (let at = 0; at < entries.length; at += 1) {
     const entry = entries[at];
     const write = decision.writes?.[at];
-    const isNew = write?.unseen === "new";
+    const isNew = write?.withoutRead === "new";
     if (entry === undefined || (isNew && !entry.kind.isUnused(entry))) continue;
     const step = steps[at];
     const size = step?.kind === "put" ? step.bytes.length : 0;

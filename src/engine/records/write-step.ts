@@ -17,8 +17,8 @@ const any: Precondition = { kind: "any" };
 /** True if the batch must be written even when space is short. */
 export function isExempt(writes: readonly Write[]): boolean {
   return writes.some(
-    ({ ref, next, unseen }) =>
-      next === undefined && unseen === undefined && ref.kind.growth?.deletionExempts === true,
+    ({ ref, next, withoutRead }) =>
+      next === undefined && withoutRead === undefined && ref.kind.growth?.deletionExempts === true,
   );
 }
 
@@ -31,12 +31,13 @@ interface Batch {
 }
 
 export function stepOf(
-  { next, unseen }: Write,
+  { next, withoutRead }: Write,
   entry: CacheEntry<unknown>,
   { writeId, mayAdd, dependsOn }: Batch,
 ): BatchStep {
   const { kind, name, tag } = entry;
-  const when = unseen === undefined ? unchangedSince(tag) : unseen === "any" ? any : absent;
+  const when =
+    withoutRead === undefined ? unchangedSince(tag) : withoutRead === "any" ? any : absent;
   if (next === undefined) return { kind: "delete", name, when, dependsOn };
   const bytes = kind.codec.encode(next, writeId);
   const adds = mayAdd ? kind.growth?.additionOf?.(entry.value, next, name) : undefined;

@@ -361,8 +361,11 @@ describe("sweeping", () => {
   });
 });
 
-test.each([Number.NaN, Number.POSITIVE_INFINITY])("a delay of %d in a batch is refused", async (delayMs) => {
-  const messages = [{ payload: Buffer.from("a"), delayMs }];
-  const sent = testEngine().engine.queues.enqueueMany({ queue: "q", messages });
-  await expect(sent).rejects.toMatchObject({ code: "invalid_body" });
-});
+test.each([Number.NaN, Number.POSITIVE_INFINITY])(
+  "a delay of %d in a batch is refused",
+  async (delayMs) => {
+    const messages = [{ payload: Buffer.from("a"), delayMs }];
+    const sent = testEngine().engine.queues.enqueueMany({ queue: "q", messages });
+    await expect(sent).rejects.toMatchObject({ code: "invalid_body" });
+  },
+);

@@ -77,7 +77,8 @@ const released: ReleaseStep = { released: true };
 /**
  * Commits or discards what the lease staged and clears it, in one step. A lease that is already
  * gone, expired, or held with another token is no error: the caller no longer holds it either way.
- * In an explicit transaction only a commit with nothing staged ends the lease here.
+ * If the release has to decide a transaction, this writes nothing and returns `released: false`;
+ * `holder-calls.ts` then decides it, and applying the outcome ends the lease.
  */
 export function releaseLease(
   record: KeyRecord,

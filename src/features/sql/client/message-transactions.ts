@@ -4,11 +4,11 @@ import type { Message } from "../../../client/queue/message.ts";
 import { meansMessageLost } from "../../../client/queue/message-fields.ts";
 import type { SubscribeOptions } from "../../../client/queue/queue-types.ts";
 import { runOptions } from "../../../client/txn/running-transaction.ts";
-import type { HandlerFailure, MessageTransactions } from "../../../client/txn/txn-ports.ts";
+import type { HandlerFailure, HandlerTransactions } from "../../../client/txn/txn-ports.ts";
 import { untilAborted } from "../../../platform/pause.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
 
-export class DatabaseMessages<Handle> implements MessageTransactions {
+export class DatabaseMessages<Handle> implements HandlerTransactions {
   readonly #database: OpenedDatabase<Handle>;
   #tx: RunningDatabaseTransaction<Handle> | undefined;
   #mustPause = false;
