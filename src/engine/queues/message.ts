@@ -98,6 +98,7 @@ export interface Message {
   readonly failureAttempts: number;
   /** Last token handed out; 0 before the first delivery. */
   readonly fencingToken: number;
+  /** The end of its delay or, during a delivery, of its lease. */
   readonly notVisibleUntilMs: number;
   /** Length of the current or last lease, rounded up to whole seconds; 0 before the first. */
   readonly visibilityMs: number;
