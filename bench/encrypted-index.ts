@@ -1,6 +1,6 @@
 /**
  * The index of an encrypted store beside that of a plaintext one, over the same documents:
- * `node bench/sealed-index.ts [documents]`. Both run in this process, one step after the other.
+ * `node bench/encrypted-index.ts [documents]`. Both run in this process, one step after the other.
  */
 import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
