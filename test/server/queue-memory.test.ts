@@ -28,7 +28,8 @@ async function* pieces(): AsyncGenerator<Uint8Array> {
 test("200 MiB in and out, byte for byte", async () => {
   const directory = await mkdtemp(path.join(tmpdir(), "lockd-memory-"));
   const file = path.join(import.meta.dirname, "../support/own-directory.ts");
-  const server = fork(file, [directory]);
+  // Loading the sources makes V8 enlarge its young generation, which the upload would then fill.
+  const server = fork(file, [directory], { execArgv: ["--max-semi-space-size=4"] });
   try {
     await once(server, "message");
     const client = new HttpLockd({ endpoints: `unix://${directory}/lockd.sock` });
