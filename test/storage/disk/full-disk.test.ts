@@ -9,11 +9,14 @@ import { LocalLockd } from "../../../src/embedded/local-lockd.ts";
 import { checkStoredData } from "../../../src/features/diagnostics/storage/disk-checks.ts";
 import type { BatchStep, Store } from "../../../src/ports/store.ts";
 import { type Addition, lowSpace } from "../../../src/ports/store-space.ts";
+import { shrinkBytesMin } from "../../../src/storage/disk/shrink.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 import { mountTmpfs } from "../../support/own-file-system.ts";
 import { until } from "../../support/until.ts";
 
 const mebibyte = 1024 * 1024;
+/** A file that shrinks in the middle of a purge keeps what is deleted later, if that is little. */
+const shrunkBytesMax = 1.5 * shrinkBytesMin;
 const full = { kind: "full" };
 const when = { kind: "any" } as const;
 
@@ -88,7 +91,7 @@ describe.each(["multi-process", "exclusive"] as const)("in %s mode", (accessMode
     expect(disk.freeBytes() + disk.sizeOf("lockd.reserve")).toBeGreaterThan(2 * mebibyte);
     await renew(store);
     await purge(store);
-    await until(() => expect(disk.sizeOf("lockd.db")).toBeLessThan(mebibyte / 2));
+    await until(() => expect(disk.sizeOf("lockd.db")).toBeLessThan(shrunkBytesMax));
     await until(() => expect(levels()).toEqual([]));
     await add(store, "data");
   });
@@ -107,7 +110,7 @@ describe.each(["multi-process", "exclusive"] as const)("in %s mode", (accessMode
     await purge(store);
     expect(store.fatalFailure?.()).toBeUndefined();
     await store.close();
-    expect(disk.sizeOf("lockd.db")).toBeLessThan(mebibyte / 2);
+    expect(disk.sizeOf("lockd.db")).toBeLessThan(shrunkBytesMax);
   });
 
   test("a tiny store opens again and again on a disk that is kept full", async (context) => {
@@ -151,7 +154,7 @@ describe.each(["multi-process", "exclusive"] as const)("in %s mode", (accessMode
     const store = await disk.open();
     await purge(store);
     await store.close();
-    expect(disk.sizeOf("lockd.db")).toBeLessThan(mebibyte / 2);
+    expect(disk.sizeOf("lockd.db")).toBeLessThan(shrunkBytesMax);
   });
 
   test("the WAL shrinks after a long backup", async (context) => {
