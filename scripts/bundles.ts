@@ -78,6 +78,9 @@ const sdks = globSync("src/**/*-sdk.ts", { cwd: root });
 /** Bundled by itself too, and loaded by the bundle of the other exporters. */
 const grpc = "src/features/telemetry/platform/otlp-grpc.ts";
 
+/** Bundled by itself with its SDK. It loads the library's file, so no other command grows. */
+const mcp = "src/features/mcp/mcp-server.ts";
+
 /**
  * What is bundled by itself. A source file in this list gets its own copy of what it imports from
  * `src`, so it must share no class or state with the rest.
@@ -196,11 +199,13 @@ async function modules(): Promise<Metafile[]> {
 /** The command line, which starts sooner as CommonJS, and the library for `require`. */
 async function commonJs(): Promise<Metafile[]> {
   const files = new Map(separate.map((entry) => [entry, `./${outputOf(entry)}.cjs`]));
+  files.set(mcp, `./${outputOf(mcp)}.cjs`);
   files.set("src/tui/main.tsx", "./load-dashboard.cjs");
   // The plugins of oclif load the installed package, so the command that runs them does too.
   files.set("@oclif/core", "@oclif/core");
   const options = { ...asCommonJs, plugins: [loadedFrom(files), optionalPeers] };
   const withoutGrpc = loadedFrom(new Map([[grpc, "./otlp-grpc.cjs"]]));
+  const withoutLibrary = loadedFrom(new Map([["src/index.ts", "../index.cjs"]]));
   const entryPoints = {
     launch: "src/cli/launch.ts",
     "watchdog-main": "src/runner/fencing/watchdog-main.ts",
@@ -209,6 +214,7 @@ async function commonJs(): Promise<Metafile[]> {
     await bundle({ ...asCommonJs, ...entryPointsOf(separate), plugins: [withoutGrpc] }),
     // The exporter's ES modules load gRPC through `createRequire`, which no bundler can follow.
     await bundle({ ...asCommonJs, ...entryPointsOf([grpc]), conditions: ["require"] }),
+    await bundle({ ...asCommonJs, ...entryPointsOf([mcp]), plugins: [withoutLibrary] }),
     await bundle({ ...options, ...readable, entryPoints: { index: "src/index.ts" } }),
     await bundle({ ...options, entryPoints }),
   ];

@@ -104,6 +104,7 @@ const notesByCommand: Readonly<Record<string, Notes>> = {
   subscribe: interrupted,
   watch: { 10: "`--for` or `--wait-timeout` is over", ...interrupted },
   top: interrupted,
+  mcp: { 0: "its input has ended, or a signal has stopped it" },
   tui: { 2: "no terminal (without `--once`), or a wrong flag or value", ...interrupted },
   serve: { 0: "ended by SIGTERM or SIGINT after draining", 8: "the store cannot be served" },
   ...Object.fromEntries(

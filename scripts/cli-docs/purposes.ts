@@ -6,7 +6,10 @@ export interface Purpose {
 }
 
 export const purposes: readonly Purpose[] = [
-  { title: "Hold a key", pages: ["run", "acquire", "keepalive", "release", "status", "fence"] },
+  {
+    title: "Hold a key",
+    pages: ["run", "acquire", "keepalive", "release", "status", "fence", "mcp"],
+  },
   {
     title: "Keep state",
     pages: [
@@ -52,7 +55,8 @@ export function sortedByPurpose(pages: readonly string[]): Purpose[] {
 
 /** The guides that each page links to. */
 export const guides: Readonly<Record<string, readonly string[]>> = {
-  run: ["guides/run.md"],
+  run: ["guides/run.md", "guides/worktrees.md"],
+  mcp: ["guides/worktrees.md"],
   work: ["guides/work.md"],
   subscribe: ["guides/work.md"],
   schedule: ["guides/schedules.md"],

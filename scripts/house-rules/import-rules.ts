@@ -47,11 +47,13 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
     "~security",
     "~storage",
     "~tui",
+    "~features/mcp",
   ],
   tui: ["api", "platform", "client", "cli"],
   "index.ts": [...base, "client", "~embedded", "~storage"],
   conformance: [...base, "index.ts", "engine", "storage/memory"],
   testing: [...base, "index.ts"],
+  "features/mcp": ["index.ts"],
 };
 
 /** Folders inside one layer, highest first. A folder never imports an earlier one. */

@@ -75,7 +75,8 @@ const screen = (file: string): boolean => drawing(file) || file.endsWith(".tsx")
 const observing = packages("prom-client", "@opentelemetry", "@grpc");
 const clouds = packages("@aws-sdk", "@smithy", "@azure");
 const others = packages("yaml", "typescript", "undici", "croner");
-const rest = [under("src/server"), others, observing, clouds];
+const mcp = under("src/features/mcp", "node_modules/@modelcontextprotocol", "node_modules/zod");
+const rest = [under("src/server"), others, observing, clouds, mcp];
 
 /** The files that belong to one of the parts. */
 function among(files: readonly string[], parts: readonly ((file: string) => boolean)[]): string[] {

@@ -65,6 +65,13 @@ leases in a page | api/observation overviewLeasesMax
 names in a list of keys | api/observation namesMax
 a filter of the overview | features/watch/engine/overview overviewFilterLengthMax
 a prefix for a list of names | api/names keyBytesMax
+a .name. or .why. | features/mcp/tools nameLengthMax
+a .text. or .result. | features/mcp/tools textLengthMax
+.wait_seconds. | features/mcp/tools waitSecondsMax
+locks and tasks | features/mcp/agent holdingsMax
+a note | features/mcp/notes noteBytesMax
+text that a result quotes | features/mcp/results quotedTextMax
+locks that | features/mcp/overview shownLocksMax
 any text field in the body | server/limits textLengthMax
 any list field | server/limits listItemsMax
 the JSON body of a lease | server/limits bodyBytesMaxDefault

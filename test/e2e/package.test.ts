@@ -73,7 +73,7 @@ test("oclif's plugin finds the commands without their files", () => {
 
 test("the licences of the bundled packages are shipped", () => {
   const notices = readFileSync(path.join(sandbox, "dist/THIRD-PARTY-NOTICES.txt"), "utf8");
-  for (const name of ["@aws-sdk/client-s3", "croner", "ink", "undici", "ws"] as const) {
+  for (const name of ["@aws-sdk/client-s3", "croner", "ink", "undici", "ws", "zod"] as const) {
     const title = `${name} ${own.devDependencies[name]} \\(.+\\)`;
     expect(notices).toMatch(RegExp(`^${title}\n\n[^=]+Copyright`, "im"));
   }

@@ -108,7 +108,7 @@ export const readers: Readonly<Record<string, Reader>> = {
 
 const changing = `
   ack acquire attachments:delete attachments:delete-all attachments:put bench dequeue encrypt
-  enqueue extend index:flush index:rebuild keepalive mutate nack namespace:set:keys
+  enqueue extend index:flush index:rebuild keepalive mcp mutate nack namespace:set:keys
   namespace:set:query namespace:set:retention queue:cancel queue:pause queue:resume queue:set
   remove restore run schedule:add schedule:rm schedule:run
   serve set subscribe tc:announce tc:init tc:invite tc:join tc:leave

@@ -1,0 +1,72 @@
+/** The agent behind this process: the locks and tasks that it holds, and those that it has lost. */
+import { isRetryable, type Lockd, LockdApiError, type QueueMessage } from "../../index.ts";
+import { Refusal } from "./results.ts";
+
+/** Each is renewed before every tool runs, and named in the result if it was lost. */
+const holdingsMax = 20;
+
+/** What a call of a tool works with. */
+export interface Agent {
+  readonly lockd: Lockd;
+  /** How others see the agent. */
+  readonly owner: string;
+  /** The lease time of its locks and tasks. */
+  readonly ttlMs: number;
+  /** How long giving one of them back may take. */
+  readonly closeTimeoutMs: number;
+  readonly holdings: Holdings;
+  /** Aborts when the client cancels the call, or goes. */
+  readonly signal: AbortSignal;
+}
+
+/** A lock or a task. */
+export interface Holding {
+  /** The id of a lock's lease, or of a task's message. */
+  readonly id: string;
+  /** Such as `the lock "db"`. */
+  readonly label: string;
+  readonly message?: QueueMessage;
+  /** True once its lease may have ended, because it could not be renewed in time. */
+  isOverdue(): boolean;
+  renew(timeoutMs: number): Promise<unknown>;
+  /** Frees it for others. If that fails, it is no longer renewed, and its lease ends by itself. */
+  giveBack(): Promise<void>;
+}
+
+export class Holdings {
+  /** Delete one before you release it, or a renewal would take that for a loss. */
+  readonly held = new Set<Holding>();
+  readonly #lost: Holding[] = [];
+
+  find(id: string | undefined): Holding | undefined {
+    return [...this.held].find((one) => one.id === id);
+  }
+
+  /** Gives it back instead if its call was cancelled, because then nobody reads the result. */
+  async add(holding: Holding, signal: AbortSignal): Promise<void> {
+    if (!signal.aborted && this.held.size < holdingsMax) return void this.held.add(holding);
+    await holding.giveBack();
+    throw new Refusal(`You hold ${holdingsMax} locks and tasks. Unlock or finish one first.`);
+  }
+
+  /** Renews a lease, and so finds out at once if somebody has ended it. Never rejects. */
+  async check(holding: Holding, timeoutMs: number): Promise<void> {
+    await holding.renew(timeoutMs).catch((error: unknown) => {
+      const isRefused = error instanceof LockdApiError && error.status < 500 && !isRetryable(error);
+      if (isRefused || holding.isOverdue()) this.#lose(holding);
+    });
+  }
+
+  /** One line for each that was lost since the last call. */
+  takeLosses(): string[] {
+    for (const holding of this.held) if (holding.isOverdue()) this.#lose(holding);
+    const advice = "is no longer yours. Stop the work that relies on it.";
+    return this.#lost.splice(0).map(({ label }) => `LOST: ${label} ${advice}`);
+  }
+
+  #lose(holding: Holding): void {
+    if (!this.held.delete(holding)) return;
+    this.#lost.push(holding);
+    holding.giveBack().catch(() => {});
+  }
+}

@@ -1,0 +1,42 @@
+/** The tools for notes. A note is the state of the key `notes/NAME`: an array of entries. */
+import type { Agent } from "./agent.ts";
+import { quoted, quotedTextMax, quotingNote, Refusal, timeText } from "./results.ts";
+
+/** Each write stores the whole note again. */
+const noteBytesMax = 1024 * 1024;
+
+/** Outlasts the lease of a writer that was killed, and ends before most clients give up. */
+const waitMs = 45_000;
+
+export async function writeNote({ lockd, owner, signal }: Agent, name: string, text: string) {
+  const entry = { at: timeText(Date.now() / 1_000), by: owner, text };
+  const append = (entries: unknown = []): unknown[] => {
+    if (!Array.isArray(entries)) throw new Refusal(`${quoted(name)} is no note. Use another name.`);
+    const longer = [...entries, entry];
+    if (Buffer.byteLength(JSON.stringify(longer)) <= noteBytesMax) return longer;
+    throw new Refusal(`The note ${quoted(name)} is full. Use another name.`);
+  };
+  const { length } = await lockd.modify(`notes/${name}`, append, { waitMs, signal });
+  return `Added entry ${length} to the note ${quoted(name)}.`;
+}
+
+/** The latest entries that fit into a result, oldest first. */
+export async function readNote({ lockd, signal }: Agent, name: string): Promise<string> {
+  const entries = [await lockd.loadOr<unknown>(`notes/${name}`, [], { signal })].flat();
+  if (entries.length === 0) return `The note ${quoted(name)} is empty.`;
+  const lines: string[] = [];
+  for (const entry of entries.toReversed()) {
+    const line = entryText(entry);
+    if (lines.length > 0 && [line, ...lines].join("\n").length > quotedTextMax) break;
+    lines.unshift(line);
+  }
+  const shown = `entries ${entries.length - lines.length + 1} to ${entries.length}`;
+  return [`The note ${quoted(name)}, ${shown}:`, ...lines, quotingNote].join("\n");
+}
+
+/** A script may have stored any value. */
+function entryText(entry: unknown): string {
+  const { at, by, text } = Object(entry);
+  const isOurs = [at, by, text].every((one) => typeof one === "string");
+  return quoted(isOurs ? `${at} ${by}: ${text}` : JSON.stringify(entry), quotedTextMax);
+}
