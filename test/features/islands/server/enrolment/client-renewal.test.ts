@@ -10,7 +10,7 @@ import { presenting } from "../../../../server/tls-clients.ts";
 import { TestCa } from "../../../../support/certificates.ts";
 import { SkippingClock } from "../../../../support/fleet.ts";
 import { until } from "../../../../support/until.ts";
-import { serialIn, twoIslands } from "./clients.ts";
+import { PatientClock, serialIn, twoIslands } from "./clients.ts";
 import { dayMs, enrolPath, freshKey } from "./fixture.ts";
 
 const daysLeft = (file: string): number =>
@@ -18,7 +18,9 @@ const daysLeft = (file: string): number =>
 
 test("commands that share a bundle renew it through an island without the CA", async (context) => {
   const { eu, us, enrol, command, operator } = await twoIslands(context);
-  await us.serve();
+  const { lockd } = await us.serve();
+  // A command finds the issuer among the members, and a server listens before it knows them.
+  await until(async () => expect((await lockd.islands.status({})).members).toContain(eu.self));
   const rights = { claims: claimsFrom([["default", "r"]]), isCoordinator: true };
   const [young, file] = [await enrol("young", 240), await enrol("worker", 250, rights)];
   chmodSync(file, 0o640);
@@ -108,7 +110,7 @@ test("while the issuer is away a command warns, and only one in an hour asks", a
   expect([await command(file, us), await command(early, us)]).toEqual([warned, []]);
   await eu.serve();
   expect(await command(file, eu)).toEqual(warned);
-  const clock = new SkippingClock();
+  const clock = new PatientClock();
   clock.aheadMs = 3_600_000;
   expect([await command(file, eu, { clock }), daysLeft(file)]).toEqual([[], 365]);
 });
@@ -139,8 +141,9 @@ test("what cannot be renewed is reported once by client and server", async (cont
     expect.stringMatching(/^client.certificate.expiring .*by-hand.*lockd auth new client/),
   ]);
   const logged = first.said("client.certificate.expiring").map((one) => one.client_identity);
-  expect(logged.map((one) => String(one).split("#")[0])).toEqual(
-    ["read-only", "in-memory", "by-hand"].map((name) => `CN=${name}`),
+  // The server's periodic check may name an enrolled client before that connects.
+  expect(logged.map((one) => String(one).split("#")[0]).sort()).toEqual(
+    ["by-hand", "in-memory", "read-only"].map((name) => `CN=${name}`),
   );
   expect(first.expiring?.count).toBe(3);
 });
