@@ -1,13 +1,17 @@
 /** `modify` through a real server, on a busy key and behind a proxy that cuts connections. */
 import { expect, onTestFinished, test } from "vitest";
 import { createClient, type Lockd } from "../../../src/index.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 
 const count = (lockd: Lockd): Promise<number> => lockd.modify<number>("k", (n = 0) => n + 1);
 
 test.each(["never", "first"] as const)("each call counts once, with wire: %s", async (wire) => {
-  const server = await startRealServer({});
+  const clock = new ManualClock();
+  const server = await startRealServer({ clock });
+  // A server can rule out the commit of a lost request only if it is clearly older than that.
+  await clock.advance(600_000);
   const proxy = await TcpProxy.before(server.url);
   onTestFinished(() => proxy.close().then(() => server.stop()));
   await using direct = createClient({ endpoints: server.url });
