@@ -87,11 +87,14 @@ async function started(context: TestContext, variables: Variables, parents = [""
   return node;
 }
 
-/** The same; then stops the server, and returns its log. */
+/**
+ * The same; then stops the server, and returns a function that gives its log. A stop waits only
+ * five seconds for the last export, which may therefore still be on its way.
+ */
 async function served(context: TestContext, variables: Variables, parents?: string[]) {
-  const node = await started(context, variables, parents);
+  const node = await started(context, { TIMEOUT: "600000", ...variables }, parents);
   await node.stop();
-  return JSON.stringify(node.logs);
+  return () => JSON.stringify(node.logs);
 }
 
 async function collectorOfTest() {
@@ -108,6 +111,7 @@ test("spans carry the headers and the resource, and no secret is logged", async 
     OTEL_SERVICE_NAME: "locks",
     OTEL_RESOURCE_ATTRIBUTES: "service.name=other,deployment.environment.name=test",
   });
+  await until(() => collector.exports.length > 0);
   expect(collector.exports[0]).toMatchObject({
     headers: { "x-api-key": "s3cret key" },
     resource: {
@@ -117,8 +121,8 @@ test("spans carry the headers and the resource, and no secret is logged", async 
       "deployment.environment.name": "test",
     },
   });
-  expect(log).toContain(`"collector":"${collector.url}"`);
-  expect(log).not.toContain("s3cret");
+  expect(log()).toContain(`"collector":"${collector.url}"`);
+  expect(log()).not.toContain("s3cret");
 });
 
 const [low, high] = [`${"0".repeat(31)}1`, `f${"0".repeat(31)}`];
@@ -133,15 +137,17 @@ test.for([
   const parents = [`00-${low}-00f067aa0ba902b7-00`, `00-${high}-00f067aa0ba902b7-01`];
   const sampling = { OTEL_TRACES_SAMPLER: sampler, OTEL_TRACES_SAMPLER_ARG: "0.5" };
   await served(context, { ENDPOINT: collector.url, ...sampling }, parents);
-  expect([...new Set(collector.spans.map(({ traceId }) => traceId))]).toEqual(expected);
+  const traces = () => [...new Set(collector.spans.map(({ traceId }) => traceId))];
+  await until(() => traces().length >= expected.length);
+  expect(traces()).toEqual(expected);
 });
 
 test.for(["Authorization: Bearer s3cret=x", "Authorization: Bearer s3cret", "a=s3cret%0A"])(
   "the headers %j get a warning that does not quote them",
   async (HEADERS, context) => {
     const log = await served(context, { ENDPOINT: (await collectorOfTest()).url, HEADERS });
-    expect(log).toContain('"variable":"OTEL_EXPORTER_OTLP_HEADERS"');
-    expect(log).not.toContain("s3cret");
+    expect(log()).toContain('"variable":"OTEL_EXPORTER_OTLP_HEADERS"');
+    expect(log()).not.toContain("s3cret");
   },
 );
 
@@ -161,8 +167,8 @@ test("gRPC sends the headers too, and a refusal that quotes them is masked", asy
     HEADERS: "authorization=old",
     TRACES_HEADERS: "Authorization=Bearer%20s3cret",
   });
+  await until(() => expect(log()).toContain("bad token ***"));
   expect(seen[0]?.authorization).toBe("Bearer s3cret");
-  expect(log).toContain("bad token ***");
 });
 
 test.for(["a-bin=s3cret", "a!=s3cret", "a=s3cret%C3%A4"])(
@@ -170,8 +176,8 @@ test.for(["a-bin=s3cret", "a!=s3cret", "a=s3cret%C3%A4"])(
   async (HEADERS, context) => {
     const { url } = await startRawCollector("grpc", context);
     const log = await served(context, { ENDPOINT: url, PROTOCOL: "grpc", HEADERS });
-    expect(log).toContain('"variable":"OTEL_EXPORTER_OTLP_HEADERS"');
-    expect(log).not.toContain("s3cret");
+    expect(log()).toContain('"variable":"OTEL_EXPORTER_OTLP_HEADERS"');
+    expect(log()).not.toContain("s3cret");
   },
 );
 
@@ -205,10 +211,14 @@ test.for(protocols)("%s with a private CA, a client key and gzip", async (PROTOC
     COMPRESSION: "gzip",
     HEADERS: "x-team=a",
   });
-  expect(log).not.toMatch(/variable.ignored|exporter.error/);
   const encoding = PROTOCOL === "grpc" ? "grpc-encoding" : "content-encoding";
   const headers = { "content-type": contentTypes[PROTOCOL], [encoding]: "gzip", "x-team": "a" };
-  expect(received[0]).toMatchObject({ headers, text: expect.stringContaining("lockd.http.") });
+  // The spans of one call may be in two batches.
+  const exported = await until(
+    () => received.find(({ text }) => text.includes("lockd.http.")) ?? false,
+  );
+  expect(exported).toMatchObject({ headers });
+  expect(log()).not.toMatch(/variable.ignored|exporter.error/);
 });
 
 test.for(protocols)(
@@ -236,5 +246,5 @@ test("gRPC does not go through the proxy of the bucket", async (context) => {
   for (const name of ["grpc_proxy", "no_grpc_proxy", "no_proxy"]) vi.stubEnv(name, undefined);
   vi.stubEnv("https_proxy", proxy.url);
   await served(context, { ENDPOINT: url, PROTOCOL: "grpc" });
-  expect(received).toHaveLength(1);
+  await until(() => received.length > 0);
 });
