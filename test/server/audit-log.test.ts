@@ -61,7 +61,11 @@ test("the owner logs a forwarded call, under the identity of its caller", async 
   const standby = await fleet.start({ bundle, ha: "concurrent" });
   const client = new Http2Client(standby.url, presenting(user));
   onTestFinished(() => client.session.destroy());
-  await client.ask("/v1/namespace", { keys: "exact" });
+  // A standby that does not reach the owner within seconds refuses, and has then sent nothing.
+  await until(async () => {
+    const { json } = await client.ask("/v1/namespace", { keys: "exact" });
+    return json.error !== "node_passive";
+  });
   await client.ask("/v1/namespace", "", { ":method": "GET" });
   const line = { client_identity: identityOf(user), namespace: "main", keys: "exact" };
   expect([audited(owner.logs), audited(standby.logs)]).toMatchObject([[line], []]);
