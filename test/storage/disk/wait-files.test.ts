@@ -19,12 +19,14 @@ test("status and overview name the waiters of other engines while they wait", as
   await until(async () => expect(await owners()).toEqual(["anna"]));
   const second = localLockd(directory).lockd.acquire({ ...request, owner: "bob" }, leaving);
   await until(async () => expect(await owners()).toEqual(["anna", "bob"]));
-  expect(statusText(await lockd.status(request))).toMatch(/waiters +2\n +anna, since .*\n +bob, /);
-
-  const overview = await lockd.observation.overview({ filter: "another key" });
-  expect(overview).toMatchObject({
-    counts: { waiters: 2 },
-    awaited: [{ owner: "w1", waiters: 2 }],
+  // After a stall of some seconds, the entries are ignored until they have been written again.
+  await until(async () => {
+    const text = statusText(await lockd.status(request));
+    expect(text).toMatch(/waiters +2\n +anna, since .*\n +bob, /);
+    expect(await lockd.observation.overview({ filter: "another key" })).toMatchObject({
+      counts: { waiters: 2 },
+      awaited: [{ owner: "w1", waiters: 2 }],
+    });
   });
   const elsewhere = await lockd.observation.overview({ namespaces: ["other"] });
   expect([elsewhere.counts.waiters, elsewhere.awaited]).toEqual([0, undefined]);
@@ -34,7 +36,9 @@ test("status and overview name the waiters of other engines while they wait", as
   await lockd.release(lease);
   await first;
   await until(() => !existsSync(path.join(directory, "waiting")));
-  expect(await lockd.status(request)).toMatchObject({ owner: "anna", waiters: 0 });
+  // An engine keeps its last reading of the registry for up to 100 ms.
+  await until(async () => (await lockd.status(request)).waiters === 0);
+  expect(await lockd.status(request)).toMatchObject({ owner: "anna" });
 });
 
 const anna = { name: "k/default/a", owner: "anna", sinceUnixMs: 0 };
