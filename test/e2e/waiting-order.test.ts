@@ -1,5 +1,5 @@
 /** The order in which real processes get a key or a slot. */
-import { readFileSync } from "node:fs";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { LocalLockd } from "../../src/embedded/local-lockd.ts";
@@ -15,6 +15,21 @@ function stopAtEnd(process: RunningProcess): void {
   });
 }
 
+/**
+ * Notes the owner of a command, or "server", whenever its event loop stands still for half a
+ * second. Shorter pauses cannot add up to the 2.5 s after which a waiter counts as frozen.
+ */
+const noteStalls = `
+  const { appendFileSync } = require("node:fs");
+  const { argv } = process;
+  const name = argv[2] === "serve" ? "server" : argv[argv.indexOf("--owner") + 1];
+  let lastMs = performance.now();
+  setInterval(() => {
+    const nowMs = performance.now();
+    if (nowMs - lastMs > 500) appendFileSync(__dirname + "/stalled", name + "\\n");
+    lastMs = nowMs;
+  }, 50).unref();`;
+
 /** Commands that wait in turn, and write their names to a file when they run. */
 function waitingCommands() {
   const sandbox = new Sandbox();
@@ -23,6 +38,9 @@ function waitingCommands() {
     await lockd.close();
     sandbox.remove();
   });
+  const at = (name: string) => path.join(sandbox.directory, name);
+  writeFileSync(at("stalls.cjs"), noteStalls);
+  sandbox.env.NODE_OPTIONS = `--require "${at("stalls.cjs")}"`;
   const hold = (key: string) => lockd.acquire({ key, owner: "holder", ttlSeconds: 1_800 });
   /** Resolves once the command is among the waiters of `listedAs`. */
   const start = async (name: string, words: readonly string[], listedAs: string) => {
@@ -35,15 +53,29 @@ function waitingCommands() {
     });
     return started;
   };
-  const ran = () => readFileSync(path.join(sandbox.directory, "ran"), "utf8").trim().split("\n");
-  return { sandbox, lockd, hold, start, ran };
+  /** Call before the first turn. Earlier stalls, as at the start of a process, cost no place. */
+  const forgetStalls = () => writeFileSync(at("stalled"), "");
+  const lines = (name: string) => readFileSync(at(name), "utf8").trim().split("\n");
+  /** All have run once, and in this order, except that one who has stalled may have been passed. */
+  const expectTurns = (names: readonly string[]): void => {
+    const [ran, stalled] = [lines("ran"), lines("stalled")];
+    expect(ran.toSorted()).toEqual(names.toSorted());
+    const passed = names.filter((name, place) =>
+      names.slice(place + 1).some((later) => ran.indexOf(later) < ran.indexOf(name)),
+    );
+    // The time for which a server reserves a slot also runs out while the server stalls.
+    const wronged = passed.filter((name) => !stalled.includes(name) && !stalled.includes("server"));
+    expect(wronged, `passed over in ${ran.join(" ")}`).toEqual([]);
+  };
+  return { sandbox, lockd, at, hold, start, forgetStalls, expectTurns };
 }
 
 test("twenty commands run in the order of their arrival, also when some are killed", async () => {
-  const { lockd, hold, start, ran } = waitingCommands();
+  const { lockd, hold, start, forgetStalls, expectTurns } = waitingCommands();
   const lease = await hold("k");
   const commands = new Map<string, RunningProcess>();
   for (let at = 1; at <= 20; at += 1) commands.set(`w${at}`, await start(`w${at}`, ["k"], "k"));
+  forgetStalls();
   for (const [name, signal] of [
     ["w1", "SIGKILL"],
     ["w2", "SIGSTOP"],
@@ -56,11 +88,11 @@ test("twenty commands run in the order of their arrival, also when some are kill
   }
   await lockd.release(lease);
   await Promise.all([...commands.values()].map(({ ended }) => ended));
-  expect(ran()).toEqual([...commands.keys()]);
+  expectTurns([...commands.keys()]);
 });
 
 test.each([false, true])("slots are served in order (server: %s)", async (hasServer) => {
-  const { sandbox, lockd, hold, start, ran } = waitingCommands();
+  const { sandbox, lockd, hold, start, forgetStalls, expectTurns } = waitingCommands();
   if (hasServer) stopAtEnd(await sandbox.serve(["--disable-mtls"]));
   // With the first slot held throughout, the commands run one at a time.
   await hold("pool/1");
@@ -70,25 +102,34 @@ test.each([false, true])("slots are served in order (server: %s)", async (hasSer
     commands.push(await start(name, ["pool", "--slots", "2"], "pool/1"));
   }
   const [frozen, killed, ...others] = commands;
+  forgetStalls();
   frozen?.child.kill("SIGSTOP");
   killed?.child.kill("SIGKILL");
   await lockd.release(lease);
   await Promise.all(others.map(({ ended }) => ended));
   frozen?.child.kill("SIGCONT");
   await frozen?.ended;
-  expect(ran()).toEqual(["a", "b", "c", "d", "frozen"]);
+  expectTurns(["a", "b", "c", "d", "frozen"]);
 });
 
 test.each([undefined, 2])("a program in a loop lets a waiter in (slots: %s)", async (slots) => {
-  const { sandbox, hold, start, ran } = waitingCommands();
+  const { sandbox, at, hold, start, forgetStalls, expectTurns } = waitingCommands();
   await hold("k/1");
   await using program = await openLockd({ store: sandbox.storeUrl });
   const request = { key: "k", owner: "loop", ttlMs: 1_800_000, slots };
   const lease = await program.acquire(request);
-  await start("command", slots ? ["k", "--slots", "2"] : ["k"], slots ? "k/1" : "k");
+  const command = await start(
+    "command",
+    slots ? ["k", "--slots", "2"] : ["k"],
+    slots ? "k/1" : "k",
+  );
+  forgetStalls();
   await lease.release();
-  await program.acquire(request);
-  expect(ran()).toEqual(["command"]);
+  const again = await program.acquire(request);
+  appendFileSync(at("ran"), "loop\n");
+  await again.release();
+  await command.ended;
+  expectTurns(["command", "loop"]);
 });
 
 test.each(releases)("a caller waits for a slot at a server of %s", async (release) => {
