@@ -48,8 +48,10 @@ test.concurrent.for(["grpc", "http/protobuf"] as const)(
     const server = await own.serve(["--drain-grace", "0s"]);
     context.onTestFinished(() => void server.child.kill("SIGKILL"));
     await fetch(`${server.url}/v1/x/overview`);
+    // A server that stops gives its exports only 5 s, in which one may not even arrive.
+    await until(() => received.length > 0);
     server.child.kill("SIGTERM");
-    await until(() => server.child.exitCode === 0 && received.length > 0);
+    await until(() => server.child.exitCode === 0);
     context.expect(received[0]?.headers["content-type"]).toMatch(/grpc|protobuf/);
     context.expect(received[0]?.text).toContain("lockd.http.");
   },
