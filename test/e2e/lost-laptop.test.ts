@@ -35,12 +35,18 @@ test("a name is revoked while its issuer is down", { timeout: 600_000 }, async (
   const inline = JSON.parse(await eu.output("auth", "revoke", "a".repeat(16), "--json"));
   expect(inline.unconfirmed).toMatchObject([{ island: "us" }]);
   await eu.serve();
+  // A start waits only 2 s for the other islands. What it misses, it learns while it serves.
   for (const client of [old, pc]) {
-    expect((await client.run(["status", "k"])).stderr).toContain("it is revoked");
+    await until(async () =>
+      expect((await client.run(["status", "k"])).stderr).toContain("it is revoked"),
+    );
   }
   // This island has only heard of the revocation.
-  const verified = await eu.run(["auth", "verify", "client", "--in", `${pc.directory}/client.pem`]);
-  expect([verified.code, verified.stderr]).toEqual([11, expect.stringContaining("is revoked")]);
+  const verify = ["auth", "verify", "client", "--in", `${pc.directory}/client.pem`];
+  await until(async () => {
+    const { code, stderr } = await eu.run(verify);
+    expect([code, stderr]).toEqual([11, expect.stringContaining("is revoked")]);
+  });
   await until(async () =>
     expect(await us.output("auth", "revoke", "laptop")).toContain("every island"),
   );
