@@ -102,7 +102,11 @@ describe.each([
   const deploy = (key: string, script: string, wait = "30m"): Promise<number> => {
     writeFileSync(at("deploy.sh"), `#!/bin/sh\nset -e\n${script}\n`, { mode: 0o755 });
     return run(job, (text) =>
-      text.replace(" deploy --", ` ${key} --`).replace("--wait 30m", `--wait ${wait}`),
+      text
+        .replace(" deploy --", ` ${key} --`)
+        .replace("--wait 30m", `--wait ${wait}`)
+        // By default, a script that needs 5 s to get to its trap is killed.
+        .replace("lockd run ", "lockd run --ttl 10m --term-grace 2m "),
     );
   };
 
