@@ -49,4 +49,4 @@ test("the rows that need no other service run, and a missing build is named", as
   expect(stdout).toMatch(/directory-turns +key-2 +[\d.]+ +≤ 20/);
   expect(stdout).toContain(`skipped: no lockd is built in ${import.meta.dirname};`);
   expect(stdout).toMatch(/other-build +served \/ other +≥ 1\.1 +not measured/);
-}, 120_000);
+});
