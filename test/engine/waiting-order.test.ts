@@ -113,6 +113,25 @@ describe("two engines with a waiter registry", () => {
     await clock.advance(110);
     expect(younger.result).toEqual({ slot: 1 });
   });
+
+  test.each(["slow", "gone"])("a slot is left to a %s caller for a while", async (caller) => {
+    const { one, two, clock, entries, published } = twoEngines();
+    const [first, second] = [await hold(one, { key: "s/1" }), await hold(one, { key: "s/2" })];
+    const older = await published(awaitSlot(two, "older"));
+    const younger = await published(awaitSlot(one, "younger"));
+    await one.release(second);
+    await clock.advance(2_000);
+    expect([older.result, younger.result]).toEqual([{ slot: 2 }, undefined]);
+    if (caller === "gone") await clock.advance(1_000);
+    else {
+      await one.release(first);
+      await hold(two, { key: "s/2" });
+      await settled();
+    }
+    expect(younger.result).toBeDefined();
+    await clock.advance(3_000);
+    expect([...entries.values()].flat()).toEqual([]);
+  });
 });
 
 function awaitSlot(engine: Engine, owner: string, request: Partial<SlotRequest> = {}) {

@@ -1,6 +1,7 @@
 /** Keeps this process's waiters in the waiter registry, and tells who waits in the others. */
 import type { Clock, ScheduledCall } from "../../../ports/clock.ts";
 import {
+  entryValidMs,
   type ListedWaiter,
   republishMs,
   type WaiterRegistry,
@@ -17,6 +18,8 @@ export class OtherProcesses {
   readonly registry: WaiterRegistry;
   readonly #clock: Clock;
   readonly #ownWaiters: () => readonly ListedWaiter[];
+  /** The callers that have been told a free slot, and have yet to take it; by that slot. */
+  readonly #reserved = new Map<string, ListedWaiter & { readonly timer: ScheduledCall }>();
   #nextPublication: ScheduledCall | undefined;
   #isOutdated = false;
   #isListed = false;
@@ -54,12 +57,31 @@ export class OtherProcesses {
     this.#publishAfter(publishDelayMs(waiters));
   }
 
+  /** Keeps a caller listed until it has tried its slot, or the next waiter would take that. */
+  reserve(slot: string, { name, slots, owner, sinceUnixMs }: ListedWaiter): void {
+    this.#reserved.get(slot)?.timer.cancel();
+    const timer = this.#clock.schedule(entryValidMs, () => this.endReservation(slot));
+    this.#reserved.set(slot, { name, slots, owner, sinceUnixMs, timer });
+  }
+
+  endReservation(slot: string): void {
+    const reserved = this.#reserved.get(slot);
+    if (reserved === undefined) return;
+    this.#reserved.delete(slot);
+    reserved.timer.cancel();
+    this.#isOutdated = true;
+    // The next waiter may have left a further free slot to this one.
+    this.wakeFirst(reserved.name, reserved.name);
+  }
+
   /** Publishes the changes that have been collected. */
   flush(): void {
     if (this.#isOutdated) this.#publish(this.#ownWaiters());
   }
 
   close(): void {
+    for (const { timer } of this.#reserved.values()) timer.cancel();
+    this.#reserved.clear();
     this.#publish([]);
   }
 
@@ -68,7 +90,9 @@ export class OtherProcesses {
     this.#nextPublication = this.#clock.schedule(delayMs, () => this.#publish(this.#ownWaiters()));
   }
 
-  #publish(waiters: readonly ListedWaiter[]): void {
+  #publish(queued: readonly ListedWaiter[]): void {
+    const reserved = [...this.#reserved.values()].map(({ timer, ...waiter }) => waiter);
+    const waiters = [...reserved, ...queued];
     if (this.#isListed || waiters.length > 0) this.registry.publish(waiters);
     this.#isOutdated = false;
     this.#isListed = waiters.length > 0;

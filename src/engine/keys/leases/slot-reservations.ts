@@ -43,10 +43,13 @@ export class SlotReservations {
     const key = raw.key?.trim() && `${raw.key}/1`;
     const checked = await checkLikeAcquire(deps, { ...raw, key }, call);
     const { name, owner, waitMs, binding, namespace } = checked;
+    const prefix = name.slice(0, -1);
     const waiting: WaitRequest<Reserved> = {
       ...{ name, slots, owner, waitMs, keyHash: binding?.keyHash },
-      attempt: (ahead) => this.#reserve(name.slice(0, -1), slots, ahead),
-      withdraw: async (won) => void this.#reservations.delete(`${name.slice(0, -1)}${won?.slot}`),
+      attempt: (ahead) => this.#reserve(prefix, slots, ahead),
+      onServed: ({ slot }, waiter) =>
+        deps.waitQueues().otherProcesses?.reserve(`${prefix}${slot}`, waiter),
+      withdraw: async (won) => void this.#reservations.delete(`${prefix}${won?.slot}`),
     };
     const result = await wait(deps, waiting, call);
     if (result.kind === "reserved") return { slot: result.slot };

@@ -155,6 +155,11 @@ export class WaitQueues {
     };
   }
 
+  /** Absent unless other processes use the store, and list their waiters. */
+  get otherProcesses(): Pick<OtherProcesses, "reserve" | "endReservation"> | undefined {
+    return this.#others;
+  }
+
   /** Removes this process's waiters from the registry; call `failAll` first. */
   close(): void {
     this.#others?.close();

@@ -20,6 +20,8 @@ export interface WaitRequest<Won> extends WaitTarget, Pick<Waiter, "owner" | "ke
   readonly seen?: HeldByOther | undefined;
   attempt(ahead: Ahead): Promise<Won | Blocked>;
   readonly handOver?: Waiter["handOver"];
+  /** Called as the caller leaves the queue with what it has won. */
+  onServed?(won: Won, waiter: Waiter): void;
   /** Ends what the caller has won after it had gone; without `won`, what `handOver` has granted. */
   withdraw(won?: Won): Promise<void>;
 }
@@ -103,8 +105,8 @@ export async function wait<Won extends { readonly kind: string }>(
     result = await promise;
     return result;
   } finally {
-    const isServed = result !== undefined && !isBlocked(result);
-    if (waiter.isHanded && !isServed) request.withdraw().catch(() => {});
+    if (result !== undefined && !isBlocked(result)) request.onServed?.(result, waiter);
+    else if (waiter.isHanded) request.withdraw().catch(() => {});
     leavePool();
     deadline?.cancel();
     signal?.removeEventListener("abort", onAbort);
