@@ -64,6 +64,8 @@ export class SpaceKeeper {
   #timer: { readonly handle: NodeJS.Timeout; readonly delayMs: number } | undefined;
   #shrinking: Promise<void> | undefined;
   #isClosed = false;
+  /** The last step has left work. After `stop`, no timer stands for that. */
+  #isUnfinished = false;
 
   constructor(deps: SpaceDependencies) {
     this.#deps = deps;
@@ -124,7 +126,7 @@ export class SpaceKeeper {
   /** Does the shrinking that is still due, and then has the database closed. */
   async finish(shrink: () => ShrinkProgress, closeDatabase: () => void): Promise<void> {
     const startMs = performance.now();
-    while (this.#timer !== undefined && this.#hasLargeFiles()) {
+    while ((this.#timer !== undefined || this.#isUnfinished) && this.#hasLargeFiles()) {
       const progress = orUndefined(shrink);
       // Only a process that has deleted much waits for other readers and writers.
       const waitMsMax = Math.min(this.#deletions, closeMsMax);
@@ -198,6 +200,7 @@ export class SpaceKeeper {
       // Nothing depends on it. A failure that matters shows in the next write.
       progress = "later";
     }
+    this.#isUnfinished = progress !== "done";
     if (progress === "done") {
       this.#deletions -= deletions;
       if (!isShort) this.#shrinkReserve();
