@@ -123,9 +123,16 @@ function checkPriority({ history }: Evidence, report: Report): void {
     if (first?.fencingToken !== 1 || made === undefined || !isPlain) continue;
     waiting.push({ made, first, priority: numberOf(made, "priority") ?? 0 });
   }
+  const rates = history.operations.filter(({ about }) => about.rate !== undefined);
   for (const operation of history.operations) {
     const isStream = operation.about.window !== undefined;
     if (operation.verb !== "dequeue" || operation.outcome?.kind !== "ok" || isStream) continue;
+    // Messages are leased side by side, so a rate that begins just then admits any one of them.
+    const isBesideNewRate = rates.some(
+      ({ invokedAt, returnedAt }) =>
+        invokedAt < operation.returnedAt && returnedAt > operation.invokedAt,
+    );
+    if (isBesideNewRate) continue;
     for (const { messageId } of operation.outcome.response as readonly Handed[]) {
       const taken = history.made(messageId);
       if (taken === undefined) continue;
