@@ -20,7 +20,7 @@ import { commandInput } from "../input/input.ts";
 import { inputLines, lineText } from "../input/input-text.ts";
 import { note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { type bulkFlags, enqueueJson, type MessageOptions } from "./enqueue-input.ts";
+import { type bulkFlags, type EnqueueFields, enqueueJson } from "./enqueue-input.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";
 
 /** Interval of progress notes, which are shown on a terminal only. */
@@ -34,7 +34,7 @@ const interruptGraceMs = 1_000;
 
 interface BulkTarget extends Producer {
   readonly address: QueueAddress;
-  readonly defaults: MessageOptions;
+  readonly defaults: EnqueueFields;
   readonly call: LockdCall;
 }
 
@@ -185,7 +185,7 @@ const optionFields = {
   replace: ["replace", flagOf],
   attributes: ["attributes", objectOf],
 } as const satisfies Readonly<
-  Record<string, [keyof MessageOptions, (value: unknown, name: string) => unknown]>
+  Record<string, [keyof EnqueueFields, (value: unknown, name: string) => unknown]>
 >;
 
 /**
@@ -194,10 +194,10 @@ const optionFields = {
  */
 export function parseMessageLine(
   text: string,
-  defaults: MessageOptions,
+  defaults: EnqueueFields,
 ): {
   readonly payload: Uint8Array;
-  readonly messageOptions: MessageOptions;
+  readonly messageOptions: EnqueueFields;
   readonly hasPayload: boolean;
 } {
   const { payload, payload_base64: base64, ...rest } = lineFields(text);

@@ -61,10 +61,10 @@ export const bulkFlags = {
   "continue-on-error": Flags.boolean({ description: "continue after a line that fails" }),
 } as const;
 
-export type MessageOptions = Omit<EnqueueRequest, "namespace" | "queue">;
+export type EnqueueFields = Omit<EnqueueRequest, "namespace" | "queue">;
 
 /** @throws UsageError */
-export function enqueueOptionsOf(flags: ParsedFlags<typeof enqueueFlags>): MessageOptions {
+export function enqueueOptionsOf(flags: ParsedFlags<typeof enqueueFlags>): EnqueueFields {
   const maxDeliveries = wholeInput(flags["max-deliveries"], "--max-deliveries", 0);
   const delay = delaySeconds(flags.delay, "--delay");
   const ttlSeconds = lifetimeSeconds(flags.ttl, "--ttl");

@@ -1,6 +1,6 @@
 /** Connects the runner of `lockd run` to the command line's configuration and output. */
 import type { LockdCall } from "../../api/lockd.ts";
-import { type RunOptions, runUnderLease } from "../../runner/run/run-under-lease.ts";
+import { type RunOptions, runCommandUnderLease } from "../../runner/run/run-under-lease.ts";
 import { shortLeaseText, warnOfPrefix, withWaitNotice } from "../lease/lease-notes.ts";
 import { runEnvironment } from "./run-environment.ts";
 import { warnOfColon } from "./run-options.ts";
@@ -19,7 +19,7 @@ export function startRun(options: RunOptions, run: RunInput): Promise<number> {
   warnOfPrefix(options.keys, sayWaiting);
   warnOfColon(options.keys, sayWaiting);
   return withConnections(run, 1, ({ islands, modes, database, env }) =>
-    runUnderLease(options, {
+    runCommandUnderLease(options, {
       ...connection,
       islands,
       database,

@@ -14,7 +14,7 @@ import { put, type View, type Write } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import type { Records } from "../records/records.ts";
-import { lockOutOlderReleases } from "../records/store-mark.ts";
+import { raiseMarkFormat } from "../records/store-mark.ts";
 import { callStore } from "../store-failure.ts";
 import { isInternalKey, recordName } from "./key-record.ts";
 import { configCodec, configName, type StoredConfig } from "./namespace-settings.ts";
@@ -64,7 +64,7 @@ export class KeyCases {
     if (decision === "exact") return;
     await this.#refuseKeysWithLetters(namespace);
     if (decision === "fold") throw hasFolded(namespace);
-    await lockOutOlderReleases(this.#store, "exact");
+    await raiseMarkFormat(this.#store, "exact");
     // A release before 0.3.0 records no decision, and may have taken a key until now.
     await this.#refuseKeysWithLetters(namespace);
   }

@@ -14,7 +14,7 @@ import type {
 } from "../../api/queries.ts";
 import type { Store } from "../../ports/store.ts";
 import { put } from "../records/decision.ts";
-import { lockOutOlderReleases } from "../records/store-mark.ts";
+import { raiseMarkFormat } from "../records/store-mark.ts";
 import type { KeyRepository } from "./key-repository.ts";
 import { isEngine, isFallback, type StoredConfig } from "./namespace-settings.ts";
 
@@ -70,7 +70,7 @@ export class NamespaceConfigs {
       checkRights(current.retentionSeconds);
       checkEtag(namespace, current.etag, ifMatch);
       if (makesExact) await cases.prepareExact(namespace);
-      if (retention) await lockOutOlderReleases(this.#deps.store, "retention");
+      if (retention) await raiseMarkFormat(this.#deps.store, "retention");
     }
     const ref = cases.configRef(namespace);
     return records.change((view) => {

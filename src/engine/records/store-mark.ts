@@ -7,8 +7,8 @@
  * 2. It says where fencing tokens start (`TokenFloor`). Tokens were issued after a backup too, even
  *    for keys that the backup lacks. The floor also rises in a store that has lost its newest
  *    writes (`raiseTokenFloor`).
- * 3. Its format keeps older releases away (`lockOutOlderReleases`), which would fold the keys of a
- *    case-sensitive namespace, or repeat the tokens of a deleted key.
+ * 3. Its format keeps releases away (`raiseMarkFormat`): 0.2.0 and earlier would fold the keys of a
+ *    case-sensitive namespace, and 0.3.0 and earlier would repeat the tokens of a deleted key.
  */
 import { failure } from "../../api/errors.ts";
 import type { ServedLockd } from "../../api/lockd.ts";
@@ -120,7 +120,7 @@ const neverRestored: RestoreMark = {
 };
 
 /** Makes the releases that do not know `format` refuse the store. @throws store errors */
-export function lockOutOlderReleases(store: Store, format: MarkFormat): Promise<void> {
+export function raiseMarkFormat(store: Store, format: MarkFormat): Promise<void> {
   return callStore(() => changeMark(store, format, (mark) => mark));
 }
 

@@ -78,7 +78,10 @@ interface Run extends RunOptions, RunDependencies, Acquisition {
 }
 
 /** @returns the exit code @throws when an acquire fails or the command cannot be started */
-export async function runUnderLease(options: RunOptions, deps: RunDependencies): Promise<number> {
+export async function runCommandUnderLease(
+  options: RunOptions,
+  deps: RunDependencies,
+): Promise<number> {
   const { lockd, islands, database } = deps;
   const keys = islands ? await assignIslands(options.keys, islands, deps.call) : options.keys;
   const sortedKeys = inLockOrder(keys);

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { expect, onTestFinished, test } from "vitest";
-import { lockOutOlderReleases } from "../../../src/engine/records/store-mark.ts";
+import { raiseMarkFormat } from "../../../src/engine/records/store-mark.ts";
 import { openDiskStore } from "../../../src/storage/disk/open-disk-store.ts";
 
 test.each(["multi-process", "exclusive"] as const)(
@@ -19,9 +19,9 @@ test.each(["multi-process", "exclusive"] as const)(
       rmSync(directory, { recursive: true });
     });
     const format = db.prepare("SELECT value FROM meta WHERE key = 'format'").pluck();
-    await lockOutOlderReleases(store, "exact");
+    await raiseMarkFormat(store, "exact");
     expect(format.get()).toBe(1);
-    await lockOutOlderReleases(store, "retention");
+    await raiseMarkFormat(store, "retention");
     expect(format.get()).toBe(4);
   },
 );

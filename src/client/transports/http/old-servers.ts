@@ -1,4 +1,4 @@
-/** How the servers of earlier releases refuse what they do not know, and what the client does. */
+/** How servers of 0.3.0 and earlier refuse what they do not know, and what the client does. */
 import { failure, LockdApiError, LockdError } from "../../../api/errors.ts";
 import type { Queues } from "../../../api/queues.ts";
 
