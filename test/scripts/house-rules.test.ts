@@ -22,6 +22,8 @@ describe("import rules", () => {
   test.each([
     ["src/engine/a.ts", 'import { x } from "../storage/open.ts";'],
     ["src/api/a.ts", 'import { x } from "../engine/limits.ts";'],
+    ["src/features/mcp/a.ts", 'import { x } from "../../client/client.ts";'],
+    ["src/commands/a.ts", 'import { x } from "../features/mcp/mcp-server.ts";'],
     ["src/server/a.ts", 'import { x } from "../engine/engine.ts";'],
     ["src/cli/a.ts", 'import { Engine } from "../engine/engine.ts";'],
     ["src/client/a.ts", 'import { x } from "../commands/get.ts";'],
