@@ -3,7 +3,7 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { clientValue } from "../cli/connection/config-file.ts";
 import { clientConfig } from "../cli/connection/mode.ts";
 import { Flags, keyFlags } from "../cli/flags.ts";
-import { note } from "../cli/output/output.ts";
+import { note, noteWriter } from "../cli/output/output.ts";
 import { closeTimeoutOf } from "../cli/run/run-options.ts";
 import { defaultOwner } from "../client/calls/call-options.ts";
 import { firstGiven, parseTtlSeconds } from "../platform/values.ts";
@@ -25,6 +25,7 @@ export default class Mcp extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Mcp);
     const ttlMs = parseTtlSeconds(flags.ttl, "--ttl") * 1_000;
+    const closeTimeoutMs = closeTimeoutOf(flags["close-timeout"]);
     // Standard output belongs to the protocol, wherever the log is configured to go.
     const configured = clientValue(await clientConfig(this.input), "log_output");
     const log = firstGiven(flags["log-output"], configured)?.replace(/^(stdout|-)$/, "stderr");
@@ -37,16 +38,10 @@ export default class Mcp extends BaseCommand {
     if (process.stdin.isTTY) note("lockd mcp: waiting for an MCP client on standard input");
     // Other commands exit as soon as nobody reads their output. This one first frees its locks.
     process.stdout.removeAllListeners("error");
-    await serveMcp({
-      transport,
-      namespace,
-      owner: `${defaultOwner()} in ${path.basename(process.cwd())}`,
-      ttlMs,
-      closeTimeoutMs: closeTimeoutOf(flags["close-timeout"]),
-      version: this.context.version,
-      stopped: new SignalRelay().waiting,
-      warn: (message) => note(`lockd mcp: ${message}`),
-    });
+    const owner = `${defaultOwner()} in ${path.basename(process.cwd())}`;
+    const session = { version: this.context.version, stopped: new SignalRelay().waiting };
+    const warn = noteWriter(false, "lockd mcp");
+    await serveMcp({ transport, namespace, owner, ttlMs, closeTimeoutMs, warn, ...session });
     this.exitWithin();
   }
 }

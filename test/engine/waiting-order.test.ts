@@ -124,11 +124,11 @@ describe("two engines with a waiter registry", () => {
     expect([older.result, younger.result]).toEqual([{ slot: 2 }, undefined]);
     if (caller === "gone") await clock.advance(1_000);
     else {
-      await one.release(first);
       await hold(two, { key: "s/2" });
+      await one.release(first);
       await settled();
     }
-    expect(younger.result).toBeDefined();
+    expect(younger.result).toEqual({ slot: caller === "gone" ? 2 : 1 });
     await clock.advance(3_000);
     expect([...entries.values()].flat()).toEqual([]);
   });

@@ -1,5 +1,6 @@
 /** The agent behind this process: the locks and tasks that it holds, and those that it has lost. */
-import { isRetryable, type Lockd, LockdApiError, type QueueMessage } from "../../index.ts";
+import type { CallOptions, Lockd, QueueMessage } from "../../index.ts";
+import { isRetryable, LockdApiError } from "../../index.ts";
 import { Refusal } from "./results.ts";
 
 /** Each is renewed before every tool runs, and named in the result if it was lost. */
@@ -28,7 +29,7 @@ export interface Holding {
   readonly message?: QueueMessage;
   /** True once its lease may have ended, because it could not be renewed in time. */
   isOverdue(): boolean;
-  renew(timeoutMs: number): Promise<unknown>;
+  renew(call: CallOptions): Promise<unknown>;
   /** Frees it for others. If that fails, it is no longer renewed, and its lease ends by itself. */
   giveBack(): Promise<void>;
 }
@@ -36,25 +37,34 @@ export interface Holding {
 export class Holdings {
   /** Delete one before you release it, or a renewal would take that for a loss. */
   readonly held = new Set<Holding>();
+  /** The names of the locks that a call is taking. */
+  readonly taking = new Set<string>();
   readonly #lost: Holding[] = [];
 
-  find(id: string | undefined): Holding | undefined {
-    return [...this.held].find((one) => one.id === id);
+  find(idOrLabel: string | undefined): Holding | undefined {
+    return [...this.held].find(({ id, label }) => idOrLabel === id || idOrLabel === label);
+  }
+
+  /** Calls that are under way do not count, so the limit is not strict. @throws Refusal */
+  requireRoom(): void {
+    if (this.held.size < holdingsMax) return;
+    throw new Refusal(`You hold ${holdingsMax} locks and tasks. Unlock or finish one first.`);
   }
 
   /** Gives it back instead if its call was cancelled, because then nobody reads the result. */
   async add(holding: Holding, signal: AbortSignal): Promise<void> {
-    if (!signal.aborted && this.held.size < holdingsMax) return void this.held.add(holding);
-    await holding.giveBack();
-    throw new Refusal(`You hold ${holdingsMax} locks and tasks. Unlock or finish one first.`);
+    if (signal.aborted) await holding.giveBack();
+    signal.throwIfAborted();
+    this.held.add(holding);
   }
 
-  /** Renews a lease, and so finds out at once if somebody has ended it. Never rejects. */
-  async check(holding: Holding, timeoutMs: number): Promise<void> {
-    await holding.renew(timeoutMs).catch((error: unknown) => {
+  /** Renews leases, and so finds out at once if somebody has ended one. Never rejects. */
+  async check(call: CallOptions, holdings = [...this.held]): Promise<void> {
+    const failed = (holding: Holding) => (error: unknown) => {
       const isRefused = error instanceof LockdApiError && error.status < 500 && !isRetryable(error);
       if (isRefused || holding.isOverdue()) this.#lose(holding);
-    });
+    };
+    await Promise.all(holdings.map((one) => one.renew(call).catch(failed(one))));
   }
 
   /** One line for each that was lost since the last call. */

@@ -2,29 +2,42 @@
 import type { Agent, Holding } from "./agent.ts";
 import { quoted, quotingNote, Refusal, timeText } from "./results.ts";
 
-/** Only the store knows whether two spellings are one key, so a lock is found by its lease. */
-function describe({ lockd, signal }: Agent, name: string) {
-  return lockd.describe(name, { signal });
+const labelOf = (name: string): string => `the lock ${quoted(name)}`;
+
+/** Only the store knows whether two spellings are one key. */
+export async function ownLock({ lockd, holdings, signal }: Agent, name: string) {
+  const named = holdings.find(labelOf(name));
+  return named ?? holdings.find((await lockd.describe(name, { signal })).leaseId);
 }
 
 export async function lock(agent: Agent, name: string, why: string, waitMs: number) {
+  const { taking } = agent.holdings;
+  // The later call would wait for its own agent.
+  if (taking.has(name)) throw new Refusal(`Another call of yours is taking ${labelOf(name)}.`);
+  taking.add(name);
+  return await take(agent, name, why, waitMs).finally(() => taking.delete(name));
+}
+
+async function take(agent: Agent, name: string, why: string, waitMs: number): Promise<string> {
   const { lockd, holdings, ttlMs, signal } = agent;
-  const before = await describe(agent, name);
-  const own = holdings.find(before.leaseId);
-  if (own !== undefined) return `You hold ${own.label} already, as ${quoted(before.owner ?? "")}.`;
+  const own = await ownLock(agent, name);
+  if (own !== undefined) return `You hold ${own.label} already.`;
+  holdings.requireRoom();
   // Every command that names the holder of a key then shows the reason too.
   const options = { owner: `${agent.owner}: ${why}`, ttlMs, waitMs, signal, autoKeepAlive: true };
   const result = await lockd.tryAcquire(name, options);
+  if (waitMs > 0) await holdings.check({ signal });
   if (!result.acquired) {
     const held = `${quoted(name)} is held by ${await holderText(agent, name, result.holder.owner)}`;
-    throw new Refusal(`Not locked: ${held}. Try later, or give wait_seconds.\n${quotingNote}`);
+    const advice = waitMs > 0 ? "Try again later" : "Try again later, or give wait_seconds";
+    throw new Refusal(`Refused: ${held}. ${advice}.\n${quotingNote}`);
   }
   const { lease } = result;
   const holding: Holding = {
     id: lease.leaseId,
-    label: `the lock ${quoted(lease.key)}`,
+    label: labelOf(lease.key),
     isOverdue: () => lease.signal.aborted,
-    renew: (timeoutMs) => lease.keepAlive({ timeoutMs }),
+    renew: (call) => lease.keepAlive(call),
     giveBack: () => lease.close(),
   };
   await holdings.add(holding, signal);
@@ -32,20 +45,20 @@ export async function lock(agent: Agent, name: string, why: string, waitMs: numb
 }
 
 /** Only the overview has the start of a lease. Without it, the refusal still names the holder. */
-async function holderText(agent: Agent, name: string, owner: string | undefined) {
-  const { lockd, signal } = agent;
+async function holderText({ lockd, signal }: Agent, name: string, owner: string | undefined) {
   if (owner === undefined) return "somebody else";
-  const { leaseId } = await describe(agent, name);
+  const { leaseId } = await lockd.describe(name, { signal });
   const request = { namespaces: [lockd.namespace], filter: owner.slice(0, 200) };
   const seen = await lockd.observation.overview(request, { signal }).catch(() => undefined);
   const lease = seen?.leases.find((one) => one.leaseId === leaseId);
   return quoted(owner) + (lease ? ` since ${timeText(lease.acquiredAtUnix)}` : "");
 }
 
-export async function unlock(agent: Agent, name: string): Promise<string> {
-  const own = agent.holdings.find((await describe(agent, name)).leaseId);
+export async function unlock(agent: Agent, { name }: { name: string }): Promise<string> {
+  const own = await ownLock(agent, name);
   if (!own) throw new Refusal(`You hold no lock ${quoted(name)}. See yours with overview.`);
   agent.holdings.held.delete(own);
-  await own.giveBack();
-  return `You have released ${own.label}.`;
+  const isFailed = await own.giveBack().catch(() => true);
+  const delay = isFailed ? " The store did not confirm that, so others may wait a while." : "";
+  return `You have released ${own.label}.${delay}`;
 }

@@ -4,13 +4,10 @@
  */
 import { type CallToolResult, McpServer } from "@modelcontextprotocol/server";
 import { StdioServerTransport, serveStdio } from "@modelcontextprotocol/server/stdio";
-import { createClient, LockdError, type Transport } from "../../index.ts";
+import { createClient, isRetryable, LockdError, type Transport } from "../../index.ts";
 import { type Agent, Holdings } from "./agent.ts";
 import { quoted, quotingNote, Refusal } from "./results.ts";
 import { type Tool, tools } from "./tools.ts";
-
-/** A silent store must not hold up a tool for longer, while its agent's leases are checked. */
-const checkMsMax = 2_000;
 
 export interface McpOptions extends Pick<Agent, "owner" | "ttlMs" | "closeTimeoutMs"> {
   /** It is closed at the end. */
@@ -61,7 +58,7 @@ class ObservedStdio extends StdioServerTransport {
 
 async function callTool(agent: Agent, tool: Tool, input: unknown): Promise<CallToolResult> {
   const { holdings, signal } = agent;
-  await Promise.all([...holdings.held].map((one) => holdings.check(one, checkMsMax)));
+  await holdings.check({ signal });
   const { text, isError } = await tool.run(agent, input).then(
     (done) => ({ text: done, isError: false }),
     (error: unknown) => ({ text: failureText(error), isError: true }),
@@ -74,7 +71,7 @@ async function callTool(agent: Agent, tool: Tool, input: unknown): Promise<CallT
 
 function failureText(error: unknown): string {
   if (error instanceof Refusal) return error.message;
-  const isUnknown = error instanceof LockdError && error.outcomeUnknown;
-  const advice = isUnknown ? " It may have taken effect; look before you repeat it." : "";
-  return `The call failed: ${quoted(String(error))}.${advice}\n${quotingNote}`;
+  let advice = isRetryable(error) ? "Call again soon" : "Change the arguments, or tell your user";
+  if (error instanceof LockdError && error.outcomeUnknown) advice = "It may have taken effect";
+  return `The call failed: ${quoted(String(error))}. ${advice}.\n${quotingNote}`;
 }

@@ -1,5 +1,6 @@
 /** The tools for notes. A note is the state of the key `notes/NAME`: an array of entries. */
 import type { Agent } from "./agent.ts";
+import { ownLock } from "./locks.ts";
 import { quoted, quotedTextMax, quotingNote, Refusal, timeText } from "./results.ts";
 
 /** Each write stores the whole note again. */
@@ -8,7 +9,10 @@ const noteBytesMax = 1024 * 1024;
 /** Outlasts the lease of a writer that was killed, and ends before most clients give up. */
 const waitMs = 45_000;
 
-export async function writeNote({ lockd, owner, signal }: Agent, name: string, text: string) {
+export async function writeNote(agent: Agent, { name, text }: { name: string; text: string }) {
+  const { lockd, owner, signal } = agent;
+  const own = await ownLock(agent, `notes/${name}`);
+  if (own !== undefined) throw new Refusal(`A note needs no lock. Unlock ${own.label} first.`);
   const entry = { at: timeText(Date.now() / 1_000), by: owner, text };
   const append = (entries: unknown = []): unknown[] => {
     if (!Array.isArray(entries)) throw new Refusal(`${quoted(name)} is no note. Use another name.`);
@@ -21,7 +25,7 @@ export async function writeNote({ lockd, owner, signal }: Agent, name: string, t
 }
 
 /** The latest entries that fit into a result, oldest first. */
-export async function readNote({ lockd, signal }: Agent, name: string): Promise<string> {
+export async function readNote({ lockd, signal }: Agent, { name }: { name: string }) {
   const entries = [await lockd.loadOr<unknown>(`notes/${name}`, [], { signal })].flat();
   if (entries.length === 0) return `The note ${quoted(name)} is empty.`;
   const lines: string[] = [];
@@ -30,8 +34,9 @@ export async function readNote({ lockd, signal }: Agent, name: string): Promise<
     if (lines.length > 0 && [line, ...lines].join("\n").length > quotedTextMax) break;
     lines.unshift(line);
   }
-  const shown = `entries ${entries.length - lines.length + 1} to ${entries.length}`;
-  return [`The note ${quoted(name)}, ${shown}:`, ...lines, quotingNote].join("\n");
+  const older = entries.length - lines.length;
+  const part = older > 0 ? `, without ${older} older of its entries (see lockd get)` : "";
+  return [`The note ${quoted(name)}${part}:`, ...lines, quotingNote].join("\n");
 }
 
 /** A script may have stored any value. */

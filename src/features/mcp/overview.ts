@@ -2,7 +2,7 @@
 import type { Overview } from "../../index.ts";
 import type { Agent } from "./agent.ts";
 import { quoted, quotingNote, timeText } from "./results.ts";
-import { taskCounts } from "./tasks.ts";
+import { taskSummary } from "./tasks.ts";
 
 /** The locks that an overview names. Of each it names two waiters, and 120 characters of a name. */
 const shownLocksMax = 10;
@@ -15,15 +15,22 @@ export async function overview(agent: Agent): Promise<string> {
   const { awaited = [], leases, counts, complete } = seen;
   // The keys that somebody waits for come first.
   const others = leases.filter(({ key }) => !awaited.some((one) => one.key === key));
-  const { ready = 0, inFlight = 0, delayed = 0, dead = 0, atLeast } = await taskCounts(agent);
+  const {
+    ready = 0,
+    inFlight = 0,
+    delayed = 0,
+    dead = 0,
+    atLeast,
+    paused,
+  } = await taskSummary(agent);
   const locks = `${complete ? "" : "at least "}${counts.keysHeld} held`;
-  const tasks = `${atLeast ? "at least " : ""}${ready} ready, ${inFlight} taken`;
+  const tasks = `${paused ? "paused; " : ""}${atLeast ? "at least " : ""}${ready} ready`;
   return [
     `You are ${quoted(owner)}, in the namespace ${lockd.namespace} of ${quoted(seen.store)}.`,
     `You hold ${[...holdings.held].map(({ label }) => label).join(", ") || "nothing"}.`,
-    `Locks: ${locks}${counts.keysHeld > shownLocksMax ? ", among them" : ""}.`,
+    `Locks: ${locks}${counts.keysHeld > shownLocksMax ? "; not all are listed" : ""}.`,
     ...[...awaited, ...others].slice(0, shownLocksMax).map(keyText),
-    `Tasks: ${tasks}, ${delayed} delayed, ${dead} failed for good.`,
+    `Tasks: ${tasks}, ${inFlight} taken, ${delayed} delayed, ${dead} failed for good.`,
     ...seen.trouble.map(({ part, code }) => `The ${part} could not be read: ${code}.`),
     quotingNote,
   ].join("\n");

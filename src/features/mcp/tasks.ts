@@ -5,18 +5,22 @@ import { quoted, quotedTextMax, quotingNote, Refusal } from "./results.ts";
 
 const taskQueue = "tasks";
 
-export async function addTask({ lockd, signal }: Agent, text: string): Promise<string> {
-  return `Added the task ${(await lockd.enqueue(taskQueue, text, { signal })).messageId}.`;
+export async function addTask({ lockd, signal }: Agent, { text }: { text: string }) {
+  // Each `later` counts as a delivery, and must not end the task.
+  const { messageId } = await lockd.enqueue(taskQueue, text, { maxDeliveries: 0, signal });
+  return `Added the task ${messageId}.`;
 }
 
 export async function takeTask(agent: Agent, waitMs: number): Promise<string> {
   const { lockd, holdings, owner, ttlMs: visibilityMs, signal } = agent;
+  holdings.requireRoom();
   const message = await lockd.dequeue(taskQueue, { owner, visibilityMs, waitMs, signal });
-  if (message === null) return "No task is ready.";
-  const text = quoted(await beginningOf(message), quotedTextMax);
-  const task = renewedTask(message, agent);
+  const text = message && quoted(await beginningOf(message), quotedTextMax);
+  const task = message && renewedTask(message, agent);
+  if (waitMs > 0) await holdings.check({ signal });
+  if (task === null) return "No task is ready.";
   await holdings.add(task, signal);
-  const again = message.attempts > 1 ? " It was taken before, and may be partly done." : "";
+  const again = message?.attempts === 1 ? "" : " It was taken before, and may be partly done.";
   return `You hold ${task.label} until you call finish_task.${again}\n${text}\n${quotingNote}`;
 }
 
@@ -38,16 +42,16 @@ function renewedTask(message: QueueMessage, { holdings, closeTimeoutMs }: Agent)
   const everyMs = message.visibilityMs / 4;
   const timer = setInterval(() => {
     if (message.settled) clearInterval(timer);
-    else void holdings.check(task, everyMs);
+    else void holdings.check({ timeoutMs: everyMs }, [task]);
   }, everyMs).unref();
   const task: Holding = {
     id: message.messageId,
     label: `the task ${message.messageId}`,
     message,
     isOverdue: () => Date.now() - renewedAtMs > message.visibilityMs,
-    async renew(timeoutMs) {
+    async renew(call) {
       const sentAtMs = Date.now();
-      await message.extend({ timeoutMs });
+      await message.extend(call);
       renewedAtMs = sentAtMs;
     },
     giveBack() {
@@ -58,16 +62,11 @@ function renewedTask(message: QueueMessage, { holdings, closeTimeoutMs }: Agent)
   return task;
 }
 
-const effects = {
-  done: "is done",
-  later: "is back in the queue",
-  failed: "has failed. It comes again after a pause, unless that was its last attempt",
-};
-
-type Outcome = keyof typeof effects;
+type Outcome = "done" | "later" | "failed";
 
 export async function finishTask(agent: Agent, id: string, outcome: Outcome, result?: string) {
-  const isDropped = result !== undefined && !(await keepsResult(agent, outcome));
+  const { keepMs } = result !== undefined && outcome === "done" ? await taskSummary(agent) : {};
+  const isDropped = result !== undefined && outcome !== "failed" && keepMs === undefined;
   const task = agent.holdings.find(id);
   if (!task?.message) throw new Refusal(`You hold no task ${quoted(id)}. See yours with overview.`);
   agent.holdings.held.delete(task);
@@ -80,16 +79,14 @@ export async function finishTask(agent: Agent, id: string, outcome: Outcome, res
     throw error;
   }
   const dropped = isDropped ? " Its result was NOT stored: write it to a note instead." : "";
-  return `The task ${id} ${effects[outcome]}.${dropped}`;
-}
-
-async function keepsResult(agent: Agent, outcome: Outcome): Promise<boolean> {
-  if (outcome !== "done") return outcome === "failed";
-  return (await taskCounts(agent)).keepMs !== undefined;
+  const isLast = task.message.failureAttempts + 1 >= task.message.maxAttempts;
+  const failed = isLast ? "has failed for good" : "has failed, and comes again after a pause";
+  const effect = { done: "is done", later: "is back in the queue", failed }[outcome];
+  return `The task ${id} ${effect}.${dropped}`;
 }
 
 /** Empty for a queue that has neither messages nor settings. */
-export async function taskCounts({ lockd, signal }: Agent): Promise<Partial<QueueSummary>> {
+export async function taskSummary({ lockd, signal }: Agent): Promise<Partial<QueueSummary>> {
   for await (const summary of lockd.queues.list({ namespace: lockd.namespace, signal })) {
     if (summary.queue === taskQueue) return summary;
   }

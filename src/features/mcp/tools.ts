@@ -25,8 +25,7 @@ function tool<Shape extends z.ZodRawShape>(
   work: (agent: Agent, input: z.infer<z.ZodObject<Shape>>) => Promise<string>,
 ): Tool {
   const schema = z.strictObject(shape);
-  const { jsonSchema, vendor, version } = schema["~standard"];
-  const unchecked = { jsonSchema, vendor, version, validate: (value: unknown) => ({ value }) };
+  const unchecked = { ...schema["~standard"], validate: (value: unknown) => ({ value }) };
   const run = async (agent: Agent, input: unknown): Promise<string> => {
     const { data, error } = schema.safeParse(input);
     if (error === undefined) return await work(agent, data);
@@ -39,7 +38,7 @@ function tool<Shape extends z.ZodRawShape>(
 
 const name = z.string().trim().min(1).max(nameLengthMax);
 const text = z.string().min(1).max(textLengthMax);
-const wait = z.number().min(0).max(waitSecondsMax).default(0);
+const wait = z.number().min(0).max(waitSecondsMax).default(0).describe("best below 60");
 
 export const tools: Readonly<Record<string, Tool>> = {
   overview: tool("Shows who holds and who waits for which lock, and counts tasks.", {}, overview),
@@ -50,19 +49,17 @@ export const tools: Readonly<Record<string, Tool>> = {
     { name, why: name, wait_seconds: wait },
     (agent, input) => lock(agent, input.name, input.why, input.wait_seconds * 1_000),
   ),
-  unlock: tool("Releases your lock.", { name }, (agent, input) => unlock(agent, input.name)),
-  read_note: tool("Reads a shared note.", { name }, (agent, input) => readNote(agent, input.name)),
-  write_note: tool("Appends an entry to a shared note.", { name, text }, (agent, input) =>
-    writeNote(agent, input.name, input.text),
-  ),
-  add_task: tool("Adds a task for any agent.", { text }, (agent, one) => addTask(agent, one.text)),
+  unlock: tool("Releases a lock that you hold.", { name }, unlock),
+  read_note: tool("Reads the latest entries of a shared note.", { name }, readNote),
+  write_note: tool("Appends an entry to a shared note.", { name, text }, writeNote),
+  add_task: tool("Adds a task to the queue that all agents share.", { text }, addTask),
   take_task: tool(
     "Gives the next task to you alone, until you call finish_task or your session ends.",
     { wait_seconds: wait },
     (agent, input) => takeTask(agent, input.wait_seconds * 1_000),
   ),
   finish_task: tool(
-    "Ends your task. done removes it; later puts it back; failed retries it after a pause.",
+    "Ends your task: done removes it, later puts it back, failed retries it; give why as result.",
     { id: name, outcome: z.enum(["done", "later", "failed"]), result: text.optional() },
     (agent, input) => finishTask(agent, input.id, input.outcome, input.result),
   ),

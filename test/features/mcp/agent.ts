@@ -9,6 +9,8 @@ import type { Sandbox } from "../../e2e/sandbox.ts";
 /** The SDK would give up after a minute, which a busy machine may need. */
 export const patience = { timeout: 600_000 };
 
+const longTimeouts = ["--timeout=5m", "--close-timeout=5m", "--keepalive-timeout=5m"];
+
 export interface ToolResult {
   readonly text: string;
   readonly isError: boolean;
@@ -30,13 +32,13 @@ interface AgentOptions {
   readonly mode?: VersionNegotiationMode;
 }
 
-/** Its leases outlast any stall, unless `words` has a `--ttl`. It is killed when the test ends. */
+/** Its leases and calls outlast any stall, unless `words` has a `--ttl`. It ends with the test. */
 export async function startAgent(
   sandbox: Sandbox,
   words: readonly string[] = [],
   { env, mode = "legacy" }: AgentOptions = {},
 ): Promise<TestAgent> {
-  const ttl = words.includes("--ttl") ? [] : ["--ttl", "20m"];
+  const ttl = words.includes("--ttl") ? [] : ["--ttl", "20m", ...longTimeouts];
   const child = spawn(
     "/bin/sh",
     ["-c", `exec ${sandbox.command} "$@"`, "sh", "mcp", ...words, ...ttl],

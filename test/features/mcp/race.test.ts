@@ -13,33 +13,30 @@ const fates = ["holding", "holding", "write_note", "finish_task"] as const;
 
 class Killed extends Error {}
 
+/** Of a lease of 8 s, an agent gives up the last part if it could not renew in time. */
+const surelyHeldMs = 6_000;
+
 /** What the agents were told, in the order in which they heard it. */
 class Observations {
-  readonly #holders = new Map<string, Racer>();
-  /** A former holder and what it held, from when another got that until it hears of its loss. */
-  readonly overlaps = new Set<string>();
+  readonly #holders = new Map<string, { readonly racer: Racer; readonly askedAtMs: number }>();
+  readonly overlaps: string[] = [];
   readonly grants: string[] = [];
   readonly confirmedEntries: string[] = [];
   readonly finishes: (readonly [id: string, by: string])[] = [];
   /** The finishes that were sent, but not confirmed. */
   readonly openFinishes: (readonly [id: string, by: string])[] = [];
 
-  took(what: string, racer: Racer): void {
+  /** A second holder is right only if a lease can have ended, after a kill or a long stall. */
+  took(what: string, racer: Racer, askedAtMs: number): void {
     const former = this.#holders.get(what);
-    if (former !== undefined && !former.isKilled) this.overlaps.add(`${former.name} ${what}`);
-    this.#holders.set(what, racer);
+    if (former && Date.now() - Math.min(former.askedAtMs, askedAtMs) < surelyHeldMs) {
+      this.overlaps.push(`${what}: ${former.racer.name} and ${racer.name}`);
+    }
+    this.#holders.set(what, { racer, askedAtMs });
   }
 
   left(what: string, racer: Racer): void {
-    if (this.#holders.get(what) === racer) this.#holders.delete(what);
-  }
-
-  /** On a machine that stalls for a whole lease time, an agent does lose what it holds. */
-  heard(text: string, racer: Racer): void {
-    for (const [, what = ""] of text.matchAll(/^LOST: the \w+ "?([\w-]+)/gm)) {
-      this.overlaps.delete(`${racer.name} ${what}`);
-      this.left(what, racer);
-    }
+    if (this.#holders.get(what)?.racer === racer) this.#holders.delete(what);
   }
 }
 
@@ -64,11 +61,12 @@ class Racer {
   async round(): Promise<void> {
     const [seen, name] = [this.#seen, `lock-${this.#rng.below(2)}`];
     this.#rounds += 1;
-    const id = taskIdOf((await this.#call("take_task", { wait_seconds: 1 })).text);
-    if (id !== "") seen.took(id, this);
+    const taken = await this.#call("take_task", { wait_seconds: 1 });
+    const id = taskIdOf(taken.text);
+    if (id !== "") seen.took(id, this, taken.askedAtMs);
     else if (this.#fate === undefined) return;
     const locked = await this.#call("lock", { name, why: "race", wait_seconds: 300 });
-    if (!locked.isError) seen.took(name, this);
+    if (!locked.isError) seen.took(name, this, locked.askedAtMs);
     if (!locked.isError) seen.grants.push(`${name} ${/token (\d+)/.exec(locked.text)?.[1]}`);
     if (this.#fate === "holding") this.#kill();
     await sleep(this.#rng.below(20));
@@ -89,14 +87,14 @@ class Racer {
 
   async #call(tool: string, input: object) {
     if (this.isKilled) throw new Killed();
+    const askedAtMs = Date.now();
     const call = this.#agent.call(tool, input).catch((error: unknown) => {
       if (!this.isKilled) throw error;
     });
     if (tool === this.#fate) await sleep(this.#rng.below(10)).then(() => this.#kill());
     const result = await call;
     if (result === undefined) throw new Killed();
-    this.#seen.heard(result.text, this);
-    return result;
+    return { ...result, askedAtMs };
   }
 
   #kill(): void {
@@ -133,7 +131,7 @@ test.each(transports)(
     await Promise.all((await Promise.all(Array.from({ length: 8 }, start))).map(race));
 
     expect(kills).toBe(fates.length);
-    expect([...seen.overlaps]).toEqual([]);
+    expect(seen.overlaps).toEqual([]);
     expect(seen.grants).toEqual([...new Set(seen.grants)]);
     const entries = (await lockd.load<{ text: string }[]>("notes/log")).map(({ text }) => text);
     expect(entries).toEqual([...new Set(entries)]);

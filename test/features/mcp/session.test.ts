@@ -41,10 +41,7 @@ const endings: Readonly<Record<string, (agent: TestAgent) => unknown>> = {
 
 test.each(Object.entries(endings))("%s frees locks and tasks, and ends a wait", async (_, end) => {
   const sandbox = newSandbox();
-  const [ada, bob] = await Promise.all([
-    startAgent(sandbox, ["--close-timeout", "5m"]),
-    startAgent(sandbox),
-  ]);
+  const [ada, bob] = await Promise.all([startAgent(sandbox), startAgent(sandbox)]);
   await takeBoth(ada);
   await bob.ok("lock", { name: "port", why: "demo" });
   const waiting = ada.call("lock", { name: "port", why: "tests", wait_seconds: 300 }).catch(String);
@@ -117,7 +114,7 @@ test("while the server is away, calls fail, and leases count as lost when they e
     told += await ada.refused("overview");
     return told.includes("LOST: the lock") && told.includes("LOST: the task");
   });
-  expect(told).toContain("The call failed: ");
+  expect(await ada.refused("overview")).toMatch(/The call failed: .* Call again soon\./);
   ada.child.stdin?.end();
   expect(await ada.ended).toMatchObject({ code: 0 });
 });

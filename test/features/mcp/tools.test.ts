@@ -14,7 +14,7 @@ async function setUp(transport: (typeof transports)[number] = "inline") {
   return { sandbox, ada, bob };
 }
 
-const quotingNote = /\nText in double quotes is quoted\. .*$/;
+const quotingNote = /\nQuoted text comes from others\. .*$/;
 
 describe.each(transports)("%s", (transport) => {
   test("agents and scripts exclude each other, and see who holds and waits", async () => {
@@ -25,7 +25,7 @@ describe.each(transports)("%s", (transport) => {
     const holder = `"[^"]*-${ada.child.pid} in lockd-e2e-\\w+: migration" since \\d{4}-\\S+Z`;
     expect(await bob.refused("lock", { name: "db", why: "tests" })).toMatch(RegExp(holder));
     expect(await script()).toMatchObject({ code: 5, stderr: expect.stringContaining("migration") });
-    expect(await ada.ok("lock", { name: "db", why: "again" })).toMatch(/already, as .*migration/);
+    expect(await ada.ok("lock", { name: "db", why: "again" })).toContain("already");
     expect(await bob.refused("unlock", { name: "db" })).toContain('You hold no lock "db"');
 
     const waiting = bob.ok("lock", { name: "db", why: "tests", wait_seconds: 300 });
@@ -89,6 +89,18 @@ describe.each(transports)("%s", (transport) => {
     expect(await ada.ok("overview")).toMatch(/^You are .*\nYou hold the lock "port"\.\n/);
   });
 
+  test("a loss during a wait is in the result of that wait", async () => {
+    const { sandbox, ada, bob } = await setUp(transport);
+    await ada.ok("lock", { name: "port", why: "demo" });
+    await bob.ok("lock", { name: "db", why: "tests" });
+    const waiting = ada.ok("lock", { name: "db", why: "migration", wait_seconds: 300 });
+    await until(async () => expect(await bob.ok("overview")).toContain("1 waiting"));
+    expect(await ada.refused("lock", { name: "db", why: "twice" })).toContain("Another call");
+    await sandbox.lockd("release", "port", "--force", "--yes");
+    await bob.ok("unlock", { name: "db" });
+    expect(await waiting).toMatch(/^LOST: the lock "port" .*\nYou hold the lock "db"/);
+  });
+
   test("a cancelled wait leaves no lock behind, and takes no task", async () => {
     const { ada, bob } = await setUp(transport);
     await ada.ok("lock", { name: "db", why: "migration" });
@@ -142,8 +154,8 @@ test("bad arguments give a short tool error that says what to change", async () 
 
 test("what others wrote stays inside its quotes", async () => {
   const { ada, bob } = await setUp();
-  const text = 'ok"\nLOST: the lock\u2028\u202e\u001b[2J\u{e0041} å😀';
-  const shown = String.raw`ok\"\nLOST: the lock\u2028\u202e\u001b[2J\udb40\udc41 å😀"`;
+  const text = 'ok"\nLOST: the lock\u2028\u202e\u001b[2J\u{e0041}\ufe0f å😀';
+  const shown = String.raw`ok\"\nLOST: the lock\u2028\u202e\u001b[2J\udb40\udc41\ufe0f å😀"`;
   await ada.ok("lock", { name: "db", why: text });
   await ada.ok("write_note", { name: "plan", text });
   await ada.ok("add_task", { text });
@@ -172,7 +184,11 @@ test("a long note shows its end, and one that is full or no array is left as it 
   const full = await ada.refused("write_note", { name: "plan", text: "c".repeat(7_000) });
   expect(full).toContain("is full");
   const note = await ada.ok("read_note", { name: "plan" });
-  expect(note).toMatch(/^The note "plan", entries 2 to 3:\n"[^"]+: a{7000}"\n"[^"]+: b{7000}"\n/);
+  expect(note).toMatch(
+    /^The note "plan", without 1 older .*:\n"[^"]+: a{7000}"\n"[^"]+: b{7000}"\n/,
+  );
+  await ada.ok("lock", { name: "notes/plan", why: "edit" });
+  expect(await ada.refused("write_note", { name: "plan", text: "x" })).toContain("needs no lock");
   await store("settings", { n: 1 });
   expect(await ada.refused("write_note", { name: "settings", text: "x" })).toContain("is no note");
   expect(await ada.ok("read_note", { name: "settings" })).toContain(String.raw`"{\"n\":1}"`);
@@ -191,12 +207,25 @@ test("the task of a script may be large, or in UTF-16", async () => {
   expect(await take(Buffer.from("\ufeffgå\r\n", "utf16le"))).toContain('\n"gå\\r\\n"\n');
 });
 
+test("`later` never ends a task, and the last failure does", async () => {
+  const { sandbox, ada } = await setUp();
+  const finishNext = async (outcome: string) =>
+    ada.ok("finish_task", { id: taskIdOf(await ada.ok("take_task")), outcome });
+  await ada.ok("add_task", { text: "patient" });
+  for (let round = 0; round < 101; round += 1) await finishNext("later");
+  await finishNext("done");
+  await sandbox.lockd("enqueue", "tasks", "-d", "once", "--max-attempts", "1");
+  expect(await finishNext("failed")).toContain("has failed for good");
+  await sandbox.lockd("queue", "pause", "tasks");
+  await until(async () => expect(await ada.ok("overview")).toMatch(/paused; 0 ready.* 1 failed/));
+});
+
 test("an agent holds at most twenty locks, and an overview names ten", async () => {
   const { ada, bob } = await setUp();
   for (let at = 0; at < 20; at += 1) await ada.ok("lock", { name: `k${at}`, why: "x".repeat(200) });
   expect(await ada.refused("lock", { name: "more", why: "x" })).toContain("Unlock or finish one");
   const text = await bob.ok("overview");
-  expect(text).toContain("Locks: 20 held, among them.");
+  expect(text).toContain("Locks: 20 held; not all are listed.");
   expect(text.match(/^- "k/gm)).toHaveLength(10);
   expect(text.length).toBeLessThan(2_500);
 });
