@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { Client, type VersionNegotiationMode } from "@modelcontextprotocol/client";
 import { StdioServerTransport } from "@modelcontextprotocol/server/stdio";
 import { expect, onTestFinished } from "vitest";
-import type { Sandbox } from "../../e2e/sandbox.ts";
+import type { Sandbox } from "./sandbox.ts";
 
 /** The SDK would give up after a minute, which a busy machine may need. */
 export const patience = { timeout: 600_000 };

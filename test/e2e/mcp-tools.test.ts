@@ -2,9 +2,9 @@
 import { writeFileSync } from "node:fs";
 import path from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { ConnectedSandbox, transports } from "../../e2e/connected-sandbox.ts";
-import { until } from "../../support/until.ts";
-import { patience, startAgent, taskIdOf } from "./agent.ts";
+import { until } from "../support/until.ts";
+import { ConnectedSandbox, transports } from "./connected-sandbox.ts";
+import { patience, startAgent, taskIdOf } from "./mcp-agent.ts";
 
 async function setUp(transport: (typeof transports)[number] = "inline") {
   const sandbox = await ConnectedSandbox.open(transport);

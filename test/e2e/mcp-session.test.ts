@@ -1,8 +1,8 @@
 /** How `lockd mcp` begins and ends, and what becomes of its agent's locks and tasks. */
 import { expect, onTestFinished, test } from "vitest";
-import { Sandbox } from "../../e2e/sandbox.ts";
-import { until, withGrowingTime } from "../../support/until.ts";
-import { startAgent, type TestAgent, taskIdOf } from "./agent.ts";
+import { until, withGrowingTime } from "../support/until.ts";
+import { startAgent, type TestAgent, taskIdOf } from "./mcp-agent.ts";
+import { Sandbox } from "./sandbox.ts";
 
 function newSandbox(): Sandbox {
   const sandbox = new Sandbox();

@@ -1,10 +1,10 @@
 /** Eight agents race for locks, a note and tasks, while some of them are killed and replaced. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import { openLockd } from "../../../src/index.ts";
-import { ConnectedSandbox, transports } from "../../e2e/connected-sandbox.ts";
-import { Rng } from "../../sim/rng.ts";
-import { startAgent, type TestAgent, taskIdOf } from "./agent.ts";
+import { openLockd } from "../../src/index.ts";
+import { Rng } from "../sim/rng.ts";
+import { ConnectedSandbox, transports } from "./connected-sandbox.ts";
+import { startAgent, type TestAgent, taskIdOf } from "./mcp-agent.ts";
 
 const taskCount = 48;
 
