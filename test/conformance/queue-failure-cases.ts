@@ -1,7 +1,8 @@
 /** Deliveries that are undone, and failures that are permanent. */
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Delivery } from "../../src/api/queues.ts";
 import { systemRandom } from "../../src/platform/random.ts";
-import { until } from "../support/until.ts";
+import { until, withGrowingTime } from "../support/until.ts";
 import { type LockdFixture, refusal, test } from "./lockd-suite.ts";
 import { identityOf, QueueFixture, textOf } from "./queue-fixture.ts";
 
@@ -32,27 +33,29 @@ export function unseenCases(fixture: LockdFixture): void {
   }
 
   test("leaving a subscription undoes the deliveries that were not read", async ({ expect }) => {
-    const q = new QueueFixture(fixture);
-    await q.put("");
-    await q.put("x");
     const texts = ["1", "2", "3", "4", "5"];
-    // Together they are more than a client reads ahead over HTTP.
-    for (const text of texts) await q.put(text.padEnd(60_000), { maxDeliveries: 1 });
-    const stream = await q.queues.subscribe({ queue: q.queue, owner: "w", pageSize: 8 });
-    for await (const delivery of stream) {
-      // In a process, the others are leased together with the second.
-      const isSecond = delivery.payloadBytes === 1;
-      await q.ack(delivery);
-      if (!isSecond) continue;
-      await until(async () => {
-        expect((await q.queues.list({ queue: q.queue })).queues[0]?.inFlight).toBe(5);
-      });
-      break;
-    }
-    await until(async () => {
-      expect((await q.queues.list({ queue: q.queue })).queues[0]).toMatchObject({ ready: 5 });
+    // A client that leaves waits only briefly for what a busy server has yet to send.
+    const rest = await withGrowingTime(async (seconds) => {
+      const q = new QueueFixture(fixture);
+      const counts = async () => (await q.queues.list({ queue: q.queue })).queues[0];
+      await q.put("");
+      await q.put("x");
+      // Together they are more than a client reads ahead over HTTP.
+      for (const text of texts) await q.put(text.padEnd(60_000), { maxDeliveries: 1 });
+      const request = { queue: q.queue, owner: "w", pageSize: 8, visibilityTimeoutSeconds: 600 };
+      for await (const delivery of await q.queues.subscribe(request)) {
+        // In a process, the others are leased together with the second.
+        const isSecond = delivery.payloadBytes === 1;
+        await q.ack(delivery);
+        if (!isSecond) continue;
+        await until(async () => expect((await counts())?.inFlight).toBe(5));
+        await sleep((seconds - 1) * 500);
+        break;
+      }
+      const endMs = performance.now() + seconds * 1_500;
+      await until(async () => (await counts())?.ready === 5 || performance.now() > endMs);
+      return (await counts())?.ready === 5 && (await q.page({ pageSize: 5 }));
     });
-    const rest = await q.page({ pageSize: 5 });
     expect((await Promise.all(rest.map(textOf))).map((text) => text.trim())).toEqual(texts);
   });
 }
