@@ -91,10 +91,12 @@ export function modifyCases(fixture: LockdFixture): void {
   const newClient = (): LockdClient => clientOver(() => fixture.lockd, {});
   const count = (client: LockdClient, key: string, namespace?: string) =>
     client.modify(key, ({ n } = { n: 0 }) => ({ n: n + 1 }), { namespace });
+  /** A renewal has only 5 s, so on a slow store a lease must last without one. */
+  const longLease = { ttlMs: 600_000 };
 
   test("modify: each call of several clients counts once, also beside withLease", async () => {
     const key = freshKey();
-    const underLease = newClient().withLease(key, async (lease) => {
+    const underLease = newClient().withLease(key, longLease, async (lease) => {
       const { n } = await lease.loadOr({ n: 0 });
       await lease.save({ n: n + 1 });
       return { n: n + 1 };
@@ -115,14 +117,14 @@ export function modifyCases(fixture: LockdFixture): void {
         before = state;
       }
     }
-    await client.withLease(key, (lease) => lease.remove());
+    await client.withLease(key, longLease, (lease) => lease.remove());
     expect(await count(newClient(), key)).toEqual({ n: 1 });
     expect((await client.describe(key)).version).toBe(16);
   });
 
   test("modify: attachments stay, and so does the hiding from queries", async () => {
     const [client, key] = [newClient(), freshKey()];
-    await client.withLease(key, async (lease) => {
+    await client.withLease(key, longLease, async (lease) => {
       await lease.save({ n: 1 }, { queryHidden: true });
       await lease.attachments.attach({ name: "a", body: "text" });
     });

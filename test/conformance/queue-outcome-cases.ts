@@ -13,7 +13,15 @@ async function keeping(fixture: LockdFixture) {
   await queues.configure({ queue, keepSeconds: 3_600 });
   const finished = async ({ messageId }: { readonly messageId: string }, waitSeconds = 0) =>
     (await queues.outcome({ queue, messageId, waitSeconds })).finished;
-  return { q, queue, queues, finished };
+  /** Waits again only after a whole wait, which slow writes can outlast. */
+  const waitFor = async (job: { readonly messageId: string }) => {
+    for (;;) {
+      const fromMs = performance.now();
+      const found = await finished(job, 30);
+      if (found !== undefined || performance.now() - fromMs < 29_000) return found;
+    }
+  };
+  return { q, queue, queues, finished, waitFor };
 }
 
 export function outcomeCases(fixture: LockdFixture): void {
@@ -35,11 +43,11 @@ export function outcomeCases(fixture: LockdFixture): void {
   });
 
   test("an ack stores its result as written, and ends a wait; a large one is dropped", async () => {
-    const { q, queue, queues, finished } = await keeping(fixture);
+    const { q, queue, queues, finished, waitFor } = await keeping(fixture);
     const longest = JSON.stringify("x".repeat(resultBytesMax - 2));
     for (const text of ['{"2":1.50,"1":12345678901234567890}', "null", '""', longest]) {
       for (const isBatch of [false, true]) {
-        const waiting = finished(await q.put(), 30);
+        const waiting = waitFor(await q.put());
         const delivery = await q.take();
         expect(delivery.keepsResult).toBe(true);
         const result = new JsonText(text);

@@ -186,6 +186,9 @@ export function stagedUniqueKeyCases(fixture: LockdFixture): void {
 
   test("the commit decides whether a unique key is taken", async () => {
     const [q, early, late] = [new QueueFixture(fixture), xid(), xid()];
+    // A staged message alone keeps its transaction open for only 30 s.
+    const open = { state: "pending", expiresAtUnix: Math.floor(Date.now() / 1_000) + 600 };
+    for (const txnId of [early, late]) await fixture.lockd.transactions.decide({ txnId, ...open });
     await q.put("early", { ...unique, txnId: early });
     expect(await q.put("a", unique)).toMatchObject({ duplicate: false });
     await q.put("late", { ...unique, txnId: late });
