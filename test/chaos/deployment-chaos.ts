@@ -80,6 +80,8 @@ async function restartAll(lockd: Lockd, optionsOf: (at: number) => object, round
     over.abort();
     const jobs = await producing;
     await until(async () => assert.equal(await countIn(lockd, "jobs"), 0));
+    // The store can show a job as done before this process has read its worker's line.
+    await Promise.all(workers.map((worker) => worker.end("SIGKILL")));
     assert.equal(begun.length - new Set(begun).size, 0, "jobs that began twice");
     assert.deepEqual([begun.length, await countIn(lockd, "done")], [jobs, jobs], "begun, finished");
     return jobs;
