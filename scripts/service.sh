@@ -69,7 +69,7 @@ from_pypi() {
 
 install_programs() {
   from_debian tmux zsh fish dash busybox curl jq python3 make cc:build-essential tini ps:procps \
-    setpriv:util-linux systemd-analyze:systemd mkfs.btrfs:btrfs-progs faketime
+    setpriv:util-linux systemd-analyze:systemd mkfs.btrfs:btrfs-progs faketime xz:xz-utils
 }
 
 install_ceph() { from_debian radosgw ceph-mon ceph-osd ceph:ceph-common; }

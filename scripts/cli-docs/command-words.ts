@@ -12,7 +12,7 @@ const valueNames: readonly (readonly [RegExp, string])[] = [
   [/^qrf-.*-limit/, "N"],
   [/sas-token$/, "TOKEN"],
   [/(ttl|timeout|grace|delay|interval|window|duration|retention|runtime|wait|block|per)$/, "TIME"],
-  [/^(visibility|extend|every|refresh|for|valid-for|idle-exit|expires-unix)$/, "TIME"],
+  [/^(visibility|extend|every|refresh|for|valid-for|idle-exit|linger|expires-unix)$/, "TIME"],
   [/^(limit|max|count|seconds|clients|parallel|priority|concurrency|prefetch|retries|slots)$/, "N"],
   [/(attempts|deliveries|token|version|bytes|consumers|streams|size|samples|ops|apply)$/, "N"],
   [/(threshold|multiplier|code)$/, "N"],

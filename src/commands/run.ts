@@ -22,7 +22,7 @@ export default class Run extends BaseCommand {
     "lockd run nightly -- ./backup.sh",
     "lockd run deploy --no-wait --ttl 1m -- make deploy",
     "lockd run builds --slots 3 --limit 10m -- make",
-    "lockd run backup --at-most-once-per 1d -- ./backup.sh",
+    "lockd run backup --at-most-once-per 1d --linger 1h -- ./backup.sh",
     "lockd run accounts/a --also accounts/b -- ./transfer.sh",
     "lockd run accounts/a --also accounts/b@us -- ./transfer.sh",
     "lockd run billing --postgres postgres://app@db/shop -- ./bill.sh",

@@ -162,21 +162,13 @@ describe.concurrent("ordinary runs", () => {
   test("signals reach the command; what is left of its group is killed", async () => {
     const mark = path.join(sandbox.directory, "signalled");
     const script = `trap 'echo usr1 >>${mark}; exit 7' USR1; sleep 60 & echo $! >${mark}; wait`;
-    const running = sandbox.start(["run", "signals", "--", "sh", "-c", script]);
+    const running = sandbox.start(["run", "signals", "--linger", "0", "--", "sh", "-c", script]);
     await until(() => expect(readFileSync(mark, "utf8")).toMatch(/\d\n/));
     const grandchild = Number(readFileSync(mark, "utf8"));
     running.child.kill("SIGUSR1");
     expect((await running.ended).code).toBe(7);
     expect(readFileSync(mark, "utf8")).toContain("usr1");
     await until(() => !isAlive(grandchild));
-  });
-
-  test("what an ended command left running is named when it is killed", async () => {
-    const script = "sleep 60 >/dev/null 2>&1 & echo $!";
-    const { code, stdout, stderr } = await sandbox.run(["run", "left", "--", "sh", "-c", script]);
-    const expected = `killed what the command left running: process ${stdout.trim()} (sleep)`;
-    expect([code, stderr]).toEqual([0, expect.stringContaining(expected)]);
-    expect(isAlive(Number(stdout))).toBe(false);
   });
 
   test("the command inherits the caller's file descriptors, and no others", async () => {

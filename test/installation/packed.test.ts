@@ -2,6 +2,7 @@
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import pins from "../../bin/node-pins.json" with { type: "json" };
+import { needsProgram } from "../support/needs.ts";
 import { nodeMajors } from "../tiers.ts";
 import { pack, User } from "./user.ts";
 
@@ -34,6 +35,13 @@ test("on Node.js 20 the command fetches the pinned Node.js, once", async () => {
   expect(user.run("ls -A; cat package.json package-lock.json").stdout).toBe(before);
   await user.runFirstExample();
   expect(user.run("lockd autocomplete script bash").stdout).toContain("lockd");
+});
+
+test("the README's backup is whole although its script does not wait for xz", async (context) => {
+  needsProgram("xz", context);
+  // The input fits into the pipe, so the script ends before xz has begun.
+  await user.runFirstExample("", "seq 5000 | tee >(sleep 0.5; xz >backup.xz) >/dev/null");
+  expect(user.run("xz --decompress --stdout backup.xz").stdout).toBe(user.run("seq 5000").stdout);
 });
 
 test.each([

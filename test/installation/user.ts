@@ -20,7 +20,7 @@ import { until } from "../support/until.ts";
 export const root = path.join(import.meta.dirname, "../..");
 
 /** Linked one by one, because their folder may have a Node.js too. */
-const tools = "sh bash cat cp ls ps sleep grep base64 tar gzip git sed uname".split(" ");
+const tools = "sh bash cat cp ls ps sleep grep base64 tar gzip git sed uname seq tee xz".split(" ");
 
 /** What would tell lockd or npm about this clone, or about another Node.js. */
 const notInherited =
@@ -91,8 +91,8 @@ export class User {
   }
 
   /** Runs the README's first example, whose last command waits for jobs until it is stopped. */
-  async runFirstExample(folderOfLockd = ""): Promise<void> {
-    this.write("backup.sh", '#!/bin/sh\necho "holding $LOCKD_KEY"\n');
+  async runFirstExample(folderOfLockd = "", backupSteps = ""): Promise<void> {
+    this.write("backup.sh", `#!/bin/bash\necho "holding $LOCKD_KEY"\n${backupSteps}\n`);
     this.write("send-mail.sh", '#!/bin/sh\necho "sent $(cat)"\n');
     const env = { ...this.#env, PATH: [folderOfLockd, this.#env.PATH].filter(Boolean).join(":") };
     const options = { cwd: this.project, env, detached: true };

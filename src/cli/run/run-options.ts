@@ -7,10 +7,17 @@ import { closeTimeoutMsDefault } from "../../client/calls/common-options.ts";
 import { plainText } from "../../platform/text.ts";
 import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/values.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "../../runner/fencing/deadlines.ts";
+import { type Linger, lingerMsDefault } from "../../runner/process/linger.ts";
 import type { RunKey } from "../../runner/run/acquire-keys.ts";
 import { Flags, keyFlags, type ParsedFlags, postgresFlag } from "../flags.ts";
 import { parseKey } from "../txn/txn-input.ts";
 import { waitFlags, waitSecondsOf } from "../wait-flags.ts";
+
+export const lingerFlag = Flags.string({
+  description:
+    "wait this long, or forever, for processes that the command leaves running, then fail as at " +
+    "--limit; 0 kills them at once; default: kill them after 5s and keep the exit code",
+});
 
 export const runFlags = {
   ...keyFlags,
@@ -21,6 +28,7 @@ export const runFlags = {
   }),
   slots: Flags.string({ description: "at most N at a time: hold one of KEY/1 to KEY/N" }),
   limit: Flags.string({ description: "stop the command after this time; exit code 124" }),
+  linger: lingerFlag,
   "at-most-once-per": Flags.string({
     description: "skip if a run started within this time, such as 1d",
   }),
@@ -62,16 +70,26 @@ export function runOptionsOf(flags: RunFlags) {
   const { "term-grace": grace, "conflict-exit-code": busy } = flags;
   const graceMs = grace === undefined ? undefined : parseTimeLimit(grace, "--term-grace");
   const limit = positiveTime(flags.limit, "--limit", parseTimeLimit);
+  // Where the lease is renewed during the grace, the lease time does not shorten it.
+  const renewedGraceMs = graceMs ?? termGraceMsMax;
   return {
     acquire: { ttlSeconds, blockSeconds: waitSecondsOf(flags, "forever") },
     timing: leaseTiming(ttlSeconds, graceMs),
     commits: parseCommitOn(flags["commit-on"]),
     closeTimeoutMs: closeTimeoutOf(flags["close-timeout"]),
-    // The lease is renewed during this grace, so the lease time does not shorten it.
-    limit: limit && { ...limit, graceMs: graceMs ?? termGraceMsMax },
+    limit: limit && { ...limit, graceMs: renewedGraceMs },
+    linger: lingerOf(flags.linger, renewedGraceMs),
     period: positiveTime(flags["at-most-once-per"], "--at-most-once-per", parseDuration),
     busyExitCode: busy === undefined ? undefined : wholeWithin(busy, "-E", 0, 255),
   };
+}
+
+/** @throws UsageError */
+export function lingerOf(typed: string | undefined, graceMs: number): Linger {
+  if (typed === undefined) return { ms: lingerMsDefault, graceMs };
+  const text = typed.trim();
+  const ms = text.toLowerCase() === "forever" ? Infinity : parseDuration(text, "--linger");
+  return { ms, text, graceMs };
 }
 
 export function positiveTime(text: string | undefined, flag: string, parse: typeof parseDuration) {

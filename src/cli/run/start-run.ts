@@ -2,6 +2,7 @@
 import type { LockdCall } from "../../api/lockd.ts";
 import { type RunOptions, runCommandUnderLease } from "../../runner/run/run-under-lease.ts";
 import { shortLeaseText, warnOfPrefix, withWaitNotice } from "../lease/lease-notes.ts";
+import { note } from "../output/output.ts";
 import { runEnvironment } from "./run-environment.ts";
 import { warnOfColon } from "./run-options.ts";
 import { type RunnerInput, withConnections } from "./runner-connections.ts";
@@ -28,6 +29,7 @@ export function startRun(options: RunOptions, run: RunInput): Promise<number> {
       commandEnvironment: (main, leases, clusterId) =>
         runEnvironment(main, leases, { mode, env, modes, transaction: { clusterId } }),
       say,
+      warn: (text) => note(`lockd run: ${text}`),
       reportWait: (acquiring, lockd, request) =>
         withWaitNotice(acquiring, lockd, request, sayWaiting),
       reportShortLease: (keys, grantedSeconds) =>

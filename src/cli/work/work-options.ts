@@ -7,7 +7,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { parseDuration, parseTimeLimit } from "../../platform/values.ts";
 import { Flags, type ParsedFlags, postgresFlag } from "../flags.ts";
 import { wholeInput } from "../queue/queue-input.ts";
-import { closeTimeoutOf, positiveTime } from "../run/run-options.ts";
+import { closeTimeoutOf, lingerFlag, lingerOf, positiveTime } from "../run/run-options.ts";
 import type { RunnerDatabase } from "../run/runner-connections.ts";
 
 /** Commands at once, at most: each is a process, and a few open files of ours. */
@@ -21,6 +21,7 @@ export const workFlags = {
   concurrency: Flags.string({ description: "commands at once", default: "1" }),
   max: Flags.string({ description: "exit after this many messages" }),
   limit: Flags.string({ description: "stop a command after this time, and count a failure" }),
+  linger: lingerFlag,
   "max-deliveries": Flags.string({
     description: "after N deliveries, fail a message without running the command",
   }),
@@ -77,6 +78,9 @@ export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: Ru
   if (limit !== undefined && command === undefined) {
     throw new UsageError("--limit needs a command; add --exec");
   }
+  if (flags.linger !== undefined && command === undefined) {
+    throw new UsageError("--linger needs a command; add --exec");
+  }
   if (!inTransaction && flags.islands === true) {
     throw new UsageError("--islands is about the transaction of a message; add --transaction");
   }
@@ -105,6 +109,7 @@ export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: Ru
       termGraceMs: termGraceMs ?? termGraceMsDefault,
     },
     limit: limit && { ...limit, graceMs: termGraceMs ?? termGraceMsDefault },
+    linger: lingerOf(flags.linger, termGraceMs ?? termGraceMsDefault),
     inTransaction,
     database,
     maxDeliveries: wholeInput(flags["max-deliveries"], "--max-deliveries", 1) ?? Infinity,

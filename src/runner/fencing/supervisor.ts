@@ -14,13 +14,7 @@ import { LockdError } from "../../api/errors.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import type { Hold, LeaseKeeper } from "../../client/leases/lease-keeper.ts";
 import type { CleanupOptions } from "../process/child-process.ts";
-import {
-  daemonsText,
-  isForeign,
-  leftoverText,
-  type ProcessEntry,
-  survivorText,
-} from "../process/process-tree.ts";
+import { daemonsText, type ProcessEntry, survivorText } from "../process/process-tree.ts";
 import {
   type FencedLease,
   keeperOf,
@@ -209,6 +203,8 @@ export interface SupervisorDependencies {
   /** Aborts with a `HaltReason`. */
   readonly halted: AbortSignal;
   readonly say: (text: string) => void;
+  /** For warnings that `--quiet` must not suppress. */
+  readonly warn: (text: string) => void;
 }
 
 export interface SupervisionResult {
@@ -262,12 +258,9 @@ class Supervisor {
    */
   async cleanUp(): Promise<SupervisorState> {
     await this.#deps.child.cleanUp({
-      all: () => this.#state.stopping !== undefined,
       waits: () => this.#state.stopping !== "lease_lost",
-      onLeftovers: (left) => {
-        const killed = left.filter((entry) => !isForeign(entry));
-        if (killed.length > 0) this.#deps.say(leftoverText(killed));
-      },
+      say: this.#deps.say,
+      warn: this.#deps.warn,
       onDaemons: (killed) => this.#deps.say(daemonsText(killed)),
       onSurvivors: (survivors) => this.#reportSurvivors(survivors),
     });

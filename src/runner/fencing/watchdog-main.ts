@@ -106,10 +106,14 @@ class WatchedLease {
   orphan(): void {
     this.#isOrphan = true;
     if (processesOf(this.#tree).some(isForeign)) this.#renewLease();
-    terminateTree(this.#tree);
-    // The parent died before it sent the child's id: find the child by its inherited mark.
-    if (this.#tree.pid === undefined) {
-      for (const { pid } of processesOf(this.#tree)) sendTo(pid, "SIGTERM");
+    const { pid, scope } = this.#tree;
+    if (pid !== undefined && scope === "group") terminateTree(this.#tree);
+    else {
+      // The child's id has not arrived, or the child may have exited: only its mark finds all.
+      for (const entry of processesOf(this.#tree).toReversed()) {
+        sendTo(entry.pid, "SIGTERM");
+        sendTo(entry.pid, "SIGCONT");
+      }
     }
     const { killAt = Number.POSITIVE_INFINITY, graceMs } = this.#lease;
     this.#lease = { ...this.#lease, killAt: Math.min(killAt, clock.nowMs() + graceMs) };

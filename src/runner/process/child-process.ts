@@ -1,32 +1,51 @@
-/** Starts the command, passes signals on to it, and kills what it leaves behind. */
+/** Starts the command, passes signals on to it, and sees to what it leaves behind. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
 import { constants } from "node:os";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { inheritedState, inheritedVariable } from "./inherited.ts";
+import {
+  type CutOff,
+  isRequired,
+  type Linger,
+  leftoverText,
+  lingeringText,
+  overLingerText,
+} from "./linger.ts";
 import {
   type ChildScope,
   daemons,
+  isForeign,
   killTree,
   leftovers,
   type ProcessEntry,
   type ProcessTree,
+  procEntry,
   processesOf,
   runLeasesVariable,
   sendTo,
+  signalLeftovers,
   signalTree,
-  sweepTree,
   terminateTree,
 } from "./process-tree.ts";
+import { duplicateMs, endingSignals } from "./signals.ts";
 import { spawnArgumentsOf, startError } from "./spawn-arguments.ts";
 
 /** Milliseconds after which processes that survive SIGKILL are reported. */
 const goneMsMax = 1_000;
 
-/** Milliseconds that the processes a command left behind get to exit on their own. */
-const leftoverMs = 50;
+/** The shortest wait for leftovers, in milliseconds. It lets the rest of a pipeline exit. */
+const leftoverMsMin = 50;
 
-/** Milliseconds between checks for such processes, before and after they are reported. */
+/** The pause between checks for leftovers is this fraction of the wait so far, up to a maximum. */
+const leftoverPollFraction = 0.1;
+const leftoverPollMsMax = 200;
+
+/** Milliseconds after which a user at a terminal is told which leftovers lockd waits for. */
+const silentMs = 1_000;
+
+/** Milliseconds between checks for killed processes, before and after they are reported. */
 const gonePollMs = 5;
 const survivorPollMs = 500;
 
@@ -41,6 +60,7 @@ export interface ChildOptions {
   readonly env: NodeJS.ProcessEnv;
   readonly leaseId: string;
   readonly scope: ChildScope;
+  readonly linger: Linger;
   /** File descriptor for its standard input. Default: our own. */
   readonly stdin?: number | undefined;
   /** Called synchronously as soon as the process exists. */
@@ -73,28 +93,48 @@ export function markedEnvironment(
 
 /** How to clean up after a command has exited. */
 export interface CleanupOptions {
-  /** Whether to kill daemons too; checked in every round. */
-  readonly all: () => boolean;
   /** Whether to wait for processes that cannot be killed. */
   readonly waits: () => boolean;
-  /** Called once with the processes left running by a command that exited on its own. */
-  readonly onLeftovers: (leftovers: readonly ProcessEntry[]) => void;
+  readonly say: (text: string) => void;
+  /** For warnings that `--quiet` must not suppress. */
+  readonly warn: (text: string) => void;
   /** Called once with the daemons that were killed together with a command that was stopped. */
   readonly onDaemons: (daemons: readonly ProcessEntry[]) => void;
   readonly onSurvivors: (survivors: readonly ProcessEntry[]) => void;
 }
 
-/** The command under the lease. */
+/**
+ * The command under the lease. Its modes come in this order, and some may be skipped:
+ *
+ * - `running`: its first process runs;
+ * - `lingering`: that process has ended by itself, and its leftovers run on, unsignalled;
+ * - `grace`: the processes that are left have been asked to stop;
+ * - `killing`: whatever still runs is killed.
+ */
 export class RunningChild {
   /** Its exit code, or 128 + the number of the signal that ended it, as a shell would say. */
   readonly ended: Promise<number>;
   readonly #tree: ProcessTree & { readonly pid: number };
+  readonly #linger: Linger;
   readonly #killedDaemons = new Map<number, ProcessEntry>();
+  #mode: "running" | "lingering" | "grace" | "killing" = "running";
+  /** When `lingering` or `grace` ends. */
+  #waitUntil = Number.POSITIVE_INFINITY;
+  /** The first signal that asked the command to end. */
+  #firstSignal: { readonly name: NodeJS.Signals; readonly at: number } | undefined;
+  #cutOff: CutOff | undefined;
+  /** True once lockd itself stops the command. Its daemons are then killed too. */
+  #isStopped = false;
   #hasExited = false;
   #isAbandoned = false;
 
-  private constructor(child: ChildProcess, tree: ProcessTree & { readonly pid: number }) {
+  private constructor(
+    child: ChildProcess,
+    tree: ProcessTree & { readonly pid: number },
+    linger: Linger,
+  ) {
     this.#tree = tree;
+    this.#linger = linger;
     this.ended = new Promise((resolve) => {
       child.on("exit", (code, signal) => {
         this.#hasExited = true;
@@ -119,15 +159,32 @@ export class RunningChild {
     onPid(pid);
     // Emitted when a signal cannot be delivered; only the exit matters here.
     child.on("error", () => {});
-    return new RunningChild(child, { leaseId, scope, pid, seen: new Map() });
+    const tree = { leaseId, scope, pid, startTime: procEntry(pid)?.startTime, seen: new Map() };
+    return new RunningChild(child, tree, options.linger);
   }
 
+  /** Known after `cleanUp`. If it is set, the exit code does not show that the work is done. */
+  get cutOff(): CutOff | undefined {
+    return this.#cutOff;
+  }
+
+  /** True while leftovers run that count as part of the command. */
+  get hasRequiredLeftovers(): boolean {
+    return this.#mode === "lingering" && isRequired(this.#linger);
+  }
+
+  /** Asks the command's processes to exit. The caller calls `kill` when their grace is over. */
   terminate(): void {
+    this.#isStopped = true;
     if (!this.#hasExited) terminateTree(this.#tree);
+    if (this.#mode === "lingering") this.#terminateLeftovers("SIGTERM", Number.POSITIVE_INFINITY);
   }
 
   /** Ends the command and everything it started. */
   kill(): void {
+    if (this.#mode === "lingering") this.#cutOff = "SIGKILL";
+    this.#isStopped = true;
+    this.#mode = "killing";
     const killed = killTree(this.#tree);
     for (const daemon of daemons(this.#tree, killed)) this.#killedDaemons.set(daemon.pid, daemon);
   }
@@ -144,55 +201,126 @@ export class RunningChild {
 
   /**
    * Forwards a signal, unless the terminal has sent it to the child too. False if we lack
-   * permission. After the command has exited, a signal to stop ends the wait for its leftovers.
+   * permission.
    */
   forward(name: NodeJS.Signals): boolean {
-    if (this.#hasExited && groupSignals.has(name)) this.abandon();
-    if (this.#hasExited || (this.#tree.scope === "tree" && terminalSignals.has(name))) return true;
-    if (groupSignals.has(name)) return signalTree(this.#tree, name);
-    return sendTo(this.#tree.pid, name);
+    const isEnding = endingSignals.includes(name);
+    const isSent = this.#tree.scope === "tree" && terminalSignals.has(name);
+    if (isEnding) this.#noteEndingSignal(name);
+    if (isSent) return true;
+    if (!this.#hasExited) {
+      return groupSignals.has(name) ? signalTree(this.#tree, name) : sendTo(this.#tree.pid, name);
+    }
+    if (isEnding) signalLeftovers(this.#tree, name);
+    return true;
   }
 
   /**
-   * After the command has exited: kills what it left behind and waits until that is gone, so that
-   * nothing overlaps with the next holder.
+   * After the command has exited: lets its leftovers finish, kills those that do not, and waits
+   * until they are gone, so that nothing overlaps with the next holder.
    */
-  async cleanUp({
-    all,
-    waits,
-    onLeftovers,
-    onDaemons,
-    onSurvivors,
-  }: CleanupOptions): Promise<void> {
+  async cleanUp(cleanup: CleanupOptions): Promise<void> {
     const outsiders = new Set<number>();
-    const leftovers = all() ? [] : await this.#leftovers(outsiders);
-    if (leftovers.length > 0) onLeftovers(leftovers);
+    const unfinished = await this.#waitForLeftovers(cleanup, outsiders);
+    this.#mode = "killing";
+    if (unfinished.length > 0 && !this.#isStopped) this.#reportUnfinished(unfinished, cleanup);
     const until = performance.now() + goneMsMax;
     let isReported = false;
     for (;;) {
-      if (all()) this.kill();
-      const left = all() ? processesOf(this.#tree) : sweepTree(this.#tree, outsiders);
+      if (this.#isStopped) this.kill();
+      const left = this.#isStopped
+        ? this.survivors()
+        : signalLeftovers(this.#tree, "SIGKILL", outsiders);
       if (left.length === 0) break;
       outsiders.clear();
       if (performance.now() > until) {
-        if (!isReported) onSurvivors(left);
+        if (!isReported) cleanup.onSurvivors(left);
         isReported = true;
-        if (this.#isAbandoned || !waits()) break;
+        if (this.#isAbandoned || !cleanup.waits()) break;
       }
-      const pauseMs = isReported ? survivorPollMs : gonePollMs;
-      await new Promise((resolve) => setTimeout(resolve, pauseMs));
+      await sleep(isReported ? survivorPollMs : gonePollMs);
     }
-    if (this.#killedDaemons.size > 0) onDaemons([...this.#killedDaemons.values()]);
+    if (this.#killedDaemons.size > 0) cleanup.onDaemons([...this.#killedDaemons.values()]);
   }
 
-  /** Processes still running after a short delay, which lets the rest of a pipeline finish. */
-  async #leftovers(outsiders: Set<number>): Promise<readonly ProcessEntry[]> {
-    const until = performance.now() + leftoverMs;
-    for (;;) {
-      const left = leftovers(this.#tree, outsiders);
-      if (left.length === 0 || performance.now() > until) return left;
-      await new Promise((resolve) => setTimeout(resolve, gonePollMs));
+  /** After the command has exited, the first signal starts the grace, and another one ends it. */
+  #noteEndingSignal(name: NodeJS.Signals): void {
+    const at = performance.now();
+    this.#firstSignal ??= { name, at };
+    // A wrapper may follow Ctrl-C with SIGTERM.
+    const isRepeated = at - this.#firstSignal.at > duplicateMs;
+    if (this.#mode === "lingering") this.#beginGrace(name, this.#linger.graceMs);
+    else if (this.#hasExited && (isRepeated || this.#mode === "killing")) {
+      this.#mode = "killing";
+      this.abandon();
     }
+  }
+
+  #beginGrace(cutOff: CutOff | undefined, graceMs: number): void {
+    this.#mode = "grace";
+    this.#cutOff = cutOff;
+    this.#waitUntil = performance.now() + Math.max(leftoverMsMin, graceMs);
+  }
+
+  #terminateLeftovers(cutOff: CutOff, graceMs: number): void {
+    this.#isStopped = true;
+    this.#beginGrace(cutOff, graceMs);
+    signalLeftovers(this.#tree, "SIGTERM");
+    signalLeftovers(this.#tree, "SIGCONT");
+  }
+
+  /** A shell script ends at once on SIGTERM, while the programs that it started still clean up. */
+  #beginWait(): void {
+    if (this.#isStopped) this.#beginGrace(undefined, Number.POSITIVE_INFINITY);
+    else if (this.#firstSignal !== undefined) this.#beginGrace(undefined, this.#linger.graceMs);
+    else {
+      this.#mode = "lingering";
+      this.#waitUntil = performance.now() + Math.max(leftoverMsMin, this.#linger.ms);
+    }
+  }
+
+  /** @returns the processes that still run when their time is over */
+  async #waitForLeftovers(
+    { say, warn }: CleanupOptions,
+    outsiders: Set<number>,
+  ): Promise<readonly ProcessEntry[]> {
+    const since = performance.now();
+    let isNoticeDue = this.#tree.scope === "tree";
+    if (this.#mode === "running") this.#beginWait();
+    let left = this.#stillRunning(outsiders);
+    while (left.length > 0 && this.#mode !== "killing") {
+      const now = performance.now();
+      if (now >= this.#waitUntil) {
+        if (!this.hasRequiredLeftovers) break;
+        this.#terminateLeftovers("linger", this.#linger.graceMs);
+        warn(overLingerText(left, this.#linger));
+      }
+      if (isNoticeDue && now - since > silentMs) {
+        say(lingeringText(left));
+        isNoticeDue = false;
+      }
+      await sleep(gonePollMs + Math.min(leftoverPollMsMax, (now - since) * leftoverPollFraction));
+      outsiders.clear();
+      left = this.#stillRunning(outsiders);
+      // Ctrl-C or a service manager may have ended them; we must see our own signal first.
+      if (left.length === 0) await setImmediate();
+    }
+    return left;
+  }
+
+  #stillRunning(outsiders: Set<number>): readonly ProcessEntry[] {
+    if (this.#isStopped) return this.survivors();
+    const left = leftovers(this.#tree, outsiders);
+    // One pass misses a process that was started meanwhile by a parent that has exited.
+    return left.length > 0 ? left : leftovers(this.#tree, outsiders);
+  }
+
+  #reportUnfinished(left: readonly ProcessEntry[], { say, warn }: CleanupOptions): void {
+    if (isRequired(this.#linger)) this.#cutOff ??= this.#firstSignal?.name;
+    const killed = left.filter((entry) => !isForeign(entry));
+    // With `--linger 0` the user has asked for the kill.
+    const report = this.#linger.ms === 0 ? say : warn;
+    if (killed.length > 0) report(leftoverText(killed, this.#firstSignal !== undefined));
   }
 }
 

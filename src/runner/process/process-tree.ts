@@ -21,7 +21,7 @@ export interface ProcessTree {
   readonly scope: ChildScope;
   /** undefined: not known (yet). */
   readonly pid: number | undefined;
-  /** The `startTime` of that process. The watchdog sets it, to detect a reused id. */
+  /** The `startTime` of that process. It shows when the id has been reused. */
   readonly startTime?: string | undefined;
   /**
    * Start times of the processes found so far, by id. We cannot read the mark of another user's
@@ -54,9 +54,24 @@ export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
   const pid = ownPid(tree);
   if (pid === undefined) return true;
   if (tree.scope === "group") return sendTo(-pid, signal);
-  const family = [...familyOf(processTable(), pid)].reverse();
-  const sent = family.map((relative) => sendTo(relative, signal));
+  // A process whose parent has exited is no longer found by ancestry.
+  const orphans = leftovers(tree, new Set()).map((entry) => entry.pid);
+  const all = new Set([...familyOf(processTable(), pid), ...orphans]);
+  const sent = [...all].reverse().map((relative) => sendTo(relative, signal));
   return sent.includes(true);
+}
+
+/** Signals what a command that has exited left behind, except daemons, and returns it. */
+export function signalLeftovers(
+  tree: ProcessTree,
+  signal: NodeJS.Signals,
+  outsiders = new Set<number>(),
+): readonly ProcessEntry[] {
+  const left = leftovers(tree, outsiders);
+  const group = tree.scope === "group" ? ownPid(tree) : undefined;
+  if (group !== undefined) sendTo(-group, signal);
+  for (const entry of left) if (entry.group !== group) sendTo(entry.pid, signal);
+  return left;
 }
 
 /** Kills every process under the lease, including daemons. Returns those it found and killed. */
@@ -76,14 +91,6 @@ export function killTree(tree: ProcessTree): readonly ProcessEntry[] {
   return killed;
 }
 
-/** Kills and returns what a command left behind, except daemons (in a session of their own). */
-export function sweepTree(tree: ProcessTree, outsiders: Set<number>): readonly ProcessEntry[] {
-  const left = leftovers(tree, outsiders);
-  if (tree.scope === "group" && tree.pid !== undefined) sendTo(-tree.pid, "SIGKILL");
-  for (const { pid } of left) sendTo(pid, "SIGKILL");
-  return left;
-}
-
 /** Everything that belongs to the tree and still runs, this process excepted. */
 export function processesOf(tree: ProcessTree): readonly ProcessEntry[] {
   const pid = ownPid(tree);
@@ -93,11 +100,15 @@ export function processesOf(tree: ProcessTree): readonly ProcessEntry[] {
     (entry) =>
       family?.has(entry.pid) === true ||
       isInGroup({ ...tree, pid }, entry) ||
-      (entry.startTime !== "" && tree.seen?.get(entry.pid) === entry.startTime) ||
+      wasSeen(tree, entry) ||
       isMarked(entry, tree.leaseId),
   );
   for (const entry of found) tree.seen?.set(entry.pid, entry.startTime);
   return found;
+}
+
+function wasSeen({ seen }: ProcessTree, { pid, startTime }: ProcessEntry): boolean {
+  return startTime !== "" && seen?.get(pid) === startTime;
 }
 
 /** True when we lack permission to signal the process. */
@@ -116,16 +127,18 @@ function isInGroup({ scope, pid }: ProcessTree, { group }: ProcessEntry): boolea
  * keep that set only for a moment.
  */
 export function leftovers(tree: ProcessTree, outsiders: Set<number>): readonly ProcessEntry[] {
-  const { leaseId, scope, pid } = tree;
+  const { leaseId, scope } = tree;
+  const pid = ownPid(tree);
   const table = processTable(outsiders);
   const own = table.find((entry) => entry.pid === process.pid)?.session;
   const session = scope === "group" ? pid : own;
   for (const entry of table) if (entry.session !== session) outsiders.add(entry.pid);
-  return table
-    .filter(isOther)
-    .filter(
-      (entry) => isInGroup(tree, entry) || (entry.session === session && isMarked(entry, leaseId)),
-    );
+  const found = table.filter(isOther).filter((entry) => {
+    if (isInGroup({ ...tree, pid }, entry)) return true;
+    return entry.session === session && (wasSeen(tree, entry) || isMarked(entry, leaseId));
+  });
+  for (const entry of found) tree.seen?.set(entry.pid, entry.startTime);
+  return found;
 }
 
 /** Those of the command's processes that have a session of their own. */
@@ -174,13 +187,9 @@ export function sendTo(target: number, signal: NodeJS.Signals | 0): boolean {
 }
 
 /** Process ids with names, for messages. */
-function processNames(entries: readonly ProcessEntry[]): string {
+export function processNames(entries: readonly ProcessEntry[]): string {
   const names = entries.map(({ pid, name }) => `${pid} (${name})`).join(", ");
   return entries.length === 1 ? `process ${names}` : `processes ${names}`;
-}
-
-export function leftoverText(left: readonly ProcessEntry[]): string {
-  return `killed what the command left running: ${processNames(left)}; use setsid for a service`;
 }
 
 export function daemonsText(killed: readonly ProcessEntry[]): string {

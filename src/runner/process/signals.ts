@@ -8,10 +8,10 @@ import { isIgnored } from "./inherited.ts";
  * the child's group, a service manager signals every process, and a wrapper may follow Ctrl-C with
  * SIGTERM. No person presses keys that fast.
  */
-const duplicateMs = 100;
+export const duplicateMs = 100;
 
 /** The signals relayed to a command. The ending ones also abort the wait for a key. */
-const endingSignals: readonly NodeJS.Signals[] = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"];
+export const endingSignals: readonly NodeJS.Signals[] = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"];
 const otherSignals: readonly NodeJS.Signals[] = ["SIGUSR1", "SIGUSR2", "SIGWINCH"];
 
 /** Keeps ignoring the signals that our caller ignored, as far as they would end or stop us. */

@@ -1,4 +1,5 @@
 /** Commits or rolls back once the command of a `lockd run` has ended, and finds the exit code. */
+import { constants } from "node:os";
 import { exitCodes } from "../../api/error-registry.ts";
 import { ForbiddenError, LockdError } from "../../api/errors.ts";
 import type { TxnState } from "../../api/transactions.ts";
@@ -8,6 +9,7 @@ import { islandsCommitMsMax } from "../../features/islands/client/distributed-de
 import { describeFailure } from "../../platform/text.ts";
 import type { RunClock } from "../fencing/deadlines.ts";
 import type { SupervisionResult } from "../fencing/supervisor.ts";
+import type { CutOff } from "../process/linger.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
 import type { LeaseSet } from "./lease-set.ts";
 
@@ -33,12 +35,12 @@ export interface EndedRun {
 export async function concludeRun(
   run: EndedRun,
   supervised: SupervisionResult,
-  isOverLimit = false,
+  cutOff?: CutOff | "limit",
 ): Promise<number> {
   const { exitCode, stopped } = supervised;
-  const commits = !isOverLimit && stopped === undefined && run.commits(exitCode);
+  const commits = cutOff === undefined && stopped === undefined && run.commits(exitCode);
   const failedSql = await run.transaction.finishSql(run.leases, commits ? {} : undefined);
-  if (isOverLimit) {
+  if (cutOff === "limit" || cutOff === "linger") {
     await rollBack(run, "the command was stopped", stopped === undefined ? "stopped" : "lost");
     return overLimitExitCode;
   }
@@ -47,6 +49,10 @@ export async function concludeRun(
     return exitCodes.leaseLost;
   }
   const ended = `the command ended with ${exitCode}`;
+  if (cutOff !== undefined) {
+    await rollBack(run, `${ended}, but ${cutOff} came before its processes finished`, "stopped");
+    return exitCode || 128 + constants.signals[cutOff];
+  }
   if (commits && failedSql !== undefined) {
     return await failWithSql(run, ended, failedSql, exitCode);
   }

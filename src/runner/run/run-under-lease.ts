@@ -13,6 +13,7 @@ import { killAt, RunClock, renewForStart, termAt } from "../fencing/deadlines.ts
 import { type HaltReason, supervise } from "../fencing/supervisor.ts";
 import { type LeaseWatch, orphanRenewalsOf, Watchdog } from "../fencing/watchdog.ts";
 import { childScope, markedEnvironment, RunningChild } from "../process/child-process.ts";
+import type { Linger } from "../process/linger.ts";
 import { survivorText } from "../process/process-tree.ts";
 import { SignalRelay } from "../process/signals.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
@@ -43,6 +44,7 @@ export interface RunOptions
   /** The first is the main key, which the command's environment is about. */
   readonly keys: readonly RunKey[];
   readonly limit: TimeLimit | undefined;
+  readonly linger: Linger;
   /** The run is skipped if the last one started less than this ago. */
   readonly period: Period | undefined;
   /** The exit code of a run that is skipped, if not 0. */
@@ -60,6 +62,8 @@ export interface RunDependencies
   /** Set with `--postgres`. */
   readonly database?: CommandDatabase | undefined;
   readonly call: LockdCall;
+  /** For warnings that `--quiet` must not suppress. */
+  readonly warn: (text: string) => void;
   /** Our own environment, which names the keys of enclosing runs. */
   readonly env: NodeJS.ProcessEnv;
   /** The environment in which nested `lockd` commands find the store and these leases. */
@@ -184,6 +188,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
       ...marked,
       command,
       env,
+      linger: run.linger,
       onPid: (pid) => watch?.update({ pid }),
     });
   } catch (error) {
@@ -206,11 +211,12 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
   });
   const limited = limiting && run.limit && new limiting.LimitedChild(child, run.limit, say);
   const deps = { held: leases, clock, child: limited ?? child, watch, halted: halt.signal, say };
-  const supervised = await supervise(deps);
+  const supervised = await supervise({ ...deps, warn: run.warn });
   watch.done();
   watchdog.close();
   await transaction.nested.stop();
-  const concluded = concludeRun({ ...run, leases }, supervised, limited?.isOver);
+  const cutOff = limited?.isOver ? "limit" : child.cutOff;
+  const concluded = concludeRun({ ...run, leases }, supervised, cutOff);
   return await (transaction.txnLocal && !transaction.hasSql
     ? concluded
     : unlessInterrupted(run, concluded));

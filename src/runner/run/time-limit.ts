@@ -12,11 +12,13 @@ export interface TimeLimit {
   readonly graceMs: number;
 }
 
-/** Milliseconds between checks whether the processes of a stopped command are gone. */
-const gonePollMs = 50;
-
 /** Milliseconds after which a command that survives SIGKILL is reported. */
 const goneMsMax = 1_000;
+
+interface LimitableChild extends SupervisedChild {
+  /** The limit applies to leftovers only while this is true. */
+  readonly hasRequiredLeftovers: boolean;
+}
 
 /** Wraps a child, and stops it at its limit. The time counts from the construction. */
 export class LimitedChild implements SupervisedChild {
@@ -25,7 +27,7 @@ export class LimitedChild implements SupervisedChild {
   #mode: "running" | "stopping" | "killed" = "running";
   #timer: NodeJS.Timeout;
 
-  constructor(child: SupervisedChild, limit: TimeLimit, say: (text: string) => void) {
+  constructor(child: LimitableChild, limit: TimeLimit, say: (text: string) => void) {
     this.#child = child;
     let hasEnded = false;
     const report = (): void => say(`${survivorText(child.survivors())}; the lease is kept`);
@@ -36,6 +38,7 @@ export class LimitedChild implements SupervisedChild {
       if (!hasEnded) this.#timer = setTimeout(report, goneMsMax);
     };
     this.#timer = setTimeout(() => {
+      if (hasEnded && !child.hasRequiredLeftovers) return;
       this.#mode = "stopping";
       child.terminate();
       say(`the command has reached its limit of ${limit.text}; stopping it`);
@@ -43,7 +46,7 @@ export class LimitedChild implements SupervisedChild {
     }, limit.ms);
     this.ended = child.ended.finally(() => {
       hasEnded = true;
-      if (this.#mode !== "stopping") clearTimeout(this.#timer);
+      if (this.#mode === "killed") clearTimeout(this.#timer);
     });
   }
 
@@ -64,15 +67,7 @@ export class LimitedChild implements SupervisedChild {
     return this.#child.survivors();
   }
 
-  /**
-   * A shell script ends at once on SIGTERM, so the programs that it started get the rest of the
-   * grace to clean up. Then the daemons of a command that was stopped are killed too.
-   */
   async cleanUp(cleanup: CleanupOptions): Promise<void> {
-    while (this.#mode === "stopping" && !cleanup.all() && this.survivors().length > 0) {
-      await new Promise((resolve) => setTimeout(resolve, gonePollMs));
-    }
-    clearTimeout(this.#timer);
-    await this.#child.cleanUp({ ...cleanup, all: () => this.isOver || cleanup.all() });
+    await this.#child.cleanUp(cleanup).finally(() => clearTimeout(this.#timer));
   }
 }

@@ -6,6 +6,7 @@ import { closePayload, savePayload } from "../../client/queue/deliveries.ts";
 import { type RunClock, termAt } from "../fencing/deadlines.ts";
 import type { SupervisedChild } from "../fencing/supervisor.ts";
 import { type CleanupOptions, markedEnvironment, RunningChild } from "../process/child-process.ts";
+import type { CutOff, Linger } from "../process/linger.ts";
 import type { ProcessEntry } from "../process/process-tree.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
 import {
@@ -21,6 +22,7 @@ import { readResultFile, resultFileVariable, type WrittenResult } from "./result
 export interface MessageCommandDependencies {
   readonly command: readonly string[];
   readonly clock: RunClock;
+  readonly linger: Linger;
   /** Where payloads go. */
   readonly directory: string;
   /** The environment in which nested `lockd` commands find the store and this delivery. */
@@ -66,6 +68,14 @@ export class MessageCommand implements SupervisedChild {
     return this.#failure;
   }
 
+  get cutOff(): CutOff | undefined {
+    return this.#child?.cutOff;
+  }
+
+  get hasRequiredLeftovers(): boolean {
+    return this.#child?.hasRequiredLeftovers === true;
+  }
+
   terminate(): void {
     this.#cancel();
     this.#child?.terminate();
@@ -85,9 +95,9 @@ export class MessageCommand implements SupervisedChild {
     this.#child?.abandon();
   }
 
-  /** After a cancelled command, its daemons are killed too. */
+  /** The files stay until then, because leftovers may still read the payload or write a result. */
   async cleanUp(cleanup: CleanupOptions): Promise<void> {
-    await this.#child?.cleanUp({ ...cleanup, all: () => this.#isCancelled || cleanup.all() });
+    await this.#child?.cleanUp(cleanup);
     if (this.#held.delivery.keepsResult) this.result = await readResultFile(this.#resultFile);
     const files = [this.#file, this.#resultFile];
     await Promise.all(files.map((file) => rm(file, { force: true, recursive: true })));
@@ -139,6 +149,7 @@ export class MessageCommand implements SupervisedChild {
           leaseId: delivery.leaseId,
           // Its own group, so that Ctrl-C reaches only the worker and the command can finish.
           scope: "group",
+          linger: deps.linger,
           stdin: input.fd,
           onPid,
         });

@@ -11,6 +11,7 @@ import { describeFailure } from "../../platform/text.ts";
 import { killAt } from "../fencing/deadlines.ts";
 import { type HaltReason, type StopReason, supervise } from "../fencing/supervisor.ts";
 import type { Watchdog } from "../fencing/watchdog.ts";
+import type { CutOff } from "../process/linger.ts";
 import { LimitedChild, type TimeLimit } from "../run/time-limit.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
 import { rolledBackBy } from "../txn/delegated-transaction.ts";
@@ -37,6 +38,8 @@ export interface MessageWorkDependencies extends MessageCommandDependencies {
   readonly permanentExit?: number | undefined;
   readonly limit?: TimeLimit | undefined;
   readonly say: (text: string) => void;
+  /** For warnings that `--quiet` must not suppress. Default: `say`. */
+  readonly warn?: (text: string) => void;
 }
 
 /** A message being worked on. */
@@ -107,6 +110,7 @@ export class MessageWork {
     const { clock, watchdog, limit, permanentExit } = this.#deps;
     const halt = new AbortController();
     const say = (text: string): void => this.#say(text);
+    const warn = (text: string): void => this.#say(text, this.#deps.warn);
     const watch = watchdog.watch(
       { leaseId, scope: "group", graceMs: timing.termGraceMs, killAt: killAt(held.hold) },
       () => halt.abort("unwatched" satisfies HaltReason),
@@ -114,7 +118,7 @@ export class MessageWork {
     const command = new MessageCommand(this.#deps, held, (pid) => watch.update({ pid }));
     this.#command = command;
     held.message.isSeen = true;
-    // A stop that comes after the command has ended does not change its result.
+    // A stop that comes after the command has ended matters only if it cuts leftovers off.
     const cancelled = command.ended.then(() => this.#isCancelled);
     transaction?.nested.start(({ message }) => {
       // Whatever the command does now is rolled back: it need not go on.
@@ -123,14 +127,19 @@ export class MessageWork {
     });
     const limited = limit && new LimitedChild(command, limit, say);
     const deps = { held, clock, child: limited ?? command, watch, halted: halt.signal, say };
-    const { stopped } = await supervise(deps).finally(async () => {
+    const { stopped } = await supervise({ ...deps, warn }).finally(async () => {
       watch.done();
       await transaction?.nested.stop();
     });
     const exitCode = await command.exitCode;
     held.message.isSeen = exitCode !== undefined;
-    const overLimit = limited?.isOver ? limit?.text : undefined;
-    const ended = { exitCode, stopped, cancelled: await cancelled, overLimit };
+    const ended: CommandEnd = {
+      exitCode,
+      stopped,
+      cancelled: await cancelled,
+      overLimit: limited?.isOver ? limit?.text : undefined,
+      cutOff: command.cutOff,
+    };
     const asked = settlementOf(ended, permanentExit);
     const end = await this.#afterSql(await this.#withResult(asked, command));
     if (command.failure === undefined) {
@@ -245,8 +254,8 @@ export class MessageWork {
     this.#isRedeliveredLater = delayMs !== 0 && !isLast;
   }
 
-  #say(text: string): void {
-    this.#deps.say(`message ${this.#held.delivery.messageId}: ${text}`);
+  #say(text: string, write = this.#deps.say): void {
+    write(`message ${this.#held.delivery.messageId}: ${text}`);
   }
 }
 
@@ -289,6 +298,7 @@ export interface CommandEnd {
   readonly cancelled: boolean;
   /** The time limit as the user typed it, if the command has reached it. */
   readonly overLimit?: string | undefined;
+  readonly cutOff?: CutOff | undefined;
 }
 
 type Settlement =
@@ -304,17 +314,20 @@ type Settlement =
 
 /** Exit code 0 acks, 75 defers, and any other is a failure. */
 export function settlementOf(
-  { exitCode, stopped, cancelled, overLimit }: CommandEnd,
+  { exitCode, stopped, cancelled, overLimit, cutOff }: CommandEnd,
   permanentExit?: number,
 ): Settlement {
   if (stopped === "lease_lost") return { kind: "leave" };
   if (overLimit !== undefined && !cancelled) {
     return { kind: "fail", reason: `it took longer than its limit of ${overLimit}` };
   }
+  if (cutOff === "linger") {
+    return { kind: "fail", reason: "what it left running took longer than --linger" };
+  }
   if (stopped === "key_lost") return { kind: "give_back", delayMs: redeliveryDelayMs };
   // The message may still be ours: give it back rather than wait for its lease to expire.
   if (stopped !== undefined || cancelled || exitCode === undefined) return { kind: "give_back" };
-  if (exitCode === 0) return { kind: "ack" };
+  if (exitCode === 0) return { kind: cutOff === undefined ? "ack" : "give_back" };
   if (exitCode === deferCode) return { kind: "defer" };
   const failed = { kind: "fail", reason: `exit status ${exitCode}` } as const;
   return exitCode === permanentExit ? { ...failed, isPermanent: true } : failed;

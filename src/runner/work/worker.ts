@@ -55,8 +55,6 @@ export interface WorkerDependencies
   readonly inTransaction: boolean;
   readonly take: DequeueRequest;
   readonly limits: WorkerLimits;
-  /** For warnings that `--quiet` must not suppress. Default: `say`. */
-  readonly warn?: (text: string) => void;
   /** Called with each delivery, so that a shortened visibility timeout can be reported. */
   readonly onDelivery?: (delivery: Delivery) => void;
   /** Called now and then while the queue is empty, so that lost payloads can be reported. */

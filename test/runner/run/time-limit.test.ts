@@ -7,42 +7,55 @@ import { LimitedChild } from "../../../src/runner/run/time-limit.ts";
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
-function limited() {
+function limited({ hasRequiredLeftovers = false } = {}) {
   const done: string[] = [];
   const exit = Promise.withResolvers<number>();
-  const left = [{ pid: 7, name: "job" } as ProcessEntry];
+  const leftovers = Promise.withResolvers<void>();
   const command = {
     ended: exit.promise,
+    hasRequiredLeftovers,
     terminate: () => void done.push("TERM"),
     kill: () => void done.push("KILL"),
-    survivors: () => left,
-    cleanUp: async ({ all }: CleanupOptions) => void done.push(all() ? "clear all" : "clear"),
+    survivors: () => [{ pid: 7, name: "job" } as ProcessEntry],
+    cleanUp: () => leftovers.promise,
   };
   const output: string[] = [];
   const limit = { ms: 600_000, text: "10m", graceMs: 60_000 };
   const child = new LimitedChild(command, limit, (text) => void output.push(text));
-  void child.ended.then(() => child.cleanUp({ all: () => false } as CleanupOptions));
-  return { child, done, output, left, exit: exit.resolve };
+  void child.ended.then(() => child.cleanUp({} as CleanupOptions));
+  return { child, done, output, exit: exit.resolve, endLeftovers: leftovers.resolve };
 }
 
 test("a command that ends in time is left alone", async () => {
-  const { child, done, exit } = limited();
+  const { child, done, exit, endLeftovers } = limited({ hasRequiredLeftovers: true });
   await vi.advanceTimersByTimeAsync(599_999);
   exit(0);
+  endLeftovers();
   await vi.advanceTimersByTimeAsync(100_000);
-  expect([child.isOver, done]).toEqual([false, ["clear"]]);
+  expect([child.isOver, done]).toEqual([false, []]);
 });
 
 test.each([
-  { ends: true, steps: ["TERM", "clear all"] },
-  { ends: false, steps: ["TERM", "KILL", "clear all"] },
+  { hasRequiredLeftovers: false, steps: [] },
+  { hasRequiredLeftovers: true, steps: ["TERM", "KILL"] },
+])("leftovers reach the limit only with --linger: $hasRequiredLeftovers", async (row) => {
+  const { child, done, exit } = limited(row);
+  await vi.advanceTimersByTimeAsync(599_999);
+  exit(0);
+  await vi.advanceTimersByTimeAsync(100_000);
+  expect([child.isOver, done]).toEqual([row.hasRequiredLeftovers, row.steps]);
+});
+
+test.each([
+  { ends: true, steps: ["TERM"] },
+  { ends: false, steps: ["TERM", "KILL"] },
 ])("what a script started has the grace, too; it ends: $ends", async ({ ends, steps }) => {
-  const { child, done, left, exit } = limited();
+  const { child, done, exit, endLeftovers } = limited();
   await vi.advanceTimersByTimeAsync(600_000);
   exit(0);
   await vi.advanceTimersByTimeAsync(59_000);
   expect(done).toEqual(["TERM"]);
-  if (ends) left.pop();
+  if (ends) endLeftovers();
   await vi.advanceTimersByTimeAsync(5_000);
   expect([child.isOver, done]).toEqual([true, steps]);
 });

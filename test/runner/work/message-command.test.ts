@@ -19,13 +19,13 @@ const never = (): never => {
   throw new Error("not to be called here");
 };
 
-const cleanup = (all: boolean) => ({
-  all: () => all,
+const cleanup = {
   waits: () => false,
   onSurvivors: never,
   onDaemons: never,
-  onLeftovers: () => {},
-});
+  say: never,
+  warn: never,
+};
 
 /** A message that came `ageMs` ago, for half a minute. */
 async function commandOf(
@@ -50,7 +50,8 @@ async function commandOf(
   sentAt -= overrides.ageMs ?? 0;
   const held = await FencedMessage.prepare(deps, delivery, sentAt);
   const pids: number[] = [];
-  const setup = { command, clock, directory, commandEnvironment: () => process.env };
+  const linger = { ms: 0, graceMs: 0 };
+  const setup = { linger, command, clock, directory, commandEnvironment: () => process.env };
   return { command: new MessageCommand(setup, held, (pid) => void pids.push(pid)), pids };
 }
 
@@ -70,7 +71,7 @@ test("the command reads the payload, returns its exit code, and leaves no file",
   const { command, pids } = await commandOf(streamed("one ", "two"), ["sh", "-c", script]);
   expect([await command.exitCode, pids.length]).toEqual([7, 1]);
   expect(readFileSync(file, "utf8")).toBe("one two");
-  await command.cleanUp(cleanup(false));
+  await command.cleanUp(cleanup);
   expect(readdirSync(directory).filter((name) => name.endsWith(".bin"))).toEqual([]);
 });
 
@@ -80,7 +81,7 @@ test("a payload that breaks off is never shown to the command", async () => {
   const { command, pids } = await commandOf(broken, ["touch", mark]);
   expect([await command.exitCode, pids]).toEqual([undefined, []]);
   expect(command.failure?.error).toMatchObject({ message: "connection lost" });
-  await command.cleanUp(cleanup(false));
+  await command.cleanUp(cleanup);
   expect(existsSync(mark)).toBe(false);
 });
 
@@ -97,20 +98,20 @@ test("cancelled during the download, the command neither starts nor fails", asyn
   const { command, pids } = await commandOf(payload, ["true"]);
   command.terminate();
   expect([await command.exitCode, pids, command.failure]).toEqual([undefined, [], undefined]);
-  await command.cleanUp(cleanup(false));
+  await command.cleanUp(cleanup);
 });
 
 test("the command is not started when the lease is about to expire", async () => {
   const { command, pids } = await commandOf(streamed("x"), ["true"], { ageMs: 28_000 });
   expect([await command.exitCode, pids]).toEqual([undefined, []]);
-  await command.cleanUp(cleanup(false));
+  await command.cleanUp(cleanup);
 });
 
 test("a missing command is reported as not started", async () => {
   const { command } = await commandOf(streamed("x"), ["no-such-command-anywhere"]);
   expect(await command.exitCode).toBeUndefined();
   expect(command.failure?.error).toMatchObject({ code: "command_not_started" });
-  await command.cleanUp(cleanup(false));
+  await command.cleanUp(cleanup);
 });
 
 test("terminate stops a running command", async () => {
@@ -124,5 +125,5 @@ test("terminate stops a running command", async () => {
     if (ended !== "running") break;
   }
   expect([143, undefined]).toContain(await command.exitCode);
-  await command.cleanUp(cleanup(true));
+  await command.cleanUp(cleanup);
 });

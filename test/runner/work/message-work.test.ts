@@ -1,5 +1,5 @@
 /** How a message is settled when its work is over; with a real watchdog and real commands. */
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
@@ -8,6 +8,7 @@ import type { BodyOut } from "../../../src/api/lockd.ts";
 import type { ExtendRequest, NackRequest } from "../../../src/api/queues.ts";
 import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import { Watchdog } from "../../../src/runner/fencing/watchdog.ts";
+import type { Linger } from "../../../src/runner/process/linger.ts";
 import { FencedMessage } from "../../../src/runner/work/fenced-message.ts";
 import { MessageWork } from "../../../src/runner/work/message-work.ts";
 import { until } from "../../support/until.ts";
@@ -36,6 +37,7 @@ interface Scenario {
   readonly payload?: BodyOut;
   readonly attempts?: number;
   readonly limitMs?: number;
+  readonly linger?: Linger;
   readonly visibilitySeconds?: number;
   /** The response to an extension; by default it grants what was requested. */
   readonly extend?: () => never;
@@ -76,6 +78,7 @@ async function workOn(scenario: Scenario): Promise<MessageWork> {
   const deps = {
     ...{ command: scenario.command, directory, clock, watchdog },
     commandEnvironment: () => process.env,
+    linger: scenario.linger ?? { ms: 100, graceMs: 100 },
     nackDelayMs: 4_000,
     maxDeliveries: 3,
     limit: { ms: scenario.limitMs ?? 600_000, text: "1x", graceMs: 100 },
@@ -112,6 +115,65 @@ describe("a command that ends by itself", () => {
     const lastError = { detail: "exit status 3" };
     expect(calls).toEqual([["nack", { delaySeconds: 4, lastError }]]);
     expect(output).toEqual(["message m: exit status 3 (attempt 1)"]);
+  });
+});
+
+describe("a command that leaves a process running", () => {
+  const forever = { ms: Infinity, text: "forever", graceMs: 600_000 };
+
+  /** Its leftover runs `script` once the first process is gone. */
+  const leaving = (script: string, code = 0) => [
+    "sh",
+    "-c",
+    `(while kill -0 $$ 2>/dev/null; do sleep 0.05; done; ${script}) & exit ${code}`,
+  ];
+
+  test("is acked when that has finished; it can still read the payload", async () => {
+    const copy = path.join(directory, "copy");
+    const command = leaving(`sleep 0.3; cat ${directory}/*.bin >${copy}`);
+    await (await workOn({ command, linger: forever })).done;
+    expect([calls, output, readFileSync(copy, "utf8")]).toEqual([[["ack", {}]], [], "x"]);
+  });
+
+  test.for([0, 75])("has failed when --linger runs out, despite exit code %i", async (code) => {
+    const linger = { ms: 100, text: "100ms", graceMs: 100 };
+    await (await workOn({ command: leaving("sleep 600", code), linger })).done;
+    const lastError = { detail: "what it left running took longer than --linger" };
+    expect(calls).toEqual([["nack", { delaySeconds: 4, lastError }]]);
+  });
+
+  test.for([
+    ["stop", 0, { intent: "defer", delaySeconds: undefined }],
+    ["kill", 0, { intent: "defer", delaySeconds: undefined }],
+    ["stop", 3, { lastError: { detail: "exit status 3" } }],
+  ] as const)("is not acked after the worker's %s; exit code %i", async ([how, code, nack]) => {
+    const mark = path.join(directory, `lingering-${how}-${code}`);
+    const command = leaving(`sleep 0.3; touch ${mark}; sleep 600`, code);
+    const work = await workOn({ command, linger: { ms: 600_000, graceMs: 100 } });
+    await until(() => existsSync(mark));
+    work[how]();
+    await work.done;
+    expect(calls).toMatchObject([["nack", nack]]);
+  });
+
+  test("is not settled if the lease is lost meanwhile, and the process is killed", async () => {
+    const extend = (): never => {
+      throw failure("queue_message_lease_mismatch", "somebody else's");
+    };
+    const command = leaving("trap '' TERM; sleep 600");
+    await (await workOn({ command, linger: forever, visibilitySeconds: 9, extend })).done;
+    expect([calls, output.join()]).toEqual([[], expect.stringContaining("the lease is lost")]);
+  });
+
+  test("lets that process clean up when the worker stops the command", async () => {
+    const mark = path.join(directory, "tool");
+    const tool = `trap 'sleep 0.3; touch ${mark}.saved; exit' TERM; touch ${mark}`;
+    const script = `(${tool}; while :; do sleep 0.05; done) 2>/dev/null; exit 0`;
+    const work = await workOn({ command: ["sh", "-c", script] });
+    await until(() => existsSync(mark));
+    work.stop();
+    await work.done;
+    expect(existsSync(`${mark}.saved`)).toBe(true);
   });
 });
 

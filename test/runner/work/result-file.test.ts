@@ -73,6 +73,7 @@ test.each([
     ...{ queues, clock, directory, watchdog, say, warn: say, command: ["sh", "-ec", script] },
     ...{
       commandEnvironment: () => process.env,
+      linger: { ms: 600_000, graceMs: 200 },
       termGraceMs: 200,
       nackDelayMs: 0,
       maxDeliveries: 1,

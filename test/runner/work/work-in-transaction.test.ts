@@ -102,6 +102,7 @@ async function begin(overrides: Partial<Scenario> = {}) {
       {
         ...{ command, directory, clock: watchClock, watchdog },
         commandEnvironment: () => process.env,
+        linger: { ms: 600_000, graceMs: 200 },
         ...{ nackDelayMs: 4_000, maxDeliveries: 3, say: (text: string) => void output.push(text) },
       },
       held,

@@ -47,6 +47,7 @@ async function workOn(max: number, ...[inTransaction, lost]: [boolean, number]):
     ...{ queues, lockd: engine, inTransaction, command: ["true"] },
     take: { queue: "in", owner: "w" },
     commandEnvironment: () => process.env,
+    linger: { ms: 600_000, graceMs: 200 },
     limits: {
       ...{ concurrency: 1, max, idleExitMs: Infinity, closeTimeoutMs: 1_000, termGraceMs: 200 },
     },

@@ -61,6 +61,7 @@ function worker(
     ...{ queues, lockd: engine, inTransaction: false },
     take: { queue: "in", owner: "w" },
     commandEnvironment: () => process.env,
+    linger: { ms: 600_000, graceMs: 200 },
     limits: { ...limits, termGraceMs: 200 },
     ...{ nackDelayMs: undefined, maxDeliveries: Infinity, say: (text) => void output.push(text) },
     ...more,
