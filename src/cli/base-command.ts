@@ -6,7 +6,12 @@ import { parseSwitch } from "../platform/values.ts";
 import { refuseBytes } from "../runner/process/raw-bytes.ts";
 import { interruption } from "../runner/process/signals.ts";
 import { noteEnvFile } from "./connection/config-file.ts";
-import { type Connection, connect, otherTargetsAdvice } from "./connection/connect.ts";
+import {
+  type Connection,
+  connect,
+  otherTargetsAdvice,
+  warnOfIslandKeys,
+} from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
 import type { ConnectInput } from "./connection/mode.ts";
 import { bundleOfTlsFlags } from "./connection/tls-files.ts";
@@ -130,6 +135,8 @@ export abstract class BaseCommand {
   /** Connection settings from the command line and the environment; set by `parse`. */
   protected input: ConnectInput = { flags: {}, typed: new Set(), env: process.env };
   #connection: Connection | undefined;
+  /** The keys on the command line; none if warnings are unwanted. */
+  #keysToCheck: readonly string[] = [];
   #newStoreNote: NewStoreNote | undefined;
 
   constructor(argv: readonly string[], context: CommandContext) {
@@ -222,6 +229,9 @@ export abstract class BaseCommand {
       typed.add("bundle");
     }
     if (!own.includes("--json")) warnOfEmpty(own, defined);
+    const keys: unknown[] = [parsed.args.key, flags.key].flat();
+    const isSilent = own.includes("--json") || flags.quiet === true;
+    this.#keysToCheck = isSilent ? [] : keys.filter((key) => typeof key === "string");
     const { id } = this.context;
     const retryMode = retryModeOf(id, typed);
     const isLongRunning = longRunningCommands.has(id);
@@ -246,7 +256,8 @@ export abstract class BaseCommand {
     const connection = await connect({ ...input, takesTcBundle });
     await this.#connection?.lockd.close();
     this.#connection = connection;
-    return this.#connection;
+    await warnOfIslandKeys(this.#keysToCheck, input, connection);
+    return connection;
   }
 
   /**

@@ -27,6 +27,13 @@ test("an ordinary client works with both islands by their names", async (context
   const lockd = (line: string, ...more: string[]) =>
     sandbox.run([...line.split(" "), ...more], { env });
 
+  // No list of islands is cached yet for the first of these, but for the last.
+  const mistaken = '"bert@us" is the whole name of a key here';
+  expect((await lockd("get bert@us")).stderr).toContain(mistaken);
+  expect((await lockd("run bert@us --also anna@eu -- true")).stderr).toContain(mistaken);
+  expect((await lockd("status -k bert@us")).stderr).toContain(mistaken);
+  expect((await lockd("status bert@laptop")).stderr).toBe("");
+
   const run = await lockd("run anna --also bert@us -- sh -ec", transfer);
   expect(run.code, run.stderr).toBe(0);
   const { stdout: list } = await lockd("tc list");

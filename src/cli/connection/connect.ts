@@ -98,6 +98,18 @@ export function clusterMemberOf(lockd: Pick<Lockd, "islands">): Connection["clus
   };
 }
 
+/** Warns of a key on the command line that looks like `KEY@ISLAND`. */
+export async function warnOfIslandKeys(
+  keys: readonly string[],
+  input: ConnectInput,
+  connection: Connection,
+): Promise<void> {
+  for (const key of keys.filter((typed) => typed.includes("@"))) {
+    const { warnOfIslandSuffix } = await import("../../features/islands/cli/island-suffix.ts");
+    await warnOfIslandSuffix(key.trim(), input, connection);
+  }
+}
+
 /** Where else a command could connect, if it has failed because its server is silent. */
 export async function otherTargetsAdvice(input: ConnectInput, error: unknown): Promise<string[]> {
   const isSilence = error instanceof LockdTransportError || error instanceof LockdTimeoutError;
