@@ -108,6 +108,22 @@ describe.concurrent("ordinary runs", () => {
     expect(await waiter.ended).toMatchObject({ code: 5, stdout: "pool/2 2\n" });
   });
 
+  test("slots: a nested run takes another, and never waits for its own parents", async () => {
+    const nested = (slots: string, depth: number): string[] => {
+      const words = ["run", "nest", "--slots", slots, "--"];
+      const inner = Array.from({ length: depth - 1 }, () => [program, ...words]).flat();
+      return [...words, ...inner, "sh", "-c", "echo $LOCKD_SLOT"];
+    };
+    const refused = { code: 5, stderr: expect.stringContaining("already_held") };
+    expect(await sandbox.run(nested("1", 2))).toMatchObject(refused);
+    expect(await sandbox.run(nested("2", 3))).toMatchObject(refused);
+    const env = await sandbox.acquire(["nest/2"]);
+    const waiting = sandbox.start(nested("2", 2));
+    await waiting.waitForStderr("holds a slot already");
+    await sandbox.run(["release"], { env });
+    expect(await waiting.ended).toMatchObject({ code: 0, stdout: "2\n" });
+  });
+
   test("--limit kills what ignores SIGTERM and rolls back; that run has happened", async () => {
     const daily = ["run", "slow", "--at-most-once-per", "1d", "--commit-on", "any"];
     const limit = ["--limit", "200ms", "--term-grace", "100ms"];

@@ -1,5 +1,7 @@
 /** Connects the runner of `lockd run` to the command line's configuration and output. */
 import type { LockdCall } from "../../api/lockd.ts";
+import { sameKey } from "../../api/names.ts";
+import type { RunKey } from "../../runner/run/acquire-keys.ts";
 import { type RunOptions, runCommandUnderLease } from "../../runner/run/run-under-lease.ts";
 import { shortLeaseText, warnOfPrefix, withWaitNotice } from "../lease/lease-notes.ts";
 import { note } from "../output/output.ts";
@@ -11,6 +13,17 @@ interface RunInput extends RunnerInput {
   readonly call: LockdCall;
   /** For messages before the command starts, which must not precede a failure in JSON. */
   readonly sayWaiting: (text: string) => void;
+}
+
+const secondSlotText =
+  "warning: the lockd run around this one holds a slot already; if all holders wait for a " +
+  "second one, they wait forever";
+
+/** True if the request is for a slot, and the enclosing run holds one of the same key. */
+function holdsSlotOf({ namespace, key, slots }: RunKey, env: NodeJS.ProcessEnv): boolean {
+  if (slots === undefined || env.LOCKD_SLOT === undefined) return false;
+  const held = { namespace: env.LOCKD_CLIENT_NAMESPACE, key: env.LOCKD_KEY };
+  return sameKey({ namespace, key: `${key}/${env.LOCKD_SLOT}` }, held);
 }
 
 /** @returns the exit code @throws when an acquire fails or the command cannot be started */
@@ -31,7 +44,10 @@ export function startRun(options: RunOptions, run: RunInput): Promise<number> {
       say,
       warn: (text) => note(`lockd run: ${text}`),
       reportWait: (acquiring, lockd, request) =>
-        withWaitNotice(acquiring, lockd, request, sayWaiting),
+        withWaitNotice(acquiring, lockd, request, (text) => {
+          sayWaiting(text);
+          if (holdsSlotOf(request, input.env)) sayWaiting(secondSlotText);
+        }),
       reportShortLease: (keys, grantedSeconds) =>
         say(shortLeaseText(keys, grantedSeconds, options.timing.ttlSeconds)),
     }),
