@@ -21,6 +21,26 @@ test("a worker commits a row, a key and a message with each order, or none", asy
   expect(await shop.db.query("TABLE lockd.outcomes")).toEqual([]);
 });
 
+test("the socket of a run is made again after a cleaner has removed it", async (context) => {
+  const shop = await Shop.open(context);
+  const script = `set -e
+    insert before
+    mv "$(dirname "$LOCKD_SQL_SOCKET")" removed
+    until [ -S "$LOCKD_SQL_SOCKET" ]; do sleep 0.05; done
+    (while kill -0 $$ 2>/dev/null; do sleep 0.05; done; insert leftover) &`;
+  const { code, stderr } = await shop.supervise("run k --linger forever", script).ended;
+  expect([code, await shop.orders()], stderr).toEqual([0, ["before", "leftover"]]);
+});
+
+test("a worker's next command finds the socket that a cleaner has removed", async (context) => {
+  const shop = await Shop.open(context);
+  for (const name of ["a", "b"]) await shop.run(["enqueue", "orders", `--data=${name}`]);
+  const script = `set -e; name=$(cat); test -S "$LOCKD_SQL_SOCKET"; insert "$name"
+    mv "$(dirname "$LOCKD_SQL_SOCKET")" "removed-$name"`;
+  const { stderr } = await shop.supervise("work orders --max 2", script).ended;
+  expect(await shop.orders(), stderr).toEqual(["a", "b"]);
+});
+
 test("rows are printed without loss, and parameters arrive as they are", async (context) => {
   const shop = await Shop.open(context);
   const script = `set -e

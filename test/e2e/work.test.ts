@@ -1,5 +1,5 @@
 /** `lockd work` with real processes: how messages end, signals, and that nobody overlaps. */
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -247,6 +247,17 @@ describe.concurrent("when things go wrong", () => {
       await sandbox.run([...words, "--idle-exit", "0", "--", "true"]);
       expect(readdirSync(payloads)).toEqual([]);
     });
+  });
+
+  test("a worker goes on after a cleaner has removed its directory", async () => {
+    const payloads = path.join(sandbox.directory, "cleaned");
+    mkdirSync(payloads);
+    const words = ["work", "cleaned", "--max", "1", "--payload-dir", payloads, "--", "cat"];
+    const worker = sandbox.start(words);
+    await until(() => readdirSync(payloads, { recursive: true }).join().includes(".lock"));
+    rmSync(payloads, { recursive: true, maxRetries: 10 });
+    await enqueue("cleaned", "february");
+    expect(await worker.ended).toEqual({ code: 0, stdout: "february", stderr: "" });
   });
 
   test("kill -9 with several commands: none outlives its message", async () => {

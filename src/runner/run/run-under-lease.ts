@@ -110,6 +110,7 @@ export async function runCommandUnderLease(
   } finally {
     await lastRun?.close();
     relay.stop();
+    await database?.close();
     await rm(directory, { recursive: true, force: true });
   }
 }

@@ -1,6 +1,6 @@
 /** The database of `lockd run` or `lockd work`, and the socket by which commands reach it. */
 import { once } from "node:events";
-import { mkdir } from "node:fs/promises";
+import { existsSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
 import path from "node:path";
 import type { PoolClient } from "pg";
@@ -11,10 +11,14 @@ import type { Recovery } from "../../features/sql/client/recovery.ts";
 import { databaseFailure, sqlState } from "../../features/sql/platform/failures.ts";
 import { socketPathBytesMax, usableSocketPath } from "../../platform/socket-path.ts";
 import { describeFailure } from "../../platform/text.ts";
+import { ensurePrivateDirectory } from "../process/private-directory.ts";
 import { CommandSql } from "./command-sql.ts";
 import { lastLine, requestBytesMax, type SqlRequest } from "./sql-socket.ts";
 
 const readOnlyState = "25006";
+
+/** Milliseconds between checks that the socket is still there. */
+const socketCheckMs = 500;
 
 export class CommandDatabase {
   /** Set by `listen`. */
@@ -23,6 +27,10 @@ export class CommandDatabase {
   /** The transactions whose commands are running, by id. */
   readonly #open = new Map<string, CommandSql>();
   #server: Server | undefined;
+  /** The first owner of the socket's directory. */
+  #owner: number | undefined;
+  #socketCheck: NodeJS.Timeout | undefined;
+  #restoring: Promise<void> | undefined;
   /** True from a failure of the database until it has passed a check. */
   #isSuspect = false;
 
@@ -33,8 +41,33 @@ export class CommandDatabase {
   /** Only the directory's permissions keep other users out. @throws UsageError */
   async listen(directory: string): Promise<void> {
     this.socketPath = path.resolve(directory, "sql");
+    await this.#bind();
+    // If this fails, `lockd sql` fails and says so.
+    const check = (): void => void this.restoreSocket().catch(() => {});
+    this.#socketCheck = setInterval(check, socketCheckMs).unref();
+  }
+
+  /** Makes the socket again if a cleaner of /tmp has removed it. @throws UsageError */
+  async restoreSocket(): Promise<void> {
+    if (existsSync(this.socketPath)) return;
+    this.#restoring ??= this.#bind().finally(() => {
+      this.#restoring = undefined;
+    });
+    await this.#restoring;
+  }
+
+  /** Call this before the socket's directory is removed. */
+  async close(): Promise<void> {
+    clearInterval(this.#socketCheck);
+    await this.#restoring?.catch(() => {});
+    this.#server?.close();
+  }
+
+  async #bind(): Promise<void> {
+    // Closing removes the socket's path, so it must come first. Open connections go on.
+    this.#server?.close();
     try {
-      await mkdir(directory, { recursive: true, mode: 0o700 });
+      this.#owner = await ensurePrivateDirectory(path.dirname(this.socketPath), this.#owner);
       const usable = usableSocketPath(this.socketPath);
       if (usable === undefined) throw new Error(`it has ${socketPathBytesMax} bytes or more`);
       this.#server = createServer((socket) => this.#accept(socket)).listen(usable);
@@ -74,10 +107,6 @@ export class CommandDatabase {
     // During a failover, the address may lead to a standby for a while.
     if (sqlState(error) !== readOnlyState) throw error;
     throw failure("database_unavailable", describeFailure(error).detail, { cause: error });
-  }
-
-  close(): void {
-    this.#server?.close();
   }
 
   #probe(): Promise<LockdError | undefined> {

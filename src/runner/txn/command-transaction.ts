@@ -154,7 +154,7 @@ export class CommandTransaction extends DelegatedTransaction {
     const home = this.#deps.islands?.home;
     if (home === undefined) return [this.#heldOn(undefined)];
     const own = this.#ownLeases.flatMap(({ island }) => island ?? []);
-    const all = [home.address, ...own, ...this.nested.islands];
+    const all = [home.address, ...own, ...this.nested.islands.values()];
     const byHash = new Map(all.map((island) => [island.backendHash, island]));
     return [...byHash.values()].map((island) => this.#heldOn(island));
   }
@@ -198,8 +198,8 @@ interface NestedKeysDependencies {
  * key that was only read. It renews from `start` to `stop`; its lists are complete after `stop`.
  */
 export class NestedKeys {
-  /** The islands on which nested commands have joined, with repetitions. */
-  islands: readonly IslandAddress[] = [];
+  /** The islands on which nested commands have joined, by backend hash. */
+  readonly islands = new Map<string, IslandAddress>();
   /** True when a nested command has sent or taken a message in a distributed transaction. */
   hasMessages = false;
   /** True when a nested command has rolled the transaction back on purpose. */
@@ -254,7 +254,7 @@ export class NestedKeys {
       const content = await readKeysFile(this.#deps.file, this.#deps.txnId);
       this.hasMessages ||= content.hasMessages;
       this.rolledBack ||= content.rolledBack;
-      if (content.islands.length > 0) this.islands = content.islands;
+      for (const island of content.islands) this.islands.set(island.backendHash, island);
       // Only an explicit entry releases a key; a missing or unreadable file does not.
       for (const leaseId of content.released) {
         void this.#held.get(leaseId)?.keeper.stop();

@@ -1,24 +1,68 @@
 /**
- * Payload directories are named after their worker, so that those of a killed worker can be found
- * and removed: `lockd-work-<machine>-<pid>-<start time>-XXXXXX`. Unlike a marker file, the name
- * exists atomically with the directory. `machine` identifies the host, boot and container, outside
- * which a process id means nothing. The start time distinguishes processes with the same id: in a
- * container, every worker may be process 1.
+ * A worker's directory of payloads: `lockd-work-<machine>-XXXXXX`. The worker holds the lock of a
+ * file in it, so that the directory of a killed worker can be found and removed. `machine`
+ * identifies the host, boot and container, outside which neither the lock nor the worker's commands
+ * are sure to be seen.
  */
 
 import { createHash } from "node:crypto";
-import { lstatSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
-import { mkdtemp } from "node:fs/promises";
+import {
+  existsSync,
+  lstatSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  renameSync,
+} from "node:fs";
+import { mkdtemp, rm } from "node:fs/promises";
 import { hostname } from "node:os";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { procEntry, processTable, startVariable } from "../process/process-tree.ts";
+import { ProcessLock } from "../../platform/files/process-lock.ts";
+import { writing } from "../../platform/files/replace-file.ts";
+import { ensurePrivateDirectory } from "../process/private-directory.ts";
+import { processTable, startVariable } from "../process/process-tree.ts";
 
-export async function makePayloadDirectory(parent: string): Promise<string> {
-  const startTime = procEntry(process.pid)?.startTime ?? "";
-  return await mkdtemp(
-    path.join(parent, `lockd-work-${machineTag()}-${process.pid}-${startTime}-`),
-  );
+const lockName = ".lock";
+
+export class PayloadDirectory {
+  readonly path: string;
+  readonly #owner: number;
+  #lock: ProcessLock | undefined;
+
+  private constructor(directory: string, owner: number) {
+    this.path = directory;
+    this.#owner = owner;
+    this.#takeLock();
+  }
+
+  /** @throws file_unwritable */
+  static async make(parent: string): Promise<PayloadDirectory> {
+    const directory = await writing(parent, () => mkdtemp(path.join(parent, namePrefix())));
+    return new PayloadDirectory(directory, await ensurePrivateDirectory(directory));
+  }
+
+  /** Creates again what a cleaner of /tmp has removed. @throws file_unwritable */
+  async restore(): Promise<void> {
+    await ensurePrivateDirectory(this.path, this.#owner);
+    if (this.#lock !== undefined && !existsSync(path.join(this.path, lockName))) this.#takeLock();
+  }
+
+  async remove(): Promise<void> {
+    this.#lock?.release();
+    await rm(this.path, { recursive: true, force: true });
+  }
+
+  /**
+   * The file gets its name only when it is locked. Where it cannot be locked, the worker goes on,
+   * and nobody removes its directory.
+   */
+  #takeLock(): void {
+    const file = path.join(this.path, lockName);
+    this.#lock?.release();
+    this.#lock = orUndefined(() => ProcessLock.tryTake(`${file}.new`));
+    if (this.#lock !== undefined) orUndefined(() => renameSync(`${file}.new`, file));
+  }
 }
 
 /**
@@ -26,40 +70,32 @@ export async function makePayloadDirectory(parent: string): Promise<string> {
  * command that has outlived its worker.
  */
 export function abandonedDirectories(parent: string): string[] {
-  const pattern = new RegExp(`^lockd-work-${machineTag()}-(\\d+)-(\\d*)-`);
-  const names = orUndefined(() => readdirSync(parent)) ?? [];
-  const dead = names
-    .filter((name) => {
-      const [, pid, startTime = ""] = pattern.exec(name) ?? [];
-      return pid !== undefined && !isAlive(Number(pid), startTime);
-    })
+  const prefix = namePrefix();
+  const dead = (orUndefined(() => readdirSync(parent)) ?? [])
+    .filter((name) => name.startsWith(prefix))
     .map((name) => path.join(parent, name))
     .filter((directory) => {
       const found = orUndefined(() => lstatSync(directory));
       return found?.isDirectory() === true && found.uid === (process.getuid?.() ?? found.uid);
-    });
+    })
+    .filter(isUnlocked);
   if (dead.length === 0) return dead;
   const payloads = processTable().map(({ pid }) => startVariable(pid, "LOCKD_QUEUE_PAYLOAD_PATH"));
   return dead.filter((directory) => !payloads.some((file) => file?.startsWith(`${directory}/`)));
 }
 
-/** Eight hex digits that identify the host, its current boot, and the container. */
-function machineTag(): string {
+/** Has eight hex digits that identify the host, its current boot, and the container. */
+function namePrefix(): string {
   const boot = orUndefined(() => readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim());
   const container = orUndefined(() => readlinkSync("/proc/self/ns/pid"));
   const ids = [hostname(), boot ?? "", container ?? ""];
-  return createHash("sha256").update(ids.join("\n")).digest("hex").slice(0, 8);
+  return `lockd-work-${createHash("sha256").update(ids.join("\n")).digest("hex").slice(0, 8)}-`;
 }
 
-/** Whether the process with this id and start time still runs; true when in doubt. */
-function isAlive(pid: number, startTime: string): boolean {
-  try {
-    process.kill(pid, 0);
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code !== "ESRCH";
-  }
-  const entry = procEntry(pid);
-  return (
-    entry === undefined || (!entry.zombie && (startTime === "" || entry.startTime === startTime))
-  );
+/** False when in doubt. */
+function isUnlocked(directory: string): boolean {
+  const file = path.join(directory, lockName);
+  const lock = existsSync(file) ? orUndefined(() => ProcessLock.tryTake(file)) : undefined;
+  lock?.release();
+  return lock !== undefined;
 }

@@ -13,7 +13,7 @@ import { giveBack } from "../../client/queue/deliveries.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { assertPermanentFailures } from "../../client/queue/permanent-error.ts";
 import { isEmptyQueue, Outages } from "../../client/queue/reconnect.ts";
-import { writableTmpdir, writing } from "../../platform/files/replace-file.ts";
+import { writableTmpdir } from "../../platform/files/replace-file.ts";
 import { abortLater, pause, untilAborted } from "../../platform/pause.ts";
 import { plural } from "../../platform/text.ts";
 import { RunClock } from "../fencing/deadlines.ts";
@@ -22,7 +22,7 @@ import { SignalWatch } from "../process/signals.ts";
 import { CommandTransaction, type TransactionDependencies } from "../txn/command-transaction.ts";
 import { FencedMessage, type MessageDependencies } from "./fenced-message.ts";
 import { MessageWork, type MessageWorkDependencies } from "./message-work.ts";
-import { abandonedDirectories, makePayloadDirectory } from "./payload-directories.ts";
+import { abandonedDirectories, PayloadDirectory } from "./payload-directories.ts";
 
 /** Longest wait of one dequeue, in seconds; then a new one is sent. */
 const waitSecondsMax = 30;
@@ -55,6 +55,8 @@ export interface WorkerDependencies
   readonly inTransaction: boolean;
   readonly take: DequeueRequest;
   readonly limits: WorkerLimits;
+  /** Called before each command, because a cleaner of /tmp may have removed `directory`. */
+  readonly restoreFiles?: () => Promise<void>;
   /** Called with each delivery, so that a shortened visibility timeout can be reported. */
   readonly onDelivery?: (delivery: Delivery) => void;
   /** Called now and then while the queue is empty, so that lost payloads can be reported. */
@@ -203,6 +205,7 @@ export class Worker {
       if (delivery === undefined) return undefined;
       this.#deps.onDelivery?.(delivery);
       try {
+        await this.#deps.restoreFiles?.();
         if (!waiting.aborted) {
           return await FencedMessage.prepare(this.#deps, delivery, sentAt, transaction);
         }
@@ -279,10 +282,16 @@ export interface RunWorkerDependencies
 export async function runWorker(deps: RunWorkerDependencies): Promise<number> {
   const parent = deps.payloadDirectory ?? writableTmpdir();
   await removeAbandoned(parent, deps.say);
-  const directory = await writing(parent, () => makePayloadDirectory(parent));
+  const payloads = await PayloadDirectory.make(parent);
+  const directory = payloads.path;
   const clock = new RunClock();
   const watchdog = new Watchdog(clock);
-  const worker = new Worker({ ...deps, clock, queues: deps.lockd.queues, directory, watchdog });
+  const restoreFiles = async (): Promise<void> => {
+    await payloads.restore();
+    await deps.database?.restoreSocket();
+  };
+  const { queues } = deps.lockd;
+  const worker = new Worker({ ...deps, clock, queues, directory, watchdog, restoreFiles });
   let last: NodeJS.Signals | undefined;
   const signals = new SignalWatch(["SIGINT", "SIGTERM", "SIGHUP"], (name) => {
     last = name;
@@ -297,7 +306,8 @@ export async function runWorker(deps: RunWorkerDependencies): Promise<number> {
   } finally {
     signals.stop();
     watchdog.close();
-    await rm(directory, { recursive: true, force: true });
+    await deps.database?.close();
+    await payloads.remove();
   }
 }
 

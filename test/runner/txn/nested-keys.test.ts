@@ -1,12 +1,12 @@
 /** Keys that a command acquired in its transaction are renewed, even if the keys file is lost. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, expect, test } from "vitest";
 import type { Lockd } from "../../../src/api/lockd.ts";
 import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import { NestedKeys } from "../../../src/runner/txn/command-transaction.ts";
-import { keyLine } from "../../../src/runner/txn/keys-file.ts";
+import { entryLine, keyLine } from "../../../src/runner/txn/keys-file.ts";
 import { until } from "../../support/until.ts";
 
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-nested-"));
@@ -46,4 +46,16 @@ test("deleting the keys file releases no key; only a recorded release does", asy
   expect(nested.keys).toHaveLength(1);
   writeFileSync(file, `${line}{"released":"000000000000000001v0"}\n`);
   await until(() => nested.keys.length === 0);
+});
+
+test("an island stays in the transaction although the keys file begins anew", async () => {
+  const clientOf = async () => ({}) as Lockd;
+  nested = new NestedKeys({ clientOf, clock: new RunClock(), txnId, file });
+  mkdirSync(directory, { recursive: true });
+  nested.start(() => {});
+  for (const backendHash of ["eu", "us"]) {
+    writeFileSync(file, entryLine({ island: { backendHash } }));
+    await until(() => nested.islands.has(backendHash));
+  }
+  expect([...nested.islands.keys()]).toEqual(["eu", "us"]);
 });

@@ -1,14 +1,22 @@
 /** Directories of dead processes are found, and those of live ones never. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, symlinkSync } from "node:fs";
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { procEntry } from "../../../src/runner/process/process-tree.ts";
 import {
   abandonedDirectories,
-  makePayloadDirectory,
+  PayloadDirectory,
 } from "../../../src/runner/work/payload-directories.ts";
 import { until } from "../../support/until.ts";
 
@@ -18,33 +26,46 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(parent, { recursive: true, force: true }));
 
-/** The id and start time of a process that has since exited. */
-async function deadProcess(): Promise<string> {
-  const child = spawn("sleep", ["60"]);
-  const name = `${child.pid}-${procEntry(child.pid ?? 0)?.startTime}`;
-  child.kill("SIGKILL");
-  await once(child, "exit");
-  return name;
-}
-
-/** A directory as that process would have made it. */
-async function abandoned(owner?: string): Promise<string> {
-  const own = await makePayloadDirectory(parent);
-  const name = own.replace(/\d+-\d+(?=-.{6}$)/, owner ?? (await deadProcess()));
-  renameSync(own, name);
-  return name;
+/** A directory as a killed worker leaves it: nobody holds its lock. */
+async function abandoned(): Promise<string> {
+  const directory = await PayloadDirectory.make(parent);
+  await directory.remove();
+  mkdirSync(directory.path);
+  writeFileSync(path.join(directory.path, ".lock"), "");
+  return directory.path;
 }
 
 test("a live owner's directory stays, a dead owner's is found", async () => {
-  await makePayloadDirectory(parent);
+  const live = await PayloadDirectory.make(parent);
   expect(abandonedDirectories(parent)).toEqual([]);
   const left = await abandoned();
   expect(abandonedDirectories(parent)).toEqual([left]);
+  await live.remove();
 });
 
-test("another process with the same id is not the owner", async () => {
-  const left = await abandoned(`${process.pid}-1`);
-  expect(abandonedDirectories(parent)).toEqual([left]);
+test("a directory without a lock file is left alone, whatever its name says", async () => {
+  const left = await abandoned();
+  rmSync(path.join(left, ".lock"));
+  renameSync(left, left.replace(/.{6}$/, "2147483646-1-abcdef"));
+  expect(abandonedDirectories(parent)).toEqual([]);
+});
+
+test("a directory that was removed is made again, private and locked", async () => {
+  const directory = await PayloadDirectory.make(parent);
+  rmSync(parent, { recursive: true });
+  await directory.restore();
+  expect(statSync(directory.path).mode & 0o777).toBe(0o700);
+  expect(readdirSync(directory.path)).toContain(".lock");
+  expect(abandonedDirectories(parent)).toEqual([]);
+  await directory.remove();
+});
+
+test("a link that has taken the directory's place is refused", async () => {
+  const directory = await PayloadDirectory.make(parent);
+  rmSync(directory.path, { recursive: true });
+  symlinkSync(parent, directory.path);
+  await expect(directory.restore()).rejects.toMatchObject({ code: "file_unwritable" });
+  await directory.remove();
 });
 
 test("a directory is kept while a command still uses a payload in it", async () => {

@@ -111,8 +111,7 @@ export async function runnerDatabase(input: ConnectInput): Promise<RunnerDatabas
       const options = { lockd, mode, transactions, say, onSettled };
       return await withRecovery(database, options, async (recovery, forwarder) => {
         await Promise.all([recovery.start(), forwarder.start()]);
-        const opened = new CommandDatabase(recovery);
-        return await use(opened).finally(() => opened.close());
+        return await use(new CommandDatabase(recovery));
       });
     },
   };
