@@ -28,6 +28,8 @@ import {
   repeatMsMax,
   repeatMsOf,
   withIdempotencyKey,
+  withOwnId,
+  withoutOwnDuplicate,
   withRepeatKey,
 } from "../client/retry/repeats.ts";
 import {
@@ -236,13 +238,22 @@ function localQueues(caller: StoreCaller): Queues {
     async enqueue(request, payload, provided: TransportCall = {}) {
       const isKeyless = provided.repeatKey === undefined && isReplayable(payload);
       const repeatKey = isKeyless && (await caller.isLog()) ? mintRepeatKey() : provided.repeatKey;
-      const call = { ...provided, repeatKey };
+      const call = withOwnId(request, { ...provided, repeatKey });
       const keyed = withRepeatKey(request, repeatKey);
       const attempt = keyedAfterLoss(request, keyed);
+      let isRepeated = false;
       const options = { content: payload, call, repeatMs: repeatMsOf(keyed) };
-      return await caller.upload(queueCalls.enqueue, keyed, options, ({ queues }, body, limited) =>
-        attempt((sent) => queues.enqueue(sent, body, limited)),
+      const result = await caller.upload(
+        queueCalls.enqueue,
+        keyed,
+        options,
+        ({ queues }, body, limited) =>
+          attempt((sent, isAfterLoss) => {
+            isRepeated = isAfterLoss;
+            return queues.enqueue(sent, body, limited);
+          }),
       );
+      return isRepeated ? withoutOwnDuplicate(request, result, call.correlationId) : result;
     },
 
     enqueueMany(request, call: TransportCall = {}) {
@@ -282,9 +293,11 @@ function localQueues(caller: StoreCaller): Queues {
  */
 function keyedAfterLoss<Request>(request: Request, keyed: Request) {
   let isResponseLost = false;
-  return async <Result>(send: (request: Request) => Promise<Result>): Promise<Result> => {
+  return async <Result>(
+    send: (request: Request, isAfterLoss: boolean) => Promise<Result>,
+  ): Promise<Result> => {
     try {
-      return await send(isResponseLost ? keyed : request);
+      return await send(isResponseLost ? keyed : request, isResponseLost);
     } catch (error) {
       isResponseLost ||= error instanceof LockdError && error.outcomeUnknown;
       throw error;

@@ -94,6 +94,27 @@ describe("LocalLockd", () => {
     expect(server.requests).toHaveLength(1);
   });
 
+  it.each([{}, { dedupeKey: "mine" }])(
+    "an enqueue that the owner stored before it died is no duplicate: %o",
+    async (options) => {
+      const call = { repeatKey: "added", correlationId: "c1" };
+      // What the owner has stored.
+      await lockd.queues.enqueue(
+        { queue: "q", dedupeKey: "added", ...options },
+        Buffer.of(1),
+        call,
+      );
+      const server = await owner((_request, index) => {
+        if (index === 0) void kill(server);
+        return cut;
+      });
+      const result = await lockd.queues.enqueue({ queue: "q", ...options }, Buffer.of(1), call);
+      expect(result.duplicate).toBe(false);
+      expect(routes).toEqual(["inline", "owner", "inline"]);
+      expect(await lockd.queues.dequeue({ queue: "q", owner: "w", pageSize: 2 })).toHaveLength(1);
+    },
+  );
+
   it("a repeat that meets a conflict says that the outcome is unknown", async () => {
     const lease = await lockd.acquire(request);
     const server = await owner((_request, index) => {

@@ -1,4 +1,5 @@
 /** Idempotency keys and dedupe keys that the client adds, so that a request becomes repeatable. */
+import { v7 } from "uuid";
 import type { AcquireRequest } from "../../api/lockd.ts";
 import {
   dedupeWindowMsDefault,
@@ -6,7 +7,8 @@ import {
   repeatWindowMs,
   sourceWindowMs,
 } from "../../api/message-batch.ts";
-import type { EnqueueRequest } from "../../api/queues.ts";
+import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 
 /**
  * A key by which a server recognises a repeated request, for callers that provide none. It is
@@ -40,4 +42,27 @@ export function withRepeatKey(
 ): EnqueueRequest {
   if (repeatKey === undefined || request.dedupeKey !== undefined) return request;
   return { ...request, dedupeKey: repeatKey, dedupeWindowSeconds: repeatWindowMs / 1_000 };
+}
+
+/** Adds the correlation id that `withoutOwnDuplicate` needs, in place of the server. */
+export function withOwnId({ dedupeKey }: EnqueueRequest, call: TransportCall): TransportCall {
+  const needsId = dedupeKey !== undefined && call.correlationId === undefined;
+  return needsId ? { ...call, correlationId: v7() } : call;
+}
+
+/**
+ * A repeated enqueue that has met its own first attempt is no duplicate to the caller. A key that
+ * the client has added proves that. Under the caller's dedupe key, the correlation id does.
+ * @param request as the caller has made it
+ * @param repeatedId the correlation id of the call, if an earlier attempt may have been stored
+ */
+export function withoutOwnDuplicate(
+  { dedupeKey, sourceId }: EnqueueRequest,
+  result: EnqueueResult,
+  repeatedId: string | undefined,
+): EnqueueResult {
+  // With a source id, it may have found the message of another call.
+  if (!result.duplicate || sourceId) return result;
+  const isOwn = dedupeKey === undefined || result.correlationId === repeatedId?.trim();
+  return isOwn ? { ...result, duplicate: result.replaced !== undefined } : result;
 }

@@ -97,6 +97,24 @@ test.each([undefined, "never"] as const)(
   },
 );
 
+test.each([undefined, "never"] as const)(
+  "an enqueue whose response is lost is no duplicate of itself (wire: %s)",
+  async (wire) => {
+    const { client, proxy, count } = await served(wire);
+    const repeated = async (options: object): Promise<boolean> => {
+      proxy.loseNext();
+      return (await client.enqueue("q", "m", options)).duplicate;
+    };
+    expect(await repeated({})).toBe(false);
+    expect(await repeated({ dedupeKey: "a" })).toBe(false);
+    expect(await repeated({ dedupeKey: "a" })).toBe(true);
+    const named = { dedupeKey: "b", correlationId: "mine" };
+    expect(await repeated(named)).toBe(false);
+    expect((await client.enqueue("q", "m", named)).duplicate).toBe(true);
+    expect([proxy.faults, count("m/")]).toEqual([4, 3]);
+  },
+);
+
 test("with dedupeKey: false a batch has no key, and is not repeated", async () => {
   const { client, proxy, count } = await served();
   proxy.loseNext();

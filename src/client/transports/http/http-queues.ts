@@ -20,7 +20,14 @@ import type {
 import type { TransportCall } from "../../../api/transport-call.ts";
 import { anySignal } from "../../calls/call-options.ts";
 import { isRepeatable, mayResend } from "../../retry/may-resend.ts";
-import { mintRepeatKey, repeatMsMax, repeatMsOf, withRepeatKey } from "../../retry/repeats.ts";
+import {
+  mintRepeatKey,
+  repeatMsMax,
+  repeatMsOf,
+  withOwnId,
+  withoutOwnDuplicate,
+  withRepeatKey,
+} from "../../retry/repeats.ts";
 import { giveUp, type RetryPolicy, retry, retryAtOnce } from "../../retry/retry.ts";
 import type { LongPollInfo } from "../../retry/server-call.ts";
 import type { RawResponse } from "../attempt.ts";
@@ -90,7 +97,7 @@ class StreamedCalls {
 
   /** @throws server_too_old */
   enqueue(request: EnqueueRequest, payload: BodyIn, call?: TransportCall): Promise<EnqueueResult> {
-    const sent = this.#enqueue(request, payload, call);
+    const sent = this.#enqueue(request, payload, withOwnId(request, call ?? {}));
     return usesUnique(request) ? sent.catch(rethrowForOldServer) : sent;
   }
 
@@ -98,7 +105,7 @@ class StreamedCalls {
   async #enqueue(
     provided: EnqueueRequest,
     payload: BodyIn,
-    call: TransportCall = {},
+    call: TransportCall,
   ): Promise<EnqueueResult> {
     const scope = this.#caller.begin(call);
     const { clock, endpoints, commandRetries, isStoreOwner, failureRetries } = this.#caller.options;
@@ -106,10 +113,13 @@ class StreamedCalls {
     const retriesAsCommand = commandRetries !== undefined && !isStoreOwner && failureRetries !== 0;
     const { repeatKey = mayFailOver || retriesAsCommand ? mintRepeatKey() : undefined } = call;
     const request = withRepeatKey(provided, this.#dedupes === false ? undefined : repeatKey);
-    const isKeyOurs = request !== provided;
+    const forCaller = (result: EnqueueResult): EnqueueResult => {
+      const repeatedId = current.history.outcomeUnknown ? call.correlationId : undefined;
+      return withoutOwnDuplicate(provided, result, repeatedId);
+    };
     const repeatableUntilMs = clock.monotonicMs() + repeatMsOf(request);
     const body = new OutgoingBody(payload);
-    const options = { ...this.#enqueueFormat(request, isKeyOurs), body, scope, repeatableUntilMs };
+    const options = { ...this.#enqueueFormat(request, forCaller), body, scope, repeatableUntilMs };
     const prepare = (repeatable: boolean, earlier?: SendOptions<unknown>["earlier"]) =>
       this.#caller.prepare(queueCalls.enqueue, request, {
         ...options,
@@ -140,12 +150,7 @@ class StreamedCalls {
   }
 
   /** How an enqueue is written, and how its response is read. */
-  #enqueueFormat(request: EnqueueRequest, isKeyOurs: boolean) {
-    // A retry that finds its own first attempt is no duplicate to the caller. With a source id, it
-    // may have found that of another call.
-    const isOwn = isKeyOurs && !request.sourceId;
-    const forCaller = (result: EnqueueResult): EnqueueResult =>
-      result.duplicate && isOwn ? { ...result, duplicate: result.replaced !== undefined } : result;
+  #enqueueFormat(request: EnqueueRequest, forCaller: (result: EnqueueResult) => EnqueueResult) {
     return {
       wrapper: () => enqueueForm(request),
       read: (response: RawResponse): EnqueueResult => {
