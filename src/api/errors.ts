@@ -229,7 +229,8 @@ export class MessageSettledError extends LockdError {
 function isInstance(this: { readonly prototype: object }, value: unknown): boolean {
   const derives = Function.prototype[Symbol.hasInstance].bind(this);
   if (derives(value)) return true;
-  if (!(value instanceof Error && "outcomeUnknown" in value)) return false;
+  // The reason of an abort may have got `outcomeUnknown` too.
+  if (!(value instanceof Error && "outcomeUnknown" in value && "operation" in value)) return false;
   const { prototype } = classes[value.name] ?? LockdError;
   return this.prototype === prototype || derives(prototype);
 }

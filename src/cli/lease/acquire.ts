@@ -4,7 +4,10 @@ import { LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
+import { isLate } from "../../client/leases/late-grants.ts";
+import { heldSince } from "../../client/leases/lease-keeper.ts";
 import { txnState } from "../../client/txn/by-id.ts";
+import { SystemClock } from "../../platform/clock.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { runLeasesVariable } from "../../runner/process/process-tree.ts";
 import type { OnIsland } from "../../runner/txn/keys-file.ts";
@@ -43,6 +46,8 @@ export async function acquireLease(
   }
   const { txnId } = request;
   await refuseUnrecordedKey(txnId, env);
+  const clock = new SystemClock();
+  const hold = heldSince(clock.monotonicMs(), request.ttlSeconds * 1_000);
   const lease = await withWaitNotice(lockd.acquire(request, call), lockd, request, say);
   warnOfPrefix([request], say);
   // Under `--transaction` or `--postgres` the lease must join the enclosing transaction, or fail.
@@ -52,9 +57,18 @@ export async function acquireLease(
   }
   // An enclosing command paces its renewals by the time that was granted.
   const ttlSeconds = await noteShortLease(lockd, { ...lease, ttlSeconds: request.ttlSeconds });
+  const confirmed = isLate(hold, clock) ? await renewed(lockd, lease, ttlSeconds, call) : lease;
   // Lets an enclosing `work --transaction` renew the lease while its command runs.
-  await recordKey({ ...lease, island }, ttlSeconds, env);
-  return lease;
+  await recordKey({ ...confirmed, island }, ttlSeconds, env);
+  return confirmed;
+}
+
+/** The command may have been stopped while it got the key. @throws if the lease has ended since */
+async function renewed(lockd: Lockd, lease: AcquireResult, ttlSeconds: number, call: LockdCall) {
+  const { namespace, key, leaseId, txnId, fencingToken } = lease;
+  const request = { namespace, key, leaseId, txnId, fencingToken, ttlSeconds };
+  const { expiresAtUnix } = await lockd.keepAlive(request, call);
+  return { ...lease, expiresAtUnix };
 }
 
 interface TxnFlags extends FormatFlags {

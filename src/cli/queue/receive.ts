@@ -29,7 +29,7 @@ export function takeMessage(
     await writePayload(delivery.payload, payloadPath);
     noteShortDelivery(delivery, request);
   };
-  return receiveOne(queues, request, { call, receive, warn: note });
+  return receiveOne(queues, request, { clock: new SystemClock(), call, receive, warn: note });
 }
 
 /** A unique temporary path, for when the user named no payload file. @throws file_unwritable */

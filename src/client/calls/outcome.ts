@@ -9,6 +9,7 @@ import {
   LockdTransportError,
 } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
+import { errorInfo } from "../../api/last-error.ts";
 import { withDetails } from "../../api/with-details.ts";
 
 /** The sentences in which servers up to 0.3.0, and this one, name a recorded decision. */
@@ -34,13 +35,33 @@ export function mayHaveTakenEffect(error: unknown): boolean {
   return error instanceof LockdApiError && error.status >= 500 && !declinedCodes.has(error.code);
 }
 
-/** Returns the error with `outcomeUnknown` set. Other values, such as an abort's reason, pass. */
+/**
+ * Returns the error with `outcomeUnknown` set. Any other object, such as an abort's reason, gets
+ * the field itself, because programs recognise it by its identity or class.
+ */
 export function asUnknown(error: unknown): unknown {
-  if (!(error instanceof LockdError) || error.outcomeUnknown) return error;
+  if (!(error instanceof LockdError)) {
+    const isObject = typeof error === "object" && error !== null;
+    if (isObject && Reflect.set(error, "outcomeUnknown", true)) return error;
+    const message = `the call may have taken effect before it failed: ${errorInfo(error).message}`;
+    return new LockdTransportError("transport", message, { outcomeUnknown: true, cause: error });
+  }
+  if (error.outcomeUnknown) return error;
   if (error instanceof LockdApiError) return withDetails(error, { outcomeUnknown: true });
   const { code, message } = error;
   const details = { ...error, outcomeUnknown: true, cause: error };
   if (error instanceof LockdTimeoutError) return new LockdTimeoutError(code, message, details);
   if (!(error instanceof LockdTransportError)) return new LockdError(code, message, details);
   return new LockdTransportError(code === "tls_fatal" ? code : "transport", message, details);
+}
+
+/** Makes a call that commits. An abort does not take back a request that is on its way. */
+export function unknownIfAborted<T>(
+  signal: AbortSignal | undefined,
+  commit: () => Promise<T>,
+): Promise<T> {
+  if (signal === undefined || signal.aborted) return commit();
+  return commit().catch((error: unknown) => {
+    throw signal.aborted ? asUnknown(error) : error;
+  });
 }

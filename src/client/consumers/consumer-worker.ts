@@ -5,8 +5,9 @@ import { invalidOption } from "../arguments/argument-checks.ts";
 import { BodyUsed } from "../calls/once-body.ts";
 import type { InternalClient } from "../client.ts";
 import { Consumer } from "../queue/consumer.ts";
-import { type Message, receivedMessage } from "../queue/message.ts";
+import type { Message } from "../queue/message.ts";
 import type { SubscribeOptions } from "../queue/queue-types.ts";
+import { receivedMessage } from "../queue/received-message.ts";
 import {
   isFatal,
   type ResolvedRestartPolicy,
@@ -166,8 +167,9 @@ export class ConsumerWorker {
     const isAlone = request.withState || message.result?.isLarge;
     if (!ending.aborted && !isAlone && this.#acks.isAvailable) {
       try {
+        const sentAt = this.#client.options.clock.monotonicMs();
         const delivery = await message.ackThrough(this.#acks.ack);
-        const info = delivery && { delivery, endpoint: message.endpoint, onCloseDelayMs };
+        const info = delivery && { delivery, endpoint: message.endpoint, onCloseDelayMs, sentAt };
         return info && receivedMessage(this.#client, info, request);
       } catch {
         // An ack of its own finds out what has become of this message.
@@ -190,7 +192,14 @@ export class ConsumerWorker {
     const tx = transactions?.tx;
     const { limitMs } = this.#options;
     const { ending, stopped, drainOver } = this.#signals;
-    const limits = { stopped, drainOver, limitMs, abandonsAtStop: true, txSignal: tx?.signal };
+    const limits = {
+      ending,
+      stopped,
+      drainOver,
+      limitMs,
+      abandonsAtStop: true,
+      txSignal: tx?.signal,
+    };
     const retryDelay = useRetryDelay(message, this.#config);
     const handled = await handleMessage(client, message, limits, async (signal) => {
       const context = {
@@ -227,7 +236,7 @@ export class ConsumerWorker {
       if (failure === undefined || isServerTooOld(error)) failure = { error };
     }
     if (retryDelay?.error !== undefined) await this.#report(0, retryDelay.error, 0, message);
-    if (failure === undefined || failure.error === stopped.reason) return next;
+    if (failure === undefined || failure.error === stopped.reason || !message.isSeen) return next;
     const endsStream = (manual && handled.kind === "failed") || transactions?.mustPause === true;
     // Nobody would report an error of a stream that is ending anyway.
     if (endsStream && !ending.aborted) {

@@ -19,7 +19,7 @@ import {
   retry,
   retryAfter,
 } from "../retry/retry.ts";
-import { acquireLease } from "./acquire.ts";
+import { acquireLease } from "./confirmed-acquire.ts";
 import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
 import type { AcquireRequest, StateSnapshot, UpdateContext } from "./lease-types.ts";
 import { releaseLease, wasCommitted } from "./release.ts";
@@ -50,7 +50,7 @@ export async function acquireForUpdate<T>(
       try {
         return await runHandler(session, call.signal, async () => {
           try {
-            return await handler(context);
+            return await session.startWork(() => handler(context));
           } finally {
             work?.end();
             await state.close();
@@ -60,7 +60,7 @@ export async function acquireForUpdate<T>(
         const mayRerun = thrown instanceof AttemptFailed;
         const error: unknown = mayRerun ? thrown.failure : thrown;
         // A second run might apply the change twice.
-        if (lease.commitUnknown && lease.dirty) throw asUnknown(error);
+        if (lease.mayHaveCommitted) throw asUnknown(error);
         if (mayRerun && lease.keeper?.wasBlocked === true) throw tooBusyError(lease, error);
         throw retryHandler ? thrown : error;
       }

@@ -20,11 +20,8 @@ import type { AcquireRequest } from "./lease-types.ts";
 import { clearlyShortenedTo, warnOfShort } from "./short-lease.ts";
 import { acquireSlot, type SlotOptions } from "./slots.ts";
 
-/** Milliseconds that a grant is assumed to be in transit at most, however long its wait was. */
-const transitMsMax = 1_000;
-
 /** Short, because it delays the closing of the client if the server is silent. */
-const abandonMsMax = 1_000;
+export const abandonMsMax = 1_000;
 
 export interface Grant {
   readonly lease: HeldLease;
@@ -32,6 +29,8 @@ export interface Grant {
   readonly result: Omit<AcquireResult, "state">;
   /** The key's state, if that was requested and the server sent it. */
   readonly state: StateResult | undefined;
+  /** True if an earlier request with the same idempotency key was granted this lease. */
+  readonly isReplayed: boolean;
 }
 
 /**
@@ -49,7 +48,7 @@ export async function requestLease(
   const startedMs = host.options.clock.monotonicMs();
   const slot = slots && (await acquireSlot(lockd, request, slots, call));
   const response = slot?.lease ?? (await lockd.acquire(request, call));
-  const { state, replayed: _replayed, ...result } = response;
+  const { state, replayed, ...result } = response;
   // The fields are written out, because a spread followed by more fields is slow.
   const lease = new HeldLease(host, {
     namespace: result.namespace,
@@ -71,14 +70,14 @@ export async function requestLease(
     joined: request.txnId !== undefined,
   });
   lease.heldFor(slot?.sentAt ?? startedMs, ttlSeconds * 1_000);
-  return { lease, result, state };
+  return { lease, result, state, isReplayed: replayed === true };
 }
 
 /**
- * The library's `acquire`.
+ * Waits for a key, and returns the grant however old that is.
  * @throws LockdConfigError, LockdTimeoutError with code acquire_timeout, LockdApiError
  */
-export async function acquireLease(
+export async function acquireOnce(
   client: ClientBase,
   input: AcquireRequest,
   options: CallOptions,
@@ -123,9 +122,7 @@ export async function acquireLease(
       returnState,
     };
     const grant = await requestLease(client, request, call, slots);
-    const { lease, result } = grant;
-    const earliestMs = clock.monotonicMs() - transitMsMax;
-    if (lease.knownHold.sentAt < earliestMs) lease.heldFor(earliestMs, ttlSeconds * 1_000);
+    const { result } = grant;
     if (txnId !== undefined) {
       await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
     }

@@ -12,6 +12,9 @@ import type { Call } from "../calls/call-types.ts";
 import type { ResolvedSessionOptions } from "../calls/client-options.ts";
 import { clockDriftFraction, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
 
+/** Milliseconds by which a lease may look shorter than it is, as servers may round its end. */
+export const roundingMs = 2_000;
+
 /** The parts of a client that a lease uses. */
 export interface LeaseHost {
   readonly lockd: Lockd;
@@ -73,6 +76,8 @@ export class HeldLease {
   dirty = false;
   /** True after a release or an update-and-commit that may have committed. */
   commitUnknown = false;
+  /** True after one that has succeeded. */
+  isCommitted = false;
   /** True if the session ended without a release, so that the server may still hold the lease. */
   abandoned = false;
   /** Settles with the last update-and-commit; never rejects. */
@@ -147,6 +152,22 @@ export class HeldLease {
   /** The expiry in Unix milliseconds, by the server's clock. */
   get expiryMs(): number {
     return this.expiresAtMs ?? this.expiresAtUnix * 1_000;
+  }
+
+  /** False if no change under this lease has been committed, or can still be by an open request. */
+  get mayHaveCommitted(): boolean {
+    return this.dirty && (this.isCommitted || this.commitUnknown);
+  }
+
+  /** Names the lease in errors. */
+  get what(): string {
+    return `the lease of "${this.info.key}"`;
+  }
+
+  /** False if the server has shortened the lease, its clock is behind ours, or the grant is old. */
+  get looksFullyGranted(): boolean {
+    const leftMs = this.expiryMs - this.options.clock.wallMs();
+    return this.hold === undefined || leftMs > this.hold.ttlMs - roundingMs;
   }
 
   /** The `hold` of a lease that was granted or renewed in this process. */

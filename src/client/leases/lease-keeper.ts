@@ -84,7 +84,7 @@ export function meansLeaseLost(error: unknown): boolean {
 export interface KeeperOptions {
   /** Renew after this fraction of the usable time. Default: at half the ttl, or earlier. */
   readonly renewFraction?: number;
-  /** Renew after this many milliseconds at the latest, however long the lease is. */
+  /** Renew this many milliseconds after a hold was adopted at the latest, however long it is. */
   readonly renewMsMax?: number | undefined;
   /** Keep trying until a renewal reports the lease gone; the caller watches the deadline. */
   readonly isEndless?: boolean;
@@ -195,10 +195,11 @@ export class LeaseKeeper {
       renewFraction === undefined
         ? Math.min(ttlMs / 2, Math.max(usableMs / 2, usableMs - retryRoomMs))
         : usableMs * renewFraction;
-    const afterMs = Math.min(usualMs, renewMsMax);
+    const ageMs = Math.max(0, clock.monotonicMs() - sentAt);
+    const afterMs = Math.min(usualMs, ageMs + renewMsMax);
     this.#hold = hold;
     this.#stopAt = isEndless === true ? Number.POSITIVE_INFINITY : stopAt;
-    this.#tripMs = Math.min(tripMsMax, Math.max(0, clock.monotonicMs() - sentAt));
+    this.#tripMs = Math.min(tripMsMax, ageMs);
     // On a slow connection, start one round trip earlier, so that the response arrives in time.
     const isSlow = this.#tripMs > usableMs * slowFraction;
     this.#renewAt = sentAt + afterMs - (isSlow ? this.#tripMs : 0);

@@ -17,12 +17,12 @@ import type { TransportCall } from "../../api/transport-call.ts";
 import { utf8Text } from "../../platform/bytes/buffers.ts";
 import { RecentMap } from "../../platform/bytes/recent-map.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { withinGrace } from "../../platform/pause.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { jsonBody } from "../calls/body-input.ts";
 import { callOptions, isTransient, transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import type { ClientBase, ClientShared } from "../calls/client-base.ts";
+import { despiteAbort } from "../calls/despite-abort.ts";
 import { asUnknown, mayHaveTakenEffect } from "../calls/outcome.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
@@ -33,8 +33,6 @@ import type { Session } from "./session.ts";
 import { leaseCall, withLease } from "./with-lease.ts";
 
 const conflictsMax = 2;
-
-const abortGraceMs = 1_000;
 
 /** How long a server that does not know `replace` is not asked again; it may be upgraded. */
 const oldServerMs = 60_000;
@@ -129,24 +127,12 @@ export class Modification {
     return new LockdTransportError("transport", message, details);
   }
 
-  /** An abort leaves a commit some time for its response, or its caller would have to guess. */
-  async #despiteAbort<T>(
-    signal: AbortSignal,
-    commit: (call: TransportCall) => Promise<T>,
-  ): Promise<T> {
-    const late = new AbortController();
-    const committing = commit({ ...this.#limit.left, signal: late.signal }).then((one) => ({
-      one,
-    }));
-    const ended = await withinGrace(this.#client.options.clock, committing, signal, abortGraceMs);
-    if (ended !== undefined) return ended.one;
-    late.abort();
-    throw this.#asUnknown(signal.reason);
-  }
-
   #commit<T>(commit: (call: TransportCall) => Promise<T>): Promise<T> {
     const call = this.#limit.left;
-    return call.signal === undefined ? commit(call) : this.#despiteAbort(call.signal, commit);
+    if (call.signal === undefined) return commit(call);
+    const send = (signal: AbortSignal) => commit({ ...call, signal });
+    const unknown = (reason: unknown) => this.#asUnknown(reason);
+    return despiteAbort(this.#client.options.clock, call.signal, send, unknown);
   }
 
   #mayReplace(): boolean {

@@ -64,7 +64,8 @@ async function releaseOnce(
     if (error instanceof LockdApiError && error.code === "lease_required") {
       // The lease is gone. That is harmless unless staged changes were lost with it.
       const isHarmless = rollback || !lease.dirty;
-      const committed = isHarmless || (isInDoubt && (await wasCommitted(lease, limit, true)));
+      const committed =
+        isHarmless || (isInDoubt && (await wasCommitted(lease, limit, true).catch(stillUnknown)));
       lease.end();
       if (committed === true) return;
       throw committed === false ? stagedLostError(lease, error) : maybeLostError(lease, error);
@@ -86,7 +87,7 @@ async function hasExpiredUncommitted(lease: HeldLease, limit: CallLimit): Promis
   const { hold, staged, dirty, info, options } = lease;
   if (!dirty || info.joined || staged === undefined) return false;
   if (hold === undefined || options.clock.monotonicMs() < hold.sureUntil) return false;
-  return (await wasCommitted(lease, limit)) === false;
+  return (await wasCommitted(lease, limit).catch(stillUnknown)) === false;
 }
 
 /**
@@ -130,6 +131,11 @@ async function isInCommittedState(
   const { attachments } = await lockd.attachments.list(all, limit.left);
   const found = new Map(attachments.map((info) => [info.id, info.sha256]));
   return [...attached.values()].every(({ id, sha256 }) => found.get(id) === sha256);
+}
+
+/** A lookup that fails says nothing about the commit. */
+function stillUnknown(error: unknown): never {
+  throw asUnknown(error);
 }
 
 function stillUnknownError({ info }: HeldLease, cause: unknown): unknown {

@@ -2,9 +2,11 @@ import { ServerDrainingError } from "../../api/errors.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { callOptions, protocolSeconds } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
+import { asUnknown } from "../calls/outcome.ts";
 import { call, type Signatures } from "../calls/signatures.ts";
 import { attachmentStore } from "./attachments.ts";
-import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
+import { type HeldLease, isOutcomeUnknown, roundingMs } from "./held-lease.ts";
+import { afterRenewal, isStale } from "./late-grants.ts";
 import { type Hold, LeaseKeeper, meansLeaseLost } from "./lease-keeper.ts";
 import type {
   AttachmentStore,
@@ -21,9 +23,6 @@ const sessionSignatures = {
   keepAlive: [["options?", { ttlMs: "ms", ...call }]],
   release: [["options?", { rollback: "flag", ...call }]],
 } as const satisfies Signatures<LeaseSession, keyof StateAccess | "close">;
-
-/** Milliseconds by which a lease may look shorter than it is, as servers may round its end. */
-const roundingMs = 2_000;
 
 /**
  * Who releases the lease. `session`: the session itself, when it is closed or its server drains.
@@ -143,7 +142,7 @@ export class Session extends StateCalls implements LeaseSession {
     const keeper = new LeaseKeeper({
       clock,
       hold: lease.knownHold,
-      what: `the lease of "${this.key}"`,
+      what: lease.what,
       renew: async (limitMs) => {
         await this.#renew({ timeoutMs: Math.min(limitMs, keepAliveTimeoutMs) }, true);
         return lease.knownHold;
@@ -158,13 +157,16 @@ export class Session extends StateCalls implements LeaseSession {
     lease.atEnd(() => void keeper.stop());
     keeper.start();
     // If the check fails, assume that the full lease time was granted.
-    if (!this.#looksFullyGranted()) this.#measureGrantedTtl().catch(() => {});
+    if (!lease.looksFullyGranted) this.#measureGrantedTtl().catch(() => {});
   }
 
-  #looksFullyGranted(): boolean {
-    const { hold, expiryMs, options } = this.lease;
-    const leftMs = expiryMs - options.clock.wallMs();
-    return hold === undefined || leftMs > hold.ttlMs - roundingMs;
+  /** Calls `work` while the lease surely runs: other work may have blocked us since the grant. */
+  startWork<T>(work: () => T): T | Promise<Awaited<T>> {
+    const { lease } = this;
+    const { clock, keepAliveTimeoutMs: timeoutMs } = lease.options;
+    if (!isStale(lease.knownHold, clock)) return work();
+    const renew = () => this.keepAlive({ timeoutMs });
+    return afterRenewal({ clock, what: lease.what, renew, hold: () => lease.knownHold }, work);
   }
 
   /**
@@ -180,7 +182,7 @@ export class Session extends StateCalls implements LeaseSession {
       throw error;
     });
     const { hold } = lease;
-    if (hold === undefined || this.#looksFullyGranted()) return;
+    if (hold === undefined || lease.looksFullyGranted) return;
     const sentAt = clock.monotonicMs();
     const status = await lease.keyStatus(lease.transportOptions({ timeoutMs }));
     if (status.leaseId !== this.leaseId || lease.hold !== hold) return;
@@ -261,17 +263,21 @@ export class Session extends StateCalls implements LeaseSession {
   async #release(o: Call<{ rollback?: boolean | undefined }> | undefined): Promise<void> {
     const { lease } = this;
     const { rollback = false, signal } = callOptions(o);
+    const wasAborted = signal?.aborted;
     void lease.keeper?.stop();
     try {
       const call = lease.transportOptions(o);
       await lease.changes.run(async () => {
         if (lease.over) return;
         await releaseLease(lease, call, { rollback, triedBefore: lease.commitUnknown });
+        lease.isCommitted = !rollback;
       }, signal);
     } catch (error) {
-      if (!rollback) lease.commitUnknown = isOutcomeUnknown(error) || signal?.aborted === true;
+      const isOpen = isOutcomeUnknown(error) || signal?.aborted !== wasAborted;
+      // Only the end of the lease can show that an earlier commit has failed.
+      if (!rollback) lease.commitUnknown = isOpen || (lease.commitUnknown && !lease.over);
       if (!lease.over) lease.keeper?.letEnd();
-      throw lease.remember(error);
+      throw lease.remember(lease.mayHaveCommitted ? asUnknown(error) : error);
     }
     await this.stopKeepAlive();
   }

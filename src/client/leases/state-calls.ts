@@ -16,7 +16,7 @@ import { callOptions } from "../calls/call-options.ts";
 import type { BodyInput, Call } from "../calls/call-types.ts";
 import type { Mutator } from "../calls/mutator.ts";
 import { Snapshot } from "../calls/once-body.ts";
-import { asUnknown, mayHaveTakenEffect } from "../calls/outcome.ts";
+import { asUnknown, mayHaveTakenEffect, unknownIfAborted } from "../calls/outcome.ts";
 import { dateOf, withoutEmpty } from "../calls/results.ts";
 import { call, callParameter, type Signatures } from "../calls/signatures.ts";
 import { type HeldLease, isOwnConflict } from "./held-lease.ts";
@@ -231,20 +231,22 @@ export class StateCalls implements StateAccess {
   #sendAndRelease(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
     const call = lease.transportOptions(o);
-    const committing = lease.change("update", o, async () => {
+    const commit = async (): Promise<UpdateResult> => {
       const request = this.#request(o, "commit");
       try {
         const result = await lease.lockd.update(request, body, call);
         const response = recordStaged(lease, result);
         if (result.released) lease.end();
         else await releaseLease(lease, call);
+        lease.isCommitted = true;
         return response;
       } catch (error) {
         lease.commitUnknown ||= mayHaveTakenEffect(error) || call.signal?.aborted === true;
         lease.dirty ||= lease.commitUnknown;
         throw lease.commitUnknown ? asUnknown(error) : error;
       }
-    });
+    };
+    const committing = unknownIfAborted(call.signal, () => lease.change("update", o, commit));
     // The upload may be long, so renewals go on during it. After a failure they stop.
     lease.committing = committing.catch(() => lease.over || lease.keeper?.letEnd());
     return committing;

@@ -15,10 +15,12 @@ import {
 } from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
+import { despiteAbort } from "../calls/despite-abort.ts";
 import { isBusy, isLeaseLost } from "../calls/error-tests.ts";
+import { asUnknown } from "../calls/outcome.ts";
 import { backoffOptions, inNamespace, inTxn, type OptionKinds } from "../calls/signatures.ts";
 import { giveUp, type RetryDecision, retry, retryAtOnce } from "../retry/retry.ts";
-import { acquireLease } from "./acquire.ts";
+import { acquireLease } from "./confirmed-acquire.ts";
 import type { AcquireRequest, Busy, Holder, LeaseOptions, LeaseSession } from "./lease-types.ts";
 import { Session } from "./session.ts";
 
@@ -199,51 +201,63 @@ export async function withAcquired<T>(
   client: { acquire(request: AcquireRequest, o: CallOptions): Promise<LeaseSession> },
   call: WorkCall<T>,
 ): Promise<T> {
+  const { signal } = call.options;
   const session = await client.acquire({ ...call.request, autoKeepAlive: true }, call.options);
-  return await runWork(session, call);
+  // No `instanceof`: the session may come from another copy of this library.
+  if (signal !== undefined && "stopWorkWith" in session) (session as Session).stopWorkWith(signal);
+  return await runUnderLease(() => call.work?.(session) as T | Promise<T>, {
+    check() {
+      if (!session.released) signal?.throwIfAborted();
+    },
+    commit: () => session.release(),
+    rollBack: (error) => rollBack(session).then(() => error),
+  });
 }
 
-/** Runs the work. If the client closes meanwhile, it aborts the work and waits for the rollback. */
+/**
+ * The run of `withLease`, which sends one commit. If the client closes meanwhile, it aborts the
+ * work and waits for the rollback.
+ */
 function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Promise<T> {
   const { lease } = session;
+  const { clock, closeTimeoutMs } = client.options;
+  const { signal } = call.options;
   let isClosing = false;
   const forget = client.atClose(async () => {
     isClosing = true;
     lease.abort.abort(closedError());
-    const { clock, closeTimeoutMs } = client.options;
     const ended = running.catch(() => {});
     await withinGrace(clock, ended, session.signal, closeTimeoutMs);
   });
   lease.atEnd(forget);
-  const running = runWork(session, call, () => {
-    if (isClosing) throw closedError();
-    return assertStillHeld(session);
+  if (signal !== undefined) session.stopWorkWith(signal);
+  const work = () => session.startWork(() => call.work?.(session) as T | Promise<T>) as Promise<T>;
+  const running = runUnderLease(work, {
+    check() {
+      // The work has committed by itself, and nothing can undo that.
+      if (lease.isCommitted) return;
+      signal?.throwIfAborted();
+      if (isClosing) throw closedError();
+      return assertStillHeld(session);
+    },
+    commit() {
+      if (session.isGivenUp) throw closedError();
+      if (signal === undefined) return session.release();
+      return despiteAbort(clock, signal, (late) => session.release({ signal: late }), asUnknown);
+    },
+    async rollBack(error) {
+      await rollBack(session);
+      return lease.mayHaveCommitted ? asUnknown(error) : error;
+    },
   });
   // The work has reached its first `await`. A later read must also find out if the lease is lost.
   lease.grantedState = undefined;
   return running;
 }
 
-/** The run of `withLease`. It sends one commit, and passes on every error as it is. */
-function runWork<T>(
-  session: LeaseSession,
-  { options: { signal }, work }: WorkCall<T>,
-  check?: () => Promise<void>,
-): Promise<T> {
-  // No `instanceof`: the session may come from another copy of this library.
-  if (signal !== undefined && "stopWorkWith" in session) (session as Session).stopWorkWith(signal);
-  return runUnderLease(() => work?.(session) as T | Promise<T>, {
-    check() {
-      signal?.throwIfAborted();
-      return check?.();
-    },
-    commit: () => session.release({ signal }),
-    async rollBack(error) {
-      // If the rollback fails the lease expires anyway; the error of `work` matters more.
-      await session.release({ rollback: true }).catch(() => {});
-      return error;
-    },
-  });
+/** If the rollback fails the lease expires anyway; the error of the work matters more. */
+function rollBack(session: LeaseSession): Promise<void> {
+  return session.release({ rollback: true }).catch(() => {});
 }
 
 /** How the lease of a piece of work ends. */

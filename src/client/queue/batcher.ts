@@ -28,6 +28,11 @@ export class Batcher<Request, Result> {
     return new Promise((resolve, reject) => this.join({ request, resolve, reject }));
   }
 
+  /** What has been asked for in this turn, and is not served yet. */
+  get requests(): Request[] {
+    return this.#group.map(({ request }) => request);
+  }
+
   /** Also for a member that an earlier group has left unsettled. */
   join(member: Batched<Request, Result>): void {
     if (this.#group.push(member) === 1) this.#atEndOfTurn(this.flush);

@@ -3,10 +3,9 @@ import { failure, LockdApiError } from "../../api/errors.ts";
 import { plainJson } from "../../api/json-text.ts";
 import { lastErrorOf } from "../../api/last-error.ts";
 import type { DamagedLetter, Delivery, ExtendResult, MessageAddress } from "../../api/queues.ts";
-import type { ClientClock } from "../../platform/client-ports.ts";
 import { copyOfJson } from "../arguments/copies.ts";
 import { blockSeconds, checkOwner, secondsOf } from "../calls/call-options.ts";
-import { type Hold, heldSince, meansLeaseLost } from "../leases/lease-keeper.ts";
+import { meansLeaseLost } from "../leases/lease-keeper.ts";
 import type { DequeueOptions } from "./queue-types.ts";
 
 /** Deliveries after which a message enqueued by the library or CLI becomes a dead letter. */
@@ -38,23 +37,6 @@ export function visibilityOf(result: Delivery | ExtendResult) {
 
 /** Assumed visibility timeout when the server reports none. */
 export const visibilityMsUnknown = 30_000;
-
-/**
- * Without `sentAt`, the delivery may have been buffered for a while. Its age can only be estimated
- * from wall clocks, which may disagree, so it is capped at half the lease time: enough to extend at
- * once.
- */
-export function holdOnArrival(
-  { visibilityMs, leaseExpiresAt }: ReturnType<typeof visibilityOf>,
-  clock: ClientClock,
-  sentAt: number | undefined,
-): Hold {
-  const ttlMs = visibilityMs || visibilityMsUnknown;
-  if (sentAt !== undefined) return heldSince(sentAt, ttlMs);
-  const leftMs = leaseExpiresAt.getTime() - clock.wallMs();
-  const waitedMs = Math.min(ttlMs / 2, Math.max(0, ttlMs - leftMs));
-  return heldSince(clock.monotonicMs() - waitedMs, ttlMs);
-}
 
 /** The attributes of a delivery, which a handler may change without changing the next one. */
 export function attributesOf({ attributes }: Delivery): Record<string, unknown> {

@@ -21,8 +21,8 @@ export interface MessageInfo {
   readonly delivery: Delivery;
   readonly endpoint: string;
   readonly onCloseDelayMs?: number | undefined;
-  /** By the client's clock, from before the message was asked for. */
-  readonly sentAt?: number;
+  /** By the client's clock, the earliest time at which the lease can have begun. */
+  readonly sentAt: number;
   /** Reads the state of the caller's transaction, if the message was dequeued in one. */
   readonly txnState?: ((call: TransportCall) => Promise<TxnState>) | undefined;
 }

@@ -1,22 +1,20 @@
 import { LockdApiError, LockdConfigError, MessageSettledError } from "../../api/errors.ts";
 import { errorInfo } from "../../api/last-error.ts";
-import type {
-  DequeueRequest,
-  ExtendResult,
-  MessageAddress,
-  NackRequest,
-} from "../../api/queues.ts";
-import type { TxnState } from "../../api/transactions.ts";
+import type { ExtendResult, MessageAddress, NackRequest } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import { isRetryable } from "../calls/error-tests.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
-import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../calls/outcome.ts";
-import { isOutcomeUnknown, type LeaseHost, SerialQueue } from "../leases/held-lease.ts";
+import {
+  asUnknown,
+  mayHaveTakenEffect,
+  statedOutcome,
+  unknownIfAborted,
+} from "../calls/outcome.ts";
+import { isOutcomeUnknown, SerialQueue } from "../leases/held-lease.ts";
 import { type Hold, heldSince } from "../leases/lease-keeper.ts";
-import { deliveryShortenedTo, warnOfShort } from "../leases/short-lease.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { isProxyResponse } from "../retry/failures.ts";
@@ -27,7 +25,6 @@ import {
   addressOf,
   attributesOf,
   copyOfLastError,
-  holdOnArrival,
   isStaleEtag,
   meansMessageLost,
   visibilityMsUnknown,
@@ -37,28 +34,11 @@ import {
 import type { Extender, MessageHost, MessageInfo } from "./message-parts.ts";
 import { type Failure, isPermanent } from "./permanent-error.ts";
 import { messageSignatures } from "./queue-signatures.ts";
-import { QueueState } from "./queue-state.ts";
+import type { QueueState } from "./queue-state.ts";
 import type { QueueMessage } from "./queue-types.ts";
 import { redeliveryPauseMs } from "./retry-pauses.ts";
 
 type Settlement = "ack" | "nack" | "defer";
-
-/** Wraps a delivery for library users, with its state if that was requested. */
-export function receivedMessage(
-  client: MessageHost & LeaseHost,
-  fields: MessageInfo,
-  { txnId, visibilityTimeoutSeconds: requested }: DequeueRequest,
-): Message {
-  const { delivery, endpoint } = fields;
-  const granted = deliveryShortenedTo(delivery, requested);
-  warnOfShort(client.options, "a message", { granted, requested });
-  const { state } = delivery;
-  const txnState = async (call: TransportCall): Promise<TxnState> =>
-    (await client.lockd.transactions.replay({ txnId: delivery.txnId }, call)).state;
-  const info = txnId === undefined ? fields : { ...fields, txnState };
-  if (state === undefined) return new Message(client, info);
-  return new Message(client, info, new QueueState(client, delivery, state, endpoint));
-}
 
 /** One delivery of a message. Its calls run one at a time. */
 export class Message implements QueueMessage {
@@ -126,7 +106,7 @@ export class Message implements QueueMessage {
     const { visibilityMs, leaseExpiresAt } = visibilityOf(delivery);
     this.visibilityMs = visibilityMs;
     this.leaseExpiresAt = leaseExpiresAt;
-    this.hold = holdOnArrival(this, host.options.clock, info.sentAt);
+    this.hold = heldSince(info.sentAt, visibilityMs || visibilityMsUnknown);
     this.attributes = attributesOf(delivery);
     this.payload = new ReadOnceBody(delivery.payload, delivery.payloadBytes);
     if (delivery.txnId !== "") this.txnId = delivery.txnId;
@@ -355,7 +335,9 @@ export class Message implements QueueMessage {
   ): Promise<void> {
     if (how === "ack" && !this.settled) this.drainOver?.throwIfAborted();
     const settle = () => this.#settleNow(how, () => work(this.#transportOptions(o)));
-    await this.#withoutExtender(() => this.#calls.run(settle, callOptions(o).signal));
+    const { signal } = callOptions(o);
+    const send = () => this.#calls.run(settle, signal);
+    await this.#withoutExtender(() => unknownIfAborted(how === "ack" ? signal : undefined, send));
   }
 
   /** Undefined if the message was settled in this way before. */

@@ -1,7 +1,6 @@
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { Enqueue } from "../../api/message-batch.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import { copyOfError } from "../../api/with-details.ts";
 import {
   checkOptions,
   invalidOption,
@@ -10,9 +9,17 @@ import {
 } from "../arguments/argument-checks.ts";
 import { copyOfBody, copyOfJson } from "../arguments/copies.ts";
 import { jsonBody, streamedBody } from "../calls/body-input.ts";
-import { callOptions, isStreamLost, positiveMs, transportOptions } from "../calls/call-options.ts";
+import {
+  blockSecondsLeft,
+  callOptions,
+  isStreamLost,
+  positiveMs,
+  transportOptions,
+} from "../calls/call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts";
 import { ClientBase } from "../calls/client-base.ts";
+import { unknownIfAborted } from "../calls/outcome.ts";
+import { isLate } from "../leases/late-grants.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import {
   giveUp,
@@ -22,7 +29,8 @@ import {
   StreamEnded,
 } from "../retry/retry.ts";
 import type { OutgoingMessage } from "./enqueue-batches.ts";
-import { type Message, receivedMessage } from "./message.ts";
+import { confirmDelivery } from "./late-deliveries.ts";
+import type { Message } from "./message.ts";
 import { consumerFields, maxDeliveriesDefault } from "./message-fields.ts";
 import { queueAdmin } from "./queue-admin.ts";
 import * as results from "./queue-results.ts";
@@ -31,7 +39,6 @@ import { newMessage } from "./queue-signatures.ts";
 import type {
   DequeueOptions,
   EnqueueOptions,
-  EnqueueResult,
   NewMessage,
   Payload,
   QueueClient,
@@ -40,6 +47,7 @@ import type {
   StatefulMessage,
   SubscribeOptions,
 } from "./queue-types.ts";
+import { receivedMessage } from "./received-message.ts";
 import { handleAll, messages, subscriptionConfig } from "./subscription.ts";
 
 /** Milliseconds before a watch connects again. */
@@ -56,18 +64,20 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
       namespace: this.namespace,
       call,
     });
-    const { enqueues, gatheredEnqueues } = this.shared;
+    const { enqueues, batchedEnqueues, gatheredEnqueues } = this.shared;
+    if (message.request.txnId !== undefined) {
+      return results.enqueueResult(await enqueues.alone(message));
+    }
     // A batch can belong to one trace only.
-    const isAlone = message.request.txnId !== undefined || this.options.isTraced();
-    const sent = isAlone ? enqueues.alone(message) : gatheredEnqueues.add(message);
+    const isAlone = this.options.isTraced();
+    const sent = isAlone ? batchedEnqueues.alone(message) : gatheredEnqueues.add(message);
     return results.enqueueResult(await sent);
   };
 
   readonly enqueueMany: QueueClient["enqueueMany"] = async (queue, given, o) => {
-    const { enqueues } = this.shared;
+    const { enqueues, batchedEnqueues } = this.shared;
     const { correlationId = enqueues.newCorrelationId(), ...limits } = transportOptions(this, o);
     const call = { ...limits, correlationId };
-    const limit = new CallLimit(this.options.clock, call);
     const common = callOptions(o);
     if (common.dedupeKey) throw invalidOption("enqueueMany: give each message its own dedupeKey");
     if (common.unique) throw invalidOption("enqueueMany: give each message its own unique key");
@@ -75,14 +85,9 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     const all = mapMessages(given, (one) =>
       outgoingMessage(queue, one.payload, withDefaults(one, common), defaults),
     );
-    const enqueued: EnqueueResult[] = [];
-    for (const batch of enqueues.split(all)) {
-      for await (const sent of enqueues.inOrder(batch, limit)) {
-        if ("error" in sent) throw copyOfError(sent.error, { enqueued: enqueued.length });
-        for (const result of sent.results) enqueued.push(results.enqueueResult(result));
-      }
-    }
-    return enqueued;
+    const send = () => batchedEnqueues.many(all, call);
+    const sent = await (common.txnId === undefined ? unknownIfAborted(call.signal, send) : send());
+    return sent.map((result) => results.enqueueResult(result));
   };
 
   readonly dequeue: QueueClient["dequeue"] = async (queue, o) => {
@@ -135,15 +140,31 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     o: DequeueOptions & CallOptions,
     withState: boolean,
   ): Promise<Message[]> {
-    const call = this.notingCall(o);
+    const { clock } = this.options;
     const { namespace = this.namespace, pageSize, onCloseDelayMs } = o;
-    const request = { ...consumerFields(queue, o), pageSize, withState, namespace };
+    const fields = { ...consumerFields(queue, o), pageSize, withState, namespace };
+    const startedMs = clock.monotonicMs();
+    const limit = new CallLimit(clock, o);
+    let request = fields;
+    let call = this.notingCall(o);
     try {
-      const deliveries = await this.lockd.queues.dequeue(request, call);
-      const { endpoint } = call;
-      return deliveries.map((delivery) =>
-        receivedMessage(this, { delivery, endpoint, onCloseDelayMs }, request),
-      );
+      // The call is repeated if the leases of all its messages have ended on their way.
+      for (;;) {
+        const sentAt = clock.monotonicMs();
+        const deliveries = await this.lockd.queues.dequeue(request, call);
+        const { endpoint } = call;
+        const taken = deliveries.map((delivery) =>
+          receivedMessage(this, { delivery, endpoint, onCloseDelayMs, sentAt }, request),
+        );
+        if (!taken.some(({ hold }) => isLate(hold, clock))) return taken;
+        const confirming = taken.map((one) => confirmDelivery(this, one, request, o.signal));
+        const isHeld = await Promise.all(confirming);
+        if (isHeld.includes(true)) return taken.filter((_message, at) => isHeld[at]);
+        if (request.waitSeconds < 0) return [];
+        const waitedMs = clock.monotonicMs() - startedMs;
+        request = { ...fields, waitSeconds: blockSecondsLeft(fields.waitSeconds, waitedMs, true) };
+        call = this.notingCall(limit.left);
+      }
     } catch (error) {
       if (error instanceof LockdApiError && error.code === "waiting") return [];
       throw error;

@@ -2,7 +2,7 @@ import type { Lockd } from "../../api/lockd.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { type ClientBase, ClientShared, type DrainListener } from "../calls/client-base.ts";
 import type { ResolvedSessionOptions } from "../calls/client-options.ts";
-import { enqueueBatcher } from "./batched-enqueues.ts";
+import { BatchedEnqueues } from "./batched-enqueues.ts";
 import { EnqueueBatches } from "./enqueue-batches.ts";
 import type { Message } from "./message.ts";
 import type { Extender } from "./message-parts.ts";
@@ -20,8 +20,9 @@ export class QueueShared extends ClientShared {
   /** Undefined where no worker thread can be used. */
   readonly extending: BackgroundExtenders | undefined;
   readonly enqueues: EnqueueBatches;
+  readonly batchedEnqueues: BatchedEnqueues;
   /** Other installed versions of this library use the batcher by this name. */
-  readonly gatheredEnqueues: ReturnType<typeof enqueueBatcher>;
+  readonly gatheredEnqueues: BatchedEnqueues["batcher"];
 
   constructor(
     open: (onDraining: DrainListener) => Lockd,
@@ -31,7 +32,8 @@ export class QueueShared extends ClientShared {
     super(open, options);
     this.extending = extending;
     this.enqueues = new EnqueueBatches(this.lockd, options.clock);
-    this.gatheredEnqueues = enqueueBatcher(this.enqueues, options.clock);
+    this.batchedEnqueues = new BatchedEnqueues(this.enqueues, options.clock);
+    this.gatheredEnqueues = this.batchedEnqueues.batcher;
   }
 }
 

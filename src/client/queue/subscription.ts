@@ -8,14 +8,17 @@ import type { CallOptions } from "../calls/call-types.ts";
 import { checkedNamespace } from "../calls/client-options.ts";
 import { timeLimit } from "../calls/common-options.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
+import { isLate, isStale } from "../leases/late-grants.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
 import { Consumer, idlePauseMs } from "./consumer.ts";
 import { loopExtender } from "./extending-thread.ts";
-import { type Message, receivedMessage } from "./message.ts";
+import { afterExtension, confirmDelivery, DeliveryTimes } from "./late-deliveries.ts";
+import type { Message } from "./message.ts";
 import { consumerFields } from "./message-fields.ts";
 import type { QueueHost } from "./queue-shared.ts";
 import type { HandlerOptions, QueueMessage, SubscribeOptions } from "./queue-types.ts";
+import { receivedMessage } from "./received-message.ts";
 
 /** Milliseconds before a subscription is reopened: just enough to avoid a busy loop. */
 const subscribePauseMs = 1;
@@ -64,18 +67,25 @@ export function messages(
   client: QueueHost,
   { request, call, onCloseDelayMs }: SubscriptionConfig,
 ): AsyncGenerator<Message> {
+  const { clock } = client.options;
   const waits = (request.waitSeconds ?? 0) >= 0;
   const failsOver = waits && client.options.mayFailOver;
   let hasDelivered = false;
   async function* subscribeOnce(): AsyncGenerator<Message> {
     hasDelivered = false;
     const subscribing = client.notingCall(call);
+    const times = new DeliveryTimes(clock);
     const stream = await client.lockd.queues.subscribe(request, subscribing);
     try {
       for await (const delivery of stream) {
         hasDelivered = true;
-        const parts = { delivery, endpoint: subscribing.endpoint, onCloseDelayMs };
-        yield receivedMessage(client, parts, request);
+        const sentAt = times.earliestMs(delivery);
+        const parts = { delivery, endpoint: subscribing.endpoint, onCloseDelayMs, sentAt };
+        const message = receivedMessage(client, parts, request);
+        const isPrompt = !isLate(message.hold, clock);
+        if (isPrompt || (await confirmDelivery(client, message, request, call.signal)))
+          yield message;
+        times.note(message);
       }
       call.signal?.throwIfAborted();
     } finally {
@@ -90,7 +100,6 @@ export function messages(
     const isServerGone = error instanceof StreamEnded || isStreamLost(error);
     return failsOver && isServerGone ? retryAfter(failoverPauseMs) : giveUp(error);
   };
-  const { clock } = client.options;
   return retryStream(subscribeOnce, { clock, signal: call.signal, policy, endless: failsOver });
 }
 
@@ -115,7 +124,7 @@ export async function handleAll(
       ended.abort();
     },
     work: async (message) => {
-      const limits = { stopped, limitMs: terms.limitMs, abandonsAtStop: false };
+      const limits = { ending: stopped, stopped, limitMs: terms.limitMs, abandonsAtStop: false };
       const handled = await handleMessage(client, message, limits, async (signal) =>
         handler(message, signal()),
       );
@@ -126,7 +135,7 @@ export async function handleAll(
         if (failure === undefined || isServerTooOld(error)) throw error;
         logger.warn("client.queue.nack_failed", { error: String(error) });
       });
-      if (failure !== undefined) throw failure.error;
+      if (failure !== undefined && message.isSeen) throw failure.error;
     },
     failed: async (error) => {
       throw error;
@@ -148,6 +157,8 @@ type HandlerResult =
   | { readonly kind: "stopped"; readonly error: unknown };
 
 interface HandlerLimits {
+  /** Aborts when no more handlers are to start. */
+  readonly ending: AbortSignal;
   /** Aborts when the consumer is to stop. */
   readonly stopped: AbortSignal;
   readonly limitMs: number | undefined;
@@ -159,17 +170,36 @@ interface HandlerLimits {
   readonly drainOver?: AbortSignal;
 }
 
+type RunHandler = (signal: () => AbortSignal) => Promise<void>;
+
+/**
+ * As `runHandler`, if the message's lease surely runs: another handler may have blocked the event
+ * loop since it arrived. Otherwise the result is `stopped`, and the message stays unseen.
+ */
+export function handleMessage(
+  client: QueueHost,
+  message: Message,
+  limits: HandlerLimits,
+  run: RunHandler,
+): Promise<HandlerResult> {
+  if (!isStale(message.hold, client.options.clock)) return runHandler(client, message, limits, run);
+  return afterExtension(client, message, limits.ending, () => {
+    limits.ending.throwIfAborted();
+    return runHandler(client, message, limits, run);
+  }).catch((error: unknown) => ({ kind: "stopped", error }));
+}
+
 /**
  * Runs a handler for a message while the message's lease is extended. A lost lease aborts the
  * handler's signal, too; the handler is still awaited. A handler that reaches its limit has failed
  * however it ends then, because it may have returned early. For the same reason, one that outlasts
  * a drain was stopped. Never rejects.
  */
-export async function handleMessage(
+async function runHandler(
   client: QueueHost,
   message: Message,
   { stopped, limitMs, abandonsAtStop, txSignal, drainOver }: HandlerLimits,
-  run: (signal: () => AbortSignal) => Promise<void>,
+  run: RunHandler,
 ): Promise<HandlerResult> {
   const { clock, closeTimeoutMs } = client.options;
   const limit = { signal: abandonsAtStop ? stopped : undefined, timeoutMs: limitMs };

@@ -7,6 +7,7 @@ import { failure, type LockdApiError, LockdConfigError } from "../../api/errors.
 import { untilAborted } from "../../platform/pause.ts";
 import { callOptions, limitedSignal } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
+import { asUnknown } from "../calls/outcome.ts";
 import { call, type OptionKinds } from "../calls/signatures.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
 import { tooBusyError } from "../leases/acquire-for-update.ts";
@@ -94,6 +95,8 @@ async function runOnce<T, Tx extends RunningTransaction>(
     if ((!isCommitting && (await tx.rollBack()) === "commit") || tx.isAcked) {
       return { kind: "failed", error: committedBeforeError(tx.txnId, error), again: false };
     }
+    // The rollback has not shown what became of the ack.
+    if (tx.mayBeAcked) return { kind: "failed", error: asUnknown(error), again: false };
     // A second run could apply the work twice.
     if (tx.mayHaveCommitted || !tx.isWorthRerun(error))
       return { kind: "failed", error, again: false };

@@ -114,6 +114,11 @@ export class RunningTransaction implements TransactionCalls {
     return this.#parts.some(({ messages }) => messages.isAcked);
   }
 
+  /** True also if such an ack had no response. */
+  get mayBeAcked(): boolean {
+    return this.#parts.some(({ messages }) => messages.mayBeAcked);
+  }
+
   /** True if a key or message takes part on our own store. */
   get holdsAnything(): boolean {
     return this.#home.held.length > 0 || this.#home.messages.hasEnqueued;

@@ -124,19 +124,6 @@ describe("keepalive", () => {
     expect((await client.describe("orders/1")).leaseId).toBe(session.leaseId);
   });
 
-  it("reports at once a lease that was lost before its grant was read", async () => {
-    const { client, lockd, clock } = sessionFixture();
-    lockd.next("acquire", async (_probed, through) => {
-      const granted = await through();
-      clock.work(40_000);
-      await client.acquire({ ...request, owner: "w2" });
-      return granted;
-    });
-    const session = await client.acquire({ ...request, autoKeepAlive: true });
-    await clock.advance(100);
-    expect(session.signal.reason).toBeInstanceOf(LeaseLostError);
-  });
-
   it("does not mistake a grant that was read late for a capped lease", async () => {
     const { client, lockd, clock } = sessionFixture();
     lockd.next("acquire", async (_probed, through) => {

@@ -89,7 +89,7 @@ function withQueues(engine: ServedLockd, queues: Queues): ServedLockd {
 
 /** Moves time until `done` says so. */
 export async function advanceUntil(
-  { clock }: QueueFixture,
+  { clock }: Pick<QueueFixture, "clock">,
   done: () => boolean,
   stepMs = 10,
 ): Promise<void> {
