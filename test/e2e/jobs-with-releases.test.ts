@@ -1,8 +1,8 @@
-/** What the servers of earlier releases make of the features of jobs that they lack. */
+/** What the servers of past releases make of the features of jobs that 0.4.0 has added. */
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient, type Lockd, PermanentError } from "../../src/index.ts";
-import { checkoutOf, releases } from "../support/releases.ts";
+import { checkoutOf, type Release, releases, releasesBefore } from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
 
 const daily = { cron: "@daily", queue: "q" };
@@ -18,7 +18,8 @@ const calls: Readonly<Record<string, (lockd: Lockd) => Promise<unknown>>> = {
   run: (lockd) => lockd.schedules.run("n"),
 };
 
-test.each(releases)("a server of %s is reported as too old", async (release) => {
+/** Starts a server of the release, and returns its address. */
+async function serve(release: Release): Promise<string> {
   const program = [process.execPath, path.join(await checkoutOf(release), "bin/lockd.js")];
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.remove());
@@ -29,7 +30,13 @@ test.each(releases)("a server of %s is reported as too old", async (release) => 
     await server.ended;
   });
   await server.waitForStderr('"address":"http:');
-  const endpoints = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
+  return /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
+}
+
+const tooOldReleases = releasesBefore("0.4.0");
+
+test.each(tooOldReleases)("a server of %s is reported as too old", async (release) => {
+  const endpoints = await serve(release);
   const tooOld = { code: "server_too_old" };
   for (const wire of ["first", "never"] as const) {
     await using lockd = createClient({ endpoints, wire });
@@ -44,5 +51,27 @@ test.each(releases)("a server of %s is reported as too old", async (release) => 
     const again = await lockd.dequeue("q", { owner: "w" });
     expect(again?.failureAttempts).toBe(1);
     await again?.ack({ result: "ignored" });
+  }
+});
+
+test.each(releases.slice(tooOldReleases.length))("a server of %s has them", async (release) => {
+  const endpoints = await serve(release);
+  for (const wire of ["first", "never"] as const) {
+    await using lockd = createClient({ endpoints, wire, namespace: wire });
+    await lockd.queues.setKeep("q", 600_000);
+    const { messageId } = await lockd.enqueue("q", "old", { unique: "k" });
+    await lockd.enqueue("q", "new", { unique: "k", replace: true });
+    const [again] = await lockd.enqueueMany("q", [{ payload: "x", unique: "k" }]);
+    expect(again).toMatchObject({ messageId, duplicate: true });
+    const job = await lockd.dequeue("q", { owner: "w" });
+    await job?.ack({ result: await job.payload.text() });
+    expect(await lockd.queues.wait("q", messageId)).toBe("new");
+
+    await lockd.schedules.add("n", { ...daily, noOverlap: true });
+    await lockd.schedules.run("n");
+    const scheduled = await lockd.dequeue("q", { owner: "w" });
+    await scheduled?.nack({ error: new PermanentError("no") });
+    const queues = await Array.fromAsync(lockd.queues.list());
+    expect(queues.find(({ namespace }) => namespace === wire)).toMatchObject({ dead: 1 });
   }
 });

@@ -1,4 +1,4 @@
-/** Past releases read what `modify` has written, and their servers serve it through a lease. */
+/** Past releases read what `modify` has written, and their servers serve it. */
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient, type Lockd, openLockd } from "../../src/index.ts";

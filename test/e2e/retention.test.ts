@@ -3,7 +3,7 @@ import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { createClient } from "../../src/index.ts";
-import { checkoutOf, type Release, releases } from "../support/releases.ts";
+import { checkoutOf, type Release, releases, releasesBefore } from "../support/releases.ts";
 import { until } from "../support/until.ts";
 import { type RunningProcess, Sandbox } from "./sandbox.ts";
 
@@ -73,7 +73,33 @@ test("a server deletes a key, and clients of past releases go on above its token
   }
 });
 
-describe.each(releases)("release %s", (release) => {
+const lockedOut = releasesBefore("0.4.0");
+
+test.each(releases.slice(lockedOut.length))(
+  "release %s goes on above the token of a deleted key, also after restoring a backup",
+  async (release) => {
+    const [sandbox, program] = [newSandbox(), await programOf(release)];
+    const old = (...words: string[]) => sandbox.runProgram([...program, ...words]);
+    const server = stopAtEnd(await sandbox.serve([...serving, "--sweeper-interval=100ms"]));
+    const target = ["--server", server.url, "--disable-mtls"];
+    expect((await sandbox.run([...turnOn, ...target])).code).toBe(0);
+    await using lockd = createClient({ endpoints: server.url });
+    const last = await lockd.withLease("k", async ({ fencingToken }) => fencingToken);
+    await until(async () => (await lockd.describe("k")).updatedAt === undefined);
+    expect(await sandbox.run(["backup", "new.backup", ...target])).toMatchObject({ code: 0 });
+    server.child.kill();
+    await server.ended;
+
+    const restored = `disk://${sandbox.directory}/restored`;
+    expect(await old("restore", "new.backup", "--store", restored)).toMatchObject({ code: 0 });
+    for (const store of [sandbox.storeUrl, restored]) {
+      const { stdout } = await old("acquire", "k", "--json", "--store", store);
+      expect(JSON.parse(stdout).fencing_token).toBeGreaterThan(last);
+    }
+  },
+);
+
+describe.each(lockedOut)("release %s", (release) => {
   test.each(["plain", "encrypted", "shared log"])("refuses a store that is %s", async (kind) => {
     const [sandbox, program] = [newSandbox(), await programOf(release)];
     const old = (...words: string[]) => sandbox.runProgram([...program, ...words]);

@@ -9,6 +9,11 @@ export type Release = keyof typeof commits;
 
 export const releases = Object.keys(commits) as readonly Release[];
 
+/** The releases that lack what `version` has added. */
+export function releasesBefore(version: Release): readonly Release[] {
+  return releases.slice(0, releases.indexOf(version));
+}
+
 export const currentAndReleases = ["this checkout", ...releases] as const;
 
 /** The folder of a built checkout. A release is built once, from the git history. */
