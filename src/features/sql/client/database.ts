@@ -1,5 +1,6 @@
 import { isDecider } from "../../../api/deciders.ts";
 import { closedError } from "../../../api/transport-call.ts";
+import { reasonOf } from "../../../api/usage-error.ts";
 import { invalidOption } from "../../../client/arguments/argument-checks.ts";
 import { checkCalls } from "../../../client/arguments/checked-calls.ts";
 import { type ClientLogger, warnProgram } from "../../../client/calls/client-options.ts";
@@ -48,7 +49,13 @@ export async function openPostgres(
   source: PostgresSource,
 ): Promise<Database<unknown>> {
   const { postgresAdapter } = await import("./postgres/adapter.ts");
-  const adapter = await postgresAdapter(source);
+  const onLateFailure = (error: unknown): void => {
+    const message =
+      "a transaction is committed, but the driver's transaction(work) has failed afterwards, so " +
+      `any SQL that was sent after the end of work is lost: ${reasonOf(error)}`;
+    warnProgram(client.options.logger, "client.database.late_failure", message);
+  };
+  const adapter = await postgresAdapter(source, { onLateFailure });
   const { sharedPoolerWarning, sharesPooler } = await import("./postgres/pooler.ts");
   if (await sharesPooler(source, client.options.place?.()))
     warnOfPooler(client, sharedPoolerWarning);

@@ -111,6 +111,16 @@ export class CommittedWithoutSql extends LockdApiError {
   }
 }
 
+/** The database has committed, but a store was restored or replaced, or forced to roll back. */
+export class CommittedWithoutStore extends LockdApiError {
+  constructor(txnId: string, cause?: unknown) {
+    const detail =
+      `the SQL of transaction ${txnId} is committed, but its store has rolled it back or no ` +
+      "longer knows it; do not repeat the SQL, and check its keys and messages";
+    super("txn_conflict", detail, { operation: "commit", outcomeUnknown: true, cause });
+  }
+}
+
 interface FurtherPart {
   /** The database's transaction. Recovery has none, and only reports. */
   readonly open?: ResourceTransaction<unknown>;

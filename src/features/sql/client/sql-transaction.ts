@@ -20,6 +20,7 @@ import type { StoreTransaction } from "../../../client/txn/txn-ports.ts";
 import { watchForDeadlocks } from "./deadlocks.ts";
 import {
   CommittedWithoutSql,
+  CommittedWithoutStore,
   databaseParticipant,
   type Participant,
   participantId,
@@ -242,6 +243,7 @@ export class SqlTransaction<Handle> {
   /**
    * Runs a step for the further databases, and then for the stores. A failure is only logged,
    * because recovery finishes whatever stays prepared.
+   * @throws if a store has ended otherwise than the database
    */
   async #each(step: (participant: Participant) => Promise<unknown>): Promise<void> {
     const results = await Promise.allSettled([...this.#databases].map(step));
@@ -250,6 +252,7 @@ export class SqlTransaction<Handle> {
       if (result.status === "fulfilled") continue;
       this.mayHaveCommitted ||= result.reason instanceof CommittedWithoutSql;
       if (result.reason instanceof CommittedWithoutSql) throw result.reason;
+      if (result.reason instanceof CommittedWithoutStore) throw result.reason;
       const fields = { txn_id: this.#txnId, error: String(result.reason) };
       this.#recovery.logger.warn("client.database.report_failed", fields);
     }
@@ -259,12 +262,15 @@ export class SqlTransaction<Handle> {
     // A further database has not committed yet. Recovery tells the stores once it has.
     const mustWait = this.#databases.size > 0 && this.#stores.includes(participant);
     if (state === "commit" && mustWait) return state;
-    const outcome = await participant.report(state, this.#fingerprint);
+    const outcome = await participant.report(state, this.#fingerprint).catch((error: unknown) => {
+      const isLost = state === "commit" && hasCode(error, "txn_not_found", "txn_conflict");
+      throw isLost ? new CommittedWithoutStore(participant.rowId, error) : error;
+    });
     this.#databases.delete(participant);
     await this.#recovery.forget(participant);
     if (state === "commit" && outcome === "rollback") {
-      // The store was restored, or an operator has forced the rollback.
       this.#recovery.logger.warn("client.database.outcomes_differ", { txn_id: participant.rowId });
+      throw new CommittedWithoutStore(participant.rowId);
     }
     return outcome;
   }
@@ -301,11 +307,15 @@ export class SqlTransaction<Handle> {
 
   /** The error for a transaction that is surely rolled back, although a step may be in doubt. */
   #rollbackError(cause: unknown): unknown {
-    const isUnknownId = cause instanceof LockdApiError && cause.code === "txn_not_found";
+    const isUnknownId = hasCode(cause, "txn_not_found");
     const isInDoubt = cause instanceof LockdError && cause.outcomeUnknown;
     if (cause instanceof CommittedWithoutSql) this.mayHaveCommitted = true;
     if (this.mayHaveCommitted || !(isInDoubt || isUnknownId)) return cause;
     const detail = `transaction ${this.#txnId} was rolled back: ${reasonOf(cause.cause ?? cause)}`;
     return failure("txn_conflict", detail, { operation: "commit", cause });
   }
+}
+
+function hasCode(error: unknown, ...codes: string[]): boolean {
+  return error instanceof LockdApiError && codes.includes(error.code);
 }

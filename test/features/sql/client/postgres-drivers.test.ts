@@ -194,6 +194,49 @@ describe.for(names.flatMap((name) => ["direct", "PgBouncer"].map((via) => [name,
       await expectOrders(1);
     });
 
+    test("a statement that is not awaited and fails splits no transaction", async (context) => {
+      const { database, lockd, program } = await start(context, name, route);
+      for (let id = 0; id < 8; id += 1) {
+        let forgotten: Promise<unknown> | undefined;
+        // Each of lockd's last statements in turn is followed by the one that fails.
+        const failLater = async (t: unknown) => {
+          for (let step = 0; step < id; step += 1)
+            await program.raw(t, "DO 'BEGIN PERFORM pg_sleep(0.01); END'");
+          await program.raw(t, "SELECT 1 / 0");
+        };
+        const done = program.shop.transaction(async (tx) => {
+          await tx.enqueue(`mails-${id}`, "thank you");
+          await tx.sql(async (t) => {
+            await program.insert(t, id);
+            forgotten = failLater(t).catch(() => {});
+          });
+        });
+        const confirmed = await done.then(() => 1).catch(() => 0);
+        await forgotten;
+        const rows = await database.query("SELECT FROM orders WHERE id = $1", [id]);
+        const mails = (await lockd.queueStats(`mails-${id}`)).pendingCandidates;
+        expect([rows.length, mails], `after ${id} statements`).toEqual([confirmed, confirmed]);
+      }
+    });
+
+    test("a serialization failure at the commit is tried again", async (context) => {
+      const { database, order, expectOrders } = await start(context, name, route);
+      // lockd checks the program's constraints earlier, but this one follows its own insert.
+      await database.query(`CREATE SEQUENCE commits;
+        CREATE FUNCTION conflict() RETURNS trigger LANGUAGE plpgsql AS
+          'BEGIN IF nextval(''commits'') = 1 THEN RAISE serialization_failure; END IF;
+            RETURN NULL; END';
+        CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON sold DEFERRABLE INITIALLY DEFERRED
+          FOR EACH ROW EXECUTE FUNCTION conflict();
+        CREATE FUNCTION sell() RETURNS trigger LANGUAGE plpgsql AS
+          'BEGIN SET CONSTRAINTS ALL DEFERRED; INSERT INTO sold VALUES (1); RETURN NULL; END';
+        CREATE TRIGGER sell AFTER INSERT ON lockd.outcomes
+          FOR EACH ROW WHEN (NEW.state = 'commit') EXECUTE FUNCTION sell()`);
+      await order(1, undefined, 1);
+      await expectOrders(1);
+      expect(await database.query("SELECT last_value FROM commits")).toEqual([{ last_value: "2" }]);
+    });
+
     test("more transactions than connections update one row", async (context) => {
       const { database, program, order } = await start(context, name, route);
       const sell = (t: unknown) => program.raw(t, "UPDATE sold SET count = count + 1");

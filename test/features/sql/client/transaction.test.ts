@@ -1,9 +1,10 @@
 /** What the body of a transaction with a database may do, beyond the conformance suite. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import type { DatabaseTransaction } from "../../../../src/client/types.ts";
 import { advancing, sessionFixture } from "../../../client/leases/session-fixture.ts";
 import { MemoryDatabase } from "../../../support/memory-database.ts";
 import { type MemoryHandle, MemoryPool } from "../../../support/memory-database-pool.ts";
+import { testEngine } from "../../../support/test-engine.ts";
 import { databaseFixture } from "./fixture.ts";
 
 test("without SQL the store commits alone, and the database hears nothing", async () => {
@@ -30,6 +31,32 @@ test("SQL alone finds out that its commit succeeded, and leaves no outcome row",
   expect(server.table("orders")).toEqual(["1"]);
   expect(server.outcomeRows()).toEqual([]);
 });
+
+test.each(["rolled back by force", "replaced"])(
+  "a commit is not confirmed if its store was %s meanwhile",
+  async (fate) => {
+    let beforeCommit = async (): Promise<unknown> => undefined;
+    const { shop, server, lockd, clock } = await databaseFixture({
+      travel: async (statement, leg) => {
+        if (statement === "commit" && leg === "request") await beforeCommit();
+      },
+    });
+    const body = async (tx: DatabaseTransaction<MemoryHandle>) => {
+      await tx.enqueue("mails", "thank you");
+      await tx.sql((db) => db.insert("orders", "1"));
+      const { transactions: empty } = testEngine().engine;
+      beforeCommit = async () =>
+        fate === "replaced"
+          ? vi.spyOn(lockd.transactions, "decide").mockImplementation((one) => empty.decide(one))
+          : lockd.transactions.resolve({ txnId: tx.txnId, state: "rollback", force: true });
+    };
+    await expect(advancing(clock, shop.transaction(body, { retries: 1 }))).rejects.toMatchObject({
+      outcomeUnknown: true,
+      message: expect.stringMatching(/SQL of transaction .* is committed/),
+    });
+    expect(server.table("orders")).toEqual(["1"]);
+  },
+);
 
 test("SQL commits when the only enqueue was a duplicate", async () => {
   const { shop, server, client } = await databaseFixture();

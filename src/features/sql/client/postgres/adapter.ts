@@ -10,6 +10,7 @@ import {
   type Connection,
   type Connections,
   connectionsOf,
+  notCommittedError,
   openMark,
   type Row,
   responseMsMax,
@@ -32,12 +33,14 @@ import {
   openSchema,
 } from "./schema.ts";
 
-/** Limits that tests shorten. */
+/** The limits are for tests, which shorten them. */
 export interface PostgresOptions {
   /** How long lockd waits for one of its own statements. Default 15 000. */
   readonly timeoutMs?: number | undefined;
   /** After this silence the database ends a transaction that has outcome rows. Default 30 000. */
   readonly idleMs?: number | undefined;
+  /** Called if a driver's `transaction` rejects although the transaction is committed. */
+  readonly onLateFailure?: ((error: unknown) => void) | undefined;
 }
 
 const rowsPerPage = 1000;
@@ -57,9 +60,9 @@ export function postgresAdapter(
 ): Promise<DatabaseAdapter<unknown> & WithOutbox>;
 export async function postgresAdapter(
   source: PostgresSource,
-  { timeoutMs = responseMsMax, idleMs = 30_000 }: PostgresOptions = {},
+  { timeoutMs = responseMsMax, idleMs = 30_000, onLateFailure }: PostgresOptions = {},
 ): Promise<DatabaseAdapter<unknown> & WithOutbox> {
-  const connections = connectionsOf(source, timeoutMs);
+  const connections = connectionsOf(source, timeoutMs, onLateFailure);
   try {
     const identity = await openSchema(connections);
     const adapter = new PostgresAdapter(connections, identity, { timeoutMs, idleMs });
@@ -101,13 +104,15 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
     const identity = this.#identity;
     const connection = await this.#connections.begin(naming(identity, txnId)).catch(identity.fail);
     let written: string | undefined;
-    let fingerprint: string | undefined;
+    let inserted: Row = {};
     return {
       db: connection.db,
       prepare: async (txnIds) => {
+        const columns = `${identity.fingerprint} AS fingerprint,
+          pg_current_xact_id()::text AS xact`;
         const insert = `INSERT INTO lockd.outcomes SELECT unnest(${textArray(txnIds)}), 'commit'
           FROM ${identity.here} AND ${openMark} = 'yes'
-          RETURNING ${checkedColumns(this.#settings, `${identity.fingerprint} AS fingerprint`)}`;
+          RETURNING ${checkedColumns(this.#settings, columns)}`;
         const run = async (statements: readonly string[]): Promise<Row[]> => {
           const limitMs = this.#timeoutMs * constraintsTimeFactor;
           const results = await connection.run(statements, limitMs).catch(async (error) => {
@@ -120,13 +125,16 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
         // If nothing was inserted, a second statement finds out why.
         identity.verify(rows.length > 0 ? rows : await run([identity.select()]), true);
         [written] = txnIds;
-        fingerprint = rows[0]?.fingerprint ?? undefined;
+        inserted = rows[0] ?? {};
       },
-      fingerprint: () => fingerprint,
+      fingerprint: () => inserted.fingerprint ?? undefined,
       commit: async () => {
+        if (connection.commitAndConfirm && inserted.xact) {
+          return await connection.commitAndConfirm(inserted.xact).catch(identity.failAtEnd);
+        }
         const isConfirmed = await connection.commit().catch(identity.failAtEnd);
         if (isConfirmed || written === undefined || (await this.#isCommitted(written))) return;
-        throw failure("database_unavailable", "PostgreSQL has not committed the transaction");
+        throw notCommittedError();
       },
       rollback: () => connection.rollback(),
       abandon: connection.abandon,

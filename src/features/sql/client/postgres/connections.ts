@@ -4,9 +4,9 @@
  */
 import { failure, LockdConfigError, SessionClosedError } from "../../../../api/errors.ts";
 import { isConnectionLost, sqlState } from "../../platform/failures.ts";
-import { transactionControl } from "../../platform/statements.ts";
+import { literal, transactionControl } from "../../platform/statements.ts";
 import type { PostgresClient, PostgresDriver, PostgresPool, PostgresSource } from "./driver.ts";
-import { checkSource, isPool } from "./driver.ts";
+import { checkSource, has, isPool } from "./driver.ts";
 
 /**
  * Columns are text, with one-word names, so that no setting of a driver converts or renames them.
@@ -20,6 +20,11 @@ export interface Connection {
   run(statements: readonly string[], limitMs: number): Promise<Row[][]>;
   /** False if it is not certain that the server has committed, although nothing has failed. */
   commit(): Promise<boolean>;
+  /**
+   * Replaces `commit` where that is never certain. It takes the server's id of the transaction.
+   * @throws unless the server has confirmed the commit
+   */
+  readonly commitAndConfirm?: (xactId: string) => Promise<void>;
   rollback(): Promise<void>;
   /** Absent if the program's later statements cannot be kept out. */
   readonly abandon?: () => void;
@@ -55,9 +60,21 @@ export function endedByProgramError(): LockdConfigError {
   return new LockdConfigError("invalid_option", message, { outcomeUnknown: true });
 }
 
-export function connectionsOf(source: PostgresSource, limitMs: number): Connections {
+export function notCommittedError(): Error {
+  const detail =
+    "PostgreSQL has not committed the transaction; perhaps a statement was not awaited";
+  return failure("database_unavailable", detail);
+}
+
+/** `onLateFailure` is called if a driver's `transaction` rejects after a confirmed commit. */
+export function connectionsOf(
+  source: PostgresSource,
+  limitMs: number,
+  onLateFailure: (error: unknown) => void = () => {},
+): Connections {
   checkSource(source);
-  return isPool(source) ? new PoolConnections(source, limitMs) : overDriver(source, limitMs);
+  if (isPool(source)) return new PoolConnections(source, limitMs);
+  return overDriver(source, limitMs, onLateFailure);
 }
 
 function within<T>(limitMs: number, work: PromiseLike<T>, hint = (): string => ""): Promise<T> {
@@ -249,10 +266,11 @@ export class PooledConnection implements Connection {
   }
 }
 
-/** The SQLSTATE of every statement that follows a failed one. */
-const failedTransaction = "25P02";
-
-function overDriver(driver: PostgresDriver<unknown>, limitMs: number): Connections {
+function overDriver(
+  driver: PostgresDriver<unknown>,
+  limitMs: number,
+  onLateFailure: (error: unknown) => void,
+): Connections {
   const start = async (opening: Promise<Connection>, statements: readonly string[]) => {
     const connection = await opening;
     const rows = await connection.run(statements, limitMs).catch(async (error) => {
@@ -261,26 +279,25 @@ function overDriver(driver: PostgresDriver<unknown>, limitMs: number): Connectio
     });
     return { connection, rows };
   };
-  /** True once `transaction` has resolved after `work` threw, which the first probe would show. */
-  let hidesErrors = false;
-  const onHiddenError = (): void => {
-    hidesErrors = true;
-  };
   return {
     async begin(first = []) {
-      const opening = openTransaction(driver, limitMs, onHiddenError);
+      const opening = openTransaction(driver, limitMs);
       const { connection } = await start(opening, [markOpen, ...first]);
-      // PostgreSQL responds to COMMIT with a rollback, and without an error, only if the
-      // transaction has failed or ended before. Drivers hide that, so the last statement checks.
-      const commit = async (): Promise<boolean> => {
-        const checked = await start(opening, [`SELECT ${openMark} AS open`]).catch((error) => {
-          if (sqlState(error) !== failedTransaction) throw error;
-        });
-        const isOpen = checked?.rows[0]?.[0]?.open === "yes";
-        await (isOpen ? connection.commit() : connection.rollback());
-        return isOpen && !hidesErrors;
+      // A unit of work, as in MikroORM, is written after `work`, so only its driver may commit.
+      if (has(connection.db, "flush")) return connection;
+      // After a failed statement PostgreSQL responds to COMMIT with a rollback, and drivers hide
+      // that. So lockd commits, and asks for the result. The chain keeps the connection with this
+      // transaction, also behind a pooler, and leaves the driver an empty transaction to end.
+      const commitAndConfirm = async (xactId: string): Promise<void> => {
+        const select = `SELECT pg_xact_status(${literal(xactId)}::xid8) AS status`;
+        const { rows } = await start(opening, ["COMMIT AND CHAIN", select]);
+        if (rows[1]?.[0]?.status !== "committed") {
+          await connection.rollback();
+          throw notCommittedError();
+        }
+        await connection.commit().catch(onLateFailure);
       };
-      return { ...connection, commit };
+      return { ...connection, commitAndConfirm };
     },
     async alone(statements) {
       const opening = openTransaction(driver, limitMs);
@@ -300,7 +317,6 @@ function overDriver(driver: PostgresDriver<unknown>, limitMs: number): Connectio
 async function openTransaction(
   driver: PostgresDriver<unknown>,
   limitMs: number,
-  onHiddenError?: () => void,
 ): Promise<Connection> {
   const begun = Promise.withResolvers<{ db: unknown }>();
   const end = Promise.withResolvers<void>();
@@ -345,7 +361,7 @@ async function openTransaction(
     },
     async rollback() {
       if (!isOver) end.reject(new Error("lockd rolls the transaction back"));
-      await within(limitMs * rollbackShare, done).then(onHiddenError, () => {});
+      await within(limitMs * rollbackShare, done).catch(() => {});
     },
   };
 }

@@ -44,7 +44,10 @@ export type ClientOf<Pool extends PostgresPool> = Pool extends {
  * });
  */
 export interface PostgresDriver<Handle> {
-  /** Runs `work` in a transaction. It commits if `work` resolves, and else rolls back. */
+  /**
+   * Runs `work` in a transaction. It commits if `work` resolves, and else rolls back. lockd commits
+   * before `work` resolves, so SQL that this function sends afterwards commits separately.
+   */
   transaction(work: (db: Handle) => Promise<void>): PromiseLike<unknown>;
   /** Runs one statement without parameters on `db`, and returns its rows as objects. */
   query(db: Handle, text: string): PromiseLike<unknown>;
