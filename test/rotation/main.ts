@@ -1,9 +1,10 @@
-/** `npm run test:rotation`: runs the steps of `steps.ts`, from the one that the commit chooses. */
-import { execFileSync, spawn } from "node:child_process";
+/** `npm run test:rotation`: runs the steps of `steps.ts`, from the one that a commit chooses. */
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { addToSummary } from "../support/flaky.ts";
+import { chosenCommit } from "./chosen-commit.ts";
 import { inOrderOf, type Outcome, rotate, type Step, seedOf } from "./rotate.ts";
 import { stepsOf } from "./steps.ts";
 
@@ -60,8 +61,7 @@ async function run({ command }: Step): Promise<Outcome> {
 }
 
 const limits = { minutes: minutesOf("minutes"), startWithinMinutes: minutesOf("start-within") };
-const commit =
-  values.commit ?? execFileSync("git", ["rev-parse", "HEAD"], { cwd: root }).toString().trim();
+const commit = values.commit ?? chosenCommit(root);
 if (!/^[0-9a-f]{7,}$/.test(commit)) refuse("--commit takes a hash of at least seven digits");
 const seed = seedOf(commit);
 const steps = inOrderOf(seed, stepsOf(seed));
