@@ -59,7 +59,7 @@ export function dequeueCall(queue: string, owner: string, ask: DequeueOptions): 
   const request = { queue, owner, waitSeconds, pageSize, withState, ...bound };
   return {
     verb: "dequeue",
-    about: { queue, owner, waitSeconds, withState, txnId },
+    about: { queue, owner, waitSeconds, pageSize, withState, txnId },
     run: async (queues, signal) => {
       const page = await queues.dequeue(
         { ...request, visibilityTimeoutSeconds: visibilitySeconds },

@@ -112,7 +112,7 @@ function checkWindows({ history }: Evidence, report: Report): void {
 }
 
 /** With a sole writer, no message overtakes one of higher priority that is certainly ready. */
-function checkPriority({ history }: Evidence, report: Report): void {
+export function checkPriority({ history }: Pick<Evidence, "history">, report: Report): void {
   const waiting: { readonly made: QueueOperation; readonly first: Handed; priority: number }[] = [];
   for (const [messageId, [first]] of history.handed) {
     const made = history.made(messageId);
@@ -123,16 +123,10 @@ function checkPriority({ history }: Evidence, report: Report): void {
     if (first?.fencingToken !== 1 || made === undefined || !isPlain) continue;
     waiting.push({ made, first, priority: numberOf(made, "priority") ?? 0 });
   }
-  const rates = history.operations.filter(({ about }) => about.rate !== undefined);
   for (const operation of history.operations) {
     const isStream = operation.about.window !== undefined;
     if (operation.verb !== "dequeue" || operation.outcome?.kind !== "ok" || isStream) continue;
-    // Messages are leased side by side, so a rate that begins just then admits any one of them.
-    const isBesideNewRate = rates.some(
-      ({ invokedAt, returnedAt }) =>
-        invokedAt < operation.returnedAt && returnedAt > operation.invokedAt,
-    );
-    if (isBesideNewRate) continue;
+    if (racesForNewRate(operation, history.operations)) continue;
     for (const { messageId } of operation.outcome.response as readonly Handed[]) {
       const taken = history.made(messageId);
       if (taken === undefined) continue;
@@ -149,4 +143,21 @@ function checkPriority({ history }: Evidence, report: Report): void {
       report("P08 priority", textOf(operation, "queue") ?? "", text);
     }
   }
+}
+
+/**
+ * True if a rate began on the dequeue's queue while several messages were being leased side by
+ * side, for one page or for several consumers. The rate admits any one of those.
+ */
+function racesForNewRate(dequeue: QueueOperation, operations: readonly QueueOperation[]): boolean {
+  const beside = operations.filter(
+    (other) =>
+      other !== dequeue &&
+      other.about.queue === dequeue.about.queue &&
+      other.invokedAt < dequeue.returnedAt &&
+      other.returnedAt > dequeue.invokedAt,
+  );
+  const isPage = (numberOf(dequeue, "pageSize") ?? 1) > 1;
+  const isRace = isPage || beside.some(({ verb }) => verb === "dequeue");
+  return isRace && beside.some(({ about }) => about.rate !== undefined && about.rate !== "none");
 }
