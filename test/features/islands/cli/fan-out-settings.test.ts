@@ -11,6 +11,6 @@ test.each([
   const flags = { self: "https://127.0.0.1:1", ...given };
   const settings = readSettings({ flags, env: {}, config: { path: undefined, values } });
   const island = islandSettingsOf(settings, {}, { hasTls: true, isRestored: false });
-  expect(island?.fanOut).toMatchObject({ multiplier: 2 });
+  expect(island?.fanOut).toMatchObject({ multiplier: 2, timeoutMs: 5_000 });
   expect(island?.fanOut.clientWaitMs).toBe(expected);
 });

@@ -1,6 +1,6 @@
 /** Clients renew their certificates by themselves, or somebody is warned. */
 import { chmodSync, copyFileSync, readFileSync, statSync, writeFileSync } from "node:fs";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { createClient } from "../../../../../src/index.ts";
 import { SystemClock } from "../../../../../src/platform/clock.ts";
 import { readCa, readClient } from "../../../../../src/security/bundle-file.ts";
@@ -42,6 +42,15 @@ test("commands that share a bundle renew it through an island without the CA", a
       coordinator: true,
     }),
   );
+});
+
+test("a renewal ends after 5 s, whatever these tests allow it", async (context) => {
+  const { eu, enrol, command } = await twoIslands(context);
+  const file = await enrol("worker", 250);
+  const timeout = vi.mocked(AbortSignal.timeout).mockClear();
+  await command(file, eu);
+  // The second limit is that of one call, which an enrolment also has.
+  expect(timeout.mock.calls.slice(0, 2)).toEqual([[5_000], [20_000]]);
 });
 
 test("a process that died before it saved leaves a bundle that renews", async (context) => {

@@ -17,6 +17,7 @@ export const serialIn = (file: string): string => serialOf(readClient(file).leaf
 /**
  * A renewal and an exchange of lists take a peer for silent after two to five seconds, which a busy
  * machine can exceed. No peer is silent here, so those limits are this many times as long.
+ * `time-limits.test.ts` and `client-renewal.test.ts` pin the real ones.
  */
 const patience = 30;
 
