@@ -132,7 +132,9 @@ const notesByCommand: Readonly<Record<string, Notes>> = {
   "txn:resolve": { 4: "the outcome was the other one, or can still be decided" },
   "txn:settle": {
     0: "nothing waits for this store any more; with `--watch`, ended by SIGINT or SIGTERM",
-    8: "a transaction or message still waits, or the store or the database is not available",
+    8:
+      "a transaction or message still waits, nobody forwards the messages for another store, " +
+      "or the store or the database is not available",
   },
   "tc:trust:remove": { 3: "there is no such entry" },
   encrypt: interrupted,

@@ -29,10 +29,19 @@ test("a worker with --postgres forwards what a dead program has left", async (co
 test("txn settle leaves another store's row, and says how to redirect it", async (context) => {
   const { shop, settle } = await withLeftRow(context);
   const newStore = ["--store", `disk://${shop.directory}/new`];
+  await shop.db.query("UPDATE lockd.outbox SET claimed = now() + interval '1 h'");
+  expect((await settle(...newStore)).code, "while that store has a forwarder").toBe(0);
+  await shop.db.query("UPDATE lockd.outbox SET claimed = NULL, written = now() - interval '10 s'");
   const { code, stderr } = await settle(...newStore);
-  expect([code, await rowCount(shop.db)]).toEqual([0, 1]);
+  expect([code, await rowCount(shop.db)]).toEqual([8, 1]);
   await shop.db.query(/UPDATE lockd.outbox .*/.exec(stderr)?.[0] ?? stderr);
   expect(await settle(...newStore)).toMatchObject({ code: 0, stdout: "forwarded=1\n", stderr: "" });
+});
+
+test("txn settle says that its role cannot see the outbox", async (context) => {
+  const { shop, settle } = await withLeftRow(context);
+  await shop.db.admin("REVOKE ALL ON lockd.outbox FROM app");
+  expect((await settle()).stderr).toContain("messages may wait there unseen");
 });
 
 test("a row that a dump has restored is forwarded only after --take-over", async (context) => {

@@ -21,6 +21,7 @@ interface StoredRow extends OutboxRow {
   readonly transaction: OutboxTransaction;
   readonly isCopied: boolean;
   claim?: { readonly forwarder: string; readonly atMs: number } | undefined;
+  attendedMs?: number;
   error?: string;
 }
 
@@ -91,7 +92,10 @@ export class MemoryOutbox {
       claim !== undefined && claim.forwarder !== forwarder && now - claim.atMs < claimMs;
     const taken = new Set(ignoresClaims ? [] : page.filter(isClaimed).map(queueOf));
     const free = page.filter((row) => !taken.has(queueOf(row)));
-    for (const row of free) row.claim = { forwarder, atMs: now };
+    for (const row of free) {
+      row.claim = { forwarder, atMs: now };
+      row.attendedMs = now;
+    }
     return {
       rows: free.map((row) => ({ ...row, ageMs: Math.floor(now - row.writtenMs) })),
       hasMore: wanted.length > free.length,
@@ -109,6 +113,16 @@ export class MemoryOutbox {
     this.#rows = this.#rows.filter((row) => !gone.has(row));
   }
 
+  attend(stores: readonly string[]): void {
+    const { now } = this.#scheduler;
+    for (const store of stores) {
+      const row = this.waiting.find((waiting) => waiting.store === store);
+      if (row === undefined || (row.claim && now - row.claim.atMs <= claimMs)) continue;
+      row.claim = undefined;
+      row.attendedMs = now;
+    }
+  }
+
   groups(): OutboxGroup[] {
     const stateOf = ({ isCopied, error }: StoredRow): OutboxGroup["state"] =>
       isCopied ? "copied" : error === undefined ? "waiting" : "refused";
@@ -116,9 +130,12 @@ export class MemoryOutbox {
     return [...groups.values()].flatMap((rows) =>
       rows.slice(0, 1).map((row) => {
         const ageMs = this.#scheduler.now - row.writtenMs;
-        const oldest = { queue: queueOf(row), ageMs, error: row.error ?? "" };
+        const oldest = { id: row.id, queue: queueOf(row), ageMs, error: row.error ?? "" };
         const fingerprint = row.isCopied ? "original" : this.name;
-        return { store: row.store, state: stateOf(row), fingerprint, count: rows.length, oldest };
+        const signsMs = rows.map(({ attendedMs = 0 }) => attendedMs);
+        const idleMs = this.#scheduler.now - Math.max(row.writtenMs, ...signsMs);
+        const { store } = row;
+        return { store, state: stateOf(row), fingerprint, count: rows.length, idleMs, oldest };
       }),
     );
   }

@@ -105,6 +105,8 @@ export class Program {
         const text = `delete [${marks(outcome.forwarded)}], set aside [${marks(outcome.refused)}]`;
         return this.sql(text, () => table.finish(forwarder, outcome));
       },
+      attend: (stores) => this.sql("attend", () => table.attend(stores)),
+      whyUnreadable: async () => undefined,
       groups: () => this.sql("groups", () => table.groups()),
       takeOver: () => Promise.reject(new TypeError("a forwarder takes no copy over")),
     };

@@ -113,6 +113,7 @@ export async function runOutboxSeed(
     "sent again": oracle.committed.filter(({ attempts }) => attempts.length > 1).length,
     ...audited,
     "warnings of a copy": oracle.warnings.get("client.outbox.copied_rows") ?? 0,
+    "of stranded rows": oracle.warnings.get("client.outbox.stranded_rows") ?? 0,
     faults: struck.reduce((sum, count) => sum + count, 0),
   };
   const { hash: traceHash, lines } = stage.trace;

@@ -15,10 +15,10 @@ import { asLines } from "../../../cli/output/plain-text.ts";
 import { pause, timerMsMax } from "../../../platform/pause.ts";
 import { describeFailure } from "../../../platform/text.ts";
 import { interruption } from "../../../runner/process/signals.ts";
+import { type OutboxReport, settleOutbox } from "../client/outbox/settle-outbox.ts";
 import type { SettleResult } from "../client/ports.ts";
 import { postgresResourceManager } from "../client/postgres/resource-manager.ts";
 import { type NamedDatabase, poolOf, withRecovery } from "./postgres.ts";
-import { type OutboxReport, settleOutbox } from "./settle-outbox.ts";
 
 interface SettleFlags extends FormatFlags {
   readonly with?: readonly string[] | undefined;
@@ -48,7 +48,12 @@ export function settle(
       const takesOver = flags["take-over"] === true;
       const result = await recovery.settle({ takesOver });
       if (takesOver) await forwarder.takeOver();
-      return await report(result, await settleOutbox(forwarder), locationText(mode), flags);
+      const outbox = await settleOutbox(forwarder);
+      const [failure] = outbox.failures;
+      const error = failure
+        ? describeFailure(failure).detail
+        : await forwarder.table.whyUnreadable();
+      return await report(result, { ...outbox, error }, locationText(mode), flags);
     }
     const signal = interruption();
     await Promise.all([recovery.start(), forwarder.start()]);
@@ -59,13 +64,14 @@ export function settle(
 
 async function report(
   { settled, unsettled }: SettleResult,
-  { isDone, ...outbox }: OutboxReport,
+  { forwarded, left, error, isDone }: OutboxReport & { readonly error: string | undefined },
   store: string,
   flags: FormatFlags,
 ): Promise<number> {
   const waiting = unsettled.map(({ txnId, error }) => {
     return { txn_id: txnId, detail: describeFailure(error).detail };
   });
+  const outbox = { forwarded, left, error };
   const hasOutbox = outbox.forwarded + outbox.left.length > 0 || outbox.error !== undefined;
   const json = { settled: settled.map(jsonOf), unsettled: waiting, ...(hasOutbox && { outbox }) };
   const lines = settled.map(textOf);

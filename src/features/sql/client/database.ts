@@ -14,6 +14,7 @@ import { Forwarder } from "./outbox/forwarder.ts";
 import { outboxWarnings } from "./outbox/outbox-advice.ts";
 import { outboxEnqueue, rowOf } from "./outbox/outbox-rows.ts";
 import type { OutboxTable, WithOutbox } from "./outbox/outbox-table.ts";
+import { settleOutbox } from "./outbox/settle-outbox.ts";
 import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
 import { isPool, type PostgresPool, type PostgresSource } from "./postgres/driver.ts";
 import { Recovery } from "./recovery.ts";
@@ -124,12 +125,14 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
   }
 
   async settle(): Promise<SettleResult> {
+    const { forwarder } = this;
     const [result, outbox] = await Promise.all([
       this.recovery.settle(),
-      this.forwarder?.forwardAll(),
+      forwarder && settleOutbox(forwarder),
     ]);
+    for (const group of outbox?.stranded ?? []) forwarder?.warnOfStranded(group);
     for (const error of outbox?.failures ?? []) throw error;
-    return result;
+    return outbox?.left.length ? { ...result, outbox: { left: outbox.left } } : result;
   }
 
   async close(): Promise<void> {

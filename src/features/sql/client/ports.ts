@@ -151,4 +151,17 @@ export interface SettleResult {
   readonly settled: readonly TxnResult[];
   /** Those that still wait, for example because their program is running. */
   readonly unsettled: readonly { readonly txnId: string; readonly error: unknown }[];
+  /** Present if messages of `enqueue` stay in the outbox, also those for other stores. */
+  readonly outbox?: { readonly left: readonly LeftMessages[] };
+}
+
+/** The messages in the outbox that are for one store, and that stay for one reason. */
+export interface LeftMessages {
+  /** The id of that store, or its address. */
+  readonly store: string;
+  /** `refused` messages are set aside, and `copied` ones were restored from a dump. */
+  readonly state: "waiting" | "refused" | "copied";
+  readonly count: number;
+  /** What they are, and what to do about them. */
+  readonly detail: string;
 }

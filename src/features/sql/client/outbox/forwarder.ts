@@ -18,8 +18,15 @@ import { keepAwake, withinGrace } from "../../../../platform/pause.ts";
 import { describeFailure } from "../../../../platform/text.ts";
 import { pause } from "../../../../ports/clock.ts";
 import { messageOf, type NewRow } from "./outbox-rows.ts";
-import type { ClaimedRow, ClaimOutcome, ClaimRequest, OutboxTable } from "./outbox-table.ts";
+import type {
+  ClaimedRow,
+  ClaimOutcome,
+  ClaimRequest,
+  OutboxGroup,
+  OutboxTable,
+} from "./outbox-table.ts";
 import { addressesOf } from "./store-addresses.ts";
+import { OtherStores } from "./stranded-rows.ts";
 
 /** Milliseconds between searches for rows that other programs have left, or that have failed. */
 const searchIntervalMs = 5_000;
@@ -86,6 +93,7 @@ export class Forwarder {
   /** The queues that have failed since the last search, and must not hold up the others. */
   readonly #skipped = new Set<string>();
   readonly #logged = new Set<string>();
+  readonly #otherStores = new OtherStores();
   #wake = new AbortController();
   readonly #closing = new AbortController();
   /** Ends the calls that are still running after `close`. */
@@ -148,6 +156,10 @@ export class Forwarder {
     await this.table.takeOver(this.stores);
   }
 
+  warnOfStranded({ store, count }: Pick<OutboxGroup, "store" | "count">): void {
+    this.#deps.logger.warn("client.outbox.stranded_rows", { store, count });
+  }
+
   /** Stops, after a short attempt to forward what this program has written. Never rejects. */
   async close(): Promise<void> {
     this.#closing.abort();
@@ -173,9 +185,11 @@ export class Forwarder {
       const startMs = clock.monotonicMs();
       const isSearch = startMs >= searchAtMs;
       try {
-        if (isSearch) await this.#beginSearch();
-        // A database that was away may have come back as a copy of itself.
-        if (!isReachable) await this.#reportCopiedRows();
+        if (isSearch) await this.#beginSearch().catch((error) => this.#attendAndThrow(error));
+        // A database or store that was away may have come back as a copy of itself.
+        if (!isReachable || (isSearch && this.#otherStores.isDue(startMs))) {
+          await this.#reportLeftRows({ withCopied: !isReachable });
+        }
         isReachable = true;
         const { failures, canGoOn } = await this.#round({ ignoresClaims: false });
         if (failures.length > 0) this.#warn(failures[0]);
@@ -210,6 +224,12 @@ export class Forwarder {
   async #beginSearch(): Promise<void> {
     await this.#identify();
     this.#skipped.clear();
+  }
+
+  /** Keeps the programs of other stores from reporting the rows that only wait for this one. */
+  async #attendAndThrow(outage: unknown): Promise<never> {
+    if (!this.#closing.signal.aborted) await this.table.attend(this.stores).catch(() => {});
+    throw outage;
   }
 
   /** Asks which store the client's address leads to now. @throws if it cannot be reached */
@@ -299,10 +319,17 @@ export class Forwarder {
     }
   }
 
-  async #reportCopiedRows(): Promise<void> {
-    for (const { store, state, count } of await this.table.groups()) {
-      if (state !== "copied" || !this.stores.includes(store)) continue;
-      this.#deps.logger.warn("client.outbox.copied_rows", { count });
+  async #reportLeftRows({ withCopied }: { readonly withCopied: boolean }): Promise<void> {
+    const { clock, logger } = this.#deps;
+    const others: OutboxGroup[] = [];
+    for (const group of await this.table.groups()) {
+      const { store, state, count } = group;
+      if (!this.stores.includes(store)) others.push(group);
+      else if (withCopied && state === "copied")
+        logger.warn("client.outbox.copied_rows", { count });
+    }
+    for (const group of this.#otherStores.look(others, clock.monotonicMs())) {
+      this.warnOfStranded(group);
     }
   }
 

@@ -16,6 +16,9 @@ export const outboxWarnings: Readonly<Record<string, string>> = {
   "client.outbox.delayed": "messages wait in lockd.outbox until they can be forwarded",
   "client.outbox.refused": `a message in lockd.outbox was refused, and is set aside; ${askDoctor}`,
   "client.outbox.copied_rows": `messages in lockd.outbox came from another database; ${askDoctor}`,
+  "client.outbox.stranded_rows":
+    "messages in lockd.outbox are for another store, such as the one before a restore, and " +
+    `nobody forwards them; \`${settle}\` with this program's store says what to do`,
 };
 
 /** `ownStore` is the name of the store that the command uses, if the rows are for another one. */
@@ -29,18 +32,25 @@ export function outboxAdvice(group: OutboxGroup, ownStore?: string): OutboxAdvic
       "DELETE FROM lockd.outbox WHERE error IS NOT NULL";
     return { text: `lockd has refused ${rows}; ${first}: ${oldest.error}`, fix };
   }
+  const redirect =
+    ownStore === undefined
+      ? undefined
+      : "if this store replaces that one, " +
+        `UPDATE lockd.outbox SET store = ${quoted(ownStore)} WHERE store = ${quoted(store)}`;
   if (state === "copied") {
     const fix =
       `if the database has moved here for good, run \`${settle} --take-over\`; in a copy, ` +
       `DELETE FROM lockd.outbox WHERE fingerprint = ${quoted(fingerprint)}`;
-    return { text: `${rows} came from another database, by a dump or an upgrade; ${first}`, fix };
+    const text = `${rows} came from another database, by a dump or an upgrade; ${first}`;
+    if (redirect === undefined) return { text, fix };
+    return { text, fix: `${fix}; they are for the store ${store}, so first, ${redirect}` };
   }
   const fix =
-    ownStore === undefined
-      ? `run \`${settle}\` with that store and the right to write in that namespace; if a ` +
-        "program of that store runs, its warnings say why it does not forward them"
-      : "settle there; if this store replaces that one, " +
-        `UPDATE lockd.outbox SET store = ${quoted(ownStore)} WHERE store = ${quoted(store)}`;
+    redirect === undefined
+      ? `run \`${settle}\` with that store, or with the one that has replaced it, and the right ` +
+        "to write in that namespace; if a program of that store runs, its warnings say why it " +
+        "does not forward them"
+      : `settle there; ${redirect}`;
   return { text: `${rows} for the store ${store}; ${first}`, fix };
 }
 

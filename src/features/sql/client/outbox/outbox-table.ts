@@ -70,8 +70,15 @@ export interface OutboxGroup {
   /** Of the database in which they were written. */
   readonly fingerprint: string;
   readonly count: number;
-  /** `queue` is `namespace/queue`. */
-  readonly oldest: { readonly queue: string; readonly ageMs: number; readonly error: string };
+  /** Milliseconds for which they have waited without a sign of a forwarder. */
+  readonly idleMs: number;
+  readonly oldest: {
+    readonly id: string;
+    /** As `namespace/queue`. */
+    readonly queue: string;
+    readonly ageMs: number;
+    readonly error: string;
+  };
 }
 
 /** A method rejects with the code `database_unavailable` if the database cannot be reached. */
@@ -85,7 +92,11 @@ export interface OutboxTable {
   claim(request: ClaimRequest): Promise<Claim>;
   /** Deletes the forwarded rows, sets the refused ones aside, and ends the claim of the others. */
   finish(forwarder: string, outcome: ClaimOutcome): Promise<void>;
+  /** Shows, without a claim, that these stores have a forwarder, although it cannot reach them. */
+  attend(stores: readonly string[]): Promise<void>;
   groups(): Promise<readonly OutboxGroup[]>;
+  /** Undefined unless the table exists, but `claim` and `groups` may not use it. */
+  whyUnreadable(): Promise<string | undefined>;
   /** Makes the copied rows for these stores this database's own. */
   takeOver(stores: readonly string[]): Promise<void>;
 }

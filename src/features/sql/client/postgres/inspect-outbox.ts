@@ -1,5 +1,6 @@
 /** What `lockd doctor --postgres` says about the outbox. */
 import { outboxAdvice } from "../outbox/outbox-advice.ts";
+import { isStranded } from "../outbox/stranded-rows.ts";
 import type { Connections, Row } from "./connections.ts";
 import type { PostgresSource } from "./driver.ts";
 import { outboxSetupSql, PostgresOutbox } from "./outbox.ts";
@@ -26,7 +27,7 @@ export async function outboxFindings(source: PostgresSource, connections: Connec
   return groups.map((group) => {
     const { text, fix } = outboxAdvice(group);
     const isFresh = group.state === "waiting" && group.oldest.ageMs < waitMsMax;
-    return isFresh
+    return isFresh && !isStranded(group)
       ? ({ check, level: "ok", text } as const)
       : ({ check, level: "warn", text, fix } as const);
   });

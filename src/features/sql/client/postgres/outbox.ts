@@ -19,7 +19,11 @@ import { isPool, type PostgresSource } from "./driver.ts";
 import { notInTransaction, type Query, queryIn } from "./handles.ts";
 import { createOutbox, creationLock, type Identity } from "./schema.ts";
 
-const ageMs = "greatest(0, floor(date_part('epoch', clock_timestamp() - written) * 1000))::text";
+function msSince(time: string): string {
+  return `greatest(0, floor(date_part('epoch', clock_timestamp() - ${time}) * 1000))::text`;
+}
+
+const ageMs = msSince("written");
 
 const transactionName = "pg_current_xact_id()::text";
 
@@ -123,22 +127,35 @@ export class PostgresOutbox implements OutboxTable {
     await this.#run([rowsLock], statements);
   }
 
+  /** Renews the time of the last claim on each store's oldest row, unless that claim holds. */
+  async attend(stores: readonly string[]): Promise<void> {
+    if (!(await this.#exists())) return;
+    const update = `UPDATE lockd.outbox SET claimed_by = NULL, claimed = clock_timestamp()
+      WHERE (store, position) IN (SELECT name, (SELECT min(position) FROM lockd.outbox
+          WHERE store = name AND error IS NULL AND fingerprint = ${this.#identity.fingerprint})
+        FROM unnest(${textArray(stores)}) AS name)
+      AND (claimed_by IS NULL OR claimed < clock_timestamp() - interval '${claimMs} ms')`;
+    await this.#run([rowsLock], [update]);
+    await this.#noteUse(false);
+  }
+
   async groups(): Promise<readonly OutboxGroup[]> {
     if (!(await this.#exists())) return [];
-    const select = `SELECT store, state, fingerprint, count::text, error, ${ageMs} AS age,
-        namespace || '/' || queue AS queue
-      FROM (SELECT store, count(*), min(position) AS position, CASE
+    const select = `SELECT store, state, fingerprint, count::text, id, error, ${ageMs} AS age,
+        ${msSince("greatest(written, attended)")} AS idle, namespace || '/' || queue AS queue
+      FROM (SELECT store, count(*), min(position) AS position, max(claimed) AS attended, CASE
           WHEN fingerprint <> ${this.#identity.fingerprint} THEN 'copied'
           WHEN error IS NOT NULL THEN 'refused' ELSE 'waiting' END AS state
         FROM lockd.outbox GROUP BY store, fingerprint, state) AS groups
       JOIN lockd.outbox USING (store, position) ORDER BY written`;
     const [, rows = []] = await this.#run([], [select]);
-    return rows.map(({ store, state, fingerprint, count, queue, error, age }) => ({
+    return rows.map(({ store, state, fingerprint, count, id, queue, error, age, idle }) => ({
       store: store ?? "",
       state: state as OutboxGroup["state"],
       fingerprint: fingerprint ?? "",
       count: Number(count),
-      oldest: { queue: queue ?? "", ageMs: Number(age), error: error ?? "" },
+      idleMs: Number(idle),
+      oldest: { id: id ?? "", queue: queue ?? "", ageMs: Number(age), error: error ?? "" },
     }));
   }
 
@@ -148,6 +165,11 @@ export class PostgresOutbox implements OutboxTable {
     const update = `UPDATE lockd.outbox SET fingerprint = ${fingerprint}`;
     const copied = `store = ANY (${textArray(stores)}) AND fingerprint <> ${fingerprint}`;
     await this.#run([rowsLock], [`${update} WHERE ${copied}`]);
+  }
+
+  async whyUnreadable(): Promise<string | undefined> {
+    if (this.#isUsable || (await this.survey()) !== "forbidden") return undefined;
+    return "this role lacks the rights on lockd.outbox, so messages may wait there unseen";
   }
 
   /** An administrator may create the table while the program runs. */
