@@ -121,3 +121,10 @@ test("a client of an island that has left is refused names", async (context) => 
   expect(stderr).toContain("has left its cluster");
   await pc.output("status", "y");
 });
+
+test("an island's own machine warns of a main key that ends in @ISLAND", async (context) => {
+  const { eu } = await machinesOf(context, ["eu"]);
+  await eu.setUp("init", "eu");
+  const { code, stderr } = await eu.run(["run", "anna@eu", "--", "true"]);
+  expect([code, stderr]).toEqual([0, expect.stringContaining("write anna --island eu")]);
+});

@@ -106,7 +106,7 @@ export async function warnOfIslandKeys(
 ): Promise<void> {
   for (const key of keys.filter((typed) => typed.includes("@"))) {
     const { warnOfIslandSuffix } = await import("../../features/islands/cli/island-suffix.ts");
-    await warnOfIslandSuffix(key.trim(), input, connection);
+    await warnOfIslandSuffix(key.trim(), input, connection.lockd);
   }
 }
 

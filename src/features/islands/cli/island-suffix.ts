@@ -2,44 +2,36 @@
 import { isIslandName } from "../../../api/island-name.ts";
 import type { Lockd } from "../../../api/lockd.ts";
 import { withoutRetries } from "../../../api/transport-call.ts";
-import { type ConnectInput, clientConfig, type Mode } from "../../../cli/connection/mode.ts";
+import { type ConnectInput, clientConfig, homeOf } from "../../../cli/connection/mode.ts";
 import { noteOnce } from "../../../cli/output/output.ts";
 import { knownCluster, namedIslands } from "./cluster-names.ts";
 
 /** Milliseconds that the server gets to name its islands; a warning is not worth a longer wait. */
 const statusMsMax = 2_000;
 
-interface Target {
-  readonly lockd: Lockd;
-  readonly mode: Mode;
-}
-
 /** Warns if the key ends in `@` and the name of an island that this client knows. */
 export async function warnOfIslandSuffix(
   key: string,
   input: ConnectInput,
-  target: Target,
+  lockd: Lockd,
 ): Promise<void> {
   const name = key.slice(key.lastIndexOf("@") + 1);
-  if (!isIslandName(name)) return;
-  const names = await knownNames(input, target);
-  if (!names.some((island) => island.name === name)) return;
+  if (!isIslandName(name) || !(await isKnownIsland(name, input, lockd))) return;
   const plain = key.slice(0, -name.length - 1);
   const advice = `for ${plain} on the island ${name}, write ${plain} --island ${name}`;
   noteOnce(`"${key}" is the whole name of a key here, and selects no island; ${advice}`, true);
 }
 
-async function knownNames(
-  input: ConnectInput,
-  { lockd, mode }: Target,
-): Promise<readonly { readonly name?: string | undefined }[]> {
+async function isKnownIsland(name: string, input: ConnectInput, lockd: Lockd): Promise<boolean> {
+  const isIn = (islands: readonly { readonly name?: string | undefined }[] = []): boolean =>
+    islands.some((island) => island.name === name);
   const config = await clientConfig(input);
-  const configured = namedIslands(config, input.env);
-  if (mode.kind !== "server") return configured;
+  if (isIn(namedIslands(config, input.env))) return true;
+  const home = homeOf(input, config);
+  if (home === undefined) return false;
+  if (isIn((await knownCluster({ input, config, home }))?.islands)) return true;
   const call = withoutRetries({ signal: AbortSignal.timeout(statusMsMax) });
   // The command itself reports a server that does not respond.
-  const cluster =
-    (await knownCluster({ input, config, home: mode })) ??
-    (await lockd.islands.status({}, call).catch(() => undefined));
-  return [...configured, ...(cluster?.islands ?? [])];
+  const status = await lockd.islands.status({}, call).catch(() => undefined);
+  return isIn(status?.islands);
 }
