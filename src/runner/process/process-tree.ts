@@ -54,6 +54,8 @@ export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
   const pid = ownPid(tree);
   if (pid === undefined) return true;
   if (tree.scope === "group") return sendTo(-pid, signal);
+  // Records the processes as seen, before the signal ends their parents.
+  processesOf(tree);
   // A process whose parent has exited is no longer found by ancestry.
   const orphans = leftovers(tree, new Set()).map((entry) => entry.pid);
   const all = new Set([...familyOf(processTable(), pid), ...orphans]);
@@ -256,24 +258,29 @@ export function procEntry(pid: number): ProcessEntry | undefined {
   };
 }
 
-function psTable(): ProcessEntry[] {
+/** The words of a start time from `ps`, such as `Mon Jan 5 09:30:00 2026`. */
+const startTimeWords = 5;
+
+/** The processes where there is no /proc. */
+export function psTable(): ProcessEntry[] {
   try {
     const { execFileSync } = process.getBuiltinModule("node:child_process");
-    const text = execFileSync("ps", ["-A", "-o", "pid=,ppid=,pgid=,stat=,ucomm="], {
+    const text = execFileSync("ps", ["-A", "-o", "pid=,ppid=,pgid=,stat=,lstart=,ucomm="], {
       encoding: "utf8",
+      env: { ...process.env, LC_ALL: "C" },
       timeout: psMsMax,
       stdio: ["ignore", "pipe", "ignore"],
     });
     return text.split("\n").flatMap((line) => {
-      const [pid, parent, group, state = "", ...name] = line.trim().split(/\s+/);
+      const [pid, parent, group, state = "", ...rest] = line.trim().split(/\s+/);
       if (pid === undefined || parent === undefined) return [];
       return {
         pid: Number(pid),
         parent: Number(parent),
         group: Number(group),
         session: 0,
-        name: name.join(" "),
-        startTime: "",
+        name: rest.slice(startTimeWords).join(" "),
+        startTime: rest.slice(0, startTimeWords).join(" "),
         zombie: state.startsWith("Z"),
         blocked: state.startsWith("U"),
       };

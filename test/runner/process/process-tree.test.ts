@@ -1,0 +1,37 @@
+/** Finding a command's processes where their mark cannot be read, as on a system without /proc. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { expect, test } from "vitest";
+import {
+  leftovers,
+  type ProcessTree,
+  psTable,
+  sendTo,
+  signalTree,
+} from "../../../src/runner/process/process-tree.ts";
+import { needsProgram } from "../../support/needs.ts";
+import { until } from "../../support/until.ts";
+
+test("a process that was signalled is still found when its parent has died", async (context) => {
+  const parent = spawn("sh", ["-c", `sh -c 'trap "" TERM; echo $$; exec sleep 600'; exit 0`]);
+  const child = Number(String((await once(parent.stdout, "data"))[0]));
+  context.onTestFinished(() => void sendTo(child, "SIGKILL"));
+  const tree: ProcessTree = {
+    leaseId: "unmarked",
+    scope: "tree",
+    pid: parent.pid,
+    seen: new Map(),
+  };
+  signalTree(tree, "SIGTERM");
+  await once(parent, "exit");
+  expect(leftovers(tree, new Set()).map(({ pid }) => pid)).toEqual([child]);
+});
+
+test("ps gives the start time by which such a process is recognized", async (context) => {
+  needsProgram("ps", context);
+  const child = spawn("sleep", ["600"]);
+  context.onTestFinished(() => void child.kill());
+  const found = await until(() => psTable().find(({ pid }) => pid === child.pid) ?? false);
+  const startTime = expect.stringMatching(/\d\d:\d\d:\d\d \d{4}$/);
+  expect(found).toMatchObject({ parent: process.pid, name: "sleep", startTime });
+});
