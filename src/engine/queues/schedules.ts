@@ -17,7 +17,7 @@ import { also, type Decision, put, remove, type View, writesOf } from "../record
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { loadCron, type NextOccurrence, withStepRanges } from "./cron.ts";
-import type { Message, MessageIds, MessageLocator } from "./message.ts";
+import { isLeased, type Message, type MessageIds, type MessageLocator } from "./message.ts";
 import type { MessageRead } from "./message-records.ts";
 import { stateOf } from "./peek.ts";
 import type { QueueRecords } from "./queue-records.ts";
@@ -193,7 +193,7 @@ export class EngineSchedules implements api.Schedules {
   #occur(view: View, id: ScheduleId, record: ScheduleRecord, seen: MessageRead) {
     const { records } = this.#deps;
     const { definition, dueMs, messageId } = record;
-    const job = definition.noOverlap ? this.#lastJob(view, id, record) : undefined;
+    const job = definition.noOverlap ? this.#blockingJob(view, id, record) : undefined;
     const untilMs = skippedUntilMs(record, job, view.nowMs);
     if (untilMs >= dueMs) {
       // The successor may be due already: it is the first occurrence that is not skipped.
@@ -239,10 +239,17 @@ export class EngineSchedules implements api.Schedules {
     return read && "value" in read ? read.value.current?.message : undefined;
   }
 
+  /** The last job, unless it waits in the schedule's former queue, which may have no worker. */
+  #blockingJob(view: View, id: ScheduleId, record: ScheduleRecord): Message | undefined {
+    const job = this.#lastJob(view, id, record);
+    if (job === undefined || record.last?.queue === record.definition.queue) return job;
+    return isLeased(job, view.nowMs) ? job : undefined;
+  }
+
   /** The job that waits or runs: the last one, or an occurrence that no consumer has taken yet. */
   #unfinished(view: View, id: ScheduleId, record: ScheduleRecord) {
     const { last, dueMs, definition } = record;
-    const job = this.#lastJob(view, id, record);
+    const job = this.#blockingJob(view, id, record);
     if (last && job && endMsOf(job, view.nowMs) > view.nowMs) {
       return { queue: last.queue, messageId: last.messageId };
     }

@@ -272,3 +272,28 @@ test("only a schedule with options that 0.3.0 lacks has the format that it refus
   const { objects } = await store.scan("s/", { limit: 9 });
   expect(objects.map(({ bytes }) => bytes[2])).toEqual([1, 2]);
 });
+
+test("a job that waits in the schedule's former queue holds up no occurrence", async () => {
+  const { engine, until, drain } = await scheduled({ noOverlap: true, queue: "mistyped" });
+  await until(1.5);
+  await engine.schedules.add({ ...hourly, noOverlap: true });
+  expect(await engine.schedules.list({})).toMatchObject({ schedules: [{ lastState: "ready" }] });
+  await until(2);
+  expect(await drain()).toEqual([2]);
+  await engine.schedules.run(hourly);
+  await engine.schedules.add({ ...hourly, noOverlap: true, queue: "renamed" });
+  expect(await engine.schedules.run(hourly)).toMatchObject({ outcome: "added", queue: "renamed" });
+});
+
+test("a job that runs in the schedule's former queue is not overlapped", async () => {
+  const { engine, until, drain } = await scheduled({ noOverlap: true, queue: "old" });
+  await until(1.9);
+  const [job] = await take(engine, { queue: "old", visibilityTimeoutSeconds: 1_000 });
+  await engine.schedules.add({ ...hourly, noOverlap: true });
+  await until(2.1);
+  expect(await engine.schedules.run(hourly)).toMatchObject({ outcome: "skipped", queue: "old" });
+  expect(await drain()).toEqual([]);
+  await engine.queues.ack(identityOf(job as Delivery));
+  await until(3);
+  expect(await drain()).toEqual([3]);
+});
