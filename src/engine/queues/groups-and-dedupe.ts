@@ -33,6 +33,8 @@ export interface GroupRecord {
   readonly writeId: string;
   /** Id of the group's newest message; it may be gone by now. */
   readonly tail: string;
+  /** If the newest message of a unique key has the payload of a replace: the time of that. */
+  readonly replacedAtMs?: number | undefined;
 }
 
 /** Stored under `d/`: the message that holds a key, and the result of its enqueue. */

@@ -250,6 +250,12 @@ export class MessageRecords {
     };
   }
 
+  /** Logs that a commit has added a message after that of a later replace had started. */
+  warnOfLateReplace({ namespace, queue, messageId }: MessageLocator): void {
+    const fields = { namespace, queue, message_id: messageId };
+    this.#deps.telemetry.warn("queue.core", "queue.replace_late", fields);
+  }
+
   /** After a durable write: updates memory, publishes the event, discards a deleted payload. */
   #written(
     at: MessageLocator,

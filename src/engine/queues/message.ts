@@ -45,7 +45,7 @@ export interface MessageLease extends Omit<Lease, "acquiredAtMs" | keyof LeaseEn
   /** What the delivery has replaced, for `undelivered`; absent if that was as enqueued. */
   readonly before?: { readonly dueMs: number; readonly lastError: unknown };
   /** The JSON text of the job's result, until the ack or the commit. */
-  readonly result?: string;
+  readonly result?: string | undefined;
 }
 
 /**
@@ -66,7 +66,9 @@ export interface UniqueKey {
   readonly key: string;
   /** What the producer asked for; only until the message enters its queue. */
   readonly replace?: boolean | undefined;
-  /** From then on: the id of the first in a line of successors, which may be this message. */
+  /** While a commit lets it enter: the earliest time that this commit can have had. */
+  readonly committedAtMs?: number | undefined;
+  /** Once it has entered: the id of the first in a line of successors, which may be this one. */
   readonly chain?: string | undefined;
   /** Id of the message with this key that was running; this one waits until that one is gone. */
   readonly follows?: string | undefined;

@@ -32,6 +32,12 @@ type EnqueueOutcome =
   | { readonly kind: "new"; readonly message: Message }
   | { readonly kind: "duplicate"; readonly of: DedupeRecord };
 
+interface Commit {
+  readonly txnId: string;
+  readonly decidedAtMs: number;
+  readonly preparedAtMs?: number;
+}
+
 export class QueueRecords extends MessageRecords {
   readonly #groups = new RecordKind(groupCodec, { bytesMax: 0, isPermanent: true });
   readonly #uniqueKeys = new RecordKind(groupCodec, { bytesMax: 0, isPermanent: true });
@@ -114,16 +120,16 @@ export class QueueRecords extends MessageRecords {
    * Makes a staged message visible at commit, or deletes it if it is a duplicate. It joins its
    * group and takes its keys only now, so that an open transaction blocks nothing.
    */
-  makeVisible(
-    view: View,
-    at: MessageLocator,
-    { txnId, decidedAtMs }: { readonly txnId: string; readonly decidedAtMs: number },
-  ): Decision<undefined> {
+  makeVisible(view: View, at: MessageLocator, commit: Commit): Decision<undefined> {
+    const { txnId, decidedAtMs, preparedAtMs = decidedAtMs } = commit;
     const result = undefined;
     const seen = this.readIn(view, at);
     const staged = seen.current?.message;
     if (!isStagedBy(staged, txnId)) return { kind: "keep", result };
-    const message = makeVisible(staged, decidedAtMs);
+    // A finished transaction remembers its decision only to the second.
+    const committedAtMs = Math.max(preparedAtMs, staged.enqueuedAtMs);
+    const unique = staged.unique && { ...staged.unique, committedAtMs };
+    const message = { ...makeVisible(staged, decidedAtMs), unique };
     const { dedupe } = message;
     let key: Ref<DedupeRecord> | undefined;
     if (dedupe !== undefined) {

@@ -4,6 +4,9 @@
  * The key's record only names its newest message. The key is taken while that message, or the one
  * that it follows, can still run, so nothing has to be written to free it. Every enqueue that
  * changes a message also writes the key's record, so of two concurrent ones only one succeeds.
+ *
+ * The record also has the time of the last replace, because a commit may reach the queue after a
+ * replace that followed it.
  */
 import { absentRecord, exists, referencedObjects } from "../keys/key-record.ts";
 import { keep, type Transition, write } from "../keys/transition.ts";
@@ -21,6 +24,7 @@ import {
   ownerOf,
   payloadObjects,
   type QueueId,
+  type UniqueKey,
 } from "./message.ts";
 import type { MessageRecords } from "./message-records.ts";
 import { type MessageDecision, requeued } from "./transitions.ts";
@@ -62,33 +66,44 @@ export function placeMessage(
   const ref = records.uniqueKey(at, unique.key);
   const record = view.read(ref);
   const { seen, writes } = findHolder(records, view, at, record?.tail);
-  const add = (after: Partial<Message["unique"]>): Placement => {
-    if (unique.replace && !ownsPayload(at, message)) throw new PayloadMisnamed(at);
+  const holder = seen?.current?.message;
+  const isLate = isOvertaken(unique, record, view.nowMs);
+  const replacedAtMs = unique.replace ? (unique.committedAtMs ?? view.nowMs) : undefined;
+  const add = (own: Message, after: Partial<Message["unique"]>): Placement => {
+    if (unique.replace && !ownsPayload(at, own)) throw new PayloadMisnamed(at);
     const { chain = at.messageId, follows } = after ?? {};
-    const next = { ...message, unique: { key: unique.key, chain, follows }, previous: follows };
-    writes.push(put(ref, { writeId: "", tail: at.messageId }));
+    const next = { ...own, unique: { key: unique.key, chain, follows }, previous: follows };
+    const isOwn = own.payload === message.payload;
+    const warn = isLate && isOwn ? () => records.warnOfLateReplace(at) : undefined;
+    const time = isOwn ? replacedAtMs : record?.replacedAtMs;
+    writes.push(put(ref, { writeId: "", tail: at.messageId, replacedAtMs: time }, warn));
     return { at, message: next, writes };
   };
-  const holder = seen?.current?.message;
-  if (seen === undefined || holder === undefined) return add(undefined);
+  if (seen === undefined || holder === undefined) return add(message, undefined);
   // The commit that enqueues this message also acks the holder, so that one cannot stand for it.
   const isFinishing = committedBy !== undefined && holder.lease?.txnId === committedBy;
-  if (!unique.replace && !isFinishing) {
+  const hasStarted = mayBeAcked(holder, view.nowMs);
+  // A job that has started may have missed the late commit's changes, so it cannot stand for it.
+  if (unique.replace ? isLate && !hasStarted : !isFinishing) {
     return { at: seen.at, message: holder, replaced: false, writes: [] };
   }
-  if (mayBeAcked(holder, view.nowMs)) return add({ ...holder.unique, follows: seen.at.messageId });
+  if (hasStarted) {
+    const successor = isLate ? withContentOf(holder, message) : message;
+    return add(successor, { ...holder.unique, follows: seen.at.messageId });
+  }
+  const inTurn = withTurnOf(holder, message, view.nowMs);
   const fits = ownsPayload(seen.at, message);
   // A message cannot change its group, and a commit cannot wait for a payload to be copied.
   if (holder.group !== message.group || (!fits && committedBy !== undefined)) {
     writes.push(...writesOf(records.toWrites(view, seen, cancellation(holder))));
     writes.push(...records.outcomes.finish(view, seen.at, holder, "cancelled"));
-    return add(holder.unique);
+    return add(inTurn, holder.unique);
   }
   if (!fits) throw new PayloadMisnamed(seen.at);
-  const next = replacement(holder, message);
+  const next = replacement(holder, inTurn);
   writes.push(...writesOf(records.toWrites(view, seen, { kind: "put", next, result })));
   if (holder.stateEtag !== undefined) writes.push(...records.stateChange(view, seen.at, emptied));
-  writes.push(put(ref, record));
+  writes.push(put(ref, record && { ...record, replacedAtMs }));
   return { at: seen.at, message: next, replaced: true, writes };
 }
 
@@ -110,6 +125,29 @@ function findHolder(records: Records, view: View, at: QueueId, newestId: string 
     writes.push(...writesOf(records.toWrites(view, seen, { kind: "put", next, result })));
   }
   return { seen: undefined, writes };
+}
+
+/** True for the replace of a commit that a later replace has reached the queue before. */
+function isOvertaken(
+  { replace, committedAtMs }: UniqueKey,
+  record: GroupRecord | undefined,
+  nowMs: number,
+): boolean {
+  const replacedAtMs = record?.replacedAtMs ?? 0;
+  // A time in the future comes from a clock that was ahead.
+  return !!replace && (committedAtMs ?? nowMs) < replacedAtMs && replacedAtMs <= nowMs;
+}
+
+/** The later payload must run last. A commit cannot wait for a copy of a payload object. */
+function withContentOf({ payload, attributes }: Message, message: Message): Message {
+  return payload.location.kind === "inline" ? { ...message, payload, attributes } : message;
+}
+
+/** The queue's order is that of due times. A busy key would never get from its end to its front. */
+function withTurnOf(holder: Message, message: Message, nowMs: number): Message {
+  if (message.notVisibleUntilMs > nowMs) return message;
+  const notVisibleUntilMs = Math.min(holder.notVisibleUntilMs, message.notVisibleUntilMs);
+  return { ...message, notVisibleUntilMs };
 }
 
 /** The transaction of an expired delivery may have committed, and not be applied yet. */

@@ -35,6 +35,8 @@ interface Fields<State, Numbers> {
   d?: string | undefined;
   /** in a record: fingerprint */
   f?: string | undefined;
+  /** in a record: prepared at (ms) */
+  r?: number | undefined;
 }
 
 /** expires, term, created, updated (Unix seconds); decided at (ms) once it is */
@@ -62,6 +64,7 @@ export const txnCodec: Codec<TxnRecord> = {
       ...(sends === true ? { q: 1 } : {}),
       d: record.decider,
       f: record.fingerprint,
+      r: record.preparedAtMs,
     };
     if (isPrepared(record)) return encodeJsonRecord(preparedEnvelope, fields);
     return encodeJsonRecord(record.shared === true ? distributedEnvelope : txnEnvelope, fields);
@@ -76,7 +79,7 @@ export const txnCodec: Codec<TxnRecord> = {
       TxnRecord["state"],
       TxnNumbers
     >;
-    const { i: txnId, s: state, p, n, q, d, f } = fields;
+    const { i: txnId, s: state, p, n, q, d, f, r } = fields;
     const [expiresAtUnix, tcTerm, createdAtUnix, updatedAtUnix, decidedAtMs = 0] = n;
     const value: TxnRecord = {
       txnId,
@@ -92,6 +95,7 @@ export const txnCodec: Codec<TxnRecord> = {
       ...(isDistributed ? { shared: true } : {}),
       ...(d && { decider: d }),
       ...(f && { fingerprint: f }),
+      ...(r && { preparedAtMs: r }),
     };
     return { value, writeId: fields.w };
   },

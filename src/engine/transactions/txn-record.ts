@@ -28,7 +28,7 @@ export interface Participant {
 /** Names a participant on this island: a key, or the key that stands for a message. */
 export type ParticipantAddress = Pick<Participant, "namespace" | "key" | "staged">;
 
-/** All times but `decidedAtMs` are on whole seconds, as they are stored. */
+/** All times but those of the decision and the prepare are on whole seconds, as they are stored. */
 export interface TxnRecord {
   readonly txnId: string;
   readonly state: TxnState;
@@ -57,6 +57,11 @@ export interface TxnRecord {
   readonly decider?: string;
   /** Tells that database from its copies. A prepare of 0.3.0 names none. */
   readonly fingerprint?: string;
+  /**
+   * Set with `decider`, except by releases up to 0.4.0. Transactions that conflict in the database
+   * commit in this order, however late lockd learns of it.
+   */
+  readonly preparedAtMs?: number;
 }
 
 /**
@@ -75,7 +80,7 @@ export interface DecidedRecord extends TxnRecord {
 /** What a participant needs to know in order to apply an outcome. */
 export type DecidedOutcome = Pick<
   DecidedRecord,
-  "txnId" | "state" | "decidedAtMs" | "sends" | "decider"
+  "txnId" | "state" | "decidedAtMs" | "sends" | "decider" | "preparedAtMs"
 >;
 
 /** A decision all participants have applied, remembered for late callers; in whole seconds. */

@@ -1,10 +1,12 @@
 /**
  * Enqueues under one unique key into a queue of the other clients: mostly with a replace, alone, in
- * batches and in transactions, and repeats its calls under their dedupe keys.
+ * batches and in transactions, and repeats its calls under their dedupe keys. At the end, the
+ * commit of a prepared replace may arrive after a later one.
  */
 import type { EnqueueRequest } from "../../../src/api/queues.ts";
 import { isQueued, type Message, messagePrefix } from "../../../src/engine/queues/message.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
+import type { TxnState } from "../../../src/engine/transactions/txn-record.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
 import { messageOptions, payloadBytes } from "../queue/clients.ts";
 import type { QueueCall, QueueOutcome } from "../queue/queue-network.ts";
@@ -13,6 +15,7 @@ import { callTimeoutMs } from "../queue/worker.ts";
 import { simRandom } from "../sim-random.ts";
 
 const queue = "q0";
+const decider = "prices";
 const unique = "one: é";
 const prefix = `${messagePrefix}default/${queue}/`;
 
@@ -23,6 +26,8 @@ export class Debouncer implements Actor {
   /** The payload of the last confirmed replace must run, unless an unconfirmed one does. */
   #latest: string | undefined;
   readonly #unconfirmed = new Set<string>();
+  /** The transaction of the late commit, and the payload that has overtaken it. */
+  #late: { readonly txnId: string; readonly overtaking: string } | undefined;
 
   constructor(deps: ActorDependencies) {
     this.#deps = deps;
@@ -48,6 +53,33 @@ export class Debouncer implements Actor {
       else if (replace) this.#latest = payload;
       if (repeatable.length > 0 && rng.chance(0.4)) await this.#call(rng.pick(repeatable));
     }
+    if (rng.chance(0.5)) await this.#commitLate();
+  }
+
+  /** Only its database ends a prepared transaction. */
+  async finish(): Promise<void> {
+    if (this.#late !== undefined) await this.#decide(this.#late.txnId, "rollback");
+  }
+
+  async #commitLate(): Promise<void> {
+    const { scheduler, rng, name } = this.#deps;
+    const [txnId, overtaking] = [simRandom(rng, 0).xid(), `${name}.overtaking`];
+    this.#late = { txnId, overtaking };
+    const request = { queue, unique, replace: true, maxAttempts: 1_000 };
+    const payload = payloadBytes(rng, `${name}.late`);
+    const staged = await this.#call((queues) => queues.enqueue({ ...request, txnId }, payload));
+    if (staged.kind !== "ok" || (await this.#decide(txnId, "pending")).kind !== "ok") return;
+    await scheduler.sleep(rng.between(2, 50));
+    const later = this.#direct({ ...request, delaySeconds: rng.pick([0, 1]) }, overtaking);
+    if ((await this.#call(later, overtaking)).kind === "ok") this.#latest = overtaking;
+    else this.#unconfirmed.add(overtaking).add(`${name}.late`);
+    await this.#decide(txnId, "commit");
+  }
+
+  #decide(txnId: string, state: TxnState): Promise<QueueOutcome> {
+    return this.#call((_queues, _signal, { transactions }) =>
+      transactions.decide({ txnId, state, decider }),
+    );
   }
 
   check({ history, ledger, clockFaults }: Evidence, report: Report): void {
@@ -69,7 +101,9 @@ export class Debouncer implements Actor {
       const ids = [...new Set(ofPayload.map(({ messageId }) => messageId))];
       // A redrive in a group gives the message a new id.
       const deaths = ledger.deaths.filter((one) => one.payload === payload && one.letter.group);
-      if (ids.length > 1 + deaths.length) report("P08 doubled", payload, `ran as ${ids}`);
+      // A late commit repeats the later payload if that is in flight.
+      const runs = payload === this.#late?.overtaking ? 2 : 1;
+      if (ids.length > runs + deaths.length) report("P08 doubled", payload, `ran as ${ids}`);
     }
     const mayBeRemoved = history.operations.some(({ verb }) => /cancel|purgeMessages/.test(verb));
     if (this.#latest === undefined || mayBeRemoved) return;

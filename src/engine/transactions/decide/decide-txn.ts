@@ -208,6 +208,7 @@ function merge(
     // `sends` keeps the deliveries of a prepared transaction beyond their leases.
     ...(decider !== undefined && !isLate ? { decider, sends: true as const } : {}),
     ...(fingerprint && !isLate ? { fingerprint } : {}),
+    ...(decider !== undefined && hasDeadline && !isLate ? { preparedAtMs: nowMs } : {}),
     decidedAtMs: state === "pending" || isDecided(base) ? base.decidedAtMs : nowMs,
   };
   // A late commit is stored as a rollback; with terms, the coordinator then reports a conflict.
