@@ -9,6 +9,9 @@ export const resultBytesMax = 64 * 1024;
 /** Bytes of a result in a batch of acks, so that a full batch fits one request and one write. */
 export const batchedResultBytesMax = 8 * 1024;
 
+/** Why a result that has a valid size and form is dropped. */
+export const noRoomReason = "the store's disk has no room for it";
+
 export const finishedStates = ["done", "cancelled", "dead"] as const;
 
 export interface OutcomeRequest extends QueueAddress {

@@ -158,7 +158,7 @@ export interface AckRequest extends MessageAddress {
 
 export interface AckResult {
   readonly acked: true;
-  /** The result was too large. The job is done without one. */
+  /** The result was too large, or the store had no room for it. The job is done without one. */
   readonly resultDropped?: true | undefined;
   readonly correlationId: string;
 }
@@ -166,6 +166,8 @@ export interface AckResult {
 export interface AckManyResult {
   /** The next deliveries, each with the position of the ack that asked for it. */
   readonly next: readonly { readonly index: number; readonly delivery: Delivery }[];
+  /** The store had no room for the results. The jobs are done without them. */
+  readonly resultsDropped?: true | undefined;
 }
 
 export interface NackRequest extends Omit<AckRequest, "result">, Exact {
@@ -198,5 +200,7 @@ export interface ExtendResult extends ExactVisibility {
   readonly visibilityTimeoutSeconds: number;
   readonly metaEtag: string;
   readonly stateLeaseExpiresAtUnix: number | undefined;
+  /** The store had no room for the result. The lease is extended without one. */
+  readonly resultDropped?: true | undefined;
   readonly correlationId: string;
 }

@@ -67,6 +67,25 @@ export function outcomeCases(fixture: LockdFixture): void {
     expect([job?.state, job?.result]).toEqual(["done", undefined]);
   });
 
+  test("a purge of outcomes leaves messages, dead letters and other queues", async () => {
+    const { q, queue, queues, finished } = await keeping(fixture);
+    const neighbour = `${queue}2`;
+    await queues.configure({ queue: neighbour, keepSeconds: 3_600 });
+    await queues.enqueue({ queue: neighbour }, Buffer.from("x"));
+    await queues.purgeMessages({ queue: neighbour });
+    const done = await q.put();
+    await queues.ack({ ...identityOf(await q.take()), result: 1 });
+    const dead = await q.put("", { maxAttempts: 1 });
+    await queues.nack(identityOf(await q.take()));
+    const waiting = await q.put();
+    expect(await queues.purgeOutcomes({ queue, dryRun: true })).toMatchObject({ purged: 1 });
+    expect(await queues.purgeOutcomes({ queue })).toMatchObject({ purged: 1 });
+    expect(await refusal(finished(done))).toBe("outcome_not_found");
+    expect(await finished(dead)).toMatchObject({ state: "dead" });
+    expect((await q.take()).messageId).toBe(waiting.messageId);
+    expect(await queues.purgeOutcomes({ queue: neighbour })).toMatchObject({ purged: 1 });
+  });
+
   test("cancelled, purged and dead jobs are found; a redriven one is unfinished", async () => {
     const { q, queue, queues, finished } = await keeping(fixture);
     const dead = await q.put("", { maxAttempts: 1 });

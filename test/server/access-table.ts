@@ -55,6 +55,7 @@ export const rules: readonly [route: string, needs: string, asking?: Call & { se
     ["POST /v1/x/queue/configure", "read and write in n"],
     ["POST /v1/x/queue/cancel", "read and write in n"],
     ["POST /v1/x/queue/purge", "read and write in n"],
+    ["POST /v1/x/queue/outcomes/purge", "read and write in n"],
     ["POST /v1/x/queue/outcome", "read in n"],
     ["POST /v1/x/queue/dlq/list", "read in n"],
     ["POST /v1/x/queue/dlq/show", "read in n"],

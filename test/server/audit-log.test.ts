@@ -53,6 +53,14 @@ test("a purge gives one line over each transport, and its dry run none", async (
   expect(audited(lines)).toMatchObject([whole, whole, whole]);
 });
 
+test("a purge of outcomes has a line of its own, and its dry run none", async () => {
+  const { lines, http2 } = await tlsFixture();
+  await http2().ask("/v1/x/queue/outcomes/purge", { ...invoices, dry_run: true });
+  await http2().ask("/v1/x/queue/outcomes/purge", invoices);
+  const line = { event: "admin.call", operation: "queue.outcomes.purge", result_purged: 0 };
+  expect(audited(lines)).toMatchObject([{ ...line, ...invoices }]);
+});
+
 test("the owner logs a forwarded call, under the identity of its caller", async (context) => {
   const bundle = path.join(temporaryDirectory(), "server.pem");
   writeFileSync(bundle, serverBundle.pem, { mode: 0o600 });

@@ -135,6 +135,7 @@ export class SimStore implements Store {
     this.calls += 1;
     const addsData = batch.some((step) => step.kind === "put" && step.adds === "data");
     const fault = addsData && this.#deps.truth.hasOnlyReserve ? "store-full" : this.#drawFault();
+    if (fault === "store-full") this.#deps.truth.wasFull = true;
     if (fault !== "works") this.#note(`${fault} ${batch[0]?.name ?? ""}`);
     const way = this.#travel("store-write-slow", "write-sent");
     if (this.#deps.inOrder === true) this.#arrived = Promise.all([this.#arrived, way]).then(noop);

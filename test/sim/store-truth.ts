@@ -33,6 +33,8 @@ export class StoreTruth {
   generation = 0;
   /** While true, new data is refused. */
   hasOnlyReserve = false;
+  /** True once a batch has been refused for lack of space. */
+  wasFull = false;
   readonly #watchers: Watcher[] = [];
   /** Write batches in the volatile cache. */
   #pending: (readonly PendingWrite[])[] = [];

@@ -22,6 +22,7 @@ export const disabledQueues: ServedQueues = {
   cancel: disabled,
   outcome: disabled,
   purgeMessages: disabled,
+  purgeOutcomes: disabled,
   deadLetters: disabled,
   deadLetter: disabled,
   redrive: disabled,

@@ -112,7 +112,7 @@ export function changeLetters(queues: Queues, work: LetterWork): Promise<number>
 }
 
 interface SteppedWork extends LetterWork {
-  readonly counted: "letters" | "messages";
+  readonly counted: "letters" | "messages" | "outcomes";
   /** Name of the count, if it is not that of `kind`. */
   readonly field?: string | undefined;
 }
@@ -155,7 +155,8 @@ export async function changeInSteps(
     progress.stop();
   }
   const { queue = "" } = address;
-  const cause = withSkippedLetters(damagedLetters(queue, damaged, counted), queue, skipped);
+  const what = counted === "letters" ? counted : "messages";
+  const cause = withSkippedLetters(damagedLetters(queue, damaged, what), queue, skipped);
   if (cause === undefined) return count;
   throw new PartialFailure({ ...done, cause, count, isOutcomeUnknown: false, isResumable: false });
 }
@@ -181,7 +182,7 @@ async function totalOf(
   { address: { namespace, queue }, progress: mode, counted }: SteppedWork,
   call: LockdCall,
 ): Promise<number | undefined> {
-  if (mode === "off") return undefined;
+  if (mode === "off" || counted === "outcomes") return undefined;
   // Errors are ignored here; the redrive or purge itself reports them.
   const page = await queues.list({ namespace, queue }, call).catch(() => undefined);
   const found = page?.queues.find((one) => one.queue === queue);

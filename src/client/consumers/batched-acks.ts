@@ -88,7 +88,9 @@ export class BatchedAcks {
     const timeoutMs = client.options.closeTimeoutMs + lateResponseMs;
     const own = transportOptions(client, { timeoutMs, ...(hasOneId && { correlationId }) });
     const call = { ...own, preferEndpoint: endpoint };
-    return (await client.lockd.queues.ackMany?.({ namespace, queue, messages }, call))?.next ?? [];
+    const response = await client.lockd.queues.ackMany?.({ namespace, queue, messages }, call);
+    for (const { result } of held) result?.confirm(response?.resultsDropped);
+    return response?.next ?? [];
   }
 
   async #giveBack(late: AckManyResult["next"]): Promise<void> {

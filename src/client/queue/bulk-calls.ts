@@ -8,6 +8,8 @@ import type {
   DamagedLetter,
   DeadLetter,
   DeadLetterChange,
+  PurgeRequest,
+  PurgeResult,
   QueueAddress,
   QueueListRequest,
   QueueSummary,
@@ -135,4 +137,14 @@ export async function* deadLetterSteps(
     // Without a cursor the server starts anew, so stop when a step has changed nothing.
     hasMore = step.more && (cursor !== undefined || step.changed > 0);
   }
+}
+
+/** Purges one page of a queue's waiting messages, or with `finished` of its outcomes. */
+export async function purgePage(
+  queues: Queues,
+  { finished, ...request }: PurgeRequest & { readonly finished: boolean | undefined },
+  call: LockdCall,
+): Promise<PurgeResult> {
+  if (!finished) return await queues.purgeMessages(request, call);
+  return { ...(await queues.purgeOutcomes(request, call)), inFlight: 0, damaged: [] };
 }

@@ -1,7 +1,7 @@
 /** The result of one delivery, on its way from a handler or command to the ack. */
-import { batchedResultBytesMax, storableResult } from "../../api/job-outcomes.ts";
+import { batchedResultBytesMax, noRoomReason, storableResult } from "../../api/job-outcomes.ts";
 import type { JsonText } from "../../api/json-text.ts";
-import type { Delivery } from "../../api/queues.ts";
+import type { AckResult, Delivery } from "../../api/queues.ts";
 import { type ClientLogger, warnProgram } from "../calls/client-options.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
 
@@ -35,6 +35,16 @@ export class JobResult {
     const { queue, messageId } = this.#job;
     this.json = undefined;
     this.#warn(`the result of job ${messageId} of ${queue} is dropped: ${why}`);
+  }
+
+  /** Takes note of a response. `set` has ruled out the other reasons to drop a result. */
+  confirm(isDropped: boolean | undefined): void {
+    if (isDropped === true && this.json !== undefined) this.drop(noRoomReason);
+  }
+
+  /** As `send`, for an ack. */
+  async ack(call: (result: JsonText | undefined) => Promise<AckResult>): Promise<void> {
+    this.confirm((await this.send(call)).resultDropped);
   }
 
   /** Makes a call with the result, or without it after a failover to an older server. */

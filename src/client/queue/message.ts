@@ -153,13 +153,12 @@ export class Message implements QueueMessage {
       const request = { ...this.address(), stateEtag };
       const limit = new CallLimit(this.#host.options.clock, call);
       const ack = (fields: MessageAddress, how: TransportCall) =>
-        this.result?.send((result) => queues.ack({ ...fields, result }, how)) ??
+        this.result?.ack((result) => queues.ack({ ...fields, result }, how)) ??
         queues.ack(fields, how);
       try {
         await ack(request, call).catch(async (error: unknown) => {
           if (!isStaleEtag(error)) throw error;
-          // Our etag is stale if the response to an extension was lost. The lease id alone is
-          // enough.
+          // Our etag is stale if an extension's response was lost. The lease id alone is enough.
           await ack({ ...request, metaEtag: undefined }, limit.left);
         });
       } catch (error) {
@@ -287,6 +286,7 @@ export class Message implements QueueMessage {
 
   /** Adopts the result of an extension, ignoring fields that the server left empty. */
   adopt(result: ExtendResult, sentAt: number): void {
+    this.result?.confirm(result.resultDropped);
     if (result.metaEtag !== "") this.metaEtag = result.metaEtag;
     const { visibilityMs, leaseExpiresAt } = visibilityOf(result);
     if (visibilityMs > 0) this.visibilityMs = visibilityMs;

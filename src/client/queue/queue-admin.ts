@@ -12,7 +12,7 @@ import { anySignal, callOptions, secondsOf, transportOptions } from "../calls/ca
 import type { Call, InNamespace } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
-import { deadLetterSteps, shownMessage } from "./bulk-calls.ts";
+import { deadLetterSteps, purgePage, shownMessage } from "./bulk-calls.ts";
 import { shownJob, waitForJob } from "./job-outcomes.ts";
 import { JobResult, resultWarning } from "./job-result.ts";
 import { copyOfLastError, damagedLetters, visibilityOf } from "./message-fields.ts";
@@ -58,9 +58,9 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
 
     async ack(ids, o) {
       const { stateEtag, result } = callOptions(o);
-      const { json } = new JobResult(ids, resultWarning(client.options.logger)).set(result);
-      const request = { ...messageOf(client, ids), stateEtag, result: json };
-      await queues().ack(request, transportOptions(client, o));
+      const given = new JobResult(ids, resultWarning(client.options.logger)).set(result);
+      const request = { ...messageOf(client, ids), stateEtag, result: given.json };
+      given.confirm((await queues().ack(request, transportOptions(client, o))).resultDropped);
     },
 
     async nack(ids, o) {
@@ -106,9 +106,10 @@ function operatorCalls(client: ClientBase) {
     },
 
     async purgeMessages(queue, o) {
-      const request = { ...addressOf(client, queue, o), dryRun: callOptions(o).dryRun };
+      const { dryRun, finished } = callOptions(o);
+      const request = { ...addressOf(client, queue, o), dryRun, finished };
       const read = (cursor?: string) =>
-        client.lockd.queues.purgeMessages({ ...request, cursor }, transportOptions(client, o));
+        purgePage(client.lockd.queues, { ...request, cursor }, transportOptions(client, o));
       const damaged: DamagedLetter[] = [];
       let purged = 0;
       for await (const page of pagesOf(read)) {
@@ -121,7 +122,6 @@ function operatorCalls(client: ClientBase) {
   } satisfies Partial<QueueAdmin>;
 }
 
-/** @throws LockdConfigError */
 /** How long something is kept, as the protocol counts it. @throws invalid_option */
 export function secondsOrNone(ms: number | "none", option: string): number {
   if (ms === "none") return 0;

@@ -97,7 +97,7 @@ export const queueAdminSignatures = {
   wait: [queue, ["messageId", "text"], namespaceParameter],
   setKeep: [queue, ["keepMs", "any"], namespaceParameter],
   cancel: [queue, ["messageId", "text"], namespaceParameter],
-  purgeMessages: [queue, ["options?", { dryRun: "flag", ...inNamespace }]],
+  purgeMessages: [queue, ["options?", { dryRun: "flag", finished: "flag", ...inNamespace }]],
   pause: [queue, namespaceParameter],
   resume: [queue, namespaceParameter],
   setRate: [queue, ["rate", "text"], namespaceParameter],

@@ -316,10 +316,17 @@ export interface QueueAdmin {
    * @throws LockdApiError with code message_not_found, txn_conflict or txn_prepared
    */
   cancel(queue: string, messageId: string, o?: InNamespace): Promise<protocol.MessageState>;
-  /** Deletes the ready and delayed messages for good. @returns how many @throws as redrive */
+  /**
+   * Deletes the ready and delayed messages for good. With `finished`, it deletes the outcomes that
+   * the queue keeps instead, and no message. @returns how many @throws as redrive
+   */
   purgeMessages(
     queue: string,
-    o?: Call<{ namespace?: string | undefined; dryRun?: boolean | undefined }>,
+    o?: Call<{
+      namespace?: string | undefined;
+      dryRun?: boolean | undefined;
+      finished?: boolean | undefined;
+    }>,
   ): Promise<number>;
   /** Stops deliveries until `resume`. Producers can still send. */
   pause(queue: string, o?: InNamespace): Promise<void>;

@@ -67,9 +67,10 @@ export async function ackMany(
     }
     let next: AckManyResult["next"] = [];
     try {
-      await new AckWriter(deps, queue).run(claims, recipients);
+      const writer = new AckWriter(deps, queue);
+      await writer.run(claims, recipients);
       if (call.signal?.aborted !== true) next = deliveriesOf(recipients, deps.clock.wallMs());
-      return { next };
+      return writer.hasDroppedResults ? { next, resultsDropped: true } : { next };
     } finally {
       const unsent = next.length > 0 ? [] : deliveriesOf(recipients, deps.clock.wallMs());
       await Promise.allSettled(unsent.map(({ delivery }) => deps.records.giveBack(delivery)));
@@ -120,6 +121,7 @@ function checkClaims(
 }
 
 class AckWriter {
+  hasDroppedResults = false;
   readonly #deps: ConsumerDependencies;
   readonly #queue: LiveQueue;
   #bytesLeft = nextPayloadBytesMax;
@@ -200,18 +202,16 @@ class AckWriter {
   async #write(claims: readonly Claim[], candidates: readonly Candidate[]): Promise<void> {
     const [deps, queue] = [this.#deps, this.#queue];
     const readAll = deps.records.readerOf([...claims, ...candidates], claims.length);
-    const deliveries = await deps.records
+    const { deliveries, acked } = await deps.records
       .change((view) => {
         const read = unlessDamaged(() => readAll(view));
         // A damaged candidate must not fail the acks.
         const seen = "value" in read ? read.value : deps.records.readAllIn(view, claims);
-        const writes: Write[] = [];
-        for (const [at, claim] of claims.entries()) {
-          writes.push(
-            ...forItem("messages", at, () => this.#ackWrites(view, claim, seen[at] as MessageRead)),
-          );
-        }
-        const result = candidates.map((at, index) => {
+        const acked = claims.map((claim, at) =>
+          forItem("messages", at, () => this.#ack(view, claim, seen[at] as MessageRead)),
+        );
+        const writes: Write[] = acked.flatMap((one) => one.writes);
+        const deliveries = candidates.map((at, index) => {
           if (writes.length + preconditionsMax >= batchStepsMax) return undefined;
           const found = seen[claims.length + index];
           const current = found?.current;
@@ -226,14 +226,18 @@ class AckWriter {
           writes.push(...writesOf(deps.records.toWrites(view, found, decision)));
           return deliveryOf(at, leased, at.recipient.request);
         });
-        if (result.some(Boolean)) writes.push(queue.config.whileUnrestricted);
+        if (deliveries.some(Boolean)) writes.push(queue.config.whileUnrestricted);
         if (writes.length > 0) writes.push(...deps.records.outcomes.preconditions(queue.target));
-        return { kind: "write", writes, result };
+        return { kind: "write", writes, result: { deliveries, acked } };
       })
       .catch((error: unknown) => {
         for (const { messageId } of candidates) queue.setAside(messageId, untouched);
         throw error;
       });
+    for (const { claim, message } of acked) {
+      const isDropped = deps.records.outcomes.reportDropped(claim, claim.result, message);
+      this.hasDroppedResults ||= isDropped;
+    }
     const others: Promise<void>[] = [];
     for (const [at, candidate] of candidates.entries()) {
       assign(candidate.recipient, deliveries[at]);
@@ -242,17 +246,19 @@ class AckWriter {
     await Promise.all(others);
   }
 
-  #ackWrites(view: View, claim: Claim, seen: MessageRead) {
+  #ack(view: View, claim: Claim, seen: MessageRead) {
     const { records } = this.#deps;
     try {
-      const current = withResult(seen.current, claim.result);
+      const current = withResult(seen.current, claim.result, view);
       const decision = ack(current, { claim, stateEtag: "" }, view.nowMs);
       if (decision.kind === "keep") {
         const detail = `${describeMessage(claim)} is in a transaction, and needs an ack of its own`;
         throw failure("invalid_body", detail);
       }
-      const outcome = records.outcomes.writes(view, claim, decision.result.message, "done");
-      return writesOf(also(records.toWrites(view, seen, decision), outcome));
+      const { message } = decision.result;
+      const outcome = records.outcomes.writes(view, claim, message, "done");
+      const writes = writesOf(also(records.toWrites(view, seen, decision), outcome));
+      return { claim, message, writes };
     } catch (error) {
       // The status 404 tells a client that the server does not know this call.
       if (!(error instanceof LockdApiError) || error.code !== "not_found") throw error;

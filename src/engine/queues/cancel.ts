@@ -13,6 +13,7 @@ import type { LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
 import { listLimitMax } from "../../ports/store.ts";
+import { lowSpace } from "../../ports/store-space.ts";
 import { present } from "../keys/checked-requests.ts";
 import {
   also,
@@ -45,10 +46,21 @@ import { stateOf } from "./peek.ts";
 import { checkMessageId, checkQueue } from "./requests.ts";
 import { type Lookups, requeued } from "./transitions.ts";
 
-interface CancelDependencies extends RemovalDependencies {
+export interface CancelDependencies extends RemovalDependencies {
   readonly defaultNamespace: string;
   readonly ids: MessageIds;
 }
+
+interface PurgeDependencies extends CancelDependencies {
+  /** Set for a purge that has to free space. */
+  readonly skipsOutcomes?: boolean;
+}
+
+/**
+ * With less than this left for new data, a purge counts as the way out of a full disk. That figure
+ * rises by megabytes once the refused writers rest, so zero would not do.
+ */
+const fullDiskBytes = 64 * 1024 * 1024;
 
 /** Messages in one write batch of a purge. Each takes two steps if it has a state. */
 const purgeBatchMax = 125;
@@ -61,7 +73,7 @@ const rollbacksMax = 8;
 
 /** The writes that remove a message. Until `busyUntilMs` a consumer may still be working on it. */
 function cancelStep<Result>(
-  { records }: CancelDependencies,
+  { records, skipsOutcomes }: PurgeDependencies,
   view: View,
   { seen, busyUntilMs }: { readonly seen: MessageRead; readonly busyUntilMs: number },
   result: Result,
@@ -72,7 +84,7 @@ function cancelStep<Result>(
     (messageId) => records.readIn(view, { ...seen.at, messageId }).current !== undefined,
   );
   const isAlone = message.group === undefined && message.unique === undefined;
-  const outcome = records.outcomes.finish(view, seen.at, message, "cancelled");
+  const outcome = skipsOutcomes ? [] : records.outcomes.finish(view, seen.at, message, "cancelled");
   if (!isBehind && (isAlone || busyUntilMs <= view.nowMs)) {
     return also(records.toWrites(view, seen, { kind: "delete", isCancel: true, result }), outcome);
   }
@@ -138,22 +150,20 @@ async function rollBack(
 
 /**
  * Purges one page. The cursor also carries an id and the time of the first call: messages that were
- * sent after it stay, so a purge ends however fast the producers are.
+ * sent after it stay, so a purge ends however fast the producers are. Once the disk was full, the
+ * cursor says so, or outcomes would take all the space that the later pages free.
  */
 export async function purgeMessages(
   deps: CancelDependencies,
   request: api.PurgeRequest,
 ): Promise<api.PurgeResult> {
   const target = checkQueue(request, deps.defaultNamespace);
-  const [lastId = "", endId = "", beganAt = deps.clock.wallMs()] = request.cursor
+  const [lastId = "", endId = "", beganAt = deps.clock.wallMs(), wasFull] = request.cursor
     ? request.cursor.split("/")
     : ["", deps.ids.next()];
-  if (!isMessageId(endId)) {
-    throw failure(
-      "invalid_queue_option",
-      "cursor: pass it exactly as the previous page returned it",
-    );
-  }
+  if (!isMessageId(endId)) throw invalidCursor();
+  const { spaceLeftBytes = fullDiskBytes } = lowSpace(deps.store);
+  const skipsOutcomes = wasFull !== undefined || spaceLeftBytes < fullDiskBytes;
   const prefix = nameOf(messagePrefix, target);
   const options = { limit: listLimitMax, after: prefix + lastId };
   const { objects, more } = await callStore(() => deps.store.scan(prefix, options));
@@ -176,20 +186,25 @@ export async function purgeMessages(
   const batchMax = (await deps.records.outcomes.read(target)) ? keptPurgeBatchMax : purgeBatchMax;
   while (outcomes.length < waiting.length) {
     const batch = waiting.slice(outcomes.length, outcomes.length + batchMax);
-    outcomes.push(...(await purgeBatch(deps, batch, damaged)));
+    outcomes.push(...(await purgeBatch({ ...deps, skipsOutcomes }, batch, damaged)));
   }
   const count = (kind: Purged): number => outcomes.filter((one) => one === kind).length;
   let last = more ? objects.at(-1)?.name.slice(prefix.length) : undefined;
   // Skips what was sent since the purge began.
   if (last !== undefined && last > endId) last = [last, deps.ids.next()].sort()[1];
-  const cursor = last && `${last}/${endId}/${beganAt}`;
+  const cursor = last && `${last}/${endId}/${beganAt}${skipsOutcomes ? "/full" : ""}`;
   return { purged: count("removed"), inFlight: inFlight + count("held"), damaged, cursor };
+}
+
+export function invalidCursor(): Error {
+  const detail = "cursor: pass it exactly as the previous page returned it";
+  return failure("invalid_queue_option", detail);
 }
 
 /** `held`: by a consumer or a transaction. `gone`: no longer waiting, or damaged. */
 type Purged = "removed" | "held" | "gone";
 
-function purgeStep(deps: CancelDependencies, view: View, seen: MessageRead) {
+function purgeStep(deps: PurgeDependencies, view: View, seen: MessageRead) {
   const message = seen.current?.message;
   if (isQueued(message) && !isLeased(message, view.nowMs)) {
     return cancelStep<{ kind: Purged }>(deps, view, { seen, busyUntilMs: 0 }, { kind: "removed" });
@@ -199,7 +214,7 @@ function purgeStep(deps: CancelDependencies, view: View, seen: MessageRead) {
 
 /** One outcome for each message. They go in one write batch if possible, else one by one. */
 async function purgeBatch(
-  deps: CancelDependencies,
+  deps: PurgeDependencies,
   messages: readonly MessageLocator[],
   damaged: api.DamagedLetter[],
 ): Promise<readonly Purged[]> {

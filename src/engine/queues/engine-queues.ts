@@ -14,7 +14,8 @@
  *     dead-letters.ts   keeps messages that failed too often, until redrive or purge
  *     cancel.ts         removes messages at an operator's request
  *     queue-config.ts   holds deliveries back: pause and rate
- *     kept-outcomes.ts  keeps what became of a job, which find-outcome.ts looks up
+ *     kept-outcomes.ts  keeps what became of a job, which find-outcome.ts looks up and
+ *                       purge-outcomes.ts deletes
  *     schedules.ts      creates a message for each occurrence of a repeating job
  *
  * Each step is a pure function in transitions.ts or nack.ts, and message-records.ts writes its
@@ -37,6 +38,7 @@ import { findOutcome } from "./find-outcome.ts";
 import { listQueues, queueStats, queuesInTurn, watchQueue } from "./inspect.ts";
 import { MessageIds } from "./message.ts";
 import { MessageParticipants } from "./message-participants.ts";
+import { purgeOutcomes } from "./purge-outcomes.ts";
 import { QueueDirectory } from "./queue-directory.ts";
 import { QueueRecords } from "./queue-records.ts";
 import { type QueueSettings, queueSettings } from "./queue-settings.ts";
@@ -166,6 +168,10 @@ export class EngineQueues implements api.ServedQueues {
 
   purgeMessages(request: api.PurgeRequest): Promise<api.PurgeResult> {
     return purgeMessages(this.#deps, request);
+  }
+
+  purgeOutcomes(request: api.PurgeRequest): Promise<api.OutcomePurgeResult> {
+    return purgeOutcomes(this.#deps, request);
   }
 
   deadLetters(request: api.DeadLetterListRequest): Promise<api.DeadLetterList> {

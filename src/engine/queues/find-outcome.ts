@@ -139,6 +139,7 @@ async function goneError({ records }: ConsumerDependencies, at: MessageLocator):
   const why =
     keepSeconds === undefined
       ? "check the queue's name; it keeps no outcomes without queue set --keep or queues.setKeep"
-      : `it never existed, has expired, or finished over ${keepSeconds} s ago or before --keep`;
+      : `it never existed, has expired, or finished over ${keepSeconds} s ago or before --keep; ` +
+        "or it was purged, or a commit merged it into the message of its unique key";
   return failure("outcome_not_found", `${describeMessage(at)} is gone without an outcome: ${why}`);
 }

@@ -7,7 +7,7 @@
  * Either way a new setting holds at once, and a queue without one costs no read.
  */
 import { failure } from "../../api/errors.ts";
-import { storableResult } from "../../api/job-outcomes.ts";
+import { noRoomReason, storableResult } from "../../api/job-outcomes.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { overwrite, type View, type Write, whileAbsent } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
@@ -118,6 +118,8 @@ export class KeptOutcomes {
   writes(view: View, at: MessageLocator, message: Message, state: OutcomeRecord["state"]) {
     const keepSeconds = this.keepSeconds(view, at);
     if (keepSeconds === undefined) return none;
+    // An outcome is as large as a small message, so a removal that leaves one frees no space.
+    if (state === "cancelled" && !view.claimRoom()) return none;
     const { nowMs } = view;
     const { attempts, enqueuedAtMs } = message;
     const kept = { writtenMs: nowMs, endsMs: nowMs + keepSeconds * 1000 };
@@ -132,12 +134,21 @@ export class KeptOutcomes {
   }
 
   /** The JSON text of a request's result. One that cannot be stored is logged and dropped. */
-  resultText({ namespace, queue, messageId }: MessageLocator, value: unknown): string | undefined {
+  resultText(at: MessageLocator, value: unknown): string | undefined {
     if (value === undefined) return undefined;
-    return storableResult(value, (reason) => {
-      const fields = { namespace, queue, message_id: messageId, reason };
-      this.#ports.telemetry.warn("queue.core", "queue.result_dropped", fields);
-    })?.text;
+    return storableResult(value, (reason) => this.#logDropped(at, reason))?.text;
+  }
+
+  /** After a write: whether `withResult` has left the result out of the lease. Logs that. */
+  reportDropped(at: MessageLocator, result: string | undefined, { lease }: Message): boolean {
+    if (result === undefined || lease?.result === result) return false;
+    this.#logDropped(at, noRoomReason);
+    return true;
+  }
+
+  #logDropped({ namespace, queue, messageId }: MessageLocator, reason: string): void {
+    const fields = { namespace, queue, message_id: messageId, reason };
+    this.#ports.telemetry.warn("queue.core", "queue.result_dropped", fields);
   }
 
   ref(at: MessageLocator): Ref<OutcomeRecord> {
@@ -149,14 +160,20 @@ export class KeptOutcomes {
   }
 }
 
-/** Adds a result to a message's lease, so that it is lost with a delivery that is not acked. */
+/**
+ * Adds a result to a message's lease, so that it is lost with a delivery that is not acked. Without
+ * room for it, the lease has no result, and not an earlier one.
+ */
 export function withResult(
   current: StoredMessage | undefined,
   result: string | undefined,
+  view: View,
 ): StoredMessage | undefined {
   const lease = current?.message.lease;
   if (result === undefined || !current || !lease || isPinned(current.message)) return current;
-  return { ...current, message: { ...current.message, lease: { ...lease, result } } };
+  if (result === lease.result) return current;
+  const next = { ...lease, result: view.claimRoom() ? result : undefined };
+  return { ...current, message: { ...current.message, lease: next } };
 }
 
 /** As `ack`. In a transaction the result is written first, for whoever applies the commit. */
@@ -164,10 +181,10 @@ export function ackWithResult(
   current: StoredMessage | undefined,
   request: Parameters<typeof ack>[1],
   result: string | undefined,
-  { nowMs }: View,
+  view: View,
 ): MessageDecision<HeldMessage> {
-  const next = withResult(current, result);
-  const decision = ack(next, request, nowMs);
+  const next = withResult(current, result, view);
+  const decision = ack(next, request, view.nowMs);
   if (decision.kind !== "keep" || next === current) return decision;
   return { kind: "put", next: decision.result.message, result: decision.result };
 }

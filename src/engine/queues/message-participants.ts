@@ -40,6 +40,7 @@ interface TxnDecision {
   /** The transaction is rolled back before any of its expired deliveries is delivered again. */
   readonly sends?: true;
   readonly decider?: string;
+  readonly preparedAtMs?: number;
 }
 
 const result = undefined;
@@ -123,7 +124,7 @@ export class MessageParticipants {
       const nack =
         message.lease?.txnId === decided.txnId && records.nacksUnderWay.get(message.lease.id);
       if (nack && decided.state === "rollback") {
-        return records.toWrites(view, seen, { ...applyNack(message, nack, view.nowMs), result });
+        return records.toWrites(view, seen, { ...applyNack(message, nack, view), result });
       }
       const settled = settleByOutcome(decided, at, message, view.nowMs);
       const decision = records.toWrites(view, seen, settled);

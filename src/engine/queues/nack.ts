@@ -3,6 +3,7 @@ import type { View } from "../records/decision.ts";
 import { isLeased, isPastTtl, type Message, type StoredMessage } from "./message.ts";
 import type { CheckedNack } from "./requests.ts";
 import {
+  droppedErrorText,
   type HeldMessage,
   heldMessage,
   keep,
@@ -21,7 +22,7 @@ export function nack(
 ): MessageDecision<HeldMessage> {
   const held = heldMessage(current, request.claim, view.nowMs, request.metaEtag);
   if (held.lease.explicit) return keep(held);
-  const decision = applyNack(held.message, request, view.nowMs);
+  const decision = applyNack(held.message, request, view);
   return { ...decision, result: { ...held, message: decision.result, etag: view.writeId } };
 }
 
@@ -40,17 +41,19 @@ export function nackAfterRollback(
   if (current.message.attempts !== attempts) return keep(current);
   const message = { ...current.message, failureAttempts, lease };
   const dueMs = request.delayMs > 0 ? undefined : message.notVisibleUntilMs;
-  const decision = applyNack(message, request, view.nowMs, dueMs);
+  const decision = applyNack(message, request, view, dueMs);
   return { ...decision, result: { message: decision.result, etag: view.writeId } };
 }
 
 /** What a nack makes of a delivered message. The result is the message with its new counts. */
 export function applyNack(
   message: Message,
-  { intent, lastError, delayMs }: NackEffect,
-  nowMs: number,
-  dueMs = nowMs + delayMs,
+  { intent, lastError: given, delayMs }: NackEffect,
+  view: View,
+  dueMs = view.nowMs + delayMs,
 ): MessageDecision<Message> {
+  const { nowMs } = view;
+  const lastError = given === undefined || view.claimRoom() ? given : { message: droppedErrorText };
   const failureAttempts = message.failureAttempts + (intent === "defer" ? 0 : 1);
   const next =
     intent === "unseen"

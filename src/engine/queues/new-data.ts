@@ -1,4 +1,7 @@
-/** What the records of queues add to the store. Deliveries and their outcomes add nothing. */
+/**
+ * What the records of queues add to the store. Deliveries and acks add nothing. Results, last
+ * errors and the outcomes of cancels are left out when space is short: see `View.claimRoom`.
+ */
 import type { Growth } from "../records/record-kind.ts";
 import type { StoredMessage } from "./message.ts";
 import type { ScheduleRecord } from "./schedule-record.ts";

@@ -49,7 +49,9 @@ export async function ackMessage(
       lease.explicit ? nothing : outcomes.finish(view, checked.claim, message, "done"),
   );
   if (held.lease.explicit) await decideTransaction(deps, { ...checked, caller }, held, "commit");
-  const isDropped = request.result !== undefined && result === undefined;
+  const isDropped =
+    (request.result !== undefined && result === undefined) ||
+    outcomes.reportDropped(checked.claim, result, held.message);
   const { correlationId } = held.message;
   return { acked: true, correlationId, ...(isDropped && { resultDropped: true }) };
 }
@@ -97,7 +99,7 @@ export async function extendDelivery(
   const result = records.outcomes.resultText(claim, request.result);
   const { message, lease, etag } = await records.transact(
     claim,
-    (current, view) => extend(withResult(current, result), checked, view),
+    (current, view) => extend(withResult(current, result, view), checked, view),
     (view, extended) =>
       state === undefined
         ? nothing
@@ -113,12 +115,14 @@ export async function extendDelivery(
     );
   }
   const endUnix = toSeconds(expiresAtMs);
+  const isDropped = records.outcomes.reportDropped(claim, result, message);
   return {
     leaseExpiresAtUnix: endUnix,
     ...visibilityFields(message, checked.visibility),
     metaEtag: etag,
     stateLeaseExpiresAtUnix: state === undefined ? undefined : endUnix,
     correlationId: message.correlationId,
+    ...(isDropped && { resultDropped: true }),
   };
 }
 

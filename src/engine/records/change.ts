@@ -22,13 +22,12 @@ import {
   type ApplyResult,
   type BatchStep,
   type NamedPrecondition,
-  type StoreCapabilities,
   StoreFailure,
   unknownOutcomeText,
-  type VersionTag,
 } from "../../ports/store.ts";
 import { engineErrorOf } from "../store-failure.ts";
-import { BatchTooLarge, type Decide, type Decision, type View, type Write } from "./decision.ts";
+import { type Attempt, cacheWrites, excludes, forgetNew, hasResult, newEntry } from "./attempt.ts";
+import { BatchTooLarge, type Decide, type View, type Write } from "./decision.ts";
 import {
   backOff,
   CacheEntry,
@@ -44,13 +43,6 @@ export type RecordPorts = Pick<EnginePorts, "store" | "clock" | "random">;
 
 /** Attempts against other writers before the change gives up. */
 const attemptsMax = 64;
-
-interface Attempt<Result> {
-  readonly writeId: string;
-  readonly decision: Exclude<Decision<Result>, { kind: "keep" }>;
-  readonly steps: readonly BatchStep[];
-  readonly entries: readonly CacheEntry<unknown>[];
-}
 
 interface Completion<Result> {
   readonly result: Result;
@@ -80,6 +72,9 @@ export class Change<Result> implements View {
   /** What the current run of the change function has assumed. */
   #dependsOn: NamedPrecondition | undefined;
   #hasConflicted = false;
+  /** Whether the current run of the change function has got true from `claimRoom`. */
+  #claimsRoom = false;
+  #lacksRoom = false;
 
   constructor(ports: RecordPorts) {
     this.#ports = ports;
@@ -114,6 +109,11 @@ export class Change<Result> implements View {
     return seen?.value;
   }
 
+  claimRoom(): boolean {
+    this.#claimsRoom = !this.#lacksRoom;
+    return this.#claimsRoom;
+  }
+
   async run(decide: Decide<Result>): Promise<Result> {
     try {
       for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
@@ -141,6 +141,7 @@ export class Change<Result> implements View {
   #prepare(decide: Decide<Result>): Attempt<Result> | Completion<Result> | undefined {
     this.nowMs = this.#ports.clock.wallMs();
     this.#writeId = this.#dependsOn = undefined;
+    this.#claimsRoom = false;
     const entries: CacheEntry<unknown>[] = [];
     try {
       const decision = decide(this);
@@ -152,6 +153,7 @@ export class Change<Result> implements View {
       const batch = {
         writeId: this.writeId,
         mayAdd: !isExempt(writes),
+        claimsRoom: this.#claimsRoom,
         dependsOn: this.#dependsOn,
       };
       for (const write of writes) {
@@ -197,6 +199,11 @@ export class Change<Result> implements View {
         throw this.#unknownOutcome(undefined);
       // If this throws, nothing was written, so the cached records stay valid.
       result = await this.#ports.store.apply(attempt.steps);
+    } catch (error) {
+      const isFull = error instanceof StoreFailure && error.kind === "full";
+      if (!isFull || !this.#claimsRoom) throw error;
+      this.#lacksRoom = true;
+      return undefined;
     } finally {
       if (result?.kind !== "applied") forgetNew(attempt.entries);
     }
@@ -341,50 +348,7 @@ export class Change<Result> implements View {
   }
 }
 
-/** True if at most one of the batches can be applied: both require the same version of a record. */
-function excludes(one: Attempt<unknown>, other: Attempt<unknown>): boolean {
-  return other.steps.some(({ name, when, kind }, at) => {
-    const same = one.steps.find((step) => step.name === name)?.when;
-    if (when.kind === "tag") return same?.kind === "tag" && same.tag === when.tag;
-    const creates = kind === "put" && when.kind === "absent";
-    return creates && same === when && other.entries[at]?.kind.isPermanent === true;
-  });
-}
-
-function newEntry({ ref: { kind, name }, isUncached }: Write): CacheEntry<unknown> {
-  return isUncached === true ? new CacheEntry(kind, name) : kind.entry(name);
-}
-
-function hasResult({ decision }: Attempt<unknown>): boolean {
-  return decision.kind === "write";
-}
-
 function complete<Result>(decision: Attempt<Result>["decision"]): Completion<Result> {
   if (decision.kind === "refuse") throw decision.error;
   return decision;
-}
-
-function cacheWrites(
-  { entries, steps, decision, writeId }: Attempt<unknown>,
-  tags: readonly (VersionTag | undefined)[],
-  { exclusive, cheapConflicts }: StoreCapabilities,
-): void {
-  for (let at = 0; at < entries.length; at += 1) {
-    const entry = entries[at];
-    const write = decision.writes?.[at];
-    const isNew = write?.withoutRead === "new";
-    if (entry === undefined || (isNew && !entry.kind.isUnused(entry))) continue;
-    const step = steps[at];
-    const size = step?.kind === "put" ? step.bytes.length : 0;
-    entry.set({ value: write?.next, tag: tags[at], writeId, damage: undefined, size });
-    entry.isGuess = cheapConflicts === true && entry.kind.keepsGuess(write?.next);
-    if (isNew) entry.kind.release(entry, exclusive);
-  }
-}
-
-/**
- * Drops the cache entries of records that a batch was to create but is not known to have created.
- */
-function forgetNew(entries: readonly CacheEntry<unknown>[]): void {
-  for (const entry of entries) if (!entry.isLocked) entry.kind.release(entry, false);
 }

@@ -27,20 +27,23 @@ interface Batch {
   readonly writeId: string;
   /** False if the batch is exempt. */
   readonly mayAdd: boolean;
+  /** True if it has data that the change can do without. No batch is exempt then. */
+  readonly claimsRoom: boolean;
   readonly dependsOn: NamedPrecondition | undefined;
 }
 
 export function stepOf(
   { next, withoutRead }: Write,
   entry: CacheEntry<unknown>,
-  { writeId, mayAdd, dependsOn }: Batch,
+  { writeId, mayAdd, claimsRoom, dependsOn }: Batch,
 ): BatchStep {
   const { kind, name, tag } = entry;
   const when =
     withoutRead === undefined ? unchangedSince(tag) : withoutRead === "any" ? any : absent;
   if (next === undefined) return { kind: "delete", name, when, dependsOn };
   const bytes = kind.codec.encode(next, writeId);
-  const adds = mayAdd ? kind.growth?.additionOf?.(entry.value, next, name) : undefined;
+  const own = mayAdd ? kind.growth?.additionOf?.(entry.value, next, name) : undefined;
+  const adds = claimsRoom ? "data" : own;
   return { kind: "put", name, bytes, when, adds, dependsOn };
 }
 

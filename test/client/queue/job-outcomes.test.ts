@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
 import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
+import type { Message } from "../../../src/client/queue/message.ts";
 import { databaseFixture } from "../../features/sql/client/fixture.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { advanceUntil, all, queueFixture } from "./queue-fixture.ts";
@@ -55,6 +56,47 @@ test("a result that cannot be stored is dropped with a warning, and the job is d
   const ids = await run([circular, 1n, throwing, () => {}, "é".repeat(40_000)]);
   expect(await results(ids)).toEqual(ids.map(() => undefined));
   expect(warnings).toEqual(ids.map((id) => expect.stringContaining(`${id} of q is dropped`)));
+});
+
+test("on a full disk, each way to give a result warns once that it is dropped", async () => {
+  const fixture = await keeping();
+  const { client, put, results, warnings, fillDisk, requests } = fixture;
+  const ids = [await put(), await put(), await put(), await put(), await put()];
+  fillDisk();
+  const take = async () => (await client.dequeue("q", { owner: "w" })) as Message;
+  await (await take()).ack({ result: 1 });
+  await client.queues.ack(await take(), { result: 1 });
+  const staged = await take();
+  staged.result?.set(1);
+  await staged.stageResult();
+  expect(warnings).toHaveLength(3);
+  await staged.ack();
+  await using _group = startConsumers(client, [{ queue: "q", workers: 2, handler: () => 1 }]);
+  await advanceUntil(fixture, () => warnings.length >= ids.length);
+  expect(requests("ackMany")).not.toEqual([]);
+  expect(await results(ids)).toEqual(ids.map(() => undefined));
+  const expected = ids.map((id) => expect.stringMatching(`${id} of q is dropped: .* no room`));
+  expect(warnings.toSorted()).toEqual(expected);
+});
+
+test("purgeMessages with finished deletes outcomes, and no message", async () => {
+  const { client, put, run, results } = await keeping();
+  const ids = await run([1, 2]);
+  const waiting = await put();
+  expect(await client.queues.purgeMessages("q", { finished: true, dryRun: true })).toBe(2);
+  expect(await results(ids)).toEqual([1, 2]);
+  expect(await client.queues.purgeMessages("q", { finished: true })).toBe(2);
+  await expect(results(ids)).rejects.toThrow(/outcome_not_found.*purged/);
+  expect(await client.queues.show("q", waiting)).toMatchObject({ state: "ready" });
+});
+
+test("wait explains the id of a replace that its commit has merged", async () => {
+  const { client, put } = await keeping();
+  await put({ unique: "k" });
+  const { messageId } = await client.transaction((tx) =>
+    tx.enqueue("q", "", { unique: "k", replace: true }),
+  );
+  await expect(client.queues.wait("q", messageId)).rejects.toThrow(/not_found.*unique key/);
 });
 
 test("a queue that keeps nothing never looks at the value, and says how to keep it", async () => {

@@ -5,6 +5,7 @@ import type { SessionOptions } from "../../../src/client/calls/client-options.ts
 import { clientOver } from "../../../src/client/client.ts";
 import type { LockdClient } from "../../../src/client/types.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
+import { refusing } from "../../support/only-reserve.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
 type Verb = keyof Queues;
@@ -26,6 +27,8 @@ export interface QueueFixture {
   fail(verb: Verb, error: unknown, count?: number): void;
   /** The next call of the verb takes effect and its response is lost. */
   lose(verb: Verb, error: unknown): void;
+  /** From now on, only the store's reserve is left. */
+  fillDisk(): void;
   /** Corrupts every stored object whose name has this prefix. */
   damage(prefix: string): void;
 }
@@ -69,6 +72,7 @@ export function queueFixture(options: SessionOptions = {}): QueueFixture {
       for (let i = 0; i < count; i += 1) accidents.push({ verb, error, takesEffect: false });
     },
     lose: (verb, error) => void accidents.push({ verb, error, takesEffect: true }),
+    fillDisk: () => refusing(store)("data"),
     damage: (prefix) => {
       for (const [name, { bytes, tag }] of store.objects) {
         if (name.startsWith(prefix)) store.objects.set(name, { bytes: bytes.slice(0, -1), tag });

@@ -28,7 +28,12 @@ import { everyRoute } from "../../support/routes.ts";
 import { type Reply, ScriptedNetwork } from "../retry/scripted-network.ts";
 
 /** Their work grows with the queue, and they cannot be repeated. */
-const unlimited = ["queues.purge", "queues.purgeMessages", "queues.redrive"];
+const unlimited = [
+  "queues.purge",
+  "queues.purgeMessages",
+  "queues.purgeOutcomes",
+  "queues.redrive",
+];
 
 /** They go on for as long as the server responds. */
 const waiting = ["acquire", "awaitSlot", "queues.dequeue", "queues.subscribe"];

@@ -217,3 +217,24 @@ test("a wait notices another process's ack; a damaged setting stops no job", asy
   await keep(60);
   expect([next.keepsResult, (await take(worker)).keepsResult]).toEqual([undefined, true]);
 });
+
+test("a purge of outcomes works in pages, and spares jobs that finish after it began", async () => {
+  const { worker, operator, clock, store, keep, stored } = processes();
+  await keep(3_600);
+  const messages = Array.from({ length: 150 }, () => ({ payload }));
+  for (const _ of [1, 2]) await worker.queues.enqueueMany({ queue, messages });
+  await worker.queues.purgeMessages({ queue });
+  const damaged = stored()[0] as string;
+  store.objects.set(damaged, { ...store.objects.get(damaged), bytes: payload } as never);
+  const running = await take(worker);
+  const waiting = finished(operator, running, 30);
+  const first = await operator.queues.purgeOutcomes({ queue });
+  await clock.advance(1);
+  await worker.queues.ack({ ...identityOf(running), result: 7 });
+  const second = await operator.queues.purgeOutcomes({ queue, cursor: first.cursor });
+  expect([first.purged + second.purged, second.cursor]).toEqual([300, undefined]);
+  await clock.advance(1_000);
+  expect([(await waiting)?.state, stored().length]).toEqual(["done", 1]);
+  const wrong = operator.queues.purgeOutcomes({ queue, cursor: "first" });
+  await expect(wrong).rejects.toMatchObject({ code: "invalid_queue_option" });
+});

@@ -1,7 +1,7 @@
 /** Which calls a store that has only its reserve left refuses, and how a queue reports errors. */
 import { describe, expect, test, vi } from "vitest";
 import { StoreFailure } from "../../../src/ports/store.ts";
-import type { Addition } from "../../../src/ports/store-space.ts";
+import { refusing } from "../../support/only-reserve.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
@@ -11,17 +11,7 @@ const consumer = { queue: "q", owner: "w", waitSeconds: -1 };
 
 function setUp(exclusive: boolean) {
   const { engine, store, clock } = testEngine({ store: new ScriptedStore({ exclusive }) });
-  const apply = store.apply.bind(store);
-  const refuse = (...refused: readonly Addition[]): void => {
-    vi.spyOn(store, "apply").mockImplementation(async (batch) => {
-      const adds = batch.some(
-        (one) => one.kind === "put" && one.adds && refused.includes(one.adds),
-      );
-      if (adds) throw new StoreFailure("full", "only the reserve is left");
-      return apply(batch);
-    });
-  };
-  return { engine, queues: engine.queues, store, clock, refuse };
+  return { engine, queues: engine.queues, store, clock, refuse: refusing(store) };
 }
 
 describe.each([true, false])("exclusive: %s", (exclusive) => {

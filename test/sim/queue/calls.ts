@@ -70,6 +70,9 @@ export function dequeueCall(queue: string, owner: string, ask: DequeueOptions): 
   };
 }
 
+/** The last error of every failure. */
+export const jobError = "the job has failed";
+
 export function settleCall(
   verb: "ack" | "nack" | "extend",
   delivery: SeenDelivery,
@@ -81,8 +84,9 @@ export function settleCall(
     state === undefined
       ? {}
       : { stateLeaseId, stateFencingToken: state.fencingToken, stateEtag: state.etag };
-  const request = { ...delivery, ...claim, ...extra };
   const { intent } = extra;
+  const isFailure = verb === "nack" && intent !== "defer" && intent !== "unseen";
+  const request = { ...delivery, ...claim, ...extra, ...(isFailure && { lastError: jobError }) };
   const about = { queue, messageId, leaseId, fencingToken, txnId, stateLeaseId, ...extra, intent };
   return { verb, about, run: (queues) => queues[verb](request) };
 }

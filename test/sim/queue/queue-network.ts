@@ -37,6 +37,7 @@ export type QueueVerb =
   | "restore"
   | "cancel"
   | "purgeMessages"
+  | "purgeOutcomes"
   | "schedule"
   /** An enqueue with a unique key, which the general checks of enqueues do not fit. */
   | "unique"

@@ -1,5 +1,7 @@
 /** Leaves the store only its reserve for a while, and checks what was refused meanwhile. */
-import { messagePrefix } from "../../../src/engine/queues/message.ts";
+import { outcomeCodec, outcomePrefix } from "../../../src/engine/queues/kept-outcomes.ts";
+import { deadLetterPrefix, messagePrefix } from "../../../src/engine/queues/message.ts";
+import { jobError } from "../queue/calls.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
 import type { QueueVerb } from "../queue/queue-network.ts";
 import type { Actor, ActorDependencies } from "../queue/simulation.ts";
@@ -7,21 +9,34 @@ import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 /** The calls that must work on the reserve. */
 const neverRefused: ReadonlySet<QueueVerb> = new Set([
   ...(["dequeue", "subscribe", "ack", "nack", "extend", "decide"] as const),
-  ...(["purge", "purgeMessages", "cancel", "configure", "sweep"] as const),
+  ...(["purge", "purgeMessages", "purgeOutcomes", "cancel", "configure", "sweep"] as const),
 ]);
 
 export class DiskFiller implements Actor {
   readonly #deps: ActorDependencies;
   /** The messages that were stored although only the reserve was left. */
   readonly #admitted: string[] = [];
+  /** The records that then got a result, a last error or the outcome of a cancel. */
+  readonly #grown: string[] = [];
   #shortSinceMs: number | undefined;
 
   constructor(deps: ActorDependencies) {
     this.#deps = deps;
-    const { stored } = deps.cluster;
-    stored.watch((name, object, isRestored) => {
-      const isNew = object !== undefined && !stored.durable.has(name) && !isRestored;
+    const { truth } = deps.cluster;
+    truth.watch((name, object, isRestored) => {
+      const isNew = object !== undefined && !truth.durable.has(name) && !isRestored;
       if (isNew && this.#isSettled() && name.startsWith(messagePrefix)) this.#admitted.push(name);
+      if (object === undefined || isRestored || !this.#isSettled()) return;
+      if (hasOptionalData(name, object.bytes) && !this.#hadError(name)) this.#grown.push(name);
+    });
+  }
+
+  /** An error that is stored may stay, and move between a message and its dead letter. */
+  #hadError(name: string): boolean {
+    const { durable } = this.#deps.cluster.truth;
+    return [messagePrefix, deadLetterPrefix].some((prefix) => {
+      const before = durable.get(prefix + name.slice(prefix.length));
+      return before !== undefined && Buffer.from(before.bytes).includes(jobError);
     });
   }
 
@@ -50,6 +65,9 @@ export class DiskFiller implements Actor {
       if (isRefused && neverRefused.has(verb))
         report("P08 reserve", `${verb} ${id}`, "was refused");
     }
+    for (const name of rates.size > 0 ? [] : this.#grown) {
+      report("P08 reserve", name, "has taken data that it could do without");
+    }
     // A redrive and a schedule create messages too, and may do so on the reserve.
     const mayCreate = history.operations.some(
       ({ verb }) => verb === "redrive" || verb === "schedule",
@@ -57,4 +75,10 @@ export class DiskFiller implements Actor {
     if (rates.size > 0 || mayCreate) return;
     for (const name of this.#admitted) report("P08 reserve", name, "was stored in the reserve");
   }
+}
+
+function hasOptionalData(name: string, bytes: Uint8Array): boolean {
+  if (!name.startsWith(outcomePrefix)) return Buffer.from(bytes).includes(jobError);
+  const { state, result } = outcomeCodec.decode(name, bytes).value;
+  return state === "cancelled" || result !== undefined;
 }

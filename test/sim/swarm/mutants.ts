@@ -43,6 +43,20 @@ export const repeatUnrecognised: Mutant = {
     ),
 };
 
+export const lateCommitWins: Mutant = {
+  name: "late commit over a later replace",
+  bug: "a prepared replace counts from the time at which lockd learns of its commit",
+  install: () =>
+    replaced(
+      QueueRecords.prototype,
+      "makeVisible",
+      (original) =>
+        function (this: QueueRecords, view, at, { txnId, decidedAtMs }) {
+          return original.call(this, view, at, { txnId, decidedAtMs });
+        },
+    ),
+};
+
 /** A restore drops the records under `prefix`. */
 function restoreWithout(prefix: string): () => () => void {
   const kind = kindOf(prefix);
@@ -83,6 +97,20 @@ function intentWithState(intent: string, instead: string): () => () => void {
           return original.call(this, isHit ? { ...request, intent: instead } : request, call);
         },
     );
+}
+
+/** A batch that writes a record under `prefix` is never refused as new data. */
+function exemptFromReserve(prefix: string): () => void {
+  return replaced(
+    SimStore.prototype,
+    "apply",
+    (original) =>
+      function (this: SimStore, batch) {
+        const isHit = batch.some(({ name }) => name.startsWith(prefix));
+        const unmarked = batch.map((step) => ({ ...step, adds: undefined }));
+        return original.call(this, isHit ? unmarked : batch);
+      },
+  );
 }
 
 export const swarmMutants: readonly SwarmMutant[] = [
@@ -258,6 +286,12 @@ export const swarmMutants: readonly SwarmMutant[] = [
             return original.call(this, marked);
           },
       ),
+  },
+  {
+    name: "results in the reserve",
+    bug: "an outcome is written with its result when only the reserve is left",
+    needs: ["reserve", "outcomes"],
+    install: () => exemptFromReserve(outcomePrefix),
   },
   {
     name: "keep time of another process",

@@ -1,5 +1,6 @@
 /** Makes a queue keep outcomes, acks jobs with results and waits for others; and its checks. */
 import { LockdError } from "../../../src/api/errors.ts";
+import type { AckResult } from "../../../src/api/queues.ts";
 import {
   type OutcomeRecord,
   outcomeCodec,
@@ -25,6 +26,11 @@ export class OutcomeUser implements Actor {
   readonly #written = new Map<string, OutcomeRecord[]>();
   /** The messages whose ack with a result has succeeded. */
   readonly #acked: SeenDelivery[] = [];
+  /** Those of them whose ack has reported that the result is dropped. */
+  readonly #dropped = new Set<string>();
+  /** When a purge of the outcomes began; it may have deleted them from then on. */
+  #purgedAtMs = Number.POSITIVE_INFINITY;
+  #unpurged: readonly string[] = [];
   #keptFromMs = Number.POSITIVE_INFINITY;
   #lost: readonly string[] = [];
 
@@ -49,12 +55,24 @@ export class OutcomeUser implements Actor {
       for (const delivery of taken.kind === "ok" ? (taken.response as SeenDelivery[]) : []) {
         const withResult = { ...delivery, result: delivery.leaseId };
         const acked = await this.#call(settleCall("ack", withResult, {}));
-        if (acked.kind === "ok") this.#acked.push(delivery);
+        if (acked.kind !== "ok") continue;
+        this.#acked.push(delivery);
+        if ((acked.response as AckResult).resultDropped) this.#dropped.add(delivery.messageId);
       }
       for (const messageId of [undefined, this.#acked.at(-1)?.messageId]) {
         await this.#call({ verb: "read", about: { what: "outcome" }, run: waitFor(messageId) });
       }
     }
+    if (rng.chance(0.25)) await this.#purge();
+  }
+
+  /** If it removed a message, the checks of departures would find no reason for that. */
+  async #purge(): Promise<void> {
+    const before = this.#stored();
+    this.#purgedAtMs = this.#deps.scheduler.now;
+    const run: QueueCall["run"] = (queues) => queues.purgeOutcomes({ queue });
+    if ((await this.#call({ verb: "purgeOutcomes", about: { queue }, run })).kind !== "ok") return;
+    this.#unpurged = this.#stored().filter((messageId) => before.includes(messageId));
   }
 
   async finish(): Promise<void> {
@@ -66,29 +84,39 @@ export class OutcomeUser implements Actor {
     const fail = (messageId: string, text: string) => report("P16 outcomes", messageId, text);
     const outcomeOf = (messageId: string) => this.#written.get(messageId)?.[0];
     // A clock that jumps ahead by a day ends the keep time.
-    for (const messageId of clockFaults ? [] : this.#lost) fail(messageId, "its outcome is lost");
+    const lost = clockFaults || Number.isFinite(this.#purgedAtMs) ? [] : this.#lost;
+    for (const messageId of lost) fail(messageId, "its outcome is lost");
+    for (const messageId of clockFaults ? [] : this.#unpurged) fail(messageId, "was not purged");
+    // On a full disk, a message that is cancelled leaves no outcome.
+    const { wasFull } = this.#deps.cluster.stored;
+    const mayLackOne =
+      wasFull && history.operations.some(({ verb }) => /cancel|purgeM|unique/.test(verb));
     for (const messageId of this.#stored()) fail(messageId, "its outcome is never swept");
     for (const [messageId, all] of this.#written) {
       if (all.length > 1) fail(messageId, `has ${all.length} outcomes`);
     }
     for (const { messageId, leaseId } of this.#acked) {
-      if (outcomeOf(messageId)?.result !== `"${leaseId}"`) fail(messageId, "has lost its result");
+      const outcome = outcomeOf(messageId);
+      const result = wasFull && this.#dropped.has(messageId) ? undefined : `"${leaseId}"`;
+      if (outcome === undefined || outcome.result !== result)
+        fail(messageId, "has lost its result");
     }
     const late = ledger.leases.filter((one) => one.queue === queue && one.atMs > this.#keptFromMs);
     const lateLeases = new Set(late.map(({ message }) => message.lease?.id));
     for (const { kind, messageId, message, hasOther } of ledger.removals) {
-      if (kind !== "message" || hasOther || message.expiresAtMs !== undefined) continue;
+      if (mayLackOne || kind !== "message" || hasOther || message.expiresAtMs !== undefined)
+        continue;
       if (lateLeases.has(message.lease?.id) && !outcomeOf(messageId)) fail(messageId, "has none");
     }
     for (const { verb, about, outcome, invokedMs, returnedMs } of history.operations) {
       if (outcome?.kind !== "ok") continue;
       const id = String(about.messageId);
       const isKept = about.queue === queue && invokedMs > this.#keptFromMs;
-      if (verb === "cancel" && isKept && outcomeOf(id)?.state !== "cancelled") {
+      if (verb === "cancel" && isKept && !wasFull && outcomeOf(id)?.state !== "cancelled") {
         fail(id, "has no outcome of its cancel");
       }
       const { goneId } = about.what === "outcome" ? (outcome.response as { goneId?: string }) : {};
-      if (goneId === undefined || clockFaults) continue;
+      if (goneId === undefined || clockFaults || returnedMs >= this.#purgedAtMs) continue;
       // A message that has expired may still be cancelled.
       if (outcomeOf(goneId)?.state === "done") fail(goneId, `was called gone at ${returnedMs}`);
     }

@@ -4,7 +4,7 @@ import { seedsFrom } from "../campaign.ts";
 import { expectSameTraces } from "../same-traces.ts";
 import { Coverage } from "./coverage.ts";
 import { featureNames } from "./features.ts";
-import { repeatUnrecognised, swarmMutants } from "./mutants.ts";
+import { lateCommitWins, repeatUnrecognised, swarmMutants } from "./mutants.ts";
 import { retentionMutants } from "./retention-mutants.ts";
 import { runSwarmSeed, type SwarmOptions } from "./simulation.ts";
 
@@ -31,6 +31,17 @@ test("under faults, a modify that takes its own commit for another's is found", 
   const violations = async (options: SwarmOptions) =>
     (await runSwarmSeed(seed, { ...options, on: ["modify"] })).violations;
   while ((await violations({ mutant: repeatUnrecognised })).length === 0) {
+    seed += 1;
+    expect(seed, "the end of the search").toBeLessThan(first + 200);
+  }
+  expect(await violations({})).toEqual([]);
+});
+
+test("a late commit that overwrites a later replace is found", async () => {
+  let seed = first;
+  const violations = async (options: SwarmOptions) =>
+    (await runSwarmSeed(seed, { ...options, on: ["unique keys"] })).violations;
+  while ((await violations({ mutant: lateCommitWins })).length === 0) {
     seed += 1;
     expect(seed, "the end of the search").toBeLessThan(first + 200);
   }
