@@ -27,6 +27,7 @@ for (const name of [
   "index-writers",
   "encrypted-index",
   "queue-http",
+  "ordered-enqueues",
 ]) {
   console.log(`== ${name}`);
   const file = path.join(import.meta.dirname, `${name}.ts`);
