@@ -25,7 +25,7 @@ import type { HandlerTransactions } from "../txn/txn-ports.ts";
 import type { BatchedAcks } from "./batched-acks.ts";
 import type { ConsumerConfig, ConsumerEvent } from "./consumer-types.ts";
 import type { WorkerSignals } from "./group-signals.ts";
-import { warnOfOutage } from "./group-warnings.ts";
+import { warnOfAckAfterStop, warnOfOutage } from "./group-warnings.ts";
 import { useRetryDelay, warnOfFailure, warnOfUnreadPayload } from "./job-failures.ts";
 
 /** @throws LockdConfigError */
@@ -181,13 +181,40 @@ export class ConsumerWorker {
     return undefined;
   }
 
+  /** Calls the program's handler. */
+  async #run(message: Message, signal: () => AbortSignal): Promise<void> {
+    const client = this.#client;
+    const { handler, settle } = this.#config;
+    const { stopped, drainOver } = this.#signals;
+    const { state } = message;
+    const tx = this.#transactions?.tx;
+    let knowsSignal = false;
+    const value = await handler({
+      get signal() {
+        knowsSignal = true;
+        return signal();
+      },
+      message,
+      client,
+      logger: client.options.logger,
+      name: this.name,
+      attempt: message.attempts,
+      ...(state && { state }),
+      ...(tx && { tx }),
+    });
+    if (settle === "manual" || message.settled) return;
+    message.result?.set(value);
+    // After a drain's timeout the message comes again.
+    if (knowsSignal && stopped.aborted && !drainOver.aborted) {
+      warnOfAckAfterStop(client, this.name, message.messageId);
+    }
+  }
+
   /** @returns as `#ack` */
   async #handle(message: Message): Promise<Message | undefined> {
     const client = this.#client;
     const { logger } = client.options;
-    const { handler, settle } = this.#config;
-    const manual = settle === "manual";
-    const { state, attempts: attempt } = message;
+    const manual = this.#config.settle === "manual";
     const transactions = this.#transactions;
     const tx = transactions?.tx;
     const { limitMs } = this.#options;
@@ -201,22 +228,9 @@ export class ConsumerWorker {
       txSignal: tx?.signal,
     };
     const retryDelay = useRetryDelay(message, this.#config);
-    const handled = await handleMessage(client, message, limits, async (signal) => {
-      const context = {
-        get signal() {
-          return signal();
-        },
-        message,
-        client,
-        logger,
-        name: this.name,
-        attempt,
-        ...(state && { state }),
-        ...(tx && { tx }),
-      };
-      const value = await handler(context);
-      if (!manual && !message.settled) message.result?.set(value);
-    });
+    const handled = await handleMessage(client, message, limits, (signal) =>
+      this.#run(message, signal),
+    );
     let failure = handled.kind === "done" ? undefined : { error: handled.error };
     const failed = handled.kind !== "stopped" && !stopped.aborted;
     let next: Message | undefined;

@@ -1,9 +1,11 @@
 /** Consumers and long-running commands come back after an outage, or say that they have ended. */
+import { once } from "node:events";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { apiErrorOf, failure, LockdTransportError } from "../../../src/api/errors.ts";
 import type { Queues } from "../../../src/api/queues.ts";
 import { printDeliveries } from "../../../src/cli/queue/receive.ts";
 import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
+import type { ConsumerContext } from "../../../src/client/consumers/consumer-types.ts";
 import { Outages } from "../../../src/client/queue/reconnect.ts";
 import { restartPauseMs, restartPolicy } from "../../../src/client/queue/retry-pauses.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";
@@ -17,6 +19,27 @@ const pageOf = (status: number) => apiErrorOf(`http_${status}`, "a proxy", { sta
 afterEach(() => void vi.restoreAllMocks());
 
 describe("a consumer", () => {
+  test.each([
+    ["stop", true, ["LOCKD_ACK_AFTER_STOP"]],
+    ["stop", false, []],
+    ["drain", true, []],
+  ] as const)("warns if %s acks a job that may have given up: %s", async (end, heeds, codes) => {
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+    const { client } = queueFixture();
+    const [started, finished] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    await client.enqueue("q", "job");
+    const handler = async (context: ConsumerContext): Promise<void> => {
+      started.resolve();
+      await (heeds ? once(context.signal, "abort") : finished.promise);
+    };
+    const group = startConsumers(client, [{ queue: "q", handler }]);
+    await started.promise;
+    const ended = end === "stop" ? group.stop() : group.drain({ timeoutMs: 0 });
+    finished.resolve();
+    await ended;
+    expect(warn.mock.calls.map(([, options]) => Object(options).code)).toEqual(codes);
+  });
+
   test("pauses for at most 30 s, and not as long as the next one", () => {
     const pauses = (failures: number, given = {}): number[] =>
       [0, 0.25, 0.6, 0.9].map((at) =>
