@@ -12,6 +12,7 @@ import {
   type OutgoingMessage,
   type Producer,
 } from "../../client/queue/enqueue-batches.ts";
+import { EnqueueOrder, orderNamesOf } from "../../client/queue/enqueue-order.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { plural, shellWord } from "../../platform/text.ts";
 import type { ParsedFlags } from "../flags.ts";
@@ -132,13 +133,24 @@ export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, options: Bu
       if (!goesOn()) return;
     }
   };
+  const order = new EnqueueOrder(clock);
+  const sendInOrder = async (batch: Batch<MessageLine>): Promise<void> => {
+    const { ready, leave } = order.take(orderNamesOf(batch));
+    try {
+      await ready;
+      call.signal?.throwIfAborted();
+      if (ready === undefined || goesOn()) await send(batch);
+    } finally {
+      leave();
+    }
+  };
   const worker = async (): Promise<void> => {
     while (goesOn()) {
       const { done, value } = await work.next();
       if (done === true) return;
       call.signal?.throwIfAborted();
       if ("error" in value) fail(value.number, value.error);
-      else await send(value);
+      else await sendInOrder(value);
     }
   };
   await Promise.all(Array.from({ length: options.parallel }, worker));

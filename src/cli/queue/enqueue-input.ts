@@ -56,7 +56,7 @@ export const enqueueFlags = {
 export const bulkFlags = {
   jsonl: Flags.string({ description: "many messages, one JSON object a line; - for stdin" }),
   parallel: Flags.string({
-    description: "concurrent enqueues; above 1 the order may change",
+    description: "concurrent enqueues; above 1 only a group or unique key keeps its order",
   }),
   "continue-on-error": Flags.boolean({ description: "continue after a line that fails" }),
 } as const;

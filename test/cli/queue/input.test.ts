@@ -8,6 +8,7 @@ import { attributesInput, enqueueOptionsOf } from "../../../src/cli/queue/enqueu
 import { deliveryInput, namedQueue, queueInput } from "../../../src/cli/queue/queue-input.ts";
 import { fc } from "../../support/seeded-fc.ts";
 import { testEngine } from "../../support/test-engine.ts";
+import { until } from "../../support/until.ts";
 
 const delivered = {
   LOCKD_QUEUE_NAME: "jobs",
@@ -184,6 +185,32 @@ describe("bulk", () => {
   const line = (payload: string) =>
     JSON.stringify({ payload, priority: payload === "bad" ? 101 : 0 });
   const many = Array.from({ length: 300 }, (_, at) => line(`${at}`));
+
+  test("parallel calls keep the order of a group, and others overtake it", async () => {
+    const { queues } = testEngine().engine;
+    const stored: string[] = [];
+    const enqueue: typeof queues.enqueue = async (request, payload, call) => {
+      const letter = String(payload)[0] ?? "";
+      if (letter === "a") await until(() => stored.includes("c"));
+      stored.push(letter);
+      return await queues.enqueue(request, payload, call);
+    };
+    const lines = ["a", "b", "c"].map((letter) =>
+      JSON.stringify({ payload: letter.repeat(9_000), group: letter === "c" ? "other" : "g" }),
+    );
+    await bulkEnqueue(source(...lines), {
+      name: "list",
+      address: { queue: "q" },
+      defaults: {},
+      call: {},
+      queues: { enqueue, enqueueMany: queues.enqueueMany },
+      parallel: 3,
+      continueOnError: false,
+      done: async () => {},
+      failed() {},
+    });
+    expect(stored).toEqual(["c", "a", "b"]);
+  });
 
   test("sends lines in batches, and each message has its own correlation id", async () => {
     expect(await bulk(false, [...many, ""])).toMatchObject({
