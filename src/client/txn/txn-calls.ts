@@ -9,6 +9,7 @@ import { copyOfTree } from "../arguments/copies.ts";
 import { transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
+import { unknownIfAborted } from "../calls/outcome.ts";
 import { dateOf, withoutEmpty } from "../calls/results.ts";
 import { callParameter, type Signatures } from "../calls/signatures.ts";
 import { decideById } from "./by-id.ts";
@@ -41,7 +42,8 @@ export function txnCalls(client: ClientBase): TxnApi {
   const transactions = () => client.lockd.transactions;
   const decide = (state: string) => async (r: TxnDecision, o?: Call) => {
     const request = { ...requestOf(r), state, txnLocal: r.txnLocal, clusterId: r.clusterId };
-    return await decideById(client.lockd, request, transportOptions(client, o));
+    const call = transportOptions(client, o);
+    return await unknownIfAborted(call.signal, () => decideById(client.lockd, request, call));
   };
   const apply = (state: "commit" | "rollback") => async (r: TxnApplied, o?: Call) =>
     await transactions().apply(state, requestOf(r), transportOptions(client, o));

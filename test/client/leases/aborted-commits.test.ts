@@ -90,6 +90,34 @@ it.each(["withLease", "acquireForUpdate"] as const)(
   },
 );
 
+it("an abort during an ack or a commit by id is marked", async () => {
+  const { client, lockd } = sessionFixture();
+  const [first, second] = [new AbortController(), new AbortController()];
+  const aborting = (stop: AbortController) => async (): Promise<never> => {
+    stop.abort();
+    throw stop.signal.reason;
+  };
+  vi.spyOn(lockd.queues, "ack").mockImplementation(aborting(first));
+  vi.spyOn(lockd.transactions, "decide").mockImplementation(aborting(second));
+  await client.enqueue("q", "job");
+  const message = await client.dequeue("q", { owner: "w" });
+  await expect(message?.ack(first.signal)).rejects.toMatchObject(unknownAbort);
+  await expect(client.txn.commit({ txnId: "t" }, second.signal)).rejects.toMatchObject(
+    unknownAbort,
+  );
+});
+
+it("a transaction whose own ack may have committed it does not report a rollback", async () => {
+  const { client, lockd } = sessionFixture();
+  await client.enqueue("q", "job");
+  vi.spyOn(lockd.queues, "ack").mockRejectedValue(lostResponse());
+  const run = client.transaction(async (tx) => {
+    await (await tx.dequeue("q"))?.ack().catch(() => {});
+    throw new Error("mine");
+  });
+  await expect(run).rejects.toMatchObject({ message: "mine", outcomeUnknown: true });
+});
+
 describe("a session", () => {
   it("marks an abort during its release or saveAndRelease", async () => {
     const first = abortingAt("release", 60_000);
