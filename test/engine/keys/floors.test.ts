@@ -90,7 +90,8 @@ test("after a loss of writes, the floor is above the highest token, wherever tha
 
 test("the tokens of a key and of a message go on rising above the store's floor", async () => {
   // Only on a shared log does the floor also hold for deliveries.
-  const store = Object.assign(new ScriptedStore(), { log: { clock: new ManualClock() } });
+  const log = { clock: new ManualClock() } as unknown as NonNullable<Store["log"]>;
+  const store = Object.assign(new ScriptedStore(), { log });
   await raiseTokenFloor(store, 0, tokenJumpMin);
   const { engine } = testEngine({ store });
   expect([await lock(engine, "k"), await lock(engine, "k")]).toEqual([1, 2].map(aboveJump));

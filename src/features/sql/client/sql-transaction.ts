@@ -316,6 +316,6 @@ export class SqlTransaction<Handle> {
   }
 }
 
-function hasCode(error: unknown, ...codes: string[]): boolean {
+function hasCode(error: unknown, ...codes: string[]): error is LockdApiError {
   return error instanceof LockdApiError && codes.includes(error.code);
 }

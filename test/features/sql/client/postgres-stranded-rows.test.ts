@@ -36,10 +36,12 @@ async function startForwarder(context: TestContext, database: TestDatabase) {
   const forwarder = new Forwarder({ lockd: engine, place: undefined, clock, logger }, outbox);
   const searches = vi.spyOn(engine, "storeId");
   // Each search ends with one of these two statements.
-  const lastSteps = [vi.spyOn(outbox, "claim"), vi.spyOn(outbox, "attend")];
-  const ended = (): number =>
-    lastSteps.flatMap(({ mock }) => mock.settledResults).filter(({ type }) => type === "fulfilled")
-      .length;
+  const claims = vi.spyOn(outbox, "claim").mock;
+  const signs = vi.spyOn(outbox, "attend").mock;
+  const ended = (): number => {
+    const results = [...claims.settledResults, ...signs.settledResults];
+    return results.filter(({ type }) => type === "fulfilled").length;
+  };
   /** Lets the time pass until the next search begins, and waits for its end. */
   const search = async () => {
     const begun = searches.mock.calls.length;
