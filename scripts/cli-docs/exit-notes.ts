@@ -91,12 +91,13 @@ const notesByCommand: Readonly<Record<string, Notes>> = {
     143: "ended by SIGTERM while commands still ran",
   },
   backup: {
-    1: "the file was written, but lacks records that could not be read; or another failure",
+    1: "the file was written, but lacks records or bodies that were unreadable; or another failure",
     3: "there is no store, a named namespace is empty, or `--fail-if-empty` found nothing",
     4: "the file exists, and there is no `--force`",
     ...interrupted,
   },
   restore: {
+    1: "the store was restored, but the backup lacked records or large bodies; or another failure",
     4: "the store has data",
     12: "the backup is damaged, incomplete or from a newer lockd",
     ...interrupted,

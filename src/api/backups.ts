@@ -15,7 +15,7 @@ export interface BackupCounts {
   /** Number of states, payloads and attachments that are stored outside their records. */
   readonly bodies: number;
   readonly bodyBytes: number;
-  /** Names of records and bodies that were unreadable, and are missing from the backup. */
+  /** Names of records and bodies that were unreadable or gone, and that the backup lacks. */
   readonly damaged: readonly string[];
   /**
    * Ids of distributed transactions whose outcome the store did not know. A restore rolls them back

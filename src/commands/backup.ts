@@ -23,7 +23,8 @@ export default class Backup extends BaseCommand {
     "server owns the store, that server makes the copy while it keeps serving. The backup of an " +
     "encrypted store is encrypted with the same storage key. A store that does not exist is an " +
     "error. An empty backup gets a warning, and so do distributed transactions that a restore " +
-    "would split.";
+    "would split. If a record or a large body cannot be read, the backup lacks it, and the " +
+    "command names it and exits with 1.";
   static override examples = [
     "lockd backup /backups/lockd.backup",
     "lockd backup orders.backup -n orders -s http://lockd:9341",

@@ -8,6 +8,7 @@ import {
   countsJson,
   countsText,
   newStore,
+  refuseIncompleteRestore,
   restoreWarnings,
   withOwnerAccess,
 } from "../features/backup/cli/backup.ts";
@@ -22,7 +23,8 @@ export default class Restore extends BaseCommand {
     "above any that were issued since the backup. Nobody can use the store until the restore is " +
     "complete; a restore that was interrupted can be run again. An encrypted backup needs the " +
     "server bundle or ca.pem with its storage key, and makes an encrypted store. Transactions " +
-    "that other islands may still commit are named in a warning.";
+    "that other islands may still commit are named in a warning. If the backup lacks a record or " +
+    "a large body, the rest is restored, and the command names what is missing and exits with 1.";
   static override examples = [
     "lockd restore lockd.backup --store disk:///var/lib/lockd",
     "lockd restore lockd.backup -s http://lockd:9341",
@@ -53,10 +55,12 @@ export default class Restore extends BaseCommand {
     if (hasCertificates) {
       note(`note: revoke again what was revoked after ${moment}; see \`lockd auth revoke --list\``);
     }
-    if (created === undefined) return;
-    const { store, encryption, log } = created;
-    for (const { text, fix } of await encryptionFindings(store, encryption, { log })) {
-      if (fix !== undefined) note(plainText(`note: ${text}; ${fix}`));
+    if (created !== undefined) {
+      const { store, encryption, log } = created;
+      for (const { text, fix } of await encryptionFindings(store, encryption, { log })) {
+        if (fix !== undefined) note(plainText(`note: ${text}; ${fix}`));
+      }
     }
+    refuseIncompleteRestore(result);
   }
 }

@@ -4,6 +4,7 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  rmSync,
   statSync,
   writeFileSync,
 } from "node:fs";
@@ -175,6 +176,23 @@ test("of two restores at once one fills the store, and the other is refused", as
   expect(JSON.parse((await readOrders()).stdout)).toEqual({ n: 1 });
   server.child.kill("SIGTERM");
   await server.ended;
+});
+
+test("a backup that lacks a body says so, and so does its restore from a pipe", async () => {
+  await setOrders();
+  writeFileSync(fileIn("large.json"), JSON.stringify({ text: "x".repeat(200_000) }));
+  await sandbox.runScript("lockd run report -- lockd update large.json");
+  rmSync(fileIn("config/store/content"), { recursive: true });
+  const damaged = [expect.stringContaining("report")];
+  const saved = await sandbox.run(["backup", "copy", "--json"]);
+  expect([saved.code, JSON.parse(saved.stdout).damaged]).toEqual([1, damaged]);
+  const store = `--store disk://${fileIn("again")}`;
+  const piped = await sandbox.runScript(`lockd backup - 2>/dev/null | lockd restore - ${store}`);
+  expect(piped.code).toBe(1);
+  expect(piped.stderr).toMatch(/can be used, but the backup lacked: .*report/);
+  expect((await sandbox.runScript(`lockd get orders --public ${store}`)).stdout).toContain(
+    '"n": 1',
+  );
 });
 
 test("an interrupted restore can be rerun; until then the store is refused", async () => {

@@ -67,6 +67,11 @@ export function refuseIncomplete({ damaged }: BackupCounts): void {
   refuseDamage("the backup lacks what the store could not read", damaged);
 }
 
+/** Fails the finished restore of an incomplete backup. @throws store_corrupt */
+export function refuseIncompleteRestore({ damaged }: BackupCounts): void {
+  refuseDamage("the store is restored and can be used, but the backup lacked", damaged);
+}
+
 /** The counts as JSON, with their wire names. */
 export function countsJson(result: RestoreResult): Record<string, unknown> {
   return writeFields(backupCalls.restore.response, result);

@@ -85,8 +85,10 @@ export async function restoreBackup(
     : await peekHeader(abortableChunks(restored, call.signal));
   await admit?.(header);
   const result = await backups.restore({}, whole, call);
-  // Servers of 0.2.0 do not list the undecided transactions.
-  return result.undecided.length > 0 ? result : { ...result, undecided: end?.undecided ?? [] };
+  // Servers of 0.2.0 do not list the undecided transactions, nor those up to 0.4.0 missing bodies.
+  const undecided = result.undecided.length > 0 ? result.undecided : (end?.undecided ?? []);
+  const damaged = [...new Set([...result.damaged, ...(end?.damaged ?? [])])];
+  return { ...result, undecided, damaged };
 }
 
 /**
@@ -120,11 +122,12 @@ async function verifyBackup(
   source: AsyncIterable<Uint8Array>,
   signal: AbortSignal | undefined,
 ): Promise<VerifiedBackup> {
-  const { FrameReader, readHeader, readParts } = await import("../engine/backup-format.ts");
+  const { FrameReader, readHeader } = await import("../engine/backup-format.ts");
+  const { readCheckedParts } = await import("../engine/missing-bodies.ts");
   const frames = new FrameReader(abortableChunks(source, signal));
   try {
     const header = await readHeader(frames);
-    for await (const part of readParts(frames)) {
+    for await (const part of readCheckedParts(frames)) {
       if (part.kind === "end") return { header, end: part.end };
     }
     throw new TypeError("a backup without an end was read to its end");

@@ -148,8 +148,10 @@ async function* writeBackup(
     for (const bodyName of read.value.bodies) {
       try {
         const size = yield* writeBody(source, frames, bodyName);
-        // The body was lost before the backup; reading it through its record reports that.
-        if (size === undefined) continue;
+        if (size === undefined) {
+          damaged.push(bodyName);
+          continue;
+        }
         counts.bodies += 1;
         counts.bodyBytes += size;
       } catch (error) {

@@ -31,9 +31,9 @@ import {
   damaged,
   FrameReader,
   readHeader,
-  readParts,
   unlessAbandoned,
 } from "./backup-format.ts";
+import { readCheckedParts } from "./missing-bodies.ts";
 import { isUndecided, kindOf, type NamedBytes, txnIn } from "./stored-kinds.ts";
 
 interface OpenBackup {
@@ -118,7 +118,7 @@ async function writeParts(
   let bodies: readonly string[] = [];
   let format: MarkFormat = "plain";
   let highestToken = 0;
-  for await (const part of readParts(frames)) {
+  for await (const part of readCheckedParts(frames)) {
     signal?.throwIfAborted();
     if (part.kind === "end") {
       const { revoked: serials = [], clients = [] } = header;

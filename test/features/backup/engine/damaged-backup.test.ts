@@ -10,6 +10,7 @@ import {
   readRestoreMark,
   unfinished,
 } from "../../../../src/engine/records/store-mark.ts";
+import { saveBackup } from "../../../../src/features/backup/client/backup-files.ts";
 import { encodeName } from "../../../../src/features/backup/engine/backup-format.ts";
 import { restoreBackup } from "../../../../src/features/backup/engine/restore-backup.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
@@ -224,4 +225,36 @@ test("a damaged record is named, and the others are saved", async () => {
     store.objects.set("k/default/a", { ...stored, bytes: Buffer.from("?") });
   const { result } = await restored(await backupOf(engine));
   expect(result).toMatchObject({ keys: 1, damaged: ["k/default/a"] });
+});
+
+describe("a body that is missing", () => {
+  const body = expect.stringContaining("default/a");
+  /** As releases up to 0.4.0 wrote it: the end does not list the body. */
+  const unlisted = () => sealed(partsOf(whole).filter(([kind]) => kind !== "B" && kind !== "C"));
+
+  test("from the store is listed in the backup's end", async () => {
+    const { engine, store } = await restored(whole);
+    for (const name of (await store.listStreams("", { limit: 9 })).names) {
+      await store.deleteStream(name);
+    }
+    const end: unknown = JSON.parse(`${partsOf(await backupOf(engine)).at(-1)?.[1]}`);
+    expect(end).toMatchObject({ keys: 2, bodies: 0, damaged: [body] });
+  });
+
+  test("from the backup of an older release is named by the restore", async () => {
+    const { result, engine } = await restored(unlisted());
+    expect(result.damaged).toEqual([body]);
+    expect((await engine.get({ key: "b", public: true })).exists).toBe(true);
+  });
+
+  test("from the backup that an older server sends is named by the client", async () => {
+    const save = async () => Object.assign(inPieces(unlisted()), { close: async () => {} });
+    const restore = () => Promise.reject(new Error("not called"));
+    const options = { namespaces: [], force: false, failIfEmpty: false, call: {} };
+    const { end } = await saveBackup(
+      { save, restore },
+      { ...options, target: async () => {}, tap: (bytes) => bytes },
+    );
+    expect(end.damaged).toEqual([body]);
+  });
 });
