@@ -5,7 +5,7 @@ import { type FileHandle, open, readdir, rename, rm, stat } from "node:fs/promis
 import path from "node:path";
 import { freeBytes } from "../bytes/buffers.ts";
 import { inherit } from "./inherited-access.ts";
-import { codeOf, failureOfFile, unless } from "./sqlite-failure.ts";
+import { failureOfFile, unless } from "./sqlite-failure.ts";
 
 /** A temporary file unmodified for this long cannot belong to a running write. */
 const temporaryAgeMs = 60 * 60_000;
@@ -27,7 +27,7 @@ export async function writeAtomically(
   signal?: AbortSignal,
 ): Promise<number> {
   const failed = failureOfFile(path.dirname(temporaries));
-  const temporary = path.join(temporaries, `${process.pid}-${randomUUID()}`);
+  const temporary = path.join(temporaries, temporaryName());
   try {
     const handle = await open(temporary, "wx", 0o600).catch(failed);
     // Gives the file the owner and group access of its directory.
@@ -67,20 +67,26 @@ async function fill(
 }
 
 /**
- * Removes the temporary files of processes that crashed. With `ageMs`, only their age counts: the
- * id of a process in another container says nothing here.
+ * Releases up to 0.4.0 take the start of such a name for a process id, and remove the file unless
+ * they can signal that process. They can always signal 0, in any container.
+ */
+export function temporaryName(): string {
+  return `0-${randomUUID()}`;
+}
+
+/**
+ * Removes the temporary files of processes that crashed. Only their age counts: the id of a process
+ * in another container says nothing here.
  */
 export async function removeAbandoned(
   temporaries: string,
   nowMs: number,
-  ageMs?: number,
+  ageMs: number = temporaryAgeMs,
 ): Promise<void> {
   for (const name of await entriesOf(temporaries)) {
     const file = path.join(temporaries, name);
     const { mtimeMs = nowMs } = (await stat(file).catch(() => undefined)) ?? {};
-    const owner = Number(name.split("-")[0]);
-    const isDead = ageMs === undefined && !isAlive(owner);
-    if (nowMs - mtimeMs > (ageMs ?? temporaryAgeMs) || isDead) await rm(file, { force: true });
+    if (nowMs - mtimeMs > ageMs) await rm(file, { force: true });
   }
 }
 
@@ -164,13 +170,4 @@ class BufferedFileWriter {
 /** The names in a directory; none when it is not there. */
 export async function entriesOf(directory: string): Promise<string[]> {
   return (await readdir(directory).catch(unless("ENOENT")).catch(failureOfFile(directory))) ?? [];
-}
-
-export function isAlive(pid: number): boolean {
-  try {
-    process.kill(pid, 0);
-    return true;
-  } catch (error) {
-    return codeOf(error) === "EPERM";
-  }
 }

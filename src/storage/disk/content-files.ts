@@ -1,26 +1,18 @@
 /**
  * The large bodies of a disk store, one file each. A body is written under a temporary name, synced
  * and renamed, and its directory is synced, before any record may refer to it.
- *
- * Bodies that are deleted while a snapshot is open are retained: each snapshot has a directory in
- * `content/kept`, and any process that deletes a body first links it there.
  */
 
-import { randomUUID } from "node:crypto";
-import { chmod, copyFile, type FileHandle, link, lstat, open, rename, rm } from "node:fs/promises";
+import { chmod, type FileHandle, lstat, open, rm } from "node:fs/promises";
 import path from "node:path";
 import { byBytes } from "../../platform/bytes/buffers.ts";
-import { crc32, hash } from "../../platform/bytes/checksums.ts";
-import {
-  entriesOf,
-  isAlive,
-  removeAbandoned,
-  writeAtomically,
-} from "../../platform/files/atomic-file.ts";
+import { crc32 } from "../../platform/bytes/checksums.ts";
+import { entriesOf, removeAbandoned, writeAtomically } from "../../platform/files/atomic-file.ts";
 import { makeStorePart } from "../../platform/files/make-directory.ts";
 import { syncDirectory } from "../../platform/files/replace-file.ts";
 import { failureOfFile, onFile, unless } from "../../platform/files/sqlite-failure.ts";
 import type { BodyStream, ObjectStream, PageOptions, StreamPage } from "../../ports/store.ts";
+import { openSnapshotsIn, retainForSnapshots, startRetention } from "./retained-bodies.ts";
 
 /** Characters of an encoded name in one path component; file systems allow 255. */
 const componentMax = 200;
@@ -70,16 +62,8 @@ export class ContentFiles {
 
   /** Bodies that are deleted from now on stay readable through the result, until it is closed. */
   async retainDeleted(): Promise<RetainedBodies> {
-    const directory = path.join(this.#retained, `${process.pid}-${randomUUID()}`);
-    onFile(this.#root, () => makeStorePart(directory));
-    return {
-      read: (name) => openBody(path.join(directory, hash("sha256", name))),
-      // Rename first: a concurrent link into the directory would make its removal fail.
-      async close() {
-        await rename(directory, directory + closedSuffix);
-        await rm(directory + closedSuffix, { recursive: true, force: true });
-      },
-    };
+    const { fileOf, close } = await startRetention(this.#retained).catch(this.#failed);
+    return { read: (name) => openBody(fileOf(name)), close };
   }
 
   /**
@@ -171,36 +155,9 @@ function encodeName(name: string): string {
   return text;
 }
 
-/** Suffix of the directory of a closed snapshot. */
-const closedSuffix = ".over";
-
 interface RetainedBodies {
   read(name: string): Promise<ObjectStream | undefined>;
   close(): Promise<void>;
-}
-
-/** The directories of the open snapshots. Removes those of processes that have died. */
-async function openSnapshotsIn(root: string): Promise<string[]> {
-  const open: string[] = [];
-  for (const snapshot of await entriesOf(root)) {
-    const directory = path.join(root, snapshot);
-    if (!isAlive(Number(snapshot.split("-")[0]))) {
-      await rm(directory, { recursive: true, force: true });
-    } else if (!snapshot.endsWith(closedSuffix)) open.push(directory);
-  }
-  return open;
-}
-
-/**
- * Links a body into the directory of each open snapshot. To be called before its file is deleted.
- */
-async function retainForSnapshots(root: string, name: string, file: string): Promise<void> {
-  for (const directory of await openSnapshotsIn(root)) {
-    const retained = path.join(directory, hash("sha256", name));
-    const linked = link(file, retained).catch(() => copyFile(file, retained));
-    // The body may be deleted already, or the snapshot closed.
-    await linked.catch(unless("ENOENT"));
-  }
 }
 
 const readBytes = 256 * 1024;

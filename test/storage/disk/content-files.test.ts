@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, utimesSync, writeFileSync 
 import { type FileHandle, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, describe, expect, test, vi } from "vitest";
 import { ContentFiles } from "../../../src/storage/disk/content-files.ts";
 import { errnoOf } from "./journal/journal-fixture.ts";
 
@@ -157,4 +157,63 @@ test("a listing works although a leftover cannot be removed", async () => {
   mkdirSync(leftover, { recursive: true });
   utimesSync(leftover, 0, 0);
   expect((await new ContentFiles(directory).list("", { limit: 1 })).names).toEqual([]);
+});
+
+test("a new owner spares the upload of a process that it cannot see", async () => {
+  const directory = directoryOf();
+  const temporaries = path.join(directory, "content", "tmp");
+  mkdirSync(temporaries, { recursive: true });
+  writeFileSync(path.join(temporaries, "99999999-running"), "half");
+  await new ContentFiles(directory).clean(Date.now());
+  expect(readdirSync(temporaries)).toEqual(["99999999-running"]);
+});
+
+describe("a deleted body", () => {
+  async function withBody() {
+    const directory = directoryOf();
+    const content = new ContentFiles(directory);
+    await content.write("one", megabytes(1));
+    return { content, kept: path.join(directory, "content", "kept") };
+  }
+
+  test("is retained for a snapshot whose process cannot be seen", async () => {
+    const { content } = await withBody();
+    const retained = await content.retainDeleted();
+    vi.spyOn(process, "kill").mockImplementation(() => {
+      throw errnoOf("ESRCH");
+    });
+    await content.delete("one");
+    const found = await retained.read("one");
+    await found?.body.close();
+    expect(found?.size).toBe(1024 * 1024);
+    await retained.close();
+  });
+
+  test("is retained under a name that older releases take for a living process", async () => {
+    const { content, kept } = await withBody();
+    const retained = await content.retainDeleted();
+    expect(readdirSync(kept)).toEqual([expect.stringMatching(/^0-[\w-]+$/)]);
+    await retained.close();
+    expect(readdirSync(kept)).toEqual([]);
+  });
+
+  test("is not retained for a snapshot whose lock is free", async () => {
+    const { content, kept } = await withBody();
+    mkdirSync(path.join(kept, "0-killed"), { recursive: true });
+    writeFileSync(path.join(kept, "0-killed", "lock.db"), "");
+    await content.delete("one");
+    expect(readdirSync(kept)).toEqual([]);
+  });
+
+  test("is retained for a day for the snapshot of an older release", async () => {
+    const { content, kept } = await withBody();
+    const snapshot = path.join(kept, "99999999-old");
+    mkdirSync(snapshot, { recursive: true });
+    await content.delete("one");
+    expect(readdirSync(snapshot)).toContainEqual(expect.stringMatching(/^[0-9a-f]{64}$/));
+    const yesterday = new Date(Date.now() - 25 * 3_600_000);
+    utimesSync(path.join(snapshot, "seen"), yesterday, yesterday);
+    await content.list("", { limit: 1 });
+    expect(readdirSync(kept)).toEqual([]);
+  });
 });

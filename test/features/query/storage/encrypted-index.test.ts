@@ -8,6 +8,7 @@ import {
   renameSync,
   rmSync,
   truncateSync,
+  utimesSync,
   writeFileSync,
 } from "node:fs";
 import path from "node:path";
@@ -148,6 +149,7 @@ describe("a snapshot", () => {
     const inIndex = (name: string): string => path.join(indexed.directory, "index", name);
     const left = ["7.db", "7.db-v2", "7.db-v2-wal", "8.db-journal", "tmp/2147483646-abandoned"];
     for (const name of left) writeFileSync(inIndex(name), "plain");
+    utimesSync(inIndex("tmp/2147483646-abandoned"), 0, 0);
     await indexed.index.flush("default");
     expect(indexFiles()).toEqual(["1.sealed-v2", "tmp"]);
   });
