@@ -73,3 +73,6 @@ export function describeFailure(error: unknown): { code: string; detail: string 
   const detail = error instanceof LockdApiError ? error.detail || "no detail" : message;
   return { code, detail: withoutSecrets(detail) };
 }
+
+/** Follows any advice to use another store: whoever takes it may be alone there, unawares. */
+export const otherLocks = "another store has other locks, and excludes nobody who uses this one";

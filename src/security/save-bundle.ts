@@ -42,7 +42,7 @@ export async function saveBundle(file: string, blocks: readonly PemBlock[]): Pro
   const lost = rootKeysIn(old, file).find(({ id }) => !newKeyIds.has(id));
   if (lost !== undefined) throw refusal(`the storage key ${lost.id}`);
   if (isCa(old, file) && !isCa(blocks, file)) throw refusal("the key of a CA");
-  await replaceFile(file, formatPem(blocks), { mode: 0o600, durable: true });
+  await replaceFile(file, formatPem(blocks), { mode: 0o600 });
 }
 
 /** Makes or rotates a file that holds only storage keys. Returns their ids, the new one first. */

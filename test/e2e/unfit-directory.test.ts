@@ -51,7 +51,9 @@ describe.for(["empty", "with a store"])("a directory, %s", (content) => {
     expect(stdout).toMatch(/^✘ RootWritable: .*read-only file system/m);
     expect(stdout).not.toMatch(/^✘(?!.*(read-only file system|not tried))/m);
     expect(code).toBe(11);
-    expectRefusal(await serve(sandbox, store), "read-only file system");
+    const refused = await serve(sandbox, store);
+    expectRefusal(refused, "read-only file system");
+    if (query === "") expect(refused.stderr).toMatch(/make it writable.*has other locks/);
   });
 
   test.for(["fail", "do nothing"] as const)("whose locks %s is refused", async (fault, context) => {

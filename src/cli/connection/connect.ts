@@ -68,7 +68,8 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   const failureRetries = retriesOf(input, config);
   if (mode.kind === "inline") return await openInline(input, config, mode);
   if (input.typed.has("store") && mode.source !== "--island") {
-    note(`warning: --store is ignored, because ${mode.source} names a server; add --inline`);
+    const advice = "add --inline to use that store, which may have other locks than the server";
+    note(`warning: --store is ignored, because ${mode.source} names a server; ${advice}`);
   }
   const { home, ...target } = mode;
   const { variables, ...route } = await routeTo(input, config, home ?? mode);
@@ -143,7 +144,9 @@ function noteMemoryStore(input: ConnectInput, config: LoadedConfig, storeUrl: st
 function noteClientBundle(input: ConnectInput, config: LoadedConfig, file: string): void {
   const what = `${plainText(file)} is a client bundle`;
   if (input.flags.inline !== true && ownStoreUrl(input, config) === undefined) {
-    const advice = "name it with --server, or say --inline to work on this machine's store";
+    const advice =
+      "name it with --server, or say --inline to work on this machine's store, which has other " +
+      "locks than the server";
     throw new UsageError(`${what}, but no server is named; ${advice}`);
   }
   note(`note: ${what}, and is ignored without --server; only a server bundle encrypts a store`);

@@ -67,7 +67,9 @@ export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
     // `HOME` is another user's, as after `su -m`. A command that names its store or server must
     // still work.
     if (isClosed(path.dirname(path.dirname(file)))) return none;
-    const advice = code === "EACCES" ? "; if they are another user's, set HOME to your own" : "";
+    const ownHome =
+      "; if they are another user's, set HOME to your own, whose store has other locks";
+    const advice = code === "EACCES" ? ownHome : "";
     throw new UsageError(`the contexts in ${file} cannot be read: ${message}${advice}`, error);
   }
   const text = fileText(bytes, file);
@@ -123,9 +125,9 @@ export async function changeContexts(
   const file = contextFilePath(env);
   const { withFileLock } = await import("../../platform/files/file-lock.ts");
   const { replaceFile } = await import("../../platform/files/replace-file.ts");
-  const { makeDirectory } = await import("../../platform/files/make-directory.ts");
+  const { makeDurableDirectory } = await import("../../platform/files/make-directory.ts");
   try {
-    makeDirectory(path.dirname(file), 0o700, "owner");
+    await makeDurableDirectory(path.dirname(file), 0o700);
     return await withFileLock(path.dirname(file), async () => {
       const before = readContexts(env);
       const next = change(before);

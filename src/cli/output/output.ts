@@ -165,7 +165,7 @@ export function prettyJson(compact: string): string {
 export async function writeTo(file: string | undefined, content: Content): Promise<void> {
   if (file !== undefined && file !== "-") {
     const { replaceFile } = await import("../../platform/files/replace-file.ts");
-    return await replaceFile(file, content);
+    return await replaceFile(file, content, { durable: false });
   }
   if (typeof content === "string" || content instanceof Uint8Array) return await writeOut(content);
   for await (const chunk of content) await writeOut(chunk);

@@ -53,8 +53,8 @@ export default class ConfigGen extends BaseCommand {
       await writeResult(flags, { dry_run: true, wrote: file, replaced }, text);
       return;
     }
-    const { makeDirectory } = await import("../../platform/files/make-directory.ts");
-    await writing(file, () => makeDirectory(path.dirname(file), 0o755, "owner"));
+    const { makeDurableDirectory } = await import("../../platform/files/make-directory.ts");
+    await writing(file, () => makeDurableDirectory(path.dirname(file), 0o755));
     await replaceFile(file, configText(here));
     await writeResult(flags, { wrote: file }, asLines(`wrote default config to ${file}`));
   }

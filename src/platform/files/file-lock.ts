@@ -6,7 +6,7 @@ import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../ports/store.ts";
 import { heldByText } from "./lock-holder.ts";
-import { makeDirectory } from "./make-directory.ts";
+import { makeDurableDirectory } from "./make-directory.ts";
 import { ProcessLock } from "./process-lock.ts";
 import { unwritable, writing } from "./replace-file.ts";
 import { retryWhileBusy } from "./sqlite-failure.ts";
@@ -44,7 +44,7 @@ export async function withFileLock<T>(directory: string, change: () => Promise<T
 
 /** Runs `change` under the lock of a directory of bundles, which is created if it is missing. */
 export async function changeBundlesIn<T>(directory: string, change: () => Promise<T>): Promise<T> {
-  await writing(directory, () => makeDirectory(directory, 0o700, "owner"));
+  await writing(directory, () => makeDurableDirectory(directory, 0o700));
   return await withFileLock(directory, async () => {
     // A killed command leaves temporary files with private keys that nothing uses or would remove.
     const left = readdirSync(directory).filter((name) => /\.pem\.tmp-[0-9a-f]{8}$/.test(name));

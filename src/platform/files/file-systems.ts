@@ -13,9 +13,11 @@ import {
   statSync,
   writeFileSync,
 } from "node:fs";
+import { stat } from "node:fs/promises";
 import path from "node:path";
 import { promisify } from "node:util";
 import { StoreFailure } from "../../ports/store.ts";
+import { otherLocks } from "../text.ts";
 import { existingAbove } from "./make-directory.ts";
 import { codeOf } from "./sqlite-failure.ts";
 
@@ -89,25 +91,26 @@ const fusePrograms: readonly (readonly [RegExp, FileSystemTrait, string?])[] = [
 /** @throws file system errors */
 export async function fileSystemOf(directory: string): Promise<FileSystem> {
   const { type, bsize, bavail, files, ffree } = await promisify(statfs)(directory);
+  const device = type === fuseType ? (await stat(directory)).dev : 0;
   return {
-    ...kindOf(directory, type),
+    ...kindOf(type, () => device),
     freeBytes: bavail * bsize,
     freeFiles: files === 0 ? undefined : ffree,
   };
 }
 
-function kindOf(directory: string, signed: number): FileSystemKind {
+function kindOf(signed: number, deviceOf: () => number): FileSystemKind {
   // The type is an unsigned 32-bit word that some systems report as signed.
   const type = signed >>> 0;
-  if (type === fuseType) return fuseOf(directory);
+  if (type === fuseType) return fuseOf(deviceOf);
   const [name, trait, fault] = knownTypes.get(type) ?? [`type 0x${type.toString(16)}`, "local"];
   return { name, trait, fault };
 }
 
-function fuseOf(directory: string): FileSystemKind {
+function fuseOf(deviceOf: () => number): FileSystemKind {
   try {
     const mounts = readFileSync("/proc/self/mountinfo", "utf8");
-    return classifyFuseMount(mounts, statSync(directory).dev);
+    return classifyFuseMount(mounts, deviceOf());
   } catch {
     return { name: "FUSE", trait: "fuse", fault: undefined };
   }
@@ -130,7 +133,7 @@ export function classifyFuseMount(mounts: string, device: number): FileSystemKin
 /** The file system of a directory, which need not exist yet. @throws file system errors */
 export function kindAt(directory: string): FileSystemKind {
   const found = existingAbove(directory);
-  return kindOf(found, statfsSync(found).type);
+  return kindOf(statfsSync(found).type, () => statSync(found).dev);
 }
 
 const noLinks = new Set(["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EINVAL", "EMLINK"]);
@@ -209,4 +212,4 @@ export const failingLocksReason = "file locks fail here, even on a new file";
 /** Converting a store to a shared log opens its database, so that is no remedy if locks fail. */
 export const brokenLocksAdvice =
   "enable locks on this mount, or use a local disk; a new store with ?shared=1 in its URL " +
-  "needs no locks";
+  `needs no file locks; but ${otherLocks}`;

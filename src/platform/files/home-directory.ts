@@ -62,7 +62,8 @@ export function configDirectory(env: NodeJS.ProcessEnv): string {
 function requireHome(directory: string | undefined): string {
   if (directory !== undefined) return directory;
   throw new UsageError(
-    "this user has no home directory: name a store with --store, or set HOME or LOCKD_CONFIG_DIR",
+    "this user has no home directory: name a store with --store, or set HOME or " +
+      "LOCKD_CONFIG_DIR; choose the store that the others use, because another has other locks",
   );
 }
 

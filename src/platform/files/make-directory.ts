@@ -17,6 +17,7 @@ import {
   groupDirectoryMode,
   ownerAccessIn,
 } from "./inherited-access.ts";
+import { syncDirectoryIfAble } from "./replace-file.ts";
 
 /** What a new directory inherits from its parent; `accessIn` has the rules. */
 const accessOf = { nothing: () => undefined, owner: ownerAccessIn, access: accessIn };
@@ -45,6 +46,15 @@ export function makeDirectory(
     if (!isThere(directory)) throw error;
   }
   return above ?? directory;
+}
+
+/** For a directory of settings, which a power cut must not take away with its files. */
+export async function makeDurableDirectory(directory: string, mode: number): Promise<void> {
+  const created = makeDirectory(directory, mode, "owner");
+  if (created === undefined) return;
+  for (let at = directory; at !== path.dirname(created); at = path.dirname(at)) {
+    await syncDirectoryIfAble(path.dirname(at));
+  }
 }
 
 /** For a directory inside a store. */

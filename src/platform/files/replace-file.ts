@@ -12,13 +12,14 @@ export type Content = Uint8Array | string | AsyncIterable<Uint8Array | string>;
 
 /**
  * Writes a file atomically. Without `mode`, an existing file keeps its mode; a new one gets 0600.
- * With `durable`, the new content survives a power cut once this resolves.
+ * The new content survives a power cut once this resolves, unless `durable` is false, as it is for
+ * output and caches.
  * @throws file_unwritable, errors of `content`
  */
 export async function replaceFile(
   file: string,
   content: Content,
-  { mode, durable = false }: { readonly mode?: number; readonly durable?: boolean } = {},
+  { mode, durable = true }: { readonly mode?: number; readonly durable?: boolean } = {},
 ): Promise<void> {
   const replacement = await openReplacement(file, mode);
   try {
@@ -72,7 +73,7 @@ export async function openReplacement(file: string, requestedMode?: number) {
         await handle.close();
         if (isFile) await rename(temporary, destination);
         if (!isFile || !isDurable) return;
-        await syncDirectory(path.dirname(destination));
+        await syncDirectoryIfAble(path.dirname(destination));
       });
       isOver = true;
     },
@@ -133,4 +134,11 @@ export async function syncDirectory(directory: string): Promise<void> {
   } finally {
     await handle.close();
   }
+}
+
+/** Some shares cannot sync a directory, and a user may write one without the right to read it. */
+export async function syncDirectoryIfAble(directory: string): Promise<void> {
+  await syncDirectory(directory).catch((error: NodeJS.ErrnoException) => {
+    if (!["EINVAL", "ENOTSUP", "EACCES"].includes(error.code ?? "")) throw error;
+  });
 }

@@ -2,10 +2,12 @@
  * Creates the files that a first server needs. Each file is written atomically, after the files
  * that it depends on, and is never replaced. The next run therefore completes one that was killed.
  */
+
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { UsageError } from "../../api/usage-error.ts";
 import { replaceFile, writing } from "../../platform/files/replace-file.ts";
+import { otherLocks } from "../../platform/text.ts";
 import type { BlobSettings } from "../../ports/blob-settings.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { familyOf, readCa } from "../../security/bundle-file.ts";
@@ -91,13 +93,14 @@ async function refuseStoreOfOtherCa(options: BootstrapOptions): Promise<void> {
   throw new UsageError(
     `${reason}, so no CA is made. For a second server, run 'lockd auth new server --hosts ` +
       `THIS_HOST --out second.pem' on the first host, copy that file to ${server}, and start ` +
-      `again. If this is the first host, put ${ca} back from your backup, or serve another store`,
+      `again. If this is the first host, put ${ca} back from your backup, or serve another ` +
+      `store; but ${otherLocks}`,
   );
 }
 
 async function writersOf({ files, configText, nowMs }: BootstrapOptions) {
   const { writeCa, writeClient, writeServer } = await import("../../security/issue-bundle.ts");
-  const { makeDirectory } = await import("../../platform/files/make-directory.ts");
+  const { makeDurableDirectory } = await import("../../platform/files/make-directory.ts");
   const subject = (commonName: string, years: number) => ({
     commonName,
     nowMs,
@@ -111,11 +114,11 @@ async function writersOf({ files, configText, nowMs }: BootstrapOptions) {
       writeServer(file, ca(), { ...subject("lockd-anywhere", 2), hosts: ["*"] }),
     client: (file: string) => writeClient(file, ca(), { ...subject("lockd-client", 1), claims }),
     tcClient: (file: string) => writeClient(file, ca(), subject("lockd-tc-client", 1)),
-    denylist: (file: string) => replaceFile(file, "", { durable: true }),
+    denylist: (file: string) => replaceFile(file, ""),
     async config(file: string) {
       const text = configText();
-      await writing(file, () => makeDirectory(path.dirname(file), 0o700, "owner"));
-      await replaceFile(file, text, { durable: true });
+      await writing(file, () => makeDurableDirectory(path.dirname(file), 0o700));
+      await replaceFile(file, text);
     },
   };
 }

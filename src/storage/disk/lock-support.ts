@@ -2,12 +2,14 @@
  * Detects a directory without working file locks. Some FUSE, VM and container shares grant every
  * lock, so two processes could own a store. NFS without its lock service grants none.
  */
+
 import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { brokenLocksAdvice, failingLocksReason } from "../../platform/files/file-systems.ts";
 import { databaseLock, isListed } from "../../platform/files/own-locks.ts";
+import { otherLocks } from "../../platform/text.ts";
 import type { PersistentStoreOptions } from "../../ports/persistent-store.ts";
 import { StoreFailure } from "../../ports/store.ts";
 import { OwnerLock } from "./ownership.ts";
@@ -40,8 +42,9 @@ export async function requireFileLocking(
   if (!isIgnored) return;
   throw new StoreFailure(
     "failed",
-    "its file locks do nothing, so two servers could grant the same key; use a local disk, or " +
-      "serve it with ?shared=1 in the URL, which makes it a shared log that needs no locks",
+    "its file locks do nothing, so two servers could grant the same key; serve it with " +
+      "?shared=1 in the URL, which makes it a shared log that needs no locks, or use a local " +
+      `disk; but ${otherLocks}`,
   );
 }
 

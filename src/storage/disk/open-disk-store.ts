@@ -275,7 +275,8 @@ function refuseLostDatabase(directory: string): void {
   throw new StoreFailure(
     "corrupt",
     `lockd.db ${found}, but a store was made here before; restore it from a backup, or delete ` +
-      `${path.join(directory, createdFileName)} to start anew (fencing tokens begin at 1 again)`,
+      `${path.join(directory, createdFileName)} to start anew, with other locks ` +
+      "(fencing tokens begin at 1 again)",
   );
 }
 

@@ -1,9 +1,11 @@
 /** Makes a store's directory, and explains why one cannot be used. */
+
 import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { existingAbove, makeDirectory } from "../../platform/files/make-directory.ts";
 import { codeOf, onFile } from "../../platform/files/sqlite-failure.ts";
+import { otherLocks } from "../../platform/text.ts";
 import { StoreFailure } from "../../ports/store.ts";
 
 /** `~`, `~user` or a variable, as systemd, cron and config files leave them. */
@@ -59,8 +61,8 @@ export function whyDenied(directory: string): string | undefined {
   const denied = deniedPart(directory);
   if (denied === undefined) return undefined;
   const { file, found, isReadOnly } = denied;
-  const other = "name another store, or set HOME or LOCKD_CONFIG_DIR for the default one";
-  if (isReadOnly) return `${file} is on a read-only file system; ${other}`;
+  const other = `name another store, or set HOME or LOCKD_CONFIG_DIR; but ${otherLocks}`;
+  if (isReadOnly) return `${file} is on a read-only file system; make it writable, or ${other}`;
   const mode = `mode ${(found.mode & 0o7777).toString(8).padStart(4, "0")}`;
   const uid = process.geteuid?.();
   if (found.uid === uid) return `permission denied: ${file} has ${mode}; change that, or ${other}`;
@@ -69,5 +71,5 @@ export function whyDenied(directory: string): string | undefined {
   if (file.startsWith(directory)) return `${fact}; ${toShare}, or see \`lockd doctor\``;
   const isTyped = file === "/" && !directory.endsWith("/.lockd/store");
   const relative = isTyped ? "a disk:// path always begins at /; " : "";
-  return `${fact}; ${relative}${other}`;
+  return `${fact}; ${relative}get the right to write there, or ${other}`;
 }

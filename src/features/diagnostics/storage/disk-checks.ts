@@ -1,4 +1,5 @@
 /** The checks of `verify store` for a directory; all probes are removed again. */
+
 import { randomUUID } from "node:crypto";
 import { statSync } from "node:fs";
 import { readFile, rename, stat, writeFile } from "node:fs/promises";
@@ -17,6 +18,7 @@ import {
 import { holderText, lockHolderOf } from "../../../platform/files/lock-holder.ts";
 import { syncDirectory } from "../../../platform/files/replace-file.ts";
 import { codeOf, retryWhileBusy, storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
+import { otherLocks } from "../../../platform/text.ts";
 import { tagOf } from "../../../storage/common/entry-frame.ts";
 import { Contender } from "../../../storage/disk/contender.ts";
 import { DirectoryMutex } from "../../../storage/disk/directory-mutex.ts";
@@ -40,7 +42,9 @@ import {
 /** A larger difference between the file system's clock and ours is reported. */
 const clockSkewMs = 2_000;
 
-const advice = "start lockd serve on it once, which makes it a shared log, or use a local disk";
+const advice =
+  "start lockd serve on it once, which makes it a shared log, or use a local disk; " +
+  `but ${otherLocks}`;
 
 /** If one of these fails, the checks that write are skipped. */
 const prerequisites = new Set(["RootExists", "RootWritable"]);

@@ -266,5 +266,5 @@ async function save(env: Env, endpoints: string, cluster: KnownCluster): Promise
   const { makeDirectory } = await import("../../../platform/files/make-directory.ts");
   const { replaceFile } = await import("../../../platform/files/replace-file.ts");
   orUndefined(() => makeDirectory(path.dirname(file), 0o700));
-  await replaceFile(file, JSON.stringify(cluster)).catch(() => {});
+  await replaceFile(file, JSON.stringify(cluster), { durable: false }).catch(() => {});
 }

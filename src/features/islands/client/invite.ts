@@ -54,7 +54,7 @@ export async function createFirstIsland(options: {
       );
     }
     // This comes first, so that a bundle without the list can only be from a backup.
-    if (!hasList) await replaceFile(at("islands.json"), noIslands, { durable: true });
+    if (!hasList) await replaceFile(at("islands.json"), noIslands);
     if (!existsSync(at("ca.pem"))) {
       const ca = await issueCa({ commonName: "lockd-root", nowMs, validForMs: caValidForMs });
       await saveBundle(at("ca.pem"), [certificateBlock(ca.certificate), keyBlock(ca.key)]);

@@ -92,7 +92,7 @@ async function renew(bundle: ClientBundle | undefined, options: RenewalOptions) 
     rmSync(note, { force: true });
   } catch (error) {
     const text = JSON.stringify({ serial, atMs: nowMs, reason: reasonOf(error) });
-    await replaceFile(note, text).catch(() => {});
+    await replaceFile(note, text, { durable: false }).catch(() => {});
     throw error;
   }
   return undefined;
@@ -155,6 +155,6 @@ async function save(file: string, old: ClientBundle, leaf: X509Certificate, key:
       if (block.label === "PRIVATE KEY") return { ...block, bytes: keyBytes };
       return old.leaf.raw.equals(block.bytes) ? { ...block, bytes: leaf.raw } : block;
     });
-    await replaceFile(file, formatPem(blocks), { durable: true });
+    await replaceFile(file, formatPem(blocks));
   });
 }

@@ -12,7 +12,7 @@ import { blocksAt } from "../../../security/save-bundle.ts";
 import { rootKeysIn } from "../../../security/storage-keys.ts";
 import { readTrustDirectory } from "../../../security/trust-directory.ts";
 
-const publicFile = { mode: 0o644, durable: true } as const;
+const publicFile = { mode: 0o644 } as const;
 
 export function trustEntryOf(certificate: X509Certificate) {
   const subject = subjectOf(certificate);

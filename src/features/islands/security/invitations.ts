@@ -63,7 +63,7 @@ export function readInvitation(directory: string, key: string, nowMs: number) {
 export async function saveInvitation(directory: string, key: string, invitation: Invitation) {
   const text = `${JSON.stringify(invitation, undefined, 2)}\n`;
   // The server must be able to read what root has written. The folder keeps other users out.
-  await replaceFile(fileOf(directory, key), text, { mode: 0o644, durable: true });
+  await replaceFile(fileOf(directory, key), text, { mode: 0o644 });
 }
 
 /** Also deletes damaged invitations, and the temporary files of a killed process. */

@@ -8,7 +8,7 @@ import * as is from "../../../api/operations/fields.ts";
 import { reasonOf, UsageError, unreadableFile } from "../../../api/usage-error.ts";
 import { readText } from "../../../platform/bytes/text-encoding.ts";
 import { withFileLock } from "../../../platform/files/file-lock.ts";
-import { makeDirectory } from "../../../platform/files/make-directory.ts";
+import { makeDurableDirectory } from "../../../platform/files/make-directory.ts";
 import { replaceFile, writing } from "../../../platform/files/replace-file.ts";
 import { normalSerial } from "../../../security/certificate.ts";
 import {
@@ -62,11 +62,11 @@ export class IslandFile implements IslandListStore {
     const before = this.#adopt(readList(this.path));
     if (textOf(change(before)) === textOf(before)) return before;
     const directory = path.dirname(this.path);
-    await writing(directory, () => makeDirectory(directory, 0o700, "owner"));
+    await writing(directory, () => makeDurableDirectory(directory, 0o700));
     return await withFileLock(directory, async () => {
       // Parsing first refuses a list with which the server could not start again.
       const after = parseList(textOf(change(readList(this.path))));
-      await replaceFile(this.path, textOf(after), { durable: true });
+      await replaceFile(this.path, textOf(after));
       return this.#adopt(after);
     });
   }

@@ -155,7 +155,9 @@ export async function writeRows(
   await writing(directory, () => makeDirectory(directory, 0o755));
   const names = new DocumentNames();
   for await (const row of all) {
-    await replaceFile(path.join(directory, names.next(row.key)), lineOf(row, whole));
+    await replaceFile(path.join(directory, names.next(row.key)), lineOf(row, whole), {
+      durable: false,
+    });
   }
 }
 

@@ -7,7 +7,7 @@ import {
   okFinding,
   warnFinding,
 } from "../../../../cli/output/finding.ts";
-import { shellWord } from "../../../../platform/text.ts";
+import { otherLocks, shellWord } from "../../../../platform/text.ts";
 import { modeText, statOf } from "./config-findings.ts";
 
 const what = "permissions";
@@ -19,8 +19,10 @@ export async function deniedFinding(directory: string): Promise<Finding | undefi
   const top = statOf(directory);
   if (denied === undefined || top === undefined) return undefined;
   const { file, found, isReadOnly } = denied;
-  if (isReadOnly)
-    return failFinding(what, `${file} is on a read-only file system`, "name another --store");
+  if (isReadOnly) {
+    const fix = `make it writable, or name another --store; but ${otherLocks}`;
+    return failFinding(what, `${file} is on a read-only file system`, fix);
+  }
   const uid = process.geteuid?.();
   const word = shellWord(directory);
   if (found.uid === uid) {

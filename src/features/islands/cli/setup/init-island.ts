@@ -11,7 +11,7 @@ import { note } from "../../../../cli/output/output.ts";
 import { columns } from "../../../../cli/output/plain-text.ts";
 import { storeIdentity } from "../../../../cli/serve/config-conflicts.ts";
 import { expandStoreUrl } from "../../../../platform/files/home-directory.ts";
-import { describeFailure, withoutSecrets } from "../../../../platform/text.ts";
+import { describeFailure, otherLocks, withoutSecrets } from "../../../../platform/text.ts";
 import { listItems } from "../../../../platform/values.ts";
 import { bundleFilesIn, readCa, readClient } from "../../../../security/bundle-file.ts";
 import { isEnrolled, kindOf } from "../../../../security/certificate.ts";
@@ -47,7 +47,8 @@ export async function initIsland(input: ConnectInput, request: InitRequest): Pro
   if (knownName !== undefined && (knownName !== name || serverValue(config, "tc-join"))) {
     const way = "start it with lockd serve, or set LOCKD_CONFIG_DIR to a new directory";
     const what = knownName === name ? ", which has joined a cluster" : "";
-    throw new UsageError(`${configFile} belongs to the island ${knownName}${what}; ${way}`);
+    const fact = `${configFile} belongs to the island ${knownName}${what}`;
+    throw new UsageError(`${fact}; ${way}; but ${otherLocks}`);
   }
   const caFile = path.join(directory, "ca.pem");
   const ca = existsSync(caFile) ? readCa(caFile).certificate : undefined;
@@ -79,7 +80,7 @@ function refuseHandMadeIsland(directory: string): void {
   throw new UsageError(
     `${found} belongs to a server that was set up by hand. To go on with that server, copy its ` +
       "bundle to server.pem, and repeat this with its --store and --self; for a new cluster, " +
-      "move the file away, or set LOCKD_CONFIG_DIR to a new directory",
+      `move the file away, or set LOCKD_CONFIG_DIR to a new directory; but ${otherLocks}`,
   );
 }
 

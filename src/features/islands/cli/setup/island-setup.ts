@@ -33,7 +33,7 @@ import {
 } from "../../../../cli/serve/settings.ts";
 import { configDirectory, homeDirectory } from "../../../../platform/files/home-directory.ts";
 import { replaceFile, writing } from "../../../../platform/files/replace-file.ts";
-import { withoutSecrets } from "../../../../platform/text.ts";
+import { otherLocks, withoutSecrets } from "../../../../platform/text.ts";
 import { certificatesIn } from "../../../../security/bundle.ts";
 import { bundleFamilies, bundlesIn } from "../../../../security/bundle-file.ts";
 import type { PemBlock } from "../../../../security/pem.ts";
@@ -189,7 +189,8 @@ export async function refuseUnreadableStore(setup: IslandSetup, more: readonly P
   if (lacking.length === 0) return;
   throw new UsageError(
     `${withoutSecrets(storeUrl)} is encrypted with the storage key ${lacking.join(" and ")}, ` +
-      `which this server lacks; restore ${bundle} from its backup, or name another --store`,
+      `which this server lacks; restore ${bundle} from its backup, or name another --store; ` +
+      `but ${otherLocks}`,
   );
 }
 
@@ -225,15 +226,15 @@ export async function saveSettings(setup: IslandSetup, island: SettingTexts): Pr
   }
   if (!hasChanged) return;
   const { IslandFile } = await import("../../storage/island-file.ts");
-  const { makeDirectory } = await import("../../../../platform/files/make-directory.ts");
+  const { makeDurableDirectory } = await import("../../../../platform/files/make-directory.ts");
   // An empty store would wait for the server at the former address.
   const former = serverValue(config, "self");
   await new IslandFile(setup.directory).change((list) => {
     const isFormer = ({ endpoint }: ListedServer) => endpoint === former && former !== setup.self;
     return { ...list, servers: list.servers.filter((one) => !isFormer(one)) };
   });
-  await writing(file, () => makeDirectory(path.dirname(file), 0o700, "owner"));
-  await replaceFile(file, document.toString({ lineWidth: 0 }), { durable: true });
+  await writing(file, () => makeDurableDirectory(path.dirname(file), 0o700));
+  await replaceFile(file, document.toString({ lineWidth: 0 }));
 }
 
 /** The value without its secret, and valid in any working directory. */

@@ -47,7 +47,7 @@ export class StoredLog {
       if (!(error instanceof StoreFailure) || error.kind !== "corrupt") throw error;
       const fix =
         "stop everything that uses the store, then put that object back, " +
-        "or restore a backup into a new store";
+        "or restore a backup into a new store, which has other locks, and move every user there";
       throw new StoreUnfitError(messageOf(error), fix);
     }
     const { frame = 0, checkpoint, owner } = this.info() ?? {};

@@ -3,7 +3,9 @@
  * stores accept the condition and ignore it. There, two writers would both be granted the same
  * lease.
  */
+
 import { failure } from "../../../../api/errors.ts";
+import { otherLocks } from "../../../../platform/text.ts";
 import { StoreUnfitError } from "../../../../storage/store-checks.ts";
 import type { Blob } from "../blobs/blobs.ts";
 import type { LogNode } from "./log-handle.ts";
@@ -154,7 +156,7 @@ export class StoreProbe {
       ? "use a file system with atomic hard links, such as NFS, or a bucket"
       : "upgrade the service, or use one that honours If-None-Match, as must any proxy before it";
     const text = `${label} cannot keep two writers apart: ${what}`;
-    return new StoreUnfitError(text, fix);
+    return new StoreUnfitError(text, `${fix}; ${otherLocks}`);
   }
 }
 
