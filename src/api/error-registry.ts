@@ -376,7 +376,8 @@ export const errorRegistry = {
   ),
   store_not_empty: conflict(
     "a restore needs an empty store",
-    "name an empty directory or bucket with --store, or start a server on one",
+    "name an empty directory or bucket with --store, or start a server on one; it has other " +
+      "locks, so move every user of the old store there",
   ),
   restore_unfinished: unavailable(
     "the store is being restored, or its restore was interrupted",

@@ -55,7 +55,7 @@ export async function openInlineEngine(
   options: InlineOptions,
 ): Promise<InlineEngine> {
   const code = await loadEngineCode();
-  const { openStore, networkNotice } = code.stores;
+  const { openStore, networkNotice, storeVanishedEvent } = code.stores;
   const { onNotice } = options;
   const notice = await networkNotice(store);
   if (notice !== undefined && onNotice !== undefined) onNotice(notice.message, notice.isUnsafe);
@@ -64,7 +64,10 @@ export async function openInlineEngine(
     accessMode: "multi-process",
     encryption: options.encryption,
     log: { ...options.log, catchesUp: true },
-    ...(onNotice && { onNotice: (_event, { message }) => message && onNotice(String(message)) }),
+    ...(onNotice && {
+      onNotice: (event, { message }) =>
+        message && onNotice(String(message), event === storeVanishedEvent),
+    }),
   });
   try {
     if (opened.log !== undefined) {

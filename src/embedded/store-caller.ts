@@ -351,6 +351,10 @@ export class StoreCaller {
 
   #link(): Promise<StoreLink> {
     this.#linking ??= openLink(this.#options, this.clock, () => this.#engines.ownerDied());
+    // A failure is not kept: the store's mount may be back by the next call.
+    this.#linking.catch(() => {
+      this.#linking = undefined;
+    });
     return this.#linking;
   }
 }

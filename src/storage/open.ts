@@ -17,6 +17,7 @@ import type { Cipher } from "../ports/store-encryption.ts";
 import { kindHeldIn } from "./disk/directory-layout.ts";
 import type { Standby } from "./standby.ts";
 import { locationOf, type StoreLocation, wantsLog } from "./store-location.ts";
+import { checkMarkers, openMarked } from "./store-markers.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
 export type { AccessMode } from "../ports/persistent-store.ts";
@@ -82,7 +83,27 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
     cipherFor: (label, metadata) => cipherFor(label, metadata, encryption),
     wrap: (store) => withEncryption(store, encryption),
   });
-  return { place, ...standby };
+  const check: Standby["check"] = (leaseMs) =>
+    withMarkers(place, options, () => standby.check(leaseMs));
+  return { place, ...standby, check };
+}
+
+/** The event of the warning that a directory's store is not the one that was there. */
+export const storeVanishedEvent = "storage.disk.vanished";
+
+/** Runs a step that may create the store of a directory. @throws as `checkMarkers` and the step */
+async function withMarkers<T>(
+  location: StoreLocation,
+  { onNotice }: Pick<StoreOptions, "onNotice">,
+  open: () => Promise<T>,
+): Promise<T> {
+  if (location.kind === "memory") return await open();
+  const place = location.kind === "log" ? location.url : location;
+  if (!("directory" in place)) return await open();
+  const { directory } = place;
+  const warn = (message: string): void =>
+    onNotice ? onNotice(storeVanishedEvent, { directory, message }) : process.emitWarning(message);
+  return await openMarked({ directory, kind: location.kind }, warn, open);
 }
 
 /** Undefined for a plaintext store. @throws what `unlock` throws */
@@ -135,12 +156,12 @@ export async function openPersistentStore(
 ): Promise<PersistentStore> {
   const location = await locationOf(url);
   try {
-    return await openLocation(location, options);
+    return await withMarkers(location, options, () => openLocation(location, options));
   } catch (error) {
     // Another process may have created the other kind of store in the directory, or converted it.
     const now = await locationOf(url);
     if (now.kind === location.kind) throw error;
-    return openLocation(now, options);
+    return withMarkers(now, options, () => openLocation(now, options));
   }
 }
 
@@ -172,6 +193,8 @@ export async function prepareLocation(
   const parsed = parseStoreUrl(url);
   if (location.kind !== "sqlite" || parsed.kind !== "disk" || !(await wantsLog(parsed)))
     return location;
+  // Below an absent mount, this database is not the store.
+  await checkMarkers(location.directory);
   const { convertToLog } = await import("../features/shared-log/storage/convert-to-log.ts").catch(
     databaseMissing,
   );

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { convertingDirectoryOf, kindHeldIn } from "./disk/directory-layout.ts";
+import { checkMarkers } from "./store-markers.ts";
 import { type DiskUrl, type LogUrl, parseStoreUrl, storeLabel } from "./store-url.ts";
 
 /** What kind of store a URL stands for. */
@@ -14,7 +15,8 @@ export type StoreLocation =
 /**
  * A directory that holds a store keeps its kind. For an empty one, the URL or the file system
  * decides.
- * @throws invalid_store; store_unusable if an interrupted conversion cannot be finished
+ * @throws invalid_store; store_unusable if an interrupted conversion cannot be finished, or if the
+ * directory is empty because its network mount is absent
  */
 export async function locationOf(text: string): Promise<StoreLocation> {
   const url = parseStoreUrl(text);
@@ -24,7 +26,9 @@ export async function locationOf(text: string): Promise<StoreLocation> {
   if (existsSync(convertingDirectoryOf(url.directory))) {
     await (await import("./disk/finish-conversion.ts")).finishConversion(url.directory);
   }
-  const kind = kindHeldIn(url.directory) ?? ((await wantsLog(url)) ? "log" : "sqlite");
+  const held = kindHeldIn(url.directory);
+  if (held === undefined) await checkMarkers(url.directory);
+  const kind = held ?? ((await wantsLog(url)) ? "log" : "sqlite");
   return kind === "log" ? { kind, url } : { kind, directory: url.directory };
 }
 
@@ -45,7 +49,8 @@ export async function wantsLog({ directory, isShared }: DiskUrl): Promise<boolea
 
 /**
  * A notice for a directory on a network file system: once when it becomes a shared log, and each
- * time while it holds a database. There is none if the URL has the option `shared`.
+ * time while it holds a database. A new store on an unknown FUSE driver gets one too. There is none
+ * if the URL has the option `shared`.
  */
 export async function networkNotice(text: string) {
   const url = parseStoreUrl(text);
@@ -53,6 +58,11 @@ export async function networkNotice(text: string) {
   const { directory } = url;
   const { kindAt, whyUnreliableForSqlite } = await import("../platform/files/file-systems.ts");
   const system = orUndefined(() => kindAt(directory));
+  if (system?.trait === "fuse" && kindHeldIn(directory) === undefined) {
+    const risk = "if its file locks do nothing, a key may be held twice";
+    const message = `${directory} is on ${system.name}; ${risk}: see lockd verify store`;
+    return { message, isUnsafe: true };
+  }
   if (system?.trait !== "network" || kindHeldIn(directory) === "log") return undefined;
   if ((await locationOf(text)).kind === "log") {
     const made = "so it becomes a shared log, which works across machines but is slower";

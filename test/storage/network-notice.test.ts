@@ -1,5 +1,5 @@
 /** What is said about a store on a network file system. Only the type of the mount is made up. */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, expect, test, vi } from "vitest";
@@ -8,7 +8,9 @@ import { LocalLockd } from "../../src/embedded/local-lockd.ts";
 vi.mock("node:fs", async (original) => {
   const fs = await original<typeof import("node:fs")>();
   const nfs = 0x6969;
-  return { ...fs, statfsSync: (file: string) => ({ ...fs.statfsSync(file), type: nfs }) };
+  const fuse = 0x65735546;
+  const typeOf = (file: string): number => (file.includes("/fuse") ? fuse : nfs);
+  return { ...fs, statfsSync: (file: string) => ({ ...fs.statfsSync(file), type: typeOf(file) }) };
 });
 
 const top = mkdtempSync(path.join(tmpdir(), "lockd-network-"));
@@ -31,4 +33,10 @@ test("a new store says once that it becomes a shared log", async () => {
 test("a database warns, unless its URL says that no other machine uses it", async () => {
   expect(await noticesOf("old?shared=0")).toEqual([]);
   expect(await noticesOf("old")).toEqual([expect.stringContaining("a key may be held twice")]);
+});
+
+test("a new store on an unknown FUSE driver warns once", async () => {
+  mkdirSync(path.join(top, "fuse"));
+  expect(await noticesOf("fuse/new")).toEqual([expect.stringContaining("locks do nothing")]);
+  expect(await noticesOf("fuse/new")).toEqual([]);
 });

@@ -53,7 +53,7 @@ import {
   storeSocket,
   unnamedOwnerFindings,
 } from "./server-findings.ts";
-import { storeFindings } from "./store-findings.ts";
+import { storeFindings, vanishedFinding } from "./store-findings.ts";
 
 /** The most servers that one run checks. */
 const serversMax = 16;
@@ -132,6 +132,9 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
       if (error instanceof UsageError) throw error;
       return undefined;
     });
+    const vanished = await vanishedFinding(mode.storeUrl);
+    if (vanished !== undefined) findings.push(vanished);
+    if (vanished?.level === "fail") return findings;
     if (log !== undefined) {
       const target = {
         store: mode.storeUrl,

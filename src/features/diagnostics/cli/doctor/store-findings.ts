@@ -2,6 +2,7 @@
 
 import { accessSync, constants } from "node:fs";
 import path from "node:path";
+import { orUndefined } from "../../../../api/or-undefined.ts";
 import { reasonOf } from "../../../../api/usage-error.ts";
 import {
   type Finding,
@@ -14,7 +15,7 @@ import { clockAdvice, storeClockProblem } from "../../../../cli/store/store-cloc
 import { checkedQueues } from "../../../../client/queue/bulk-calls.ts";
 import type { StoreTarget } from "../../../../embedded/existing-store.ts";
 import type { FileSystem } from "../../../../platform/files/file-systems.ts";
-import { shellWord, withoutSecrets } from "../../../../platform/text.ts";
+import { otherLocks, shellWord, withoutSecrets } from "../../../../platform/text.ts";
 import type { EncryptionOptions } from "../../../../ports/encryption-options.ts";
 import type { StoreSpace } from "../../../../ports/store-space.ts";
 import type { StoreCheck } from "../../../../storage/store-checks.ts";
@@ -60,7 +61,8 @@ export async function storeFindings(
   const found = statOf(directory);
   if (found === undefined) return [await missingDirectoryFinding(directory)];
   if (!found.isDirectory()) {
-    return [failFinding("store", `${directory} is not a directory`, "name another --store")];
+    const fix = `correct the path, or name another --store; but ${otherLocks}`;
+    return [failFinding("store", `${directory} is not a directory`, fix)];
   }
   const { fileSystemOf } = await import("../../../../platform/files/file-systems.ts");
   const system = await fileSystemOf(directory);
@@ -80,6 +82,21 @@ export async function storeFindings(
     ...(await speedFindings(directory)),
     ...leftoverProbes(directory),
   ];
+}
+
+/** Undefined unless this user has opened another store in the directory than the one there now. */
+export async function vanishedFinding(storeUrl: string): Promise<Finding | undefined> {
+  const { parseStoreUrl } = await import("../../../../storage/store-url.ts");
+  const url = orUndefined(() => parseStoreUrl(storeUrl));
+  if (url?.kind !== "disk") return undefined;
+  const { checkMarkers } = await import("../../../../storage/store-markers.ts");
+  const fix = "mount the store's file system, unless you have moved or deleted the store";
+  try {
+    const { warning } = await checkMarkers(url.directory);
+    return warning === undefined ? undefined : warnFinding("store", warning, fix);
+  } catch (error) {
+    return failFinding("store", reasonOf(error), fix);
+  }
 }
 
 /** Checks the directory that holds a shared log, but not the log itself. */

@@ -23,6 +23,9 @@ const asyncExport =
   "lockd cannot see whether the NFS export is async, which loses acknowledged writes in a crash " +
   "of the file server, so that fencing tokens repeat";
 
+const cachedAbsence =
+  "NFS caches that a name is missing, so reads can be stale and a sound store can be refused";
+
 /** Mount options of NFS and SMB. On SMB, `soft` is the default and is left alone. */
 const unsafeOptions = [
   ["soft", "a request that times out fails, although it may have been carried out"],
@@ -103,7 +106,7 @@ export function mountOptions(mounts: string, directory: string): string | CheckW
   const found = unsafeOptions
     .filter(([option]) => options.includes(option) && (isNfs || option !== "soft"))
     .map(([option, why]) => [`with ${option}, ${why}`, `mount ${point} without ${option}`]);
-  if (cachesAbsence) found.unshift(["NFS caches that a name is missing", mountWith]);
+  if (cachesAbsence) found.unshift([cachedAbsence, mountWith]);
   if (isNfs) found.push([asyncExport, "make sure that the file server exports it with sync"]);
   if (found.length === 0) return `${type}, not NFS`;
   const [warning = "", fix = ""] = [0, 1].map((at) => found.map((one) => one[at]).join("; "));

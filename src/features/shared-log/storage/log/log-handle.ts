@@ -282,8 +282,9 @@ export class LogHandle {
       ? "has deleted rows, or lockd 0.3.0 wrote on after a failover"
       : "deletes objects here, perhaps a lifecycle rule";
     const why = `this is an incomplete copy of a store, or something other than lockd ${deleter}`;
+    const hint = this.label.startsWith("disk:") ? "; NFS needs lookupcache=positive" : "";
     const label = this.node.requests.labelOf(name);
-    return new StoreFailure("corrupt", `${label} is missing or was replaced: ${why}`);
+    return new StoreFailure("corrupt", `${label} is missing or was replaced: ${why}${hint}`);
   }
 
   /** The next handle continues with what the store has. */

@@ -1,0 +1,227 @@
+/**
+ * Opening a store creates it. So where a mount is absent, a machine would begin a store of its own
+ * below the mount point, and grant keys that others hold. A marker, kept off that mount, records
+ * that this user has opened a store at a path.
+ *
+ * A marker is a file whose name is the hash of that path. Its suffix says whether the store was a
+ * shared log on a network mount, so that even a marker with damaged content protects that log.
+ */
+import { lstat, readdir, readFile, rm, stat, utimes } from "node:fs/promises";
+import path from "node:path";
+import { failure } from "../api/errors.ts";
+import { orUndefined } from "../api/or-undefined.ts";
+import { hash } from "../platform/bytes/checksums.ts";
+import { knownConfigDirectory } from "../platform/files/home-directory.ts";
+import { type Mount, mountOf, resolvedPath } from "../platform/files/mounts.ts";
+import { shellWord } from "../platform/text.ts";
+import { logDirectoryOf } from "./disk/directory-layout.ts";
+
+type StoreKind = "log" | "sqlite";
+
+interface MarkedStore {
+  /** Without symbolic links. */
+  readonly directory: string;
+  readonly kind: StoreKind;
+  readonly mountPoint: string;
+}
+
+interface Marker extends MarkedStore {
+  readonly file: string;
+  readonly isNetworkLog: boolean;
+}
+
+const networkSuffix = ".network";
+const otherSuffix = ".other";
+
+/** The markers of each suffix that are kept. The stores of tests come and go, and leave theirs. */
+const markersMax = 100;
+
+interface MarkerCheck {
+  readonly holdsStore: boolean;
+  /** Why the directory's store is not the one that was there. */
+  readonly warning?: string;
+  /** True while the store's mount is absent. Its markers then stay as they are. */
+  readonly lacksMount?: boolean;
+  /** The markers of a log that is gone. */
+  readonly outdated?: readonly Marker[];
+}
+
+/**
+ * Runs a step that may create the store of a directory, and marks that store.
+ * @throws what `checkMarkers` and the step throw
+ */
+export async function openMarked<T>(
+  { directory, kind }: Pick<MarkedStore, "directory" | "kind">,
+  warn: (message: string) => void,
+  open: () => Promise<T>,
+): Promise<T> {
+  const { holdsStore, warning, lacksMount, outdated = [] } = await checkMarkers(directory);
+  if (warning !== undefined) warn(warning);
+  if (lacksMount === true) return await open();
+  if (holdsStore && outdated.length === 0) {
+    // Before the step, which fails if a server owns the log. The caller then uses that server.
+    await markStore(directory, kind);
+    return await open();
+  }
+  const opened = await open();
+  for (const { file } of outdated) await rm(file).catch(() => {});
+  await markStore(directory, kind);
+  return opened;
+}
+
+/** Changes nothing. @throws store_unusable if a shared log's network mount is absent */
+export async function checkMarkers(directory: string): Promise<MarkerCheck> {
+  // Markers first: another process may be creating the store, and marks it afterwards.
+  const markers = await readMarkers(directory);
+  const [hasLog, hasDatabase] = await Promise.all(
+    [logDirectoryOf(directory), path.join(directory, "lockd.db")].map(exists),
+  );
+  const holdsStore = hasLog === true || hasDatabase === true;
+  const forget = `rm ${markers.map(({ file }) => shellWord(file)).join(" ")}`;
+  const risk = "has other locks, so a key may be held twice, and fencing tokens repeat";
+  for (const marker of markers) {
+    if (!(await isMountAbsent(marker))) continue;
+    if (marker.isNetworkLog && !hasLog) {
+      const fact = `${directory} held a shared log on a network mount, which is not mounted now`;
+      const anew = `A new store there ${risk}; to start anew on purpose, run: ${forget}`;
+      throw failure("store_unusable", `${fact}; mount it. ${anew}`);
+    }
+    const fact = `${directory} was on a mount that is absent now; unless you moved the store, this`;
+    const warning = `${fact} one ${risk}. Mount it, or to keep this one, run: ${forget}`;
+    return { holdsStore, warning, lacksMount: true };
+  }
+  if (hasLog || !markers.some(({ kind }) => kind === "log")) return { holdsStore };
+  const fact = `the shared log in ${directory} is gone; unless you deleted it, check the mount`;
+  return { holdsStore, warning: `${fact}: the new store there ${risk}`, outdated: markers };
+}
+
+async function isMountAbsent({ directory, isNetworkLog, mountPoint }: Marker): Promise<boolean> {
+  const now = await mountOf(directory).catch(() => undefined);
+  if (now === undefined) return false;
+  if (isNetworkLog && now.trait !== "network") return true;
+  // A log that is there may just be mounted from higher up.
+  if (isNetworkLog && (await exists(logDirectoryOf(directory)))) return false;
+  return now.point.length < mountPoint.length;
+}
+
+async function readMarkers(directory: string): Promise<Marker[]> {
+  const [names, places] = await Promise.all([namesOf(directory), markerDirectories()]);
+  const files = places.flatMap((place) => names.flatMap((name) => filesOf(place, name)));
+  const markers = await Promise.all(files.map((file) => readMarker(file, directory)));
+  return markers.filter((marker) => marker !== undefined);
+}
+
+async function readMarker(file: string, directory: string): Promise<Marker | undefined> {
+  if (!(await exists(file))) return undefined;
+  const text = await readFile(file, "utf8").catch(() => "");
+  const found = orUndefined(() => JSON.parse(text) as MarkedStore | null);
+  const isSound = typeof found?.directory === "string" && typeof found.mountPoint === "string";
+  const store = isSound ? found : ({ directory, kind: "log", mountPoint: "/" } as const);
+  return { ...store, file, isNetworkLog: file.endsWith(networkSuffix) };
+}
+
+/** Records that the directory holds a store. Never fails. */
+async function markStore(directory: string, kind: StoreKind): Promise<void> {
+  const config = orUndefined(() => knownConfigDirectory(process.env));
+  const [mount, home] = await Promise.all(
+    [directory, config].map((one) => (one ? mountOf(one).catch(() => undefined) : undefined)),
+  );
+  if (mount === undefined) return;
+  // A mount that holds the config directory too takes the markers with it.
+  const isApart = mount.device !== home?.device && mount.point !== "/";
+  const isLasting = mount.trait !== "memory" && mount.trait !== "container";
+  if (kind === "sqlite" && !(isApart && isLasting)) return;
+  const mountPoint = isApart || mount.trait === "network" ? mount.point : "/";
+  const store = { directory: await resolvedPath(directory), kind, mountPoint };
+  const names = await namesOf(directory);
+  const isNetworkLog = kind === "log" && mount.trait === "network";
+  for (const place of placesToMark(config, home)) {
+    try {
+      return await writeMarkers({ place, names }, store, isNetworkLog);
+    } catch {
+      // The next place may be writable.
+    }
+  }
+}
+
+/** A config directory on a network mount may be absent together with the store. */
+function placesToMark(config: string | undefined, home: Mount | undefined): string[] {
+  if (config === undefined || home?.trait === "network") return [machineDirectory()];
+  return [userDirectory(config), machineDirectory()];
+}
+
+async function writeMarkers(
+  { place, names }: { readonly place: string; readonly names: readonly string[] },
+  store: MarkedStore,
+  isNetworkLog: boolean,
+): Promise<void> {
+  if (!(await exists(place))) {
+    // A home directory that is missing is not made for this.
+    await stat(path.resolve(place, "../.."));
+    const { makeDurableDirectory } = await import("../platform/files/make-directory.ts");
+    await makeDurableDirectory(place, 0o700);
+  }
+  if (place === machineDirectory() && !(await isOwn(place))) return;
+  const text = `${JSON.stringify(store)}\n`;
+  for (const name of names) {
+    const [network, other] = filesOf(place, name);
+    const [file, outdated] = isNetworkLog ? [network, other] : [other, network];
+    if ((await readFile(file, "utf8").catch(() => "")) === text) {
+      await utimes(file, new Date(), new Date()).catch(() => {});
+      continue;
+    }
+    const { replaceFile } = await import("../platform/files/replace-file.ts");
+    await replaceFile(file, text, { mode: 0o644, durable: isNetworkLog });
+    await rm(outdated, { force: true });
+    await removeOldest(place, path.extname(file));
+  }
+}
+
+/** Goes by the last use. Looking for the stores instead could hang on their mounts. */
+async function removeOldest(place: string, suffix: string): Promise<void> {
+  const names = (await readdir(place)).filter((name) => name.endsWith(suffix));
+  if (names.length <= markersMax) return;
+  const markers = await Promise.all(
+    names.map(async (name) => {
+      const file = path.join(place, name);
+      return { file, usedMs: (await stat(file).catch(() => undefined))?.mtimeMs ?? 0 };
+    }),
+  );
+  markers.sort((one, other) => other.usedMs - one.usedMs);
+  for (const { file } of markers.slice(markersMax)) await rm(file, { force: true });
+}
+
+/** The path as written counts too, because a link in it may be absent with the mount. */
+async function namesOf(directory: string): Promise<string[]> {
+  const spellings = new Set([path.resolve(directory), await resolvedPath(directory)]);
+  return [...spellings].map((spelling) => hash("sha256", spelling).slice(0, 16));
+}
+
+function filesOf(place: string, name: string): [network: string, other: string] {
+  return [path.join(place, name + networkSuffix), path.join(place, name + otherSuffix)];
+}
+
+async function markerDirectories(): Promise<string[]> {
+  const config = orUndefined(() => knownConfigDirectory(process.env));
+  const places = config === undefined ? [] : [userDirectory(config)];
+  return (await isOwn(machineDirectory())) ? [...places, machineDirectory()] : places;
+}
+
+function userDirectory(config: string): string {
+  return path.join(config, "known-stores");
+}
+
+/** Unlike /tmp, this outlasts a restart. */
+function machineDirectory(): string {
+  return `/var/tmp/lockd-known-stores-${process.geteuid?.()}`;
+}
+
+/** Anybody can make a directory of that name. */
+async function isOwn(directory: string): Promise<boolean> {
+  const found = await lstat(directory).catch(() => undefined);
+  return found?.isDirectory() === true && found.uid === process.geteuid?.();
+}
+
+async function exists(file: string): Promise<boolean> {
+  return (await stat(file).catch(() => undefined)) !== undefined;
+}
