@@ -105,7 +105,8 @@ async function isMountAbsent({ directory, isNetworkLog, mountPoint }: Marker): P
 }
 
 async function readMarkers(directory: string): Promise<Marker[]> {
-  const [names, places] = await Promise.all([namesOf(directory), markerDirectories()]);
+  const places = await markerDirectories();
+  const names = places.length === 0 ? [] : await namesOf(directory);
   const files = places.flatMap((place) => names.flatMap((name) => filesOf(place, name)));
   const markers = await Promise.all(files.map((file) => readMarker(file, directory)));
   return markers.filter((marker) => marker !== undefined);
@@ -123,6 +124,7 @@ async function readMarker(file: string, directory: string): Promise<Marker | und
 /** Records that the directory holds a store. Never fails. */
 async function markStore(directory: string, kind: StoreKind): Promise<void> {
   const config = orUndefined(() => knownConfigDirectory(process.env));
+  if (kind === "sqlite" && (await isOnSameDevice(directory, config ?? "/"))) return;
   const [mount, home] = await Promise.all(
     [directory, config].map((one) => (one ? mountOf(one).catch(() => undefined) : undefined)),
   );
@@ -142,6 +144,12 @@ async function markStore(directory: string, kind: StoreKind): Promise<void> {
       // The next place may be writable.
     }
   }
+}
+
+/** Spares the usual local store the search for its mount point. */
+async function isOnSameDevice(directory: string, other: string): Promise<boolean> {
+  const stats = await Promise.all([stat(directory), stat(other)]).catch(() => undefined);
+  return stats !== undefined && stats[0].dev === stats[1].dev;
 }
 
 /** A config directory on a network mount may be absent together with the store. */
@@ -201,10 +209,15 @@ function filesOf(place: string, name: string): [network: string, other: string] 
   return [path.join(place, name + networkSuffix), path.join(place, name + otherSuffix)];
 }
 
+/** Those that exist. Most users have none. */
 async function markerDirectories(): Promise<string[]> {
   const config = orUndefined(() => knownConfigDirectory(process.env));
-  const places = config === undefined ? [] : [userDirectory(config)];
-  return (await isOwn(machineDirectory())) ? [...places, machineDirectory()] : places;
+  const user = config && userDirectory(config);
+  const [hasUser, hasMachine] = await Promise.all([
+    user && exists(user),
+    isOwn(machineDirectory()),
+  ]);
+  return [...(user && hasUser ? [user] : []), ...(hasMachine ? [machineDirectory()] : [])];
 }
 
 function userDirectory(config: string): string {
