@@ -120,9 +120,10 @@ test("a commit is confirmed while others take every connection of the pool", asy
   hooks.afterWork = () => {
     taken = Array.from({ length: pool.options.max }, () => pool.connect());
   };
-  await order(1);
+  await order(1).finally(async () => {
+    for (const client of taken) (await client).release();
+  });
   expect(await orders()).toEqual(["1"]);
-  for (const client of taken) (await client).release();
 });
 
 test("a unit of work that fails to flush rolls the whole transaction back", async (context) => {
