@@ -45,10 +45,16 @@ test("the commit of a driver that swallows errors is still read back", async (co
     transaction: (work) => Promise.resolve(driver.transaction(work)).catch(() => {}),
     query: driver.query,
   });
+  const failed = await adapter.begin();
+  await failed.prepare(["a"]);
+  await failed.db.query("SELECT 1 / 0").catch(() => {});
+  await expect(failed.commit()).rejects.toThrow(/has not committed/);
+  // This failure follows lockd's own commit, and so cannot undo it.
   driver = driverOf(pool, "SELECT 1 / 0");
-  const open = await adapter.begin();
-  await open.prepare(["a"]);
-  await expect(open.commit()).rejects.toThrow(/has not committed/);
+  const committed = await adapter.begin();
+  await committed.prepare(["b"]);
+  await committed.commit();
+  expect([await adapter.outcome("a"), await adapter.outcome("b")]).toEqual(["rollback", "commit"]);
 });
 
 test("only a store in the same pool of a pooler is warned of", async (context) => {
