@@ -144,6 +144,16 @@ describe("acquireForUpdate", () => {
     const { client, run } = counting(() => client.close({ releaseSessions: true }));
     await expect(run()).rejects.toThrow("closed");
   });
+
+  test("does not take the rollback of a closing client for its repeated commit", async () => {
+    const { client, lockd, run } = counting();
+    lockd.fail("release", lostResponse(), 3).next("release", () => {
+      void client.close({ releaseSessions: true });
+      return Promise.reject(lostResponse());
+    });
+    await expect(run()).rejects.toMatchObject(unknown);
+    expect(lockd.requests("release").at(-1)).toMatchObject({ rollback: true });
+  });
 });
 
 test("a repeated release that finds its lease expired claims neither outcome", async () => {

@@ -199,8 +199,10 @@ async function commit(session: Session, signal: AbortSignal | undefined): Promis
     const hintMs = isPassive(error) ? hintMsOf(error) : undefined;
     return retryAfter(backoffPauseMs(backoff, failures, random, hintMs));
   };
+  // A closing client may roll back between two attempts. Another release would then succeed.
+  const attempt = () => (session.isGivenUp ? Promise.reject(closedError()) : session.release());
   try {
-    await retry(() => session.release(), { clock, policy });
+    await retry(attempt, { clock, policy });
   } catch (error) {
     const isInDoubt = isUnknown(error);
     const hasEnded = error instanceof LeaseLostError || (await rollBack(session));
