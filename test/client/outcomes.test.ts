@@ -145,6 +145,22 @@ describe("acquireForUpdate", () => {
     await expect(run()).rejects.toThrow("closed");
   });
 
+  test("tells the truth if its own commit races the rollback of a closing client", async () => {
+    const outcomes = new Set<boolean>();
+    for (let steps = 0; steps < 12; steps += 1) {
+      const { client, lockd, run } = counting(async (lease) => {
+        void client.close({ releaseSessions: true });
+        for (let step = 0; step < steps; step += 1) await Promise.resolve();
+        await lease.saveAndRelease({ n: 5 });
+      });
+      const [{ status }] = await Promise.allSettled([run()]);
+      const isCommitted = lockd.requests("update").length > 0;
+      expect(status, `after ${steps} steps`).toBe(isCommitted ? "fulfilled" : "rejected");
+      outcomes.add(isCommitted);
+    }
+    expect(outcomes.size).toBe(2);
+  });
+
   test("does not take the rollback of a closing client for its repeated commit", async () => {
     const { client, lockd, run } = counting();
     lockd.fail("release", lostResponse(), 3).next("release", () => {

@@ -242,7 +242,8 @@ export class Session extends StateCalls implements LeaseSession {
 
   /** True if the closing client has released the lease, and not its holder. */
   get isGivenUp(): boolean {
-    return this.#isGivenUp;
+    // The holder's own commit may have got ahead of the rollback.
+    return this.#isGivenUp && !this.lease.isCommitted;
   }
 
   /** The client is closing: no more renewals, the lease stays as it is. */
