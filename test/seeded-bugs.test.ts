@@ -5,6 +5,7 @@
 import { expect, test } from "vitest";
 import { databaseMutants, databaseSources } from "./sim/databases/mutants.ts";
 import { islandMutants, islandSources } from "./sim/islands/mutants.ts";
+import { libraryMutants, librarySources } from "./sim/library/mutants.ts";
 import { logMutants, logSources } from "./sim/log/mutants.ts";
 import { outboxMutants, outboxSources } from "./sim/outbox/mutants.ts";
 import { sourceOf } from "./sim/patched-source.ts";
@@ -16,6 +17,7 @@ test.each([
   ["the shared log", logSources, logMutants],
   ["databases", databaseSources, named],
   ["the outbox", outboxSources, outboxMutants],
+  ["the library", librarySources, libraryMutants],
 ])("each seeded bug of %s finds its text exactly once", (_simulation, sources, mutants) => {
   for (const { name, patches = [] } of mutants) {
     for (const [file] of patches) {

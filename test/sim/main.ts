@@ -10,6 +10,7 @@ import { runClockSeed } from "./clock/simulation.ts";
 import { coreSimulation } from "./core-main.ts";
 import { runDatabasesSeed } from "./databases/simulation.ts";
 import { runIslandsSeed } from "./islands/simulation.ts";
+import { runLibrarySeed } from "./library/simulation.ts";
 import { runEnginesSeed } from "./log/engine-simulations.ts";
 import { runLogSeed } from "./log/simulation.ts";
 import { runOutboxSeed } from "./outbox/simulation.ts";
@@ -54,6 +55,8 @@ const { values } = parseArgs({
     "databases-seeds": { type: "string", default: "60" },
     outbox: { type: "boolean", default: false },
     "outbox-seeds": { type: "string", default: "60" },
+    library: { type: "boolean", default: false },
+    "library-seeds": { type: "string", default: "600" },
     tier: { type: "string" },
     trace: { type: "boolean", default: false },
   },
@@ -193,6 +196,16 @@ const others: readonly SimulationEntry[] = [
     }),
     isChosen: values.outbox,
     seeds: values["outbox-seeds"],
+  },
+  {
+    flag: "library",
+    simulation: plainSimulation({
+      flag: "library",
+      run: runLibrarySeed,
+      counts: ({ counts }) => counts,
+    }),
+    isChosen: values.library,
+    seeds: values["library-seeds"],
   },
 ];
 

@@ -68,6 +68,7 @@ function bodyOf(source: string): string {
       const pattern = what.startsWith("{") ? what.replaceAll(" as ", ": ") : `{default: ${what}}`;
       return `const ${pattern} = await $import(${from});`;
     })
+    .replace(/^import \* as (\w+) from (".*");/gm, "const $1 = await $$import($2);")
     .replace(/^export \{([^}]*)\}(?: from (".*"))?;/gm, (_, list: string, from?: string) => {
       const owner = from === undefined ? "" : `(await $import(${from})).`;
       for (const [, name, alias = name] of list.matchAll(/(\w+)(?: as (\w+))?/g)) {

@@ -12,14 +12,15 @@ export class Trace {
     this.#keep = keep;
   }
 
-  note(atMs: number, text: string): void {
+  /** `detail` is shown after the text, but is no part of the hash. */
+  note(atMs: number, text: string, detail?: string): void {
     let hash = Math.imul(this.#hash ^ Math.round(atMs * 1000), 0x01000193);
     for (let i = 0; i < text.length; i += 1) {
       hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
     }
     this.#hash = hash >>> 0;
     if (!this.#keep) return;
-    this.#lines.push(`${atMs.toFixed(3).padStart(12)}  ${text}`);
+    this.#lines.push(`${atMs.toFixed(3).padStart(12)}  ${text}${detail ? ` ${detail}` : ""}`);
     if (this.#lines.length > traceLinesMax) this.#lines.splice(0, traceLinesMax / 2);
   }
 

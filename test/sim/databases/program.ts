@@ -9,9 +9,8 @@ import {
   MemoryPool,
   type Statement,
 } from "../../support/memory-database-pool.ts";
-import { SimProcess } from "../process.ts";
 import type { Rng } from "../rng.ts";
-import { HardwareClock, SimClock } from "../sim-clock.ts";
+import { SimProgram } from "../sim-program.ts";
 import type { DatabaseName, FurtherName, Role, Stage, StoreName } from "./stage.ts";
 import { type Caller, transportTo } from "./transport.ts";
 
@@ -19,13 +18,10 @@ import { type Caller, transportTo } from "./transport.ts";
 const deciderSteps = { prepare: "write rows", insert: "sql" };
 const furtherSteps = { commit: "commit prepared", prepared: "list prepared", insert: "sql" };
 
-export class Program implements Caller {
+export class Program extends SimProgram implements Caller {
   readonly name: string;
   readonly role: Role;
   readonly rng: Rng;
-  readonly process = new SimProcess();
-  readonly hardware: HardwareClock;
-  readonly clock: SimClock;
   readonly clients = new Map<StoreName, LockdClient>();
   readonly opened = new Map<StoreName, Database<MemoryHandle>>();
   readonly further = new Map<FurtherName, ResourceManager<MemoryHandle>>();
@@ -36,14 +32,9 @@ export class Program implements Caller {
 
   constructor(stage: Stage, name: string, role: Role) {
     const { scheduler, hasWrongClocks, isHealed } = stage;
-    [this.#stage, this.name, this.role, this.rng] = [stage, name, role, stage.rng.fork(name)];
-    const offsetMs = hasWrongClocks && !isHealed ? this.rng.between(-5_000, 5_000) : 0;
-    this.hardware = new HardwareClock(scheduler, { originMs: 1e6, offsetMs, rate: 1 });
-    this.clock = new SimClock({ scheduler, hardware: this.hardware, process: this.process });
-  }
-
-  get isAlive(): boolean {
-    return this.process.up;
+    const rng = stage.rng.fork(name);
+    super(scheduler, hasWrongClocks && !isHealed ? rng.between(-5_000, 5_000) : 0);
+    [this.#stage, this.name, this.role, this.rng] = [stage, name, role, rng];
   }
 
   /** Opens everything, as a program does at its start. */
@@ -79,14 +70,6 @@ export class Program implements Caller {
   kill(): void {
     this.process.kill();
     for (const pool of this.pools.values()) pool.kill();
-  }
-
-  thaw(): void {
-    for (const run of this.process.thaw()) this.#stage.scheduler.after(0, run);
-  }
-
-  sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.clock.schedule(ms, resolve));
   }
 
   receive<T>(step: string, response: Promise<T>): Promise<T> {

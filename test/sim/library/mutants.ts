@@ -1,0 +1,133 @@
+/** Rules of the library, each taken away in a copy of its source. */
+import path from "node:path";
+import { type Patch, patchedCopy, type Sources } from "../patched-source.ts";
+import type { Property } from "./oracle.ts";
+import type { LibraryCode } from "./stage.ts";
+
+export const librarySources: Sources = {
+  folder: path.join(import.meta.dirname, "../../../src"),
+  roots: ["client/client", "client/consumers/consumer-group", "client/transports/http/http-lockd"],
+  isCopied: (file) =>
+    (/^client\/(client$|leases\/|queue\/|consumers\/|txn\/)/.test(file) &&
+      // It uses `import.meta`, which a copy lacks.
+      file !== "client/queue/extending-thread") ||
+    /^client\/transports\/http\/http-(lockd|queues)$/.test(file) ||
+    file === "features/query/client/query-calls",
+};
+
+export async function codeOf(patches: readonly Patch[]): Promise<LibraryCode> {
+  return (await patchedCopy(librarySources, patches)) as never;
+}
+
+export interface LibraryMutant {
+  readonly name: string;
+  /** The check that must notice it. */
+  readonly property: Property;
+  readonly patches: readonly Patch[];
+}
+
+const lateGrants = "client/leases/late-grants";
+const withLease = "client/leases/with-lease";
+const batches = "client/queue/batched-enqueues";
+const order = "client/queue/enqueue-order";
+
+const neverStale: Patch = [lateGrants, "clock.monotonicMs() >= (sentAt + sureUntil) / 2", "false"];
+
+export const libraryMutants: readonly LibraryMutant[] = [
+  {
+    name: "work begins under a late grant",
+    property: "running lease",
+    patches: [neverStale, ["client/leases/confirmed-acquire", "!lease.looksFullyGranted", "false"]],
+  },
+  {
+    name: "a prefetched job begins under a late grant",
+    property: "running job",
+    patches: [neverStale],
+  },
+  {
+    name: "a late renewal confirms a grant",
+    property: "running lease",
+    patches: [
+      [lateGrants, "lease.clock.monotonicMs() < lease.hold().sureUntil", "true"],
+      ["client/leases/session", "!isStale(lease.knownHold, clock)", "true"],
+    ],
+  },
+  {
+    name: "a delivery counts as granted when it is read",
+    property: "running job",
+    patches: [["client/queue/subscription", "times.earliestMs(delivery)", "clock.monotonicMs()"]],
+  },
+  {
+    name: "work that saves nothing succeeds unchecked",
+    property: "sole holder",
+    patches: [[withLease, "return assertStillHeld(session);", ""]],
+  },
+  {
+    name: "an abort cuts the commit of withLease short",
+    property: "failure",
+    patches: [
+      [withLease, "{ signal: late }), asUnknown)", "{ signal }), asUnknown)"],
+      ["client/leases/session", "lease.mayHaveCommitted ? asUnknown(error) : error", "error"],
+    ],
+  },
+  {
+    name: "an abort or close denies what saveAndRelease has committed",
+    property: "failure",
+    patches: [
+      [withLease, "if (lease.isCommitted) return;", ""],
+      [withLease, "lease.mayHaveCommitted ? asUnknown(error) : error", "error"],
+    ],
+  },
+  {
+    name: "an aborted enqueue denies its effect",
+    property: "failure",
+    patches: [
+      [
+        batches,
+        "unknownIfAborted(call.signal, () => this.#batches.alone(message, call))",
+        "this.#batches.alone(message, call)",
+      ],
+    ],
+  },
+  {
+    name: "an earlier replace can win",
+    property: "order",
+    patches: [[order, "if (unique) names.add", "if (false) names.add"]],
+  },
+  {
+    name: "the enqueues of a group overtake each other",
+    property: "order",
+    patches: [[order, "if (group) names.add", "if (false) names.add"]],
+  },
+  {
+    name: "an enqueue that gives up its wait lets the next one overtake",
+    property: "order",
+    patches: [[order, "Promise.all([ready, left])", "left"]],
+  },
+  {
+    name: "enqueueMany overtakes gathered enqueues",
+    property: "order",
+    patches: [[batches, "if (isShared) this.batcher.flush();", ""]],
+  },
+  {
+    name: "a failed enqueueMany blocks later enqueues",
+    property: "progress",
+    patches: [[batches, "for (const { leave } of places) leave();", ""]],
+  },
+  {
+    name: "a refused enqueue fails its whole batch",
+    property: "independence",
+    patches: [["client/queue/enqueue-batches", "status < 500 && status !== 429", "false"]],
+  },
+  {
+    name: "a retried enqueue is its own duplicate",
+    property: "duplicate",
+    patches: [
+      [
+        "client/transports/http/http-queues",
+        "withoutOwnDuplicate(provided, result, repeatedId)",
+        "result",
+      ],
+    ],
+  },
+];

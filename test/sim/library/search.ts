@@ -1,0 +1,23 @@
+/** Looks for the seeds that show a mutant. As a program: for all mutants, or those named. */
+import { seedsFrom } from "../campaign.ts";
+import { codeOf, type LibraryMutant, libraryMutants } from "./mutants.ts";
+import { runLibrarySeed } from "./simulation.ts";
+
+const budget = 500;
+
+export async function* seedsShowing({ patches, property }: LibraryMutant): AsyncGenerator<number> {
+  const code = await codeOf(patches);
+  for (const seed of seedsFrom(1, budget)) {
+    const { violations } = await runLibrarySeed(seed, { code });
+    if (violations.some((violation) => violation.property === property)) yield seed;
+  }
+}
+
+if (import.meta.main) {
+  const words = process.argv.slice(2);
+  for (const mutant of libraryMutants) {
+    if (words.length > 0 && !words.some((word) => mutant.name.includes(word))) continue;
+    const seeds = await Array.fromAsync(seedsShowing(mutant));
+    console.log(`${mutant.name}: ${seeds.length} of ${budget} seeds, first ${seeds[0] ?? "none"}`);
+  }
+}

@@ -1,0 +1,182 @@
+/**
+ * Simulated connections in place of the library's sockets. Everything above them is the product:
+ * the packets, the timeouts, the choice of endpoints, and the retries.
+ */
+import type { Packet } from "../../../src/api/websocket/protocol.ts";
+import { type AttemptLimits, unsentFault } from "../../../src/client/transports/attempt.ts";
+import { Connections } from "../../../src/client/transports/http/connections.ts";
+import type { Endpoint } from "../../../src/client/transports/http/endpoints.ts";
+import type {
+  RequestDispatcher,
+  ResponseHandler,
+} from "../../../src/client/transports/http/http-transport.ts";
+import {
+  type CallChannel,
+  type OutgoingPacket,
+  WebSocketCall,
+  type WebSocketOutcome,
+} from "../../../src/client/transports/websocket/websocket-call.ts";
+import type { SimNode } from "../node.ts";
+import { replaced } from "../replaced.ts";
+import { Connection } from "./network.ts";
+import type { Program } from "./program.ts";
+import { serve } from "./server.ts";
+import type { Stage } from "./stage.ts";
+
+/** Characters of a packet that the trace shows. */
+const shownMax = 600;
+
+/** The connections of one program to one server. */
+export class Sockets {
+  readonly url: string;
+  readonly #stage: Stage;
+  readonly #program: Program;
+  readonly #node: SimNode;
+  /** The calls that somebody waits for. */
+  readonly #awaited = new Map<WebSocketCall, Connection>();
+  #onIdle: (() => void) | undefined;
+
+  constructor(stage: Stage, program: Program, node: SimNode) {
+    this.url = `http://${node.name}.${program.name}:1`;
+    this.#stage = stage;
+    this.#program = program;
+    this.#node = node;
+    stage.sockets.set(this.url, this);
+  }
+
+  async call(packet: OutgoingPacket, limits: AttemptLimits): Promise<WebSocketOutcome> {
+    limits.signal?.throwIfAborted();
+    if (!this.#node.process.up || !this.#program.isAlive) {
+      await this.#program.sleep(1);
+      return unsentFault(new Error("the connection was refused"));
+    }
+    const outcome = await this.#begin(packet, limits).outcome.promise;
+    // The product would repeat a read over HTTP; here its retry policy decides.
+    const cause = new Error("the connection was closed");
+    return outcome ?? { kind: "fault", sent: true, reason: "connection", cause };
+  }
+
+  /** Responds to a probe, the only request that goes by HTTP. */
+  probe(handler: ResponseHandler): void {
+    const controller = { abort() {}, pause() {}, resume() {} };
+    const fail = (): void => handler.onResponseError(controller, new Error("no connection"));
+    if (!this.#node.process.up) {
+      this.#program.clock.schedule(1, fail);
+      return;
+    }
+    const connection = new Connection(this.#stage.network, this.#program.process, this.#node);
+    connection.onLost = fail;
+    handler.onRequestStart(controller);
+    connection.toServer(() => {
+      connection.toClient(() => {
+        handler.onResponseStart(controller, 200, { "content-length": "0" });
+        handler.onResponseEnd(controller, {});
+      });
+      connection.close();
+    });
+  }
+
+  /** Resolves when nobody waits for a response any more. */
+  async drain(): Promise<void> {
+    if (this.#awaited.size > 0) await new Promise<void>((resolve) => (this.#onIdle = resolve));
+  }
+
+  destroy(): void {
+    for (const [call, connection] of this.#awaited) {
+      connection.break();
+      this.#forget(call);
+      call.lose(new Error("the client was closed"), true);
+    }
+  }
+
+  #forget(call: WebSocketCall): void {
+    this.#awaited.delete(call);
+    if (this.#awaited.size === 0) this.#onIdle?.();
+  }
+
+  #begin(packet: OutgoingPacket, limits: AttemptLimits): WebSocketCall {
+    const [stage, program, node] = [this.#stage, this.#program, this.#node];
+    const { engine } = node;
+    const request: Packet = JSON.parse(`[${stage.nextNumber()},${packet.text}]`);
+    const [id, name] = [request[0], String(request[1])];
+    const connection = new Connection(stage.network, program.process, node);
+    let served: ReturnType<typeof serve> | undefined;
+    const channel: CallChannel = {
+      get isDraining() {
+        return stage.draining.has(engine);
+      },
+      advancedMs: () => Number.NEGATIVE_INFINITY,
+      cancel: () => {
+        stage.note(`${program.name} cancels #${id}`);
+        connection.toServer(() => served?.cancel());
+        this.#forget(call);
+      },
+      grantCredit: (_call, count) => connection.toServer(() => served?.addWindow(count)),
+    };
+    const call = new WebSocketCall(id, packet, limits, channel);
+    const respond = (text: string, isLast: boolean): void => {
+      stage.note(`${node.name} responds to #${id}`, text.slice(0, shownMax));
+      if (text.includes('"internal_error"')) stage.oracle.crashed(text);
+      const arrive = (): void => {
+        stage.note(`${program.name} reads #${id}`);
+        const response: Packet = JSON.parse(text);
+        stage.oracle.onResponse(name, response);
+        if (call.take(response)) this.#forget(call);
+      };
+      connection.toClient(arrive, () => program.onStep(name, "response"));
+      if (isLast) connection.close();
+    };
+    connection.onClientGone = () => served?.cancel();
+    connection.onLost = () => {
+      stage.note(`${program.name} loses #${id}`);
+      this.#forget(call);
+      call.lose(new Error("the connection was reset"), true);
+    };
+    this.#awaited.set(call, connection);
+    stage.oracle.onRequest(request);
+    stage.note(`${program.name} sends #${id} ${name} to ${node.name}`, shown(packet.text));
+    connection.toServer(() => {
+      served = serve(node, request, respond);
+    });
+    program.onStep(name, "call");
+    return call;
+  }
+}
+
+function shown(text: string): string {
+  return text.slice(text.indexOf(",") + 1, shownMax);
+}
+
+/** Leads the connections of all clients to the stage's sockets. The result undoes that. */
+export function replaceSockets(stage: Stage): () => void {
+  const used = new WeakMap<Connections, Set<Sockets>>();
+  const socketsTo = (connections: Connections, { url }: Endpoint): Sockets => {
+    const sockets = stage.sockets.get(url) as Sockets;
+    used.set(connections, (used.get(connections) ?? new Set<Sockets>()).add(sockets));
+    return sockets;
+  };
+  const members: Pick<Connections, "webSocketTo" | "to" | "drain" | "destroy"> = {
+    webSocketTo(this: Connections, endpoint) {
+      return { ready: socketsTo(this, endpoint) } as never;
+    },
+    async to(this: Connections, endpoint) {
+      const dispatch: RequestDispatcher["dispatch"] = ({ path }, handler) => {
+        if (!path.startsWith("/readyz")) stage.oracle.crashed(`${path} goes by HTTP`);
+        socketsTo(this, endpoint).probe(handler);
+      };
+      return { dispatch } as RequestDispatcher;
+    },
+    async drain(this: Connections) {
+      for (const sockets of used.get(this) ?? []) await sockets.drain();
+    },
+    async destroy(this: Connections) {
+      for (const sockets of used.get(this) ?? []) sockets.destroy();
+    },
+  };
+  const restores = Object.entries(members).map(([name, member]) =>
+    replaced(Connections.prototype, name as never, () => member as never),
+  );
+  return () => {
+    for (const restore of restores) restore();
+  };
+}
