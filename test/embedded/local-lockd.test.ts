@@ -115,6 +115,18 @@ describe("LocalLockd", () => {
     },
   );
 
+  it("a repeated enqueue that meets the message of another call is a duplicate", async () => {
+    const message = { queue: "q", dedupeKey: "shared" };
+    await lockd.queues.enqueue(message, Buffer.of(1), { correlationId: "other" });
+    const server = await owner((_request, index) => {
+      if (index === 0) void kill(server);
+      return cut;
+    });
+    const result = await lockd.queues.enqueue(message, Buffer.of(2), { correlationId: "mine" });
+    expect(result.duplicate).toBe(true);
+    expect(routes).toEqual(["inline", "owner", "inline"]);
+  });
+
   it("a repeat that meets a conflict says that the outcome is unknown", async () => {
     const lease = await lockd.acquire(request);
     const server = await owner((_request, index) => {

@@ -114,6 +114,14 @@ it("with ifNotExists, the call fails as a lost lease", async () => {
   await expect(fixture.client.acquire("k", { ifNotExists: true })).rejects.toThrow(LeaseLostError);
 });
 
+it("in a transaction, the call fails as a lost lease and does not ask again", async () => {
+  const fixture = sessionFixture();
+  readLate(fixture, 31_000);
+  const call = fixture.client.transaction((tx) => tx.acquire("k"));
+  await expect(advancing(fixture.clock, call)).rejects.toThrow(LeaseLostError);
+  expect(fixture.lockd.verbs).not.toMatch(/keepAlive.* acquire/);
+});
+
 it("a renewal that fails is repeated, and one that is read late proves nothing", async () => {
   const fixture = sessionFixture();
   const { client, clock, lockd } = fixture;
