@@ -145,7 +145,8 @@ function withContentOf({ payload, attributes }: Message, message: Message): Mess
 
 /** The queue's order is that of due times. A busy key would never get from its end to its front. */
 function withTurnOf(holder: Message, message: Message, nowMs: number): Message {
-  if (message.notVisibleUntilMs > nowMs) return message;
+  // A commit dates its messages by its own reading of the clock, which may be later than `nowMs`.
+  if (message.notVisibleUntilMs > Math.max(nowMs, message.enqueuedAtMs)) return message;
   const notVisibleUntilMs = Math.min(holder.notVisibleUntilMs, message.notVisibleUntilMs);
   return { ...message, notVisibleUntilMs };
 }

@@ -1,5 +1,5 @@
 /** Which of several replaces runs if a commit arrives late, and when a replaced job runs. */
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { inlinePayloadBytesMax } from "../../../src/api/message-batch.ts";
 import type { Delivery, EnqueueRequest } from "../../../src/api/queues.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
@@ -123,6 +123,21 @@ describe.each([true, false])("exclusive: %s", (exclusive) => {
     await (await stage(large("d"))).decide("commit");
     await put("e", { group: "g" });
     expect(await drain()).toEqual(["ahead", "e", "behind"]);
+  });
+
+  test("a commit keeps the job's turn although the clock moves on during its write", async () => {
+    const { clock, put, stage, drain } = setUp(exclusive);
+    await put("a");
+    await put("behind", plain);
+    const { decide } = await stage("b");
+    const wallMs = clock.wallMs.bind(clock);
+    const moving = vi.spyOn(clock, "wallMs").mockImplementation(() => {
+      clock.work(1);
+      return wallMs();
+    });
+    await decide("commit");
+    moving.mockRestore();
+    expect(await drain()).toEqual(["b", "behind"]);
   });
 
   test("a replace with a delay is still delayed, and one without ends a delay", async () => {
