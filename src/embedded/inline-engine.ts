@@ -10,7 +10,7 @@ import type { ClientClock } from "../platform/client-ports.ts";
 import { SystemClock } from "../platform/clock.ts";
 import type { Clock } from "../ports/clock.ts";
 import { type Store, storeFailureIn } from "../ports/store.ts";
-import { silentTelemetry } from "../ports/telemetry.ts";
+import { silentTelemetry, type Telemetry } from "../ports/telemetry.ts";
 import type { StoreUrl } from "../storage/store-url.ts";
 import { InlineSweep } from "./inline-sweep.ts";
 import type { InlineEngine, InlineOptions, LocalLockdOptions, StoreLink } from "./local-options.ts";
@@ -158,7 +158,7 @@ async function createEngine(
     store: opened,
     clock,
     random,
-    telemetry: silentTelemetry,
+    telemetry: inlineTelemetry(options),
     index: () => indexing.openIndex(index),
     queryEngineDefault: indexing.queryEngineDefault(store),
     transactions: { backendHash: island },
@@ -219,4 +219,16 @@ export async function finishForDeadOwner(store: string): Promise<void> {
 /** The store was encrypted, or got other keys, after an engine had opened it. */
 export function isRekeyed(error: unknown): error is LockdApiError {
   return storeFailureIn(error)?.kind === "rekeyed";
+}
+
+/** A program has no log of the engine, but must hear that its jobs run in the wrong order. */
+function inlineTelemetry({ onNotice }: InlineOptions): Telemetry {
+  const warn: Telemetry["warn"] = (_sys, event, fields = {}) => {
+    if (event !== "queue.replace_late") return;
+    const job = `message ${fields.message_id} of queue ${fields.namespace}/${fields.queue}`;
+    const text = `${job} comes from a late commit, and runs after a newer replace of its key`;
+    if (onNotice === undefined) process.emitWarning(text, "LockdWarning");
+    else onNotice(text, true);
+  };
+  return { ...silentTelemetry, warn };
 }

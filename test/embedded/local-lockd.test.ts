@@ -1,8 +1,10 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { setTimeout } from "node:timers/promises";
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { LocalLockd } from "../../src/embedded/local-lockd.ts";
 import { openLockd } from "../../src/index.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { failureOf, leaseResponse } from "../client/transports/http/http-fixture.ts";
 import { cut, failed, ok, type Script, ScriptedServer } from "../support/scripted-server.ts";
 import { localLockd, storeDirectory, request as waiting } from "./local-fixture.ts";
@@ -125,6 +127,22 @@ describe("LocalLockd", () => {
     const result = await lockd.queues.enqueue(message, Buffer.of(2), { correlationId: "mine" });
     expect(result.duplicate).toBe(true);
     expect(routes).toEqual(["inline", "owner", "inline"]);
+  });
+
+  it("warns if the replace of a late commit runs after a newer one", async () => {
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+    onTestFinished(() => warn.mockRestore());
+    const { queues, transactions } = lockd;
+    const replace = { queue: "q", unique: "k", replace: true };
+    const prepared = { txnId: systemRandom().xid(), decider: "shop" };
+    await queues.enqueue({ ...replace, txnId: prepared.txnId }, Buffer.of(1));
+    await transactions.decide({ ...prepared, state: "pending" });
+    // The store's clock must tell the prepare from the replace.
+    await setTimeout(20);
+    const { messageId } = await queues.enqueue(replace, Buffer.of(2));
+    await queues.cancel({ queue: "q", messageId });
+    await transactions.decide({ ...prepared, state: "commit" });
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining("late commit"), "LockdWarning");
   });
 
   it("a repeat that meets a conflict says that the outcome is unknown", async () => {
