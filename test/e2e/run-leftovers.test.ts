@@ -127,6 +127,24 @@ describe.concurrent("after a signal", () => {
     expect([(await running.ended).code, job.has("saved")]).toEqual([143, true]);
   });
 
+  test("a tool in a process group of its own gets it too", async (context) => {
+    const tool = `timeout 600 sh -c 'trap "touch saved; exit" TERM; touch begun; sleep 600 & wait'`;
+    const job = sandboxWith(`${tool} & wait`, context);
+    const running = job.start("run k --term-grace 2m");
+    await job.begun();
+    running.child.kill("SIGTERM");
+    expect([(await running.ended).code, job.has("saved")]).toEqual([143, true]);
+  });
+
+  test("a SIGHUP that the command has outlived does not end --linger", async (context) => {
+    const reloading = "trap 'touch go' HUP; tool sleep 0.5; later touch done &";
+    const job = sandboxWith(reloading, context);
+    const running = job.start("run k --term-grace 100ms --linger forever");
+    await job.begun();
+    running.child.kill("SIGHUP");
+    expect([(await running.ended).code, job.has("done")]).toEqual([0, true]);
+  });
+
   test("during the wait, the leftover gets it too, and nothing commits", async (context) => {
     const job = sandboxWith("lockd update -d 1; later tool &", context);
     const running = job.start("run k --term-grace 10m --linger forever --commit-on any");

@@ -246,6 +246,8 @@ export class RunningChild {
   /** After the command has exited, the first signal starts the grace, and another one ends it. */
   #noteEndingSignal(name: NodeJS.Signals): void {
     const at = performance.now();
+    // While the command runs, an earlier SIGHUP has not ended it.
+    if (!this.#hasExited && this.#firstSignal?.name === "SIGHUP") this.#firstSignal = undefined;
     this.#firstSignal ??= { name, at };
     // A wrapper may follow Ctrl-C with SIGTERM.
     const isRepeated = at - this.#firstSignal.at > duplicateMs;
@@ -271,6 +273,11 @@ export class RunningChild {
 
   /** A shell script ends at once on SIGTERM, while the programs that it started still clean up. */
   #beginWait(): void {
+    // A command that has long outlived a SIGHUP has taken it for a reload.
+    const { name, at = 0 } = this.#firstSignal ?? {};
+    if (name === "SIGHUP" && performance.now() - at > this.#linger.graceMs) {
+      this.#firstSignal = undefined;
+    }
     if (this.#isStopped) this.#beginGrace(undefined, Number.POSITIVE_INFINITY);
     else if (this.#firstSignal !== undefined) this.#beginGrace(undefined, this.#linger.graceMs);
     else {

@@ -47,13 +47,20 @@ export function terminateTree(tree: ProcessTree): void {
 }
 
 /**
- * Signals the command and what it started, except for processes that have left its group. False
- * when we lack permission for all of them.
+ * Signals the command and what it started, except for daemons. False when we lack permission for
+ * all of them.
  */
 export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
   const pid = ownPid(tree);
   if (pid === undefined) return true;
-  if (tree.scope === "group") return sendTo(-pid, signal);
+  if (tree.scope === "group") {
+    const isSent = sendTo(-pid, signal);
+    // Programs such as `timeout` begin a group of their own.
+    for (const entry of leftovers(tree, new Set())) {
+      if (entry.group !== pid) sendTo(entry.pid, signal);
+    }
+    return isSent;
+  }
   // Records the processes as seen, before the signal ends their parents.
   processesOf(tree);
   // A process whose parent has exited is no longer found by ancestry.
