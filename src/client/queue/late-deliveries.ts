@@ -79,10 +79,14 @@ export async function confirmDelivery(
   try {
     return await afterExtension(client, message, signal, () => true);
   } catch (cause) {
-    await message.giveBack({ failed: false }).catch(() => {});
+    let outcomeUnknown = false;
+    await message.giveBack({ failed: false }).catch(() => {
+      // The message may still take part in the transaction, which then must not commit.
+      outcomeUnknown = true;
+    });
     signal?.throwIfAborted();
     if (txnId === undefined) return false;
     const detail = `message ${message.messageId} arrived too late for transaction ${txnId}`;
-    throw failure("txn_conflict", detail, { operation: "dequeue", outcomeUnknown: true, cause });
+    throw failure("txn_conflict", detail, { operation: "dequeue", outcomeUnknown, cause });
   }
 }

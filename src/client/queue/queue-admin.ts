@@ -12,6 +12,7 @@ import { anySignal, callOptions, secondsOf, transportOptions } from "../calls/ca
 import type { Call, InNamespace } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
+import { unknownIfAborted } from "../calls/outcome.ts";
 import { deadLetterSteps, purgePage, shownMessage } from "./bulk-calls.ts";
 import { shownJob, waitForJob } from "./job-outcomes.ts";
 import { JobResult, resultWarning } from "./job-result.ts";
@@ -60,7 +61,9 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const { stateEtag, result } = callOptions(o);
       const given = new JobResult(ids, resultWarning(client.options.logger)).set(result);
       const request = { ...messageOf(client, ids), stateEtag, result: given.json };
-      given.confirm((await queues().ack(request, transportOptions(client, o))).resultDropped);
+      const call = transportOptions(client, o);
+      const acked = await unknownIfAborted(call.signal, () => queues().ack(request, call));
+      given.confirm(acked.resultDropped);
     },
 
     async nack(ids, o) {
@@ -102,7 +105,9 @@ function operatorCalls(client: ClientBase) {
 
     async cancel(queue, messageId, o) {
       const request = { ...addressOf(client, queue, o), messageId };
-      return (await client.lockd.queues.cancel(request, transportOptions(client, o))).state;
+      const call = transportOptions(client, o);
+      const cancel = () => client.lockd.queues.cancel(request, call);
+      return (await unknownIfAborted(call.signal, cancel)).state;
     },
 
     async purgeMessages(queue, o) {

@@ -11,6 +11,7 @@ import { jsonBody } from "../calls/body-input.ts";
 import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { InNamespace } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
+import { unknownIfAborted } from "../calls/outcome.ts";
 import { inNamespace, type Signatures } from "../calls/signatures.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
 import { maxDeliveriesDefault } from "./message-fields.ts";
@@ -81,7 +82,8 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
 
     run(name, o) {
       const request = { namespace: namespaceOf(o), name, idempotencyKey: mintRepeatKey() };
-      return client.lockd.schedules.run(request, transportOptions(client, o));
+      const call = transportOptions(client, o);
+      return unknownIfAborted(call.signal, () => client.lockd.schedules.run(request, call));
     },
   };
   return checkCalls(api, signatures, ["list"]);

@@ -1,6 +1,6 @@
 /** A call that fails without `outcomeUnknown` has committed nothing, also after an abort. */
 import { describe, expect, it, vi } from "vitest";
-import { type LeaseSession, LockdError } from "../../../src/index.ts";
+import { type LeaseSession, LockdError, type QueueMessage } from "../../../src/index.ts";
 import { untilAborted } from "../../../src/platform/pause.ts";
 import type { Verb } from "../../support/probed-lockd.ts";
 import { advancing, lostResponse, passive, sessionFixture } from "./session-fixture.ts";
@@ -107,12 +107,34 @@ it("an abort during an ack or a commit by id is marked", async () => {
   );
 });
 
+it("an abort during an ack by ids, a cancel or the run of a schedule is marked", async () => {
+  const { client, lockd } = sessionFixture();
+  let stop = new AbortController();
+  const aborting = async (): Promise<never> => {
+    stop.abort();
+    throw stop.signal.reason;
+  };
+  vi.spyOn(lockd.queues, "ack").mockImplementation(aborting);
+  vi.spyOn(lockd.queues, "cancel").mockImplementation(aborting);
+  vi.spyOn(lockd.schedules, "run").mockImplementation(aborting);
+  const ids = { queue: "q", messageId: "m", leaseId: "l", fencingToken: 1, metaEtag: "e" };
+  for (const call of [
+    () => client.queues.ack(ids, stop.signal),
+    () => client.queues.cancel("q", "m", stop.signal),
+    () => client.schedules.run("daily", stop.signal),
+  ]) {
+    stop = new AbortController();
+    await expect(call()).rejects.toMatchObject(unknownAbort);
+  }
+});
+
 it("a transaction whose own ack may have committed it does not report a rollback", async () => {
   const { client, lockd } = sessionFixture();
   await client.enqueue("q", "job");
   vi.spyOn(lockd.queues, "ack").mockRejectedValue(lostResponse());
   const run = client.transaction(async (tx) => {
-    await (await tx.dequeue("q"))?.ack().catch(() => {});
+    const message = (await tx.dequeue("q")) as QueueMessage;
+    await message.ack().catch(() => {});
     throw new Error("mine");
   });
   await expect(run).rejects.toMatchObject({ message: "mine", outcomeUnknown: true });

@@ -12,7 +12,7 @@ import { startConsumers } from "../../../src/index.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { delivery, FedStream } from "../../support/scripted-queues.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { advancing } from "../leases/session-fixture.ts";
+import { advancing, passive } from "../leases/session-fixture.ts";
 import { advanceUntil, queueFixture } from "./queue-fixture.ts";
 
 type Handler = (message: QueueMessage) => Promise<void>;
@@ -134,6 +134,19 @@ test("a transaction neither sees nor acks a delivery that has ended", async () =
   });
   await advancing(clock, run);
   expect(seen).toEqual([2]);
+});
+
+test("a transaction cannot commit a late message that it has failed to give back", async () => {
+  const { client, queues } = await lateDequeue(20_000);
+  vi.spyOn(queues as Queues, "extend").mockRejectedValueOnce(passive);
+  vi.spyOn(queues as Queues, "nack").mockRejectedValueOnce(passive);
+  const run = client.transaction(async (tx) => {
+    await (await tx.acquire("k")).save(1);
+    await tx.dequeue("q").catch(() => {});
+  });
+  await expect(run).rejects.toMatchObject({ code: "txn_conflict" });
+  expect(await client.getBytes("k")).toBeNull();
+  expect(await Array.fromAsync(client.queues.peek("q"))).toHaveLength(1);
 });
 
 test("a command gets an old delivery extended, and fails for one that has ended", async () => {
