@@ -15,14 +15,14 @@ const renewalsMax = 3;
 /** A shorter lease often ends on its way, so a caller that asks for one cannot mean to work. */
 const workableMsMin = 100;
 
-/** True once half of the time is over for which the lease surely runs. */
-export function isStale({ sentAt, sureUntil }: Hold, clock: ClientClock): boolean {
-  return clock.monotonicMs() >= (sentAt + sureUntil) / 2;
+/** The last check before work starts. */
+export function surelyRuns({ sureUntil }: Hold, clock: ClientClock): boolean {
+  return clock.monotonicMs() < sureUntil;
 }
 
-/** True if a grant must be renewed before its caller gets it. */
-export function isLate(hold: Hold, clock: ClientClock): boolean {
-  return hold.ttlMs >= workableMsMin && isStale(hold, clock);
+/** True if a grant is renewed before its caller gets it: half of its sure time is over. */
+export function isLate({ sentAt, sureUntil, ttlMs }: Hold, clock: ClientClock): boolean {
+  return ttlMs >= workableMsMin && clock.monotonicMs() >= (sentAt + sureUntil) / 2;
 }
 
 interface StaleLease {
@@ -41,7 +41,7 @@ interface StaleLease {
 export async function afterRenewal<T>(lease: StaleLease, start: () => T): Promise<Awaited<T>> {
   for (let renewals = 0; renewals < renewalsMax; renewals += 1) {
     await lease.renew();
-    if (lease.clock.monotonicMs() < lease.hold().sureUntil) return await start();
+    if (surelyRuns(lease.hold(), lease.clock)) return await start();
   }
   const why =
     "may have ended before work could start, because its renewals take longer than it lasts";

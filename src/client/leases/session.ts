@@ -6,7 +6,7 @@ import { asUnknown } from "../calls/outcome.ts";
 import { call, type Signatures } from "../calls/signatures.ts";
 import { attachmentStore } from "./attachments.ts";
 import { type HeldLease, isOutcomeUnknown, roundingMs } from "./held-lease.ts";
-import { afterRenewal, isStale } from "./late-grants.ts";
+import { afterRenewal, surelyRuns } from "./late-grants.ts";
 import { type Hold, LeaseKeeper, meansLeaseLost } from "./lease-keeper.ts";
 import type {
   AttachmentStore,
@@ -164,7 +164,7 @@ export class Session extends StateCalls implements LeaseSession {
   startWork<T>(work: () => T): T | Promise<Awaited<T>> {
     const { lease } = this;
     const { clock, keepAliveTimeoutMs: timeoutMs } = lease.options;
-    if (!isStale(lease.knownHold, clock)) return work();
+    if (surelyRuns(lease.knownHold, clock)) return work();
     const renew = () => this.keepAlive({ timeoutMs });
     return afterRenewal({ clock, what: lease.what, renew, hold: () => lease.knownHold }, work);
   }

@@ -8,7 +8,7 @@ import type { CallOptions } from "../calls/call-types.ts";
 import { checkedNamespace } from "../calls/client-options.ts";
 import { timeLimit } from "../calls/common-options.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
-import { isLate, isStale } from "../leases/late-grants.ts";
+import { isLate, surelyRuns } from "../leases/late-grants.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
 import { Consumer, idlePauseMs } from "./consumer.ts";
@@ -182,7 +182,8 @@ export function handleMessage(
   limits: HandlerLimits,
   run: RunHandler,
 ): Promise<HandlerResult> {
-  if (!isStale(message.hold, client.options.clock)) return runHandler(client, message, limits, run);
+  const { clock } = client.options;
+  if (surelyRuns(message.hold, clock)) return runHandler(client, message, limits, run);
   return afterExtension(client, message, limits.ending, () => {
     limits.ending.throwIfAborted();
     return runHandler(client, message, limits, run);

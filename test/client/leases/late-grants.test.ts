@@ -134,6 +134,18 @@ it("a renewal that fails is repeated, and one that is read late proves nothing",
   expect((await advancing(clock, client.acquire("k"))).fencingToken).toBe(2);
 });
 
+it("a slow renewal that has confirmed the lease is not repeated before the work", async () => {
+  const fixture = sessionFixture();
+  readLate(fixture, 20_000);
+  fixture.lockd.next("keepAlive", async (_probed, through) => {
+    const renewed = await through();
+    fixture.clock.work(20_000);
+    return renewed;
+  });
+  fixture.lockd.fail("keepAlive", passive, 100);
+  expect(await fixture.client.withLease("k", () => "ran")).toBe("ran");
+});
+
 it("a grant that cannot be renewed is released", async () => {
   const fixture = sessionFixture();
   readLate(fixture, 15_000);

@@ -31,26 +31,28 @@ const withLease = "client/leases/with-lease";
 const batches = "client/queue/batched-enqueues";
 const order = "client/queue/enqueue-order";
 
-const neverStale: Patch = [lateGrants, "clock.monotonicMs() >= (sentAt + sureUntil) / 2", "false"];
+const neverLate: Patch = [lateGrants, "clock.monotonicMs() >= (sentAt + sureUntil) / 2", "false"];
+const alwaysSure: Patch = [lateGrants, "clock.monotonicMs() < sureUntil", "true"];
 
 export const libraryMutants: readonly LibraryMutant[] = [
   {
     name: "work begins under a late grant",
     property: "running lease",
-    patches: [neverStale, ["client/leases/confirmed-acquire", "!lease.looksFullyGranted", "false"]],
+    patches: [
+      neverLate,
+      alwaysSure,
+      ["client/leases/confirmed-acquire", "!lease.looksFullyGranted", "false"],
+    ],
   },
   {
     name: "a prefetched job begins under a late grant",
     property: "running job",
-    patches: [neverStale],
+    patches: [neverLate, alwaysSure],
   },
   {
     name: "a late renewal confirms a grant",
     property: "running lease",
-    patches: [
-      [lateGrants, "lease.clock.monotonicMs() < lease.hold().sureUntil", "true"],
-      ["client/leases/session", "!isStale(lease.knownHold, clock)", "true"],
-    ],
+    patches: [alwaysSure],
   },
   {
     name: "a delivery counts as granted when it is read",
