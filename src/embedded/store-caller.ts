@@ -2,9 +2,11 @@ import assert from "node:assert";
 import { LockdError, LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
 import type { Exact } from "../api/exact-seconds.ts";
 import type { BodyIn, Lockd, LockdCall } from "../api/lockd.ts";
+import { inlinePayloadBytesMax } from "../api/message-batch.ts";
 import type { Operation, PlainCallSender } from "../api/operations/operation.ts";
 import { closedError } from "../api/transport-call.ts";
 import { anySignal, blockSecondsLeft } from "../client/calls/call-options.ts";
+import { closeTimeoutMsDefault } from "../client/calls/common-options.ts";
 import { AttemptFailed, isLeaving } from "../client/retry/failures.ts";
 import { isRepeatable } from "../client/retry/may-resend.ts";
 import { type RetryDecision, retry } from "../client/retry/retry.ts";
@@ -86,6 +88,8 @@ export class StoreCaller {
   #linked: StoreLink | undefined;
   /** The route of each open stream. */
   readonly #routes = new WeakMap<object, Route>();
+  /** The calls with a large body that are under way. Each writes a file, and then its record. */
+  readonly #uploads = new Set<Promise<unknown>>();
   #routeKind: "inline" | "owner" | undefined;
   #closed: Promise<void> | undefined;
 
@@ -113,9 +117,19 @@ export class StoreCaller {
   close(): Promise<void> {
     this.#closed ??= this.inline.whileAwake(async () => {
       const linked = await this.#linking?.catch(() => undefined);
-      await Promise.all([linked?.link?.close(), this.#engines.close()]);
+      await Promise.all([linked?.link?.close(), this.#closeEngines()]);
     });
     return this.#closed;
+  }
+
+  /** Leaves the uploads some time to end, as a connection to a server does. */
+  async #closeEngines(): Promise<void> {
+    if (this.#uploads.size > 0) {
+      const { closeTimeoutMs = closeTimeoutMsDefault } = this.#options.owner ?? {};
+      const ended = Promise.allSettled(this.#uploads);
+      await withinGrace(this.clock, ended, AbortSignal.abort(), closeTimeoutMs);
+    }
+    await this.#engines.close();
   }
 
   /**
@@ -192,9 +206,12 @@ export class StoreCaller {
     attempt: (lockd: Lockd, content: BodyIn, call: LockdCall) => Promise<T>,
   ): Promise<T> {
     const body = new OutgoingBody(content);
-    return this.call(operation, request, { call, body, repeatMs }, (lockd, limited) =>
+    const upload = this.call(operation, request, { call, body, repeatMs }, (lockd, limited) =>
       attempt(lockd, body.replayable ? content : body.open(), limited),
     );
+    if (content instanceof Uint8Array && content.length <= inlinePayloadBytesMax) return upload;
+    this.#uploads.add(upload);
+    return upload.finally(() => this.#uploads.delete(upload));
   }
 
   call<Request, T>(

@@ -41,3 +41,10 @@ test("calls on a directory finish under a test runner's fake timers", async () =
     for (const [run, ...args] of skipped) process.nextTick(run, ...args);
   }
 });
+
+test("close lets an enqueue with a large payload finish", async () => {
+  const lockd = await open("disk");
+  await lockd.enqueue("q", "first");
+  const [enqueued] = await Promise.all([lockd.enqueue("q", Buffer.alloc(9_000)), lockd.close()]);
+  expect(enqueued.payloadBytes).toBe(9_000);
+});
