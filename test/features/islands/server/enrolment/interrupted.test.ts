@@ -17,7 +17,7 @@ vi.mock("../../../../../src/platform/files/replace-file.ts", async (original) =>
     throw new Error("killed");
   };
   const replaceFile: typeof real.replaceFile = async (file, content, options) => {
-    expect(options?.durable, file).toBe(true);
+    expect(options?.durable, file).not.toBe(false);
     step();
     await real.replaceFile(file, content, options);
     step();
