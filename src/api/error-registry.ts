@@ -231,7 +231,8 @@ export const errorRegistry = {
   ),
   store_full: unavailable(
     "the store has no space left for new data; nothing was changed",
-    "free space on its disk, or find a long queue with `lockd queue ls` and `lockd queue purge` it",
+    "free space on its disk, or find a long queue with `lockd queue ls` and `lockd queue purge` " +
+      "it; `--finished` purges the outcomes that a queue keeps",
     { status: 507 },
   ),
   store_read_only: unavailable(

@@ -164,7 +164,7 @@ export function spaceFinding(
   const free = `${(freeBytes / 1024 ** 2).toFixed(0)} MiB free`;
   const fix = `make room: du -xh ${shellWord(directory)} | sort -h | tail`;
   if (leftBytes <= 0) {
-    const purge = `${fix}; lockd queue ls; lockd queue purge QUEUE`;
+    const purge = `${fix}; lockd queue ls; lockd queue purge QUEUE [--finished]`;
     return failFinding("disk space", `${free}: writes of new data will fail`, purge);
   }
   if (freeFiles === 0) return failFinding("disk space", "no file can be made any more", fix);

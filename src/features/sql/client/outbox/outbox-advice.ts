@@ -50,7 +50,7 @@ export function outboxAdvice(group: OutboxGroup, ownStore?: string): OutboxAdvic
       ? `run \`${settle}\` with that store, or with the one that has replaced it, and the right ` +
         "to write in that namespace; if a program of that store runs, its warnings say why it " +
         "does not forward them"
-      : `settle there; ${redirect}`;
+      : `run \`${settle}\` with that store; ${redirect}`;
   return { text: `${rows} for the store ${store}; ${first}`, fix };
 }
 
