@@ -83,15 +83,18 @@ describe.skipIf(process.platform !== "linux")("on Linux", () => {
       stdio: [...stdio],
     });
     const ended = once(server, "exit");
+    let reading: ReturnType<Sandbox["startProgram"]>;
     try {
       await until(() => existsSync(socket));
       expect((await sandbox.run(["status", "k", "-s", `unix://${socket}`])).code).toBe(0);
       expect(isBlocking(process.pid, log)).toBe(true);
+      // A server that stops waits only briefly for a reader of its log.
+      const started = sandbox.startProgram(["cat", pipe]);
+      await until(() => started.stdout().includes('"listening"'));
+      reading = started;
     } finally {
       server.kill("SIGTERM");
     }
-    const reading = sandbox.startProgram(["cat", pipe]);
-    await until(() => reading.stdout() !== "");
     for (const fd of [log, filling]) closeSync(fd);
     expect((await reading.ended).stdout).toMatch(/"listening".*shutdown\.drain\.complete/s);
     expect(await ended).toEqual([0, null]);
