@@ -128,8 +128,8 @@ describe.concurrent("after a signal", () => {
   });
 
   test("a tool in a process group of its own gets it too", async (context) => {
-    const tool = `timeout 600 sh -c 'trap "touch saved; exit" TERM; touch begun; sleep 600 & wait'`;
-    const job = sandboxWith(`${tool} & wait`, context);
+    const tool = 'trap "touch saved; exit" TERM; touch begun; while :; do sleep 0.05; done';
+    const job = sandboxWith(`timeout 600 sh -c '${tool}' & wait`, context);
     const running = job.start("run k --term-grace 2m");
     await job.begun();
     running.child.kill("SIGTERM");

@@ -102,7 +102,8 @@ describe("a command that ends by itself", () => {
     const command = ["sh", "-c", "sleep 600 &"];
     const work: MessageWork = await workOn({ command, onSay: () => work.stop() });
     await work.done;
-    expect([calls, output.join()]).toEqual([[["ack", {}]], expect.stringContaining("sleep")]);
+    expect(calls).toEqual([["ack", {}]]);
+    expect(output.join()).toContain("killed what the command left running");
   });
 
   test("exit code 75 defers by the configured delay", async () => {
@@ -148,7 +149,7 @@ describe("a command that leaves a process running", () => {
     ["stop", 3, { lastError: { detail: "exit status 3" } }],
   ] as const)("is not acked after the worker's %s; exit code %i", async ([how, code, nack]) => {
     const mark = path.join(directory, `lingering-${how}-${code}`);
-    const command = leaving(`sleep 0.3; touch ${mark}; sleep 600`, code);
+    const command = leaving(`sleep 0.3; touch ${mark}; exec sleep 600`, code);
     const work = await workOn({ command, linger: { ms: 600_000, graceMs: 100 } });
     await until(() => existsSync(mark));
     work[how]();
@@ -204,7 +205,8 @@ describe("a command that is stopped", () => {
 
   test("when cancelled, its message is given back at once, whatever the exit code", async () => {
     const mark = path.join(directory, "started");
-    const script = `trap 'exit 0' TERM; touch ${mark}; sleep 600 & wait`;
+    // Nothing kills here, and a long sleep that starts just after SIGTERM would never get one.
+    const script = `trap 'exit 0' TERM; touch ${mark}; while :; do sleep 0.05; done 2>/dev/null`;
     const work = await workOn({ command: ["sh", "-c", script] });
     await until(() => existsSync(mark));
     work.stop();
