@@ -99,11 +99,11 @@ describe("a command that ends by itself", () => {
   });
 
   test("it is acked although the worker stops while its leftovers are killed", async () => {
-    const command = ["sh", "-c", "sleep 600 &"];
+    const command = ["sh", "-c", "while :; do sleep 0.05; done &"];
     const work: MessageWork = await workOn({ command, onSay: () => work.stop() });
     await work.done;
     expect(calls).toEqual([["ack", {}]]);
-    expect(output.join()).toContain("killed what the command left running");
+    expect(output.join()).toMatch(/killed what the command left running: process.* \(sh\)/);
   });
 
   test("exit code 75 defers by the configured delay", async () => {
@@ -205,7 +205,7 @@ describe("a command that is stopped", () => {
 
   test("when cancelled, its message is given back at once, whatever the exit code", async () => {
     const mark = path.join(directory, "started");
-    // Nothing kills here, and a long sleep that starts just after SIGTERM would never get one.
+    // This test sends no SIGKILL, so a long sleep that starts just after SIGTERM would hang it.
     const script = `trap 'exit 0' TERM; touch ${mark}; while :; do sleep 0.05; done 2>/dev/null`;
     const work = await workOn({ command: ["sh", "-c", script] });
     await until(() => existsSync(mark));
