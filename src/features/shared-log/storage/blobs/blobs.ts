@@ -82,6 +82,45 @@ export interface BlobPage {
   readonly next: string | undefined;
 }
 
+/** Consecutive frames, of which the last ones may not exist yet. */
+export interface FrameRange {
+  readonly from: number;
+  readonly count: number;
+  readonly check: Condition | undefined;
+}
+
+export interface Tail {
+  readonly at: number;
+  /** As `get` for each number. They end early at a limit of bytes, or after the last frame. */
+  readonly frames: readonly Got[];
+  /** True if another writer had the turn, or waited for it. */
+  readonly isTurnTaken: boolean;
+}
+
+export interface TurnTimes {
+  /** The service ends a turn in which its writer is silent for this long. */
+  readonly silentMsMax: number;
+  /** No turn begins in so many first milliseconds of each second, by the service's clock. */
+  readonly gapMs: number;
+}
+
+/**
+ * For a service at which writers can queue. Turns are only a hint: a writer without one may create
+ * the next frame at any moment, and a turn may end unnoticed.
+ */
+export interface Turns {
+  /** Reads frames in one request. @throws StoreFailure */
+  tail(range: FrameRange, signal?: AbortSignal): Promise<Tail>;
+  /**
+   * Waits for the writers before this one, and then reads as `tail` does. The turn lasts until this
+   * instance creates a frame, or calls `end`.
+   * @throws StoreFailure, also if the wait is too long
+   */
+  take(range: FrameRange, times: TurnTimes, signal?: AbortSignal): Promise<Tail>;
+  /** Does nothing without a turn, and never fails. */
+  end(): Promise<void>;
+}
+
 /** Max names in one {@link Blobs.delete}. */
 export const deleteNamesMax = 1000;
 
@@ -91,6 +130,7 @@ export interface Blobs {
   readonly label: string;
   /** Set if the environment chose the host: there, the same URL is another store. */
   readonly chosenEndpoint?: string | undefined;
+  readonly turns?: Turns | undefined;
   /**
    * Bodies are never empty.
    * @throws StoreFailure only when nothing was written and trying again is of no use: "read_only"

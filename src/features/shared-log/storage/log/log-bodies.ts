@@ -72,6 +72,7 @@ export class LogBodies {
     this.#deferredWrites = writer.queue.deferredWrites;
     const { bufferBytesMax = bufferBytesMaxDefault } = writer.handle.node.requests.ports;
     this.#memory = { freeBytes: bufferBytesMax };
+    writer.handle.maySkip = () => this.#maySkip();
   }
 
   async write(name: string, source: AsyncIterable<Uint8Array>, outer?: AbortSignal) {
@@ -207,6 +208,18 @@ export class LogBodies {
       await requests.ports.pause(0, signal);
     }
     for (const [id, count] of this.#orphans) this.#addTombstone(id, count);
+  }
+
+  /**
+   * Among the frames that are left out may be a claim, which ends a handle that has uploaded. That
+   * would break the transfers that are under way, so their handle reads the frames.
+   */
+  #maySkip(): boolean {
+    if (!this.#hasUploaded) return true;
+    if (this.#unrecordedUploads().size === 0 && this.#readers.size === 0) {
+      this.#endHandle("this process is far behind");
+    }
+    return false;
   }
 
   /** Another node has recorded this upload after all, before this node's tombstone was written. */

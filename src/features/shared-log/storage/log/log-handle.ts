@@ -48,6 +48,9 @@ const readAheadShare = 1 / 3;
  */
 const unlistedMsMax = 1_500;
 
+/** A handle that is further behind than this looks for a checkpoint. */
+const replayedFramesMax = 64;
+
 /** Responses that the caller of `follow` has fetched already. */
 interface PrefetchedFrames {
   /** One for each of the next frame numbers. */
@@ -92,6 +95,10 @@ export class LogHandle {
   checkpoint: InitialListing["checkpoint"];
   /** Called with each frame that this handle did not write, before it is applied to the replica. */
   onForeignFrame: ((frame: LogFrame) => void) | undefined;
+  /** Called when the handle is far behind. It may move the replica to a checkpoint. */
+  skipAhead: (() => Promise<void>) | undefined;
+  /** Called before frames are left out. False if they must be read. May end the handle. */
+  maySkip: (() => boolean) | undefined;
   readonly #ending = new AbortController();
   /** By the store's clock, like the next two: the time from which staleness is counted. */
   #confirmedAt: number;
@@ -152,8 +159,8 @@ export class LogHandle {
    * @throws StoreFailure
    */
   async follow(prefetched?: PrefetchedFrames, attempts = Infinity): Promise<void> {
-    const from = this.position.number;
     const { frames, highestListed } = prefetched ?? (await this.#poll(attempts));
+    const from = this.position.number;
     for (let responses = frames; ; ) {
       this.ended.throwIfAborted();
       for (const [index, { at, blob, holds }] of responses.entries()) {
@@ -276,17 +283,6 @@ export class LogHandle {
     throw this.end(new StoreFailure("outdated", `${this.label}: ${detail}`));
   }
 
-  /** The error for a missing object that the log needs. */
-  missingError(name: string): StoreFailure {
-    const deleter = this.label.startsWith("postgres:")
-      ? "has deleted rows, or lockd 0.3.0 wrote on after a failover"
-      : "deletes objects here, perhaps a lifecycle rule";
-    const why = `this is an incomplete copy of a store, or something other than lockd ${deleter}`;
-    const hint = this.label.startsWith("disk:") ? "; NFS needs lookupcache=positive" : "";
-    const label = this.node.requests.labelOf(name);
-    return new StoreFailure("corrupt", `${label} is missing or was replaced: ${why}${hint}`);
-  }
-
   /** The next handle continues with what the store has. */
   async #endAfterLoss(lost = this.position): Promise<StoreFailure> {
     this.node.onFramesLost?.(lost);
@@ -294,11 +290,15 @@ export class LogHandle {
     return this.end(new StoreFailure("outdated", `${this.label} has lost frame ${lost.number}`));
   }
 
-  async #poll(attempts: number): Promise<PrefetchedFrames> {
+  async #poll(attempts: number, behindMax = replayedFramesMax): Promise<PrefetchedFrames> {
+    const enough = this.position.number + behindMax;
     const mustList = this.msSinceTail() > unlistedMsMax;
-    const listing = mustList ? this.#listHighestFrame(attempts) : 0;
+    const listing = mustList ? this.#listHighestFrame(attempts, enough) : 0;
     const [frames, highestListed] = await Promise.all([this.#getNext(1, attempts), listing]);
-    return { frames, highestListed };
+    if (highestListed <= enough) return { frames, highestListed };
+    // Only the next frame shows that the store has not been set back.
+    if (frames[0]?.blob && this.#isNext(frames[0].blob)) await this.skipAhead?.();
+    return await this.#poll(attempts, Infinity);
   }
 
   /** A frame that is written into a gap would start a second history. */
@@ -307,11 +307,12 @@ export class LogHandle {
       await this.#getSkippedFrame();
   }
 
-  #listHighestFrame(attempts: number): Promise<number> {
-    return highestFrame(this.node.requests, this.position.number, { attempts, signal: this.ended });
+  #listHighestFrame(attempts: number, enough?: number): Promise<number> {
+    const options = { attempts, signal: this.ended };
+    return highestFrame(this.node.requests, this.position.number, options, enough);
   }
 
-  async #getNext(count: number, attempts: number): Promise<Got[]> {
+  async #getNext(count: number, attempts: number): Promise<readonly Got[]> {
     await this.node.replica.waitForCapacity();
     return getFrames(
       this.node.requests,
@@ -331,7 +332,7 @@ export class LogHandle {
     this.refuseStale(at);
     if (holds === false) throw await this.#endAfterLoss();
     if (blob !== undefined) return blob;
-    if (!mayBeSetBack) throw this.end(this.missingError(name));
+    if (!mayBeSetBack) throw this.end(this.node.requests.missingError(name));
     // A failover may have taken the later frame too, since it was seen.
     if ((await this.#listHighestFrame(Infinity)) > this.position.number)
       return this.#getSkippedFrame(false);

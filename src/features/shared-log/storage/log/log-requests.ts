@@ -12,6 +12,7 @@ import {
   deleteNamesMax,
   type Got,
   type NotCreated,
+  type Tail,
 } from "../blobs/blobs.ts";
 import { LogClock } from "./log-clock.ts";
 import type { LogPorts } from "./log-ports.ts";
@@ -35,6 +36,8 @@ export class LogRequests {
   readonly clock: LogClock;
   /** Why a request is being retried; for the error of a caller that stops waiting for it. */
   lastFailure: string | undefined;
+  /** When a read last showed that another writer had the turn, by the monotonic clock. */
+  turnSeenMs = -Infinity;
 
   constructor(ports: LogPorts) {
     this.ports = ports;
@@ -95,11 +98,34 @@ export class LogRequests {
     return new StoreFailure(isRefused ? "outdated" : "unavailable", text, { retryAfterMs });
   }
 
+  /** The error for a missing object that the log needs. */
+  missingError(name: string): StoreFailure {
+    const store = this.ports.blobs.label;
+    const deleter = store.startsWith("postgres:")
+      ? "has deleted rows, or lockd 0.3.0 wrote on after a failover"
+      : "deletes objects here, perhaps a lifecycle rule";
+    const why = `this is an incomplete copy of a store, or something other than lockd ${deleter}`;
+    const hint = store.startsWith("disk:") ? "; NFS needs lookupcache=positive" : "";
+    const label = this.labelOf(name);
+    return new StoreFailure("corrupt", `${label} is missing or was replaced: ${why}${hint}`);
+  }
+
   get(name: string, range: ByteRange | undefined, requestOptions: RequestOptions): Promise<Got> {
     const { blobs } = this.ports;
     return this.#observingClock("get", name, requestOptions, () =>
       blobs.get(name, range, requestOptions.signal, requestOptions.check),
     );
+  }
+
+  /** `read` is a request of `Turns`. */
+  async tail(
+    name: string,
+    requestOptions: RequestOptions,
+    read: () => Promise<Tail>,
+  ): Promise<readonly Got[]> {
+    const { frames, isTurnTaken } = await this.#observingClock("get", name, requestOptions, read);
+    if (isTurnTaken) this.turnSeenMs = this.clock.monotonicMs();
+    return frames;
   }
 
   /** Bytes `from` to `to` of an object, read one range ahead. @throws `gone()` */

@@ -5,7 +5,6 @@
 import { orUndefined } from "../../../../api/or-undefined.ts";
 import { LogOwned, StoreFailure } from "../../../../ports/store.ts";
 import type { Got } from "../blobs/blobs.ts";
-import { decodeCheckpointBlocks, decodeCheckpointHead } from "./checkpoint.ts";
 import {
   beforeFirstFrame,
   continues,
@@ -15,11 +14,14 @@ import {
 } from "./log-frame.ts";
 import { LogHandle, type LogNode, readAheadMax } from "./log-handle.ts";
 import { listCheckpoints } from "./log-maintenance.ts";
-import { checkpointPrefix, framePrefix, numberedName } from "./log-objects.ts";
+import { framePrefix, numberedName } from "./log-objects.ts";
+import {
+  type CheckpointHead,
+  isWorthLoading,
+  readHead,
+  skipToCheckpoint,
+} from "./read-checkpoint.ts";
 import { getFrames, highestFrame } from "./read-frames.ts";
-
-/** Bytes of a checkpoint that are read with its head: all of it, for a small store. */
-const headBytes = 256 * 1024;
 
 /** Frames requested at first: a small store has at most 16 after its checkpoint. */
 const firstReadAhead = 9;
@@ -59,11 +61,12 @@ export async function openHandle(node: LogNode, options: OpenHandleOptions): Pro
 async function openOnce(node: LogNode, options: OpenHandleOptions): Promise<LogHandle> {
   const { at, newest, hasGarbage } = await checkReachable(node, options.signal);
   const handle = new LogHandle(node, { at, checkpoint: { number: newest, size: 0 }, hasGarbage });
+  handle.skipAhead = () => skipToCheckpoint(handle);
   const abort = (): void => void handle.end(options.signal?.reason as StoreFailure);
   options.signal?.addEventListener("abort", abort);
   try {
     options.signal?.throwIfAborted();
-    const head = newest === 0 ? undefined : await readHead(handle);
+    const head = newest === 0 ? undefined : await readHead(handle, newest);
     if (head?.position.owner !== undefined && options.stopsAtOwner === true) {
       throw new LogOwned(handle.label, head.position.owner);
     }
@@ -100,7 +103,10 @@ export async function checkReachable(
  * Makes the replica match some frame that the log still has, and returns the responses for the
  * frames after it.
  */
-async function loadReplica(handle: LogHandle, head: CheckpointHead | undefined): Promise<Got[]> {
+async function loadReplica(
+  handle: LogHandle,
+  head: CheckpointHead | undefined,
+): Promise<readonly Got[]> {
   const { replica, requests } = handle.node;
   const newest = handle.checkpoint.number;
   const getFrom = (from: number) =>
@@ -120,7 +126,7 @@ async function loadReplica(handle: LogHandle, head: CheckpointHead | undefined):
   await replica.replace(head, head.blocks);
   const [last, ...next] = await getFrom(newest);
   if (last !== undefined && handle.matchesPosition(last)) return next;
-  throw handle.missingError(numberedName(framePrefix, newest));
+  throw requests.missingError(numberedName(framePrefix, newest));
 }
 
 /**
@@ -130,14 +136,14 @@ async function loadReplica(handle: LogHandle, head: CheckpointHead | undefined):
  */
 async function advanceToCheckpoint(handle: LogHandle, head: CheckpointHead): Promise<void> {
   const { replica, requests } = handle.node;
-  const { number, storeId, weight } = head.position;
-  if (storeId !== handle.position.storeId || weight - handle.position.weight > 4 * head.size)
-    return;
+  const { number, storeId } = head.position;
+  if (storeId !== handle.position.storeId || isWorthLoading(head, handle.position)) return;
   while (handle.position.number < number) {
     await replica.waitForCapacity();
     const from = handle.position.number + 1;
     const count = Math.min(readAheadMax, number - handle.position.number);
     for (const { blob } of await getFrames(requests, { from, count }, handle.ended)) {
+      if (handle.position.number === number) return;
       const frame = blob && orUndefined(() => decodeLogFrame(blob.bytes, ""));
       if (blob === undefined || frame === undefined || !continues(handle.position, frame)) return;
       replica.applyFrame(frame.entries, positionAfter(handle.position, frame, blob.size));
@@ -171,34 +177,6 @@ async function reportLostFrames(
   // A new store in the place of an old one begins its tokens anew, as it would elsewhere.
   if (handle.failover.isActive && (newest?.storeId ?? (await idOfFrame(1))) === cached.storeId)
     await handle.failover.markLoss(cached);
-}
-
-type CheckpointHead = Awaited<ReturnType<typeof readHead>>;
-
-async function readHead(handle: LogHandle) {
-  const { requests } = handle.node;
-  const { number } = handle.checkpoint;
-  const name = numberedName(checkpointPrefix, number);
-  const label = requests.labelOf(name);
-  const signal = handle.ended;
-  const { at, blob } = await requests.get(name, { from: 0, length: headBytes }, { signal });
-  handle.refuseStale(at);
-  if (blob === undefined) throw handle.missingError(name);
-  const { bytes, size } = blob;
-  const { position, end } = decodeCheckpointHead(bytes, label);
-  if (position.number !== number)
-    throw new StoreFailure("corrupt", `${label} holds another number`);
-  handle.checkpoint = { number, size };
-  const gone = (): Error => new StoreFailure("outdated", `${label} was deleted while it was read`);
-  async function* rest(): AsyncGenerator<Uint8Array> {
-    yield bytes.subarray(end);
-    yield* requests.read(name, { from: bytes.length, to: size, gone }, signal);
-  }
-  return {
-    position,
-    size,
-    blocks: { [Symbol.asyncIterator]: () => decodeCheckpointBlocks(rest(), label) },
-  };
 }
 
 /** If several nodes create a store at once, the first frame decides whether it is encrypted. */
