@@ -15,7 +15,7 @@ export interface ServerRow {
   readonly fsync: boolean;
 }
 
-const unixMs = (time: string): string => `floor(date_part('epoch', ${time}) * 1000)`;
+export const unixMs = (time: string): string => `floor(date_part('epoch', ${time}) * 1000)`;
 
 export const writtenColumn = `${unixMs("written")} AS written`;
 
@@ -41,11 +41,25 @@ export interface InsertRow extends ServerRow {
 /** With the columns named, a table without its key is an error, instead of taking any row. */
 const unlessTaken = "ON CONFLICT (name, start) DO NOTHING";
 
-/** Takes name, start, size and body, and selects an `InsertRow`. */
-export function insertSql(table: string, condition: string, needsFsync: boolean): string {
+/** Expressions for a row's name, start, size and body. */
+export type RowValues = readonly [string, string, string, string];
+
+/** For a message with several statements, which takes no parameters. */
+export function valuesOf(name: string, body: Uint8Array): RowValues {
+  const text = Buffer.from(body.buffer, body.byteOffset, body.length).toString("base64");
+  return [literal(name), "0", String(body.length), `decode('${text}', 'base64')`];
+}
+
+/** Selects an `InsertRow`. */
+export function insertSql(
+  table: string,
+  condition: string,
+  needsFsync: boolean,
+  [name, start, size, body]: RowValues = ["$1", "$2", "$3", "$4"],
+): string {
   return `WITH server AS (${serverSql}, ${condition} AS holds), made AS (
     INSERT INTO ${table} (name, start, size, written, body)
-    SELECT $1, $2, $3, clock_timestamp(), $4 FROM server
+    SELECT ${name}, ${start}, ${size}, clock_timestamp(), ${body} FROM server
     WHERE holds${needsFsync ? " AND fsync" : ""}
     ${unlessTaken} RETURNING ${unixMs("clock_timestamp()")})
   SELECT at, standby, fsync, holds, (SELECT * FROM made) AS made FROM server`;

@@ -3,7 +3,7 @@
  * competes with other commands for each frame number, and neither reads nor appends while a server
  * owns the log.
  */
-import { StoreFailure } from "../../../../ports/store.ts";
+import { Contention } from "./contention.ts";
 import { type LogHandle, OutcomeUnknown } from "./log-handle.ts";
 import { LogWriter } from "./log-writer.ts";
 
@@ -16,33 +16,13 @@ const callFreshMs = 100;
  */
 const unpolledMsMax = 10_000;
 
-/**
- * Each lost race for a frame adds up to this many round trips of backoff, which halves the losses.
- */
-const backOffTrips = 2;
-const backOffTripsMax = 8;
-
-/** Batches that have lost every race for this long fail. */
-const losingMsMax = 60_000;
-
-/**
- * So many lost races in a row show that the store has too many commands to work without a server.
- */
-const contentionLosses = 10;
-
 export class CommandWriter extends LogWriter {
   readonly isOwner = false;
   readonly #catchesUp: boolean;
+  readonly #contention: Contention;
   /** The callers that wait for a poll that has not begun yet. */
   #nextPoll: PromiseWithResolvers<void> | undefined;
   #mustPoll = false;
-  #losingSinceMs: number | undefined;
-  #hasSeenContention = false;
-  #losses = 0;
-  /** The shortest time that an append has taken. */
-  #roundTripMs = Infinity;
-  /** No frame is sent before this time, so that other commands get to write. */
-  #notBeforeMs = 0;
 
   /**
    * @param catchesUp true if the store's user calls `catchUp` at the start of each of its own calls
@@ -50,6 +30,7 @@ export class CommandWriter extends LogWriter {
   constructor(handle: LogHandle, catchesUp: boolean) {
     super(handle);
     this.#catchesUp = catchesUp;
+    this.#contention = new Contention(handle);
   }
 
   beforeRead(): Promise<void> | undefined {
@@ -64,6 +45,7 @@ export class CommandWriter extends LogWriter {
 
   async finish(): Promise<void> {
     if (this.queue.deferredWrites.size > 0) await this.flush();
+    await this.#contention.giveWay.idle();
   }
 
   protected override get hasWork(): boolean {
@@ -74,20 +56,31 @@ export class CommandWriter extends LogWriter {
     super.failAll(error);
     this.#nextPoll?.reject(error instanceof OutcomeUnknown ? error.cause : error);
     this.#nextPoll = undefined;
-    this.#losingSinceMs = undefined;
+    this.#contention.giveWay.stopLosing();
   }
 
   protected async step(): Promise<void> {
+    const pausing = this.queue.isEmpty ? undefined : this.#contention.pause();
+    if (pausing !== undefined) {
+      this.#mustPoll = true;
+      await pausing;
+    }
+    if (this.queue.isEmpty || !this.#contention.queues) return await this.#pollAndSend(false);
+    try {
+      await this.#pollAndSend(true);
+    } finally {
+      await this.handle.node.requests.ports.blobs.turns?.end();
+    }
+  }
+
+  async #pollAndSend(takesTurn: boolean): Promise<void> {
     const { handle, queue } = this;
-    const { clock, ports } = handle.node.requests;
-    const waitMs = this.#notBeforeMs - clock.monotonicMs();
-    if (waitMs > 0 && !queue.isEmpty) await ports.pause(waitMs, handle.ended);
+    const { clock } = handle.node.requests;
     const isPollOverdue = handle.msSinceTail() > unpolledMsMax || handle.liveOwner() !== undefined;
-    const shouldPoll =
-      this.#mustPoll || this.#nextPoll !== undefined || waitMs > 0 || isPollOverdue;
+    const shouldPoll = takesTurn || this.#mustPoll || this.#nextPoll !== undefined || isPollOverdue;
     // A poll is too old for batches that arrive while it is in flight.
     const queuedBeforePoll = shouldPoll ? queue.length : 0;
-    if (shouldPoll) await this.#poll();
+    if (shouldPoll) await this.#poll(takesTurn);
     if (queue.isEmpty) return;
     const prepared = queue.prepare();
     if (!prepared.needsFrame) {
@@ -95,20 +88,17 @@ export class CommandWriter extends LogWriter {
         ? prepared.results
         : prepared.results.slice(0, queuedBeforePoll);
       if (results.length > 0) {
-        this.#losingSinceMs = undefined;
+        this.#contention.giveWay.stopLosing();
         queue.resolveAll({ ...prepared, results });
       } else this.#mustPoll = true;
       return;
     }
     const startedMs = clock.monotonicMs();
     const isCommitted = await this.send(prepared);
-    // A lost race takes two requests: the create, and reading the winner's frame.
-    this.#roundTripMs = Math.min(
-      this.#roundTripMs,
-      (clock.monotonicMs() - startedMs) / (isCommitted ? 1 : 2),
-    );
-    if (isCommitted) this.#noteWin();
-    else this.#noteLoss(startedMs);
+    const tookMs = clock.monotonicMs() - startedMs;
+    this.#mustPoll ||= !isCommitted;
+    if (isCommitted) this.#contention.noteWin(tookMs);
+    else this.#contention.noteLoss(tookMs);
   }
 
   #isFresh(): boolean {
@@ -121,12 +111,13 @@ export class CommandWriter extends LogWriter {
    * @throws LogOwned, because a reader could see a frame before its owner knows that it is
    *   committed
    */
-  async #poll(): Promise<void> {
+  async #poll(takesTurn: boolean): Promise<void> {
     const waiting = this.#nextPoll;
     this.#nextPoll = undefined;
     const before = this.handle.position.number;
     try {
-      await this.handle.follow();
+      const frames = takesTurn ? await this.#contention.takeTurn() : undefined;
+      await this.handle.follow(frames && { frames, highestListed: 0 });
       const owned = this.handle.liveOwner();
       if (owned !== undefined) throw owned;
     } catch (error) {
@@ -134,33 +125,7 @@ export class CommandWriter extends LogWriter {
       throw error;
     }
     this.#mustPoll = false;
-    this.#hasSeenContention ||= this.handle.position.number > before && !this.queue.isEmpty;
+    if (this.handle.position.number > before && !this.queue.isEmpty) this.#contention.noteOthers();
     waiting?.resolve();
-  }
-
-  /** A winner backs off too: it knows the next number first, and would otherwise keep winning. */
-  #noteWin(): void {
-    if (this.#hasSeenContention) this.#backOff(1, 3);
-    this.#losses = 0;
-    this.#hasSeenContention = false;
-    this.#losingSinceMs = undefined;
-  }
-
-  #backOff(tripsMin: number, tripsMax: number): void {
-    const { clock, ports } = this.handle.node.requests;
-    const trips = tripsMin + (tripsMax - tripsMin) * ports.random.fraction();
-    this.#notBeforeMs = clock.monotonicMs() + trips * this.#roundTripMs;
-  }
-
-  #noteLoss(startedMs: number): void {
-    this.#mustPoll = true;
-    this.#hasSeenContention = true;
-    this.#backOff(0, Math.min(backOffTrips * this.#losses, backOffTripsMax));
-    this.#losses += 1;
-    if (this.#losses === contentionLosses) this.handle.node.onContention?.();
-    this.#losingSinceMs ??= startedMs;
-    if (startedMs - this.#losingSinceMs < losingMsMax) return;
-    const detail = `others were faster for ${losingMsMax / 1000} s; this store needs a server`;
-    throw new StoreFailure("unavailable", `${this.handle.label}: ${detail}`);
   }
 }

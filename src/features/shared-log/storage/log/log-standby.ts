@@ -5,6 +5,7 @@
 import assert from "node:assert";
 import type { LogClaim, LogStatus } from "../../../../ports/shared-log.ts";
 import { type LogOwned, StoreFailure } from "../../../../ports/store.ts";
+import { GiveWay } from "./give-way.ts";
 import { type LogHandle, type LogNode, OutcomeUnknown } from "./log-handle.ts";
 import { LogStore } from "./log-store.ts";
 import { type OpenHandleOptions, openHandle } from "./open-handle.ts";
@@ -54,6 +55,15 @@ export class LogStandby {
    * @throws StoreFailure
    */
   async take(claim: LogClaim, onClosed = async () => {}): Promise<LogStore | LogOwned> {
+    const giveWay = new GiveWay(this.#node.requests, this.#closing.signal);
+    try {
+      return await this.#take(claim, onClosed, giveWay);
+    } finally {
+      giveWay.stopLosing();
+    }
+  }
+
+  async #take(claim: LogClaim, onClosed: () => Promise<void>, giveWay: GiveWay) {
     for (;;) {
       const handle = await this.follow();
       const owned = handle.liveOwner();
@@ -63,8 +73,10 @@ export class LogStandby {
       }
       const beforeClaim = handle.position;
       const startedAt = this.#node.requests.ports.machine.read();
-      if (!(await unwrapOutcomeUnknown(handle.append({ kind: "claim", entries: [], claim }))))
+      if (!(await unwrapOutcomeUnknown(handle.append({ kind: "claim", entries: [], claim })))) {
+        giveWay.noteLoss(handle.position.number, this.#node.requests.clock.upMs() - startedAt.upMs);
         continue;
+      }
       this.#hasPolled = true;
       this.#isOwning = true;
       return new LogStore(new OwnerWriter(handle, claim.leaseMs, startedAt), {
