@@ -41,7 +41,28 @@ export interface LogCache {
   saved(): Promise<void>;
 }
 
+/** How processes wake each other's waiters. A notification can be lost, so waiters poll too. */
+export interface Notifications {
+  /** Tells the other processes of a durable write, in the background. Never fails. */
+  notify(topic: string): void;
+  /**
+   * Calls `wake` when another process may have notified `topic`, and reads show its write. Wake-ups
+   * that bring nothing delay the next ones, by at most `delayMsMax`.
+   */
+  subscribe(topic: string, wake: () => void, delayMsMax: number): Subscription;
+}
+
+export interface Subscription {
+  /** The subscriber has got what it waited for, so its next wake-up comes without delay. */
+  found(): void;
+  /** While it is false, a wake-up is kept for later and costs no read. True at first. */
+  setWaiting(isWaiting: boolean): void;
+  close(): void;
+}
+
 export interface SharedLog {
+  /** Undefined for an owner, and if the service has no notifications. */
+  readonly notifications?: Notifications | undefined;
   /** Undefined if the records are only in memory. */
   readonly cache?: LogCache | undefined;
   /** The time that all users of the store agree on. It never goes back. */

@@ -13,6 +13,7 @@ import {
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import { Records } from "../records/records.ts";
 import { unlessDamaged } from "../store-failure.ts";
+import { notifyOfKey } from "../topics.ts";
 import { KeyCases } from "./key-case.ts";
 import { KeyFloors } from "./key-floors.ts";
 import { KeyLookup } from "./key-lookup.ts";
@@ -186,6 +187,7 @@ export class KeyRepository {
     const record = handed ?? next.record;
     const write = put(this.ref(name), record, () => {
       this.#observer.changed(name, before, record);
+      notifyOfKey(this.#ports.store.log?.notifications, name, before, record);
       this.#observer.garbage(unreferenced(next.garbage, record));
     });
     return handed ? { ...write, unsure: () => this.#observer.mayBeHanded(name) } : write;

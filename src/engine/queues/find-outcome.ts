@@ -12,6 +12,7 @@ import { present } from "../keys/checked-requests.ts";
 import { afterClockSteps } from "../records/record-kind.ts";
 import { callStore } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
+import { topics } from "../topics.ts";
 import type { ConsumerDependencies } from "./dequeue.ts";
 import { outcomeCodec, outcomePrefix } from "./kept-outcomes.ts";
 import {
@@ -56,6 +57,7 @@ export async function findOutcome(
   const wake = (): void => changed.abort();
   const leave = directory.streams.take({ caller: call.caller });
   const unwatch = deps.records.jobWaiters.add(at.messageId, wake);
+  const subscription = store.log?.notifications?.subscribe(topics.job(at), wake, pollMs);
   for (const signal of signals) signal?.addEventListener("abort", wake);
   try {
     for (; ; changed = new AbortController()) {
@@ -68,6 +70,7 @@ export async function findOutcome(
     }
   } finally {
     for (const signal of signals) signal?.removeEventListener("abort", wake);
+    subscription?.close();
     unwatch();
     leave();
   }

@@ -3,10 +3,13 @@
  * while the queue is in use and can be dropped and reloaded at any time.
  *
  * If this process is the only writer, the queue is read once. Otherwise the store is scanned
- * (`scan`) before the queue is reported empty, and polled while consumers wait.
+ * (`scan`) before the queue is reported empty, and polled while consumers wait. A notification of
+ * another process makes it scan before the next poll.
  */
 import type { ScheduledCall } from "../../ports/clock.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
+import type { Subscription } from "../../ports/shared-log.ts";
+import { topics } from "../topics.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
 import { type Message, type MessageLocator, type QueueId, scheduleOf } from "./message.ts";
 import { LiveConfig } from "./queue-config.ts";
@@ -29,6 +32,9 @@ const removalsMax = 64;
  * change in little more than a second.
  */
 const watchPollMs = 750;
+
+/** A process that keeps losing jobs to others reacts to a notification at most this late. */
+const wakeDelayMsMax = 200;
 
 /** Longest timer delay in milliseconds, because the wall clock may be changed meanwhile. */
 const timerMsMax = 60_000;
@@ -67,6 +73,7 @@ export class LiveQueue {
   /** When the rate allows the delivery that `next` last refused. */
   #allowedAt = Number.POSITIVE_INFINITY;
   #closed = false;
+  #subscription: Subscription | undefined;
 
   constructor(target: QueueId, ports: LiveQueuePorts) {
     this.target = target;
@@ -112,6 +119,7 @@ export class LiveQueue {
   changed(messageId: string, message: Message | undefined): void {
     if (message?.staged !== undefined) return;
     this.#scanner.written(messageId);
+    if (message?.lease !== undefined) this.#subscription?.found();
     const nowMs = this.#ports.clock.wallMs();
     this.known.advance(nowMs);
     // A worker that settles a long job is about to ask for the next.
@@ -221,8 +229,27 @@ export class LiveQueue {
     this.#joinScan(true).catch((error: unknown) => this.#warn(error));
   }
 
+  /**
+   * Subscribes when somebody begins to wait. The subscription lasts while the queue is in use, so
+   * that it remembers how often this process was woken for nothing.
+   */
+  updateSubscription(): void {
+    const { store, settings } = this.#ports;
+    const notifications = store.log?.notifications;
+    if (notifications === undefined || !settings.usesWatch) return;
+    const isWaiting = this.consumers.length > 0 || this.#listeners.size > 0;
+    if (this.#closed || this.isIdle) {
+      this.#subscription?.close();
+      this.#subscription = undefined;
+    } else if (isWaiting && this.#subscription === undefined) {
+      const wake = (): void => this.storeChanged();
+      this.#subscription = notifications.subscribe(topics.queue(this.target), wake, wakeDelayMsMax);
+    } else this.#subscription?.setWaiting(isWaiting);
+  }
+
   close(): void {
     this.#closed = true;
+    this.updateSubscription();
     this.#timer?.cancel();
     this.#listeners.clear();
     this.#watchers.clear();
@@ -295,6 +322,7 @@ export class LiveQueue {
 
   /** Sets the timer for the next due message or poll, only while a consumer or watcher waits. */
   #arm(knownMs?: number): void {
+    this.updateSubscription();
     if (this.#closed || !this.#isWatched()) {
       this.#timer?.cancel();
       this.#timer = undefined;

@@ -22,6 +22,7 @@ import {
 import type { Discard } from "../records/garbage.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import { unlessDamaged } from "../store-failure.ts";
+import { notifyOfMessage } from "../topics.ts";
 import { JobWaiters } from "./job-waiters.ts";
 import { KeptOutcomes } from "./kept-outcomes.ts";
 import {
@@ -245,7 +246,7 @@ export class MessageRecords {
       next: { message, etag: view.writeId },
       withoutRead: "new",
       isUncached,
-      done: () => this.#directory.changed(at, message),
+      done: () => this.#changed(at, undefined, message),
       unsure: () => this.#directory.peek(at)?.markIncomplete(),
     };
   }
@@ -264,13 +265,19 @@ export class MessageRecords {
   ): void {
     const { publish, discard, clock } = this.#deps;
     const after = decision.kind === "put" ? decision.next : undefined;
-    this.#directory.changed(at, after);
+    this.#changed(at, before, after);
     this.jobWaiters.wake(at.messageId);
     if (before === undefined) return;
     const step = { kind: decision.kind, before, after, isCancel: "isCancel" in decision };
     publish(() => messageChange(at, step, clock.wallMs()));
     const isReplaced = after?.unique && payloadObjects(after)[0] !== payloadObjects(before)[0];
     if (decision.kind === "delete" || isReplaced) discard(payloadObjects(before));
+  }
+
+  /** Tells the queue's consumers, in this process and in others. */
+  #changed(at: MessageLocator, before: Message | undefined, after: Message | undefined): void {
+    this.#directory.changed(at, after);
+    notifyOfMessage(this.#deps.store.log?.notifications, at, before, after);
   }
 
   /** If the write's outcome is unknown, the queue may have a message that memory lacks. */

@@ -15,6 +15,7 @@ import { jsonCodec } from "../records/envelope.ts";
 import { type Codec, RecordKind, type Ref, readRecord } from "../records/record-kind.ts";
 import type { Records } from "../records/records.ts";
 import { unlessDamaged } from "../store-failure.ts";
+import { topics } from "../topics.ts";
 import { nameOf, type QueueId } from "./message.ts";
 
 export const queueConfigPrefix = "qs/";
@@ -85,6 +86,7 @@ export class LiveConfig {
   readonly whileUnrestricted: Write;
   readonly #ports: Pick<EnginePorts, "store" | "clock" | "telemetry">;
   readonly #ref: Ref<ConfigRecord>;
+  readonly #target: QueueId;
   readonly #onChange: () => void;
   #copy: ConfigRecord = {};
   /** A write has found a record that the copy does not show. */
@@ -97,6 +99,7 @@ export class LiveConfig {
     const kind = new RecordKind(queueConfigCodec, { bytesMax: 0, isPermanent: true });
     this.#ref = { kind, name: nameOf(queueConfigPrefix, target) };
     this.#ports = ports;
+    this.#target = target;
     this.#onChange = onChange;
     this.whileUnrestricted = whileAbsent(this.#ref, () => {
       this.#isOutdated = true;
@@ -159,6 +162,7 @@ export class LiveConfig {
       const write = this.#write({ paused, rate, lastMs: rate && old.lastMs });
       return { kind: "write", writes: [write, ...others], result: { paused, rate: rate?.text } };
     });
+    store.log?.notifications?.notify(topics.queue(this.#target));
     const restricts = request.paused === true || newRate !== undefined;
     if (restricts && !store.capabilities.exclusive) await pause(clock, configMaxAgeMs);
     return result;

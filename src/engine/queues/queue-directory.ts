@@ -74,6 +74,7 @@ export class QueueDirectory {
       return await use(queue);
     } finally {
       queue.users -= 1;
+      queue.updateSubscription();
     }
   }
 

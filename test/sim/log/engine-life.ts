@@ -192,7 +192,8 @@ export class EngineLife {
       { bucket, faults, scheduler, rng, note, process: node.process, link: { state: "works" } },
       { machine, random, times: cluster.isAtRest ? logTimes : shortTimes },
     );
-    const requests = new code.LogRequests(ports);
+    const channels = cluster.channels?.connect((run) => node.process.deliver(this.#life, run));
+    const requests = new code.LogRequests({ ...ports, channels });
     return { requests, replica: new code.MemoryReplica(), writer: random.uuid() };
   }
 }

@@ -24,6 +24,7 @@ import { type LogCode, product } from "./log-code.ts";
 import { drawLogFaults, type LogFaults } from "./log-faults.ts";
 import { LogTruth, type TrueFrame, type Violate } from "./log-truth.ts";
 import { textOf } from "./oracle.ts";
+import { SimChannels, unreliably } from "./sim-channels.ts";
 
 /** Asks a simulation to run on a shared log. */
 export interface OnLog {
@@ -44,6 +45,8 @@ const bodyPrefix = `${internalPrefix}body/`;
 export class LogCluster {
   readonly code: LogCode;
   readonly bucket: Bucket;
+  /** Half of the runs have a service with notifications. */
+  readonly channels: SimChannels | undefined;
   readonly faults: LogFaults;
   readonly violate: Violate;
   readonly serverShare: number;
@@ -70,6 +73,8 @@ export class LogCluster {
     this.isAtRest = isFaultFree && !faults.isEnabled("node-pause");
     this.serverShare = rng.pick(this.isAtRest ? [0] : [0, 0.5, 1, 1]);
     this.#isEncrypted = rng.chance(0.25);
+    const ofChannels = parts.rng.fork("channels");
+    if (ofChannels.chance(0.5)) this.channels = new SimChannels(scheduler, unreliably(ofChannels));
     // Mirroring waits for nothing outside, so it is over before the next event.
     let mirrored = Promise.resolve();
     new LogTruth(this.bucket, violate).onFrame = (frame) => {

@@ -7,7 +7,6 @@
 import { failure, type LockdError } from "../../../api/errors.ts";
 import type { KeyWaiter } from "../../../api/lockd.ts";
 import { RecentMap } from "../../../platform/bytes/recent-map.ts";
-import type { ScheduledCall } from "../../../ports/clock.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
 import type {
   ListedWaiter,
@@ -18,6 +17,7 @@ import { Pool } from "../../pool.ts";
 import type { KeyRecord } from "../key-record.ts";
 import type { Freeing } from "../transition.ts";
 import type { HeldByOther } from "./grant.ts";
+import { NextAttempt } from "./next-attempt.ts";
 import { OtherProcesses } from "./other-processes.ts";
 
 /** Callers waiting for one key; beyond it acquire fails with `overloaded` instead of queueing. */
@@ -26,22 +26,7 @@ const waitersPerKeyMax = 10_000;
 /** Callers waiting in one process, over all keys. */
 const waitersMax = 50_000;
 
-/** First and longest interval for polling a key that other processes may change. */
-const waitPollMsMin = 50;
-const waitPollMsMax = 1_000;
-
-/** Growth factor and jitter (a fraction, both ways) of that interval. */
-const waitPollGrowth = 1.5;
-const waitPollJitter = 0.2;
-
-/** Shortest interval for checking a lease that should have expired by now. */
-const waitRetryMsMin = 2;
-
-/** A waiter checks the key at least this often, even if nothing wakes it. */
-const waitRecheckMs = 5_000;
-
-/** How often a head that yields tries again, and for how long it yields to the same waiter. */
-const yieldPollMs = 100;
+/** For how long a head yields to the same waiter. */
 const yieldMsMax = 2_800;
 
 /**
@@ -88,8 +73,7 @@ interface WaitQueue extends WaitTarget {
   readonly waiters: Waiter[];
   trying: boolean;
   wokenAgain: boolean;
-  timer: ScheduledCall | undefined;
-  pollMs: number;
+  readonly nextAttempt: NextAttempt;
   /** Undefined if the key was free at the last attempt, or there has been none. */
   lastHeld: HeldByOther | undefined;
   /** The oldest waiter elsewhere, and since when the key has been left free for it. */
@@ -194,8 +178,7 @@ export class WaitQueues {
       waiters: [waiter],
       trying: false,
       wokenAgain: false,
-      timer: undefined,
-      pollMs: waitPollMsMin,
+      nextAttempt: new NextAttempt(this.#deps, { name, slots }, () => this.#wakeQueue(fresh)),
       lastHeld: seen,
       yielding: undefined,
     };
@@ -324,22 +307,21 @@ export class WaitQueues {
     if (queue.waiters.length === 0 && !queue.trying) this.#delete(queue);
   }
 
-  #delete({ name, slots, timer }: WaitQueue): void {
-    timer?.cancel();
+  #delete({ name, slots, nextAttempt }: WaitQueue): void {
+    nextAttempt.close();
     const queues = this.#queues.get(name);
     if (queues?.delete(slots) && queues.size === 0) this.#queues.delete(name);
   }
 
   /** Lets each head try until one is blocked, or the queue is empty. Never rejects. */
   async #advance(queue: WaitQueue): Promise<void> {
-    queue.timer?.cancel();
-    queue.timer = undefined;
+    queue.nextAttempt.cancel();
     queue.trying = true;
     for (let next = queue.waiters[0]; next !== undefined; next = queue.waiters[0]) {
       const head = next;
       queue.wokenAgain = false;
       const blocked = head.gone ? undefined : await head.attempt(() => this.#ahead(queue, head));
-      if (blocked === undefined) queue.pollMs = waitPollMsMin;
+      if (blocked === undefined) queue.nextAttempt.served();
       else queue.lastHeld = blocked.kind === "held" ? blocked : undefined;
       if (blocked?.kind === "held") queue.yielding = undefined;
       if (blocked === undefined || head.gone) this.#removeAt(queue, 0);
@@ -347,8 +329,7 @@ export class WaitQueues {
     }
     queue.trying = false;
     if (queue.waiters.length === 0) this.#delete(queue);
-    else
-      queue.timer = this.#deps.clock.schedule(this.#retryMs(queue), () => this.#wakeQueue(queue));
+    else queue.nextAttempt.schedule(queue.lastHeld);
     // Whoever has the next turn must know of this waiter by the time that it frees the key.
     if (queue.yielding !== undefined && queue.waiters.length > 0) this.#others?.flush();
   }
@@ -366,20 +347,5 @@ export class WaitQueues {
     else if ((waiters[1]?.ticket ?? Infinity) >= head.ticket) return false;
     waiters.sort((a, b) => a.ticket - b.ticket);
     return true;
-  }
-
-  #retryMs(queue: WaitQueue): number {
-    const { clock, random, store } = this.#deps;
-    if (queue.lastHeld === undefined) return yieldPollMs;
-    const untilExpiryMs = queue.lastHeld.lease.expiresAtMs - clock.wallMs();
-    // The wall clock and the timer may run at different rates, so check early rather than late, but
-    // keep a minimum interval. A lease that stays overdue is in doubt, and is checked ever less
-    // often.
-    const delayMs = Math.min(Math.max(waitRetryMsMin, Math.abs(untilExpiryMs)), waitRecheckMs);
-    if (store.capabilities.exclusive) return delayMs;
-    // Other processes may free the key without waking us, so poll.
-    const pollMs = queue.pollMs * (1 + (random.fraction() * 2 - 1) * waitPollJitter);
-    queue.pollMs = Math.min(queue.pollMs * waitPollGrowth, waitPollMsMax);
-    return Math.min(delayMs, pollMs);
   }
 }

@@ -5,10 +5,12 @@
 import { failure } from "../../../api/errors.ts";
 import type { ChangeEvent } from "../../../api/observation.ts";
 import { callStore } from "../../../engine/store-failure.ts";
+import { topics } from "../../../engine/topics.ts";
 import { decodeMarker, decodeTxn } from "../../../engine/transactions/txn-codec.ts";
 import { markerName, type Outcome, txnName } from "../../../engine/transactions/txn-record.ts";
 import { pause } from "../../../ports/clock.ts";
 import type { ChangeDraft } from "../../../ports/engine-ports.ts";
+import type { Subscription } from "../../../ports/shared-log.ts";
 import type { Store } from "../../../ports/store.ts";
 import { filteredRecords, matches } from "./change-filter.ts";
 import {
@@ -46,6 +48,8 @@ export class PollStream {
   #isDecided = false;
   /** False during the first poll, which only records the initial state. */
   #begun = false;
+  /** Aborted when another process has reported a change since the running poll began. */
+  #notified = new AbortController();
 
   constructor(deps: StreamDependencies) {
     this.#deps = deps;
@@ -54,17 +58,31 @@ export class PollStream {
   /** @throws overloaded when there are too many keys to compare */
   async *events(): AsyncGenerator<ChangeEvent> {
     const { clock, filter, ended } = this.#deps;
-    for (;;) {
-      const startedMs = clock.monotonicMs();
-      for await (const change of this.#poll()) {
-        if (matches(filter, change)) yield { id: scanEventId, ...change };
+    const subscription = this.#subscribe();
+    try {
+      for (; ; this.#notified = new AbortController()) {
+        const startedMs = clock.monotonicMs();
+        for await (const change of this.#poll()) {
+          if (!matches(filter, change)) continue;
+          subscription?.found();
+          yield { id: scanEventId, ...change };
+        }
+        if (!this.#begun) yield { id: scanEventId, kind: "ready", atUnixMs: clock.wallMs() };
+        this.#begun = true;
+        if (ended()) return;
+        await this.#pause((clock.monotonicMs() - startedMs) * pollPauseShare);
+        if (ended()) return;
       }
-      if (!this.#begun) yield { id: scanEventId, kind: "ready", atUnixMs: clock.wallMs() };
-      this.#begun = true;
-      if (ended()) return;
-      await this.#pause((clock.monotonicMs() - startedMs) * pollPauseShare);
-      if (ended()) return;
+    } finally {
+      subscription?.close();
     }
+  }
+
+  #subscribe(): Subscription | undefined {
+    const { store, filter } = this.#deps;
+    const isOneKey = !filter.records.isPrefix && filter.unprefixed === undefined;
+    const topic = topics.changes(isOneKey ? filter.records.name : undefined);
+    return store.log?.notifications?.subscribe(topic, () => this.#notified.abort(), pollPauseMsMin);
   }
 
   /** If polling is cheap, a change notification ends the pause early. */
@@ -76,7 +94,11 @@ export class PollStream {
     });
     const leastMs = store.log === undefined ? pollPauseMsMin : logPollPauseMsMin;
     const pauseMs = Math.min(Math.max(busyMs, leastMs), pollPauseMsMax);
-    await pause(clock, pauseMs, changed.signal);
+    const startedMs = clock.monotonicMs();
+    await pause(clock, pauseMs, AbortSignal.any([changed.signal, this.#notified.signal]));
+    // However often other processes report changes, polling keeps to its share of the time.
+    const restMs = startedMs + Math.min(busyMs, pauseMs) - clock.monotonicMs();
+    if (this.#notified.signal.aborted && restMs > 0) await pause(clock, restMs, changed.signal);
     forget();
   }
 

@@ -1,6 +1,8 @@
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import type { LogUrl } from "../../../../storage/store-url.ts";
+import type { Channels } from "../log/log-ports.ts";
 import type { Blobs } from "./blobs.ts";
+import type { PostgresBlobs } from "./postgres-blobs.ts";
 
 /**
  * The adapter for a URL, loaded when used. It sends no request yet.
@@ -21,4 +23,15 @@ export async function openBlobs(url: LogUrl, settings: BlobSettings): Promise<Bl
     case "disk":
       return (await import("../log-directory.ts")).directoryBlobs(url.directory);
   }
+}
+
+/** The channels that send through the connections of `blobs`; undefined if it has none. */
+export async function openChannels(
+  url: LogUrl,
+  settings: BlobSettings,
+  blobs: Blobs,
+): Promise<Channels | undefined> {
+  if (url.kind !== "postgres" || !("select" in blobs)) return undefined;
+  const { PostgresChannels } = await import("./postgres-channels.ts");
+  return new PostgresChannels(url, settings, blobs as PostgresBlobs);
 }

@@ -1,11 +1,12 @@
 /** The checks of `verify store` for a table in PostgreSQL. */
 
-import { type Check, StoreUnfitError } from "../../../../storage/store-checks.ts";
+import { type Check, runCheck, StoreUnfitError } from "../../../../storage/store-checks.ts";
 import type { PostgresUrl } from "../../../../storage/store-url.ts";
 import { literal, replicationOf, replicationSql } from "../../../sql/entry.ts";
 import type { PostgresBlobs } from "../blobs/postgres-blobs.ts";
 import { tableIn } from "../blobs/postgres-sql.ts";
 import { objectChecks } from "./bucket-checks.ts";
+import { checkNotifications } from "./notification-check.ts";
 import type { LogCheckContext, LogCheckReport } from "./stored-log.ts";
 
 const harm = "a lock can then be held twice";
@@ -47,8 +48,15 @@ export async function postgresChecks(
     return fix === undefined ? text : { warning: text, fix };
   };
   const more = Object.entries({ Durability: durability, Replication: replication });
+  const checks = await objectChecks(run, ["Connect", "ListObjects"], more);
+  const { channels } = run.requests.ports;
+  // A server wakes its waiters itself.
+  const isUsed = checks.every(({ ok }) => ok) && run.stored.info()?.owner?.alive !== true;
+  if (channels !== undefined && isUsed && !run.signal.aborted) {
+    checks.push(await runCheck("Notifications", () => checkNotifications(channels, run)));
+  }
   return {
     hint: `a failover to an asynchronous replica, or a restore of the database, ${loss}`,
-    checks: await objectChecks(run, ["Connect", "ListObjects"], more),
+    checks,
   };
 }

@@ -30,8 +30,34 @@ export const logTimes: LogTimes = {
   contentSweepEveryMs: 24 * 60 * minuteMs,
 };
 
+export interface ChannelListener {
+  /** All that is sent from now on should arrive. */
+  onListening(): void;
+  onPayload(payload: string): void;
+}
+
+/** Listening would do harm: behind a pooler, or in a database that is short of connections. */
+export type ListenRefusal = "pooler" | "crowded";
+
+/** A service's broadcasts. A channel is 16 hex digits, and a payload at most 7,999 of ASCII. */
+export interface Channels {
+  /** Says whether anybody listens. Has a time limit of its own. @throws StoreFailure */
+  send(channel: string, payload: string, signal: AbortSignal): Promise<"heard" | "unheard">;
+  /**
+   * Listens on a connection of its own, which keeps no process alive. Settles, perhaps with an
+   * error, when that is lost or `signal` aborts.
+   */
+  listen(
+    channel: string,
+    listener: ChannelListener,
+    signal: AbortSignal,
+  ): Promise<ListenRefusal | undefined>;
+}
+
 export interface LogPorts {
   readonly blobs: Blobs;
+  /** Undefined if the service has none. */
+  readonly channels?: Channels | undefined;
   readonly machine: MachineClock;
   readonly random: Random;
   readonly telemetry: Telemetry;

@@ -18,6 +18,7 @@ import { RecordStore, type Records } from "../../../../storage/common/record-sto
 import { internalPrefix, LogBodies } from "./log-bodies.ts";
 import type { LogFrame, LogPosition } from "./log-frame.ts";
 import { LogMaintenance } from "./log-maintenance.ts";
+import { LogNotifications } from "./log-notifications.ts";
 import type { LogWriter } from "./log-writer.ts";
 import type { RecordsSnapshot, Replica } from "./replica.ts";
 
@@ -33,6 +34,7 @@ export class LogStore extends RecordStore implements PersistentStore {
   readonly #records: Records;
   readonly #bodies: LogBodies;
   readonly #maintenance: LogMaintenance;
+  readonly #notifications: LogNotifications | undefined;
   readonly #onClosed: () => Promise<void>;
   #encryptionMetadata: string | undefined;
 
@@ -45,7 +47,10 @@ export class LogStore extends RecordStore implements PersistentStore {
     super(handle.label);
     this.capabilities = { exclusive: writer.isOwner, watch: false };
     const { time: lastWriteMs } = options.beforeClaim ?? handle.position;
+    const channels = writer.isOwner ? undefined : handle.node.requests.ports.channels;
+    this.#notifications = channels && new LogNotifications(writer, channels);
     this.log = {
+      notifications: this.#notifications,
       cache: handle.node.replica.cache,
       clock: handle.node.requests.clock,
       catchUp: () => writer.catchUp(),
@@ -156,7 +161,7 @@ export class LogStore extends RecordStore implements PersistentStore {
       const event = this.#writer.isOwner ? "ha.lease.release_failed" : "log.last_frame.failed";
       ports.telemetry.warn("storage.backend.core", event, { error: String(error) });
     }
-    await awaitMaintenance();
+    await Promise.all([awaitMaintenance(), this.#notifications?.flush()]);
     this.log.abandon();
     await Promise.all([this.#maintenance.idle(), this.#writer.idle()]);
     await this.#onClosed();

@@ -6,7 +6,7 @@ import { LogOwned, StoreFailure } from "../../../../ports/store.ts";
 import { silentTelemetry } from "../../../../ports/telemetry.ts";
 import type { LogUrl } from "../../../../storage/store-url.ts";
 import type { Blobs } from "../blobs/blobs.ts";
-import { openBlobs } from "../blobs/open-blobs.ts";
+import { openBlobs, openChannels } from "../blobs/open-blobs.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
 import type { LogFrame, LogPosition } from "./log-frame.ts";
@@ -51,8 +51,10 @@ async function openRequests(
     import("../../../../platform/pause.ts"),
   ]);
   const machine = overrides?.machine ?? new SystemClock();
+  const blobs = overrides?.blobs ?? (await openBlobs(url, settings));
   const ports: LogPorts = {
-    blobs: overrides?.blobs ?? (await openBlobs(url, settings)),
+    blobs,
+    channels: await openChannels(url, settings, blobs),
     machine,
     random: systemRandom(),
     telemetry: silentTelemetry,

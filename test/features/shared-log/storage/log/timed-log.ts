@@ -17,6 +17,7 @@ import {
 } from "../../../../../src/ports/clock.ts";
 import type { Store } from "../../../../../src/ports/store.ts";
 import { silentTelemetry } from "../../../../../src/ports/telemetry.ts";
+import type { SimChannels } from "../../../../sim/log/sim-channels.ts";
 import { Rng } from "../../../../sim/rng.ts";
 import { Scheduler } from "../../../../sim/scheduler.ts";
 import { simRandom } from "../../../../sim/sim-random.ts";
@@ -34,6 +35,8 @@ export class TimedLog {
   /** Time for which the nodes stood still: their uptime has passed, and no timer has run. */
   frozenMs = 0;
   requests = { create: 0, get: 0, list: 0, delete: 0, frames: 0 };
+  /** Nodes that start afterwards have channels. */
+  channels: SimChannels | undefined;
   readonly #latencyMs: number;
   #nodes = 0;
 
@@ -112,6 +115,7 @@ export class TimedLog {
     };
     const requests = new LogRequests({
       blobs: this.#slowBlobs(),
+      channels: this.channels?.connect(),
       machine,
       random: simRandom(this.rng, this.#nodes),
       telemetry: silentTelemetry,
