@@ -4,6 +4,9 @@ import path from "node:path";
 
 for (const name of [
   "peers",
+  "processes",
+  "slow-disk",
+  "burst",
   "start-up",
   "security",
   "shared-log",

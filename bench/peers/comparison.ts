@@ -71,6 +71,30 @@ export function table(lines: readonly (readonly string[])[]): string {
   return lines.map((line) => `  ${padded(line).join("  ")}`.trimEnd()).join("\n");
 }
 
+/** A table for the manual. The first `textColumns` are text, and the others figures. */
+export function markdownTable(lines: readonly (readonly string[])[], textColumns = 1): string {
+  const [head = "", ...body] = lines.map((line) => `| ${line.join(" | ")} |`);
+  const rule = lines[0]?.map((_, at) => (at < textColumns ? "---" : "--:")).join("|");
+  return [head, `|${rule}|`, ...body].join("\n");
+}
+
+/** A figure as the manual writes it: three significant digits, or two below 1. */
+export function rounded(value: number): string {
+  return value.toLocaleString("en", { maximumSignificantDigits: value < 1 ? 2 : 3 });
+}
+
+/** The median of the rounds, or nothing without any. */
+export function medianCell(values: readonly number[], unit = ""): string {
+  return values.length === 0 ? "" : `${rounded(median(values))}${unit}`;
+}
+
+/** The median of the rounds, and their range if there is one. */
+export function rangeCell(values: readonly number[], unit = ""): string {
+  const [least, most] = [rounded(Math.min(...values)), rounded(Math.max(...values))];
+  const range = values.length === 0 || least === most ? "" : ` (${least}–${most})`;
+  return `${medianCell(values, unit)}${range}`;
+}
+
 /** A line for each contender, under a heading; columns that nobody fills are left out. */
 export function figureLines(row: Row, rounds: readonly Round[]): string[][] {
   const headings = {
@@ -96,13 +120,18 @@ export function figureLines(row: Row, rounds: readonly Round[]): string[][] {
   ];
 }
 
-/** What is compared, its ratio, target and verdict. A ratio is taken within each round. */
-export function verdictLine(comparison: Comparison, rounds: readonly Round[]): string[] {
-  const { of, to, atLeast, atMost } = comparison;
-  const ratios = rounds.flatMap((round) => {
+/** A ratio is taken within each round. */
+export function ratiosOf({ of, to }: Comparison, rounds: readonly Round[]): number[] {
+  return rounds.flatMap((round) => {
     const [own, baseline] = [round[of]?.value, to === undefined ? 1 : round[to]?.value];
     return own === undefined || baseline === undefined ? [] : own / baseline;
   });
+}
+
+/** What is compared, its ratio, target and verdict. */
+export function verdictLine(comparison: Comparison, rounds: readonly Round[]): string[] {
+  const { of, to, atLeast, atMost } = comparison;
+  const ratios = ratiosOf(comparison, rounds);
   const what = to === undefined ? of : `${of} / ${to}`;
   if ((atLeast ?? atMost) === undefined) return ratios.length === 0 ? [] : [what, spread(ratios)];
   const target = atLeast === undefined ? `≤ ${atMost}` : `≥ ${atLeast}`;

@@ -24,7 +24,13 @@ export type OpenQueue = (url: string, queue: string, workers: number) => Promise
 export const lockdQueue: OpenQueue = async (url, queue, workers) =>
   queueOf(await clientOf(url), queue, workers);
 
-export function queueOf(client: LockdClient, queue: string, workers: number): JobQueue {
+/** `library` is what has made the client, if that is another build. */
+export function queueOf(
+  client: LockdClient,
+  queue: string,
+  workers: number,
+  library?: typeof import("lockd"),
+): JobQueue {
   return {
     add: (job) => client.enqueue(queue, job),
     addMany: (jobs) =>
@@ -33,7 +39,7 @@ export function queueOf(client: LockdClient, queue: string, workers: number): Jo
         jobs.map((payload) => ({ payload })),
       ),
     work: async (handler) => {
-      const { startConsumers } = await import("lockd");
+      const { startConsumers } = library ?? (await import("lockd"));
       const group = startConsumers(client, [
         {
           queue,
@@ -113,13 +119,18 @@ interface PgClient {
 /** The settings that its manual gives for the highest throughput. */
 const batching = { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 };
 
-/** Each queue has a schema of its own, so that no round pays for the dead rows of another. */
+/**
+ * Each queue has a schema of its own, so that no round pays for the dead rows of another. The
+ * database is given by its URL, or by the directory of its socket.
+ */
 export function graphileQueue(settings: "default" | "batching"): OpenQueue {
-  return async (directory, identifier, concurrentJobs) => {
+  return async (database, identifier, concurrentJobs) => {
     const { Logger, makeWorkerUtils, run } = peerPackage<GraphileWorker>("graphile-worker");
     const schema = identifier.replaceAll("-", "_");
     const worker = {
-      connectionString: `postgres://postgres@${encodeURIComponent(directory)}/postgres`,
+      connectionString: URL.canParse(database)
+        ? database
+        : `postgres://postgres@${encodeURIComponent(database)}/postgres`,
       schema,
       concurrentJobs,
       // By default it logs every job.

@@ -77,20 +77,24 @@ export const lockdBesidePostgres: Service = async () => {
 };
 
 /** Another instance, reached over TCP as the other services are. Its URL is a `postgres://`. */
-export const postgresOnLoopback: Service = async () => {
+export const postgresOnLoopback: Service = () => startOnLoopback([]);
+
+/** The same, with settings such as `max_connections=300`. */
+export async function startOnLoopback(settings: readonly string[]): ReturnType<Service> {
   const { hostname, port } = await freeUrl();
-  const instance = await startInstance(hostname, port);
+  const instance = await startInstance(hostname, port, settings);
   return instance && measured(instance.child, `postgres://postgres@${hostname}:${port}/postgres`);
-};
+}
 
 /** With an empty `host`, it listens only on the socket in its directory. */
-async function startInstance(host: string, port = "5432") {
+async function startInstance(host: string, port = "5432", settings: readonly string[] = []) {
   if (tool("initdb") === "") return undefined;
   const directory = scratchDirectory();
   const as = { ...account(), cwd: directory, stdio: "ignore" } as const;
   chownSync(directory, as.uid, as.gid);
   execFileSync(tool("initdb"), ["-D", "data", "-U", "postgres", "-A", "trust"], as);
   const words = ["-D", "data", "-k", directory, "-p", port, "-c", `listen_addresses=${host}`];
+  words.push(...settings.flatMap((setting) => ["-c", setting]));
   // Unlike SIGKILL, SIGQUIT takes the backends and the shared memory with it.
   const child = owned(spawn(tool("postgres"), words, as), "SIGQUIT");
   const asking = [...at(directory), "-p", port];

@@ -82,6 +82,12 @@ export function owned<Child extends ChildProcess>(
   return child;
 }
 
+/** Servers and directories go with the exit event, which a signal alone does not raise. */
+export function exitOnSignals(): void {
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => process.exit(1));
+  process.setMaxListeners(0);
+}
+
 export function measured(child: ChildProcess, url: string): Measured {
   return {
     ...measuredAt(child.pid ?? 0, url),

@@ -1,6 +1,7 @@
 /**
  * A TCP proxy on loopback that lengthens each round trip, as a program. Prints the URL that reaches
- * the server through it.
+ * the server through it. If it is forked, the server must be a PostgreSQL without TLS: the proxy
+ * then counts statements, and responds to each message of its parent with their number.
  *
  * node bench/support/delaying-proxy.ts SERVER_URL DELAY_MS
  */
@@ -28,8 +29,26 @@ async function writeAt(dueMs: number, server: Socket, chunk: Buffer): Promise<vo
   server.write(chunk);
 }
 
+let statements = 0;
+
+/** Counts the messages Query and Execute. A message has a type, a length, and then its body. */
+function countStatements(client: Socket): void {
+  // The first message of a connection has no type, so it gets a blank.
+  let unread = Buffer.from(" ");
+  client.on("data", (chunk: Buffer) => {
+    unread = Buffer.concat([unread, chunk]);
+    while (unread.length >= 5 && unread.length > unread.readUInt32BE(1)) {
+      if ("QE".includes(unread.toString("latin1", 0, 1))) statements += 1;
+      unread = unread.subarray(1 + unread.readUInt32BE(1));
+    }
+  });
+}
+
+process.on("message", () => process.send?.(statements));
+
 const proxy = createServer({ noDelay: true }, (client) => {
   const server = connect(target);
+  if (process.connected) countStatements(client);
   client.on("data", (chunk: Buffer) => {
     const dueMs = performance.now() + delayMs;
     delivered = delivered.then(() => writeAt(dueMs, server, chunk));

@@ -5,6 +5,8 @@ import type { Cycle } from "./cycles.ts";
 import { HttpConnection } from "./http-connection.ts";
 
 export interface LoadResult {
+  /** Those that were measured. */
+  readonly cycles: number;
   readonly cyclesPerSecond: number;
   /** Server CPU of one cycle, all threads, in microseconds. */
   readonly cpuMicros: number;
@@ -93,6 +95,7 @@ type Counters = ReturnType<ReturnType<typeof countersOf>>;
 
 function perCycle(before: Counters, after: Counters, count: number) {
   return {
+    cycles: count,
     cyclesPerSecond: (count * 1000) / (after.ms - before.ms),
     cpuMicros: (after.server - before.server) / count,
     loadCpuMicros: (after.load - before.load) / count,

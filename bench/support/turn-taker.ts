@@ -8,6 +8,7 @@ import { on } from "node:events";
 import { type LeaseSession, openLockd } from "lockd";
 import { logger } from "../peers/library-loads.ts";
 import { pad } from "./cycles.ts";
+import { machineMs } from "./median.ts";
 
 export type Order = "acquire" | "release";
 
@@ -18,7 +19,6 @@ export type Report =
   | { readonly kind: "released"; readonly calledAtMs: number };
 
 const [store = "", slots] = process.argv.slice(2);
-const nowMs = (): number => Number(process.hrtime.bigint()) / 1e6;
 const report = (what: Report): void => void process.send?.(what);
 process.once("disconnect", () => process.exit(1));
 
@@ -32,12 +32,12 @@ let held: { readonly lease: LeaseSession; readonly n: number } | undefined;
 for await (const [order] of orders) {
   if (order === "acquire") {
     const lease = await lockd.acquire("turns", { slots: slots ? Number(slots) : undefined });
-    const atMs = nowMs();
+    const atMs = machineMs();
     held = { lease, n: (await lease.loadOr({ n: 0 })).n };
     report({ kind: "granted", atMs, key: lease.key, n: held.n });
   } else {
     assert(held !== undefined, "nothing is held");
-    const calledAtMs = nowMs();
+    const calledAtMs = machineMs();
     await held.lease.saveAndRelease({ n: held.n + 1, pad });
     report({ kind: "released", calledAtMs });
   }
