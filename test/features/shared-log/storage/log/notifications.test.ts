@@ -279,3 +279,17 @@ test("ten idle workers do not all try each job", async () => {
   // An enqueue, a delivery and an ack are three frames; each attempt beyond is a lost race.
   expect((await log.measure(produce)).frames / 20).toBeLessThan(7);
 });
+
+test("fifty waiters of one key do not all try it at each release", async () => {
+  const { log, start, sleep } = notifyingLog();
+  const engines: Engine[] = [];
+  while (engines.length < 50) engines.push(await log.run(start));
+  const hold = async (engine: Engine): Promise<void> => {
+    const held = await engine.acquire({ key: "a", ...lease });
+    await sleep(50);
+    await engine.release(held);
+  };
+  const { frames } = await log.measure(() => Promise.all(engines.map(hold)));
+  // A grant and a release are two frames; each attempt beyond is a lost race.
+  expect(frames / 50).toBeLessThan(5);
+});
