@@ -10,6 +10,14 @@ export interface AcquireBackoff {
   failureRetries: number;
 }
 
+/** What the client of a server notes about a change, for a caller that may abort it. */
+export interface Sending {
+  /** A request that can change something was handed to a connection. */
+  wasSent: boolean;
+  /** A call to a server is open, or was at the abort. An engine in this process notes nothing. */
+  isAtServer: boolean;
+}
+
 /**
  * Extra call options for the HTTP client. Other implementations ignore them, so sessions can pass
  * them to any `Lockd`.
@@ -21,6 +29,7 @@ export interface TransportCall extends LockdCall {
   readonly onEndpoint?: ((endpoint: string) => void) | undefined;
   /** Called for each request that got no response from lockd, and so may still arrive there. */
   readonly onLostResponse?: (() => void) | undefined;
+  readonly sending?: Sending | undefined;
   /** The key of an enqueue or batch that has none; used only where responses can get lost. */
   readonly repeatKey?: string | undefined;
   /** Overrides the client's backoff for a waiting acquire. */

@@ -10,6 +10,7 @@ import {
 } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import { errorInfo } from "../../api/last-error.ts";
+import type { Sending, TransportCall } from "../../api/transport-call.ts";
 import { withDetails } from "../../api/with-details.ts";
 
 /** The sentences in which servers up to 0.3.0, and this one, name a recorded decision. */
@@ -55,13 +56,26 @@ export function asUnknown(error: unknown): unknown {
   return new LockdTransportError(code === "tls_fatal" ? code : "transport", message, details);
 }
 
+/** The call, with a record of whether it was sent. Only a call that can be aborted needs one. */
+export function withSending(call: TransportCall): TransportCall {
+  if (call.signal === undefined) return call;
+  return { ...call, sending: { wasSent: false, isAtServer: false } };
+}
+
+/** True if the abort is known to have come before any change left the client. */
+export function isUnsent(sending: Sending | undefined): boolean {
+  return sending?.isAtServer === true && !sending.wasSent;
+}
+
 /** Makes a call that commits. An abort does not take back a request that is on its way. */
 export function unknownIfAborted<T>(
-  signal: AbortSignal | undefined,
-  commit: () => Promise<T>,
+  provided: TransportCall,
+  commit: (call: TransportCall) => Promise<T>,
 ): Promise<T> {
-  if (signal === undefined || signal.aborted) return commit();
-  return commit().catch((error: unknown) => {
-    throw signal.aborted ? asUnknown(error) : error;
+  const { signal } = provided;
+  if (signal === undefined || signal.aborted) return commit(provided);
+  const call = withSending(provided);
+  return commit(call).catch((error: unknown) => {
+    throw signal.aborted && !isUnsent(call.sending) ? asUnknown(error) : error;
   });
 }

@@ -4,7 +4,7 @@ import { LeaseLostError, LockdError, SessionClosedError } from "../../api/errors
 import type { KeyAddress, LeaseAddress, ReleaseRequest, ReleaseResult } from "../../api/keys.ts";
 import type { BodyOut, Lockd, StateResult, StatusResult } from "../../api/lockd.ts";
 import { literalKey } from "../../api/names.ts";
-import type { TransportCall } from "../../api/transport-call.ts";
+import type { Sending, TransportCall } from "../../api/transport-call.ts";
 import { withDetails } from "../../api/with-details.ts";
 import { untilAborted } from "../../platform/pause.ts";
 import { callOptions } from "../calls/call-options.ts";
@@ -78,6 +78,8 @@ export class HeldLease {
   commitUnknown = false;
   /** True after one that has succeeded. */
   isCommitted = false;
+  /** Whether the last release has left the client, if it can be aborted. */
+  releasing: Sending | undefined;
   /** True if the session ended without a release, so that the server may still hold the lease. */
   abandoned = false;
   /** Settles with the last update-and-commit; never rejects. */

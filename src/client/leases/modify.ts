@@ -23,7 +23,7 @@ import { callOptions, isTransient, transportOptions } from "../calls/call-option
 import type { Call } from "../calls/call-types.ts";
 import type { ClientBase, ClientShared } from "../calls/client-base.ts";
 import { despiteAbort } from "../calls/despite-abort.ts";
-import { asUnknown, mayHaveTakenEffect } from "../calls/outcome.ts";
+import { asUnknown, isUnsent, mayHaveTakenEffect, withSending } from "../calls/outcome.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
 import { KeyTurns } from "./key-turns.ts";
@@ -128,10 +128,11 @@ export class Modification {
   }
 
   #commit<T>(commit: (call: TransportCall) => Promise<T>): Promise<T> {
-    const call = this.#limit.left;
+    const call = withSending(this.#limit.left);
     if (call.signal === undefined) return commit(call);
     const send = (signal: AbortSignal) => commit({ ...call, signal });
-    const unknown = (reason: unknown) => this.#asUnknown(reason);
+    const unknown = (reason: unknown) =>
+      isUnsent(call.sending) ? reason : this.#asUnknown(reason);
     return despiteAbort(this.#client.options.clock, call.signal, send, unknown);
   }
 

@@ -2,7 +2,7 @@ import { ServerDrainingError } from "../../api/errors.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { callOptions, protocolSeconds } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
-import { asUnknown } from "../calls/outcome.ts";
+import { asUnknown, isUnsent, withSending } from "../calls/outcome.ts";
 import { call, type Signatures } from "../calls/signatures.ts";
 import { attachmentStore } from "./attachments.ts";
 import { type HeldLease, isOutcomeUnknown, roundingMs } from "./held-lease.ts";
@@ -266,15 +266,17 @@ export class Session extends StateCalls implements LeaseSession {
     const { rollback = false, signal } = callOptions(o);
     const wasAborted = signal?.aborted;
     void lease.keeper?.stop();
+    const call = withSending(lease.transportOptions(o));
+    lease.releasing = call.sending;
     try {
-      const call = lease.transportOptions(o);
       await lease.changes.run(async () => {
         if (lease.over) return;
         await releaseLease(lease, call, { rollback, triedBefore: lease.commitUnknown });
         lease.isCommitted = !rollback;
       }, signal);
     } catch (error) {
-      const isOpen = isOutcomeUnknown(error) || signal?.aborted !== wasAborted;
+      const isCutShort = signal?.aborted !== wasAborted && !isUnsent(call.sending);
+      const isOpen = isOutcomeUnknown(error) || isCutShort;
       // Only the end of the lease can show that an earlier commit has failed.
       if (!rollback) lease.commitUnknown = isOpen || (lease.commitUnknown && !lease.over);
       if (!lease.over) lease.keeper?.letEnd();

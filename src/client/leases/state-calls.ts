@@ -16,7 +16,7 @@ import { callOptions } from "../calls/call-options.ts";
 import type { BodyInput, Call } from "../calls/call-types.ts";
 import type { Mutator } from "../calls/mutator.ts";
 import { Snapshot } from "../calls/once-body.ts";
-import { asUnknown, mayHaveTakenEffect, unknownIfAborted } from "../calls/outcome.ts";
+import { asUnknown, isUnsent, mayHaveTakenEffect, unknownIfAborted } from "../calls/outcome.ts";
 import { dateOf, withoutEmpty } from "../calls/results.ts";
 import { call, callParameter, type Signatures } from "../calls/signatures.ts";
 import { type HeldLease, isOwnConflict } from "./held-lease.ts";
@@ -230,8 +230,7 @@ export class StateCalls implements StateAccess {
    */
   #sendAndRelease(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
-    const call = lease.transportOptions(o);
-    const commit = async (): Promise<UpdateResult> => {
+    const commit = async (call: TransportCall): Promise<UpdateResult> => {
       const request = this.#request(o, "commit");
       try {
         const result = await lease.lockd.update(request, body, call);
@@ -241,12 +240,17 @@ export class StateCalls implements StateAccess {
         lease.isCommitted = true;
         return response;
       } catch (error) {
-        lease.commitUnknown ||= mayHaveTakenEffect(error) || call.signal?.aborted === true;
+        const isCutShort = call.signal?.aborted === true && !isUnsent(call.sending);
+        lease.commitUnknown ||= mayHaveTakenEffect(error) || isCutShort;
         lease.dirty ||= lease.commitUnknown;
         throw lease.commitUnknown ? asUnknown(error) : error;
       }
     };
-    const committing = unknownIfAborted(call.signal, () => lease.change("update", o, commit));
+    const committing = unknownIfAborted(lease.transportOptions(o), (call) => {
+      // An earlier commit that had no response keeps the outcome open.
+      const own = (): TransportCall => (lease.commitUnknown ? lease.transportOptions(o) : call);
+      return lease.change("update", o, () => commit(own()));
+    });
     // The upload may be long, so renewals go on during it. After a failure they stop.
     lease.committing = committing.catch(() => lease.over || lease.keeper?.letEnd());
     return committing;

@@ -17,7 +17,7 @@ import type { CallOptions } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { despiteAbort } from "../calls/despite-abort.ts";
 import { isBusy, isLeaseLost } from "../calls/error-tests.ts";
-import { asUnknown } from "../calls/outcome.ts";
+import { asUnknown, isUnsent } from "../calls/outcome.ts";
 import { backoffOptions, inNamespace, inTxn, type OptionKinds } from "../calls/signatures.ts";
 import { giveUp, type RetryDecision, retry, retryAtOnce } from "../retry/retry.ts";
 import { acquireLease } from "./confirmed-acquire.ts";
@@ -243,7 +243,9 @@ function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Pr
     commit() {
       if (session.isGivenUp) throw closedError();
       if (signal === undefined) return session.release();
-      return despiteAbort(clock, signal, (late) => session.release({ signal: late }), asUnknown);
+      const unknown = (reason: unknown): unknown =>
+        isUnsent(lease.releasing) && !lease.mayHaveCommitted ? reason : asUnknown(reason);
+      return despiteAbort(clock, signal, (late) => session.release({ signal: late }), unknown);
     },
     async rollBack(error) {
       await rollBack(session);

@@ -124,7 +124,7 @@ export class BatchedEnqueues {
   #together(batch: Batch<Member>, call: TransportCall) {
     const hasOneId = batch.every((one) => one.call.correlationId === call.correlationId);
     const shared = hasOneId ? call : { ...call, correlationId: undefined };
-    return unknownIfAborted(call.signal, () => this.#batches.together(batch, shared));
+    return unknownIfAborted(shared, (noted) => this.#batches.together(batch, noted));
   }
 
   /** For a single message, and for a batch that the server has refused as a whole. */
@@ -159,6 +159,6 @@ export class BatchedEnqueues {
   }
 
   #sendAlone(message: OutgoingMessage, call: TransportCall): Promise<EnqueueResult> {
-    return unknownIfAborted(call.signal, () => this.#batches.alone(message, call));
+    return unknownIfAborted(call, (noted) => this.#batches.alone(message, noted));
   }
 }

@@ -334,10 +334,14 @@ export class Message implements QueueMessage {
     work: (call: TransportCall) => Promise<void>,
   ): Promise<void> {
     if (how === "ack" && !this.settled) this.drainOver?.throwIfAborted();
-    const settle = () => this.#settleNow(how, () => work(this.#transportOptions(o)));
     const { signal } = callOptions(o);
-    const send = () => this.#calls.run(settle, signal);
-    await this.#withoutExtender(() => unknownIfAborted(how === "ack" ? signal : undefined, send));
+    const send = ({ sending }: TransportCall): Promise<void> => {
+      const request = () => work(Object.assign(this.#transportOptions(o), { sending }));
+      return this.#calls.run(() => this.#settleNow(how, request), signal);
+    };
+    // An earlier ack that had no response keeps the outcome open, whatever becomes of this one.
+    const sendAfter = this.#unconfirmed.includes(how) ? () => send({}) : send;
+    await this.#withoutExtender(() => unknownIfAborted(how === "ack" ? { signal } : {}, sendAfter));
   }
 
   /** Undefined if the message was settled in this way before. */

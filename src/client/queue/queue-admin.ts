@@ -62,7 +62,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const given = new JobResult(ids, resultWarning(client.options.logger)).set(result);
       const request = { ...messageOf(client, ids), stateEtag, result: given.json };
       const call = transportOptions(client, o);
-      const acked = await unknownIfAborted(call.signal, () => queues().ack(request, call));
+      const acked = await unknownIfAborted(call, (noted) => queues().ack(request, noted));
       given.confirm(acked.resultDropped);
     },
 
@@ -106,8 +106,8 @@ function operatorCalls(client: ClientBase) {
     async cancel(queue, messageId, o) {
       const request = { ...addressOf(client, queue, o), messageId };
       const call = transportOptions(client, o);
-      const cancel = () => client.lockd.queues.cancel(request, call);
-      return (await unknownIfAborted(call.signal, cancel)).state;
+      const { queues } = client.lockd;
+      return (await unknownIfAborted(call, (noted) => queues.cancel(request, noted))).state;
     },
 
     async purgeMessages(queue, o) {

@@ -85,8 +85,8 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     const all = mapMessages(given, (one) =>
       outgoingMessage(queue, one.payload, withDefaults(one, common), defaults),
     );
-    const send = () => batchedEnqueues.many(all, call);
-    const sent = await (common.txnId === undefined ? unknownIfAborted(call.signal, send) : send());
+    const send = (noted: TransportCall) => batchedEnqueues.many(all, noted);
+    const sent = await (common.txnId === undefined ? unknownIfAborted(call, send) : send(call));
     return sent.map((result) => results.enqueueResult(result));
   };
 

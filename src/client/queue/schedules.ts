@@ -83,7 +83,7 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
     run(name, o) {
       const request = { namespace: namespaceOf(o), name, idempotencyKey: mintRepeatKey() };
       const call = transportOptions(client, o);
-      return unknownIfAborted(call.signal, () => client.lockd.schedules.run(request, call));
+      return unknownIfAborted(call, (noted) => client.lockd.schedules.run(request, noted));
     },
   };
   return checkCalls(api, signatures, ["list"]);

@@ -31,6 +31,8 @@ export interface RetryOptions {
   /** Ends a pause; the caller then gets the signal's reason. Attempts must watch it themselves. */
   readonly signal?: AbortSignal | undefined;
   readonly policy: RetryPolicy;
+  /** Called once, however the attempts end. Unlike `finally`, it costs no promise. */
+  readonly onEnd?: () => void;
 }
 
 /**
@@ -46,15 +48,19 @@ export async function retry<T>(
   attempt: (number: number) => Promise<T>,
   options: RetryOptions,
 ): Promise<T> {
-  for (let number = 1; ; number += 1) {
-    try {
-      return await attempt(number);
-    } catch (error) {
-      const decision = await options.policy(error, number);
-      if (decision.kind === "give-up") throw decision.error;
-      if (decision.pauseMs === undefined) continue;
-      await pause(options.clock, decision.pauseMs, options.signal);
+  try {
+    for (let number = 1; ; number += 1) {
+      try {
+        return await attempt(number);
+      } catch (error) {
+        const decision = await options.policy(error, number);
+        if (decision.kind === "give-up") throw decision.error;
+        if (decision.pauseMs === undefined) continue;
+        await pause(options.clock, decision.pauseMs, options.signal);
+      }
     }
+  } finally {
+    options.onEnd?.();
   }
 }
 

@@ -43,7 +43,7 @@ export function txnCalls(client: ClientBase): TxnApi {
   const decide = (state: string) => async (r: TxnDecision, o?: Call) => {
     const request = { ...requestOf(r), state, txnLocal: r.txnLocal, clusterId: r.clusterId };
     const call = transportOptions(client, o);
-    return await unknownIfAborted(call.signal, () => decideById(client.lockd, request, call));
+    return await unknownIfAborted(call, (noted) => decideById(client.lockd, request, noted));
   };
   const apply = (state: "commit" | "rollback") => async (r: TxnApplied, o?: Call) =>
     await transactions().apply(state, requestOf(r), transportOptions(client, o));

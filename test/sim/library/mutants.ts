@@ -86,7 +86,7 @@ export const libraryMutants: readonly LibraryMutant[] = [
     patches: [
       [
         batches,
-        "unknownIfAborted(call.signal, () => this.#batches.alone(message, call))",
+        "unknownIfAborted(call, (noted) => this.#batches.alone(message, noted))",
         "this.#batches.alone(message, call)",
       ],
     ],

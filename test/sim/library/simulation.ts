@@ -2,6 +2,7 @@
 import crypto from "node:crypto";
 import { clientOver } from "../../../src/client/client.ts";
 import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
+import { lanePlaces } from "../../../src/client/transports/http/admission.ts";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { Chaos } from "../chaos.ts";
 import { isolate } from "../databases/simulation.ts";
@@ -70,6 +71,8 @@ export async function runLibrarySeed(
     isolate(stage.rng.fork("ids")),
     replaced(crypto, "randomUUID", () => repeatKey as never),
     replaceSockets(stage),
+    // Programs make few calls at once, so only narrow lanes make them wait in the client.
+    replaced(lanePlaces, "all", (places) => (seed % 4 === 0 ? 1 : places)),
   ];
   let isDone = false;
   playOut(stage).then(

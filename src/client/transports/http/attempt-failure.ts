@@ -55,6 +55,23 @@ export function noTimeLeft(
   return new LockdTimeoutError("timeout", `no time left for ${operation}`, details);
 }
 
+/** The error of a call whose time has run out in the client, behind other calls. */
+export function notAdmitted(
+  { operation }: OutgoingCall,
+  { correlationId }: TransportCall,
+  outcomeUnknown: boolean,
+): LockdTimeoutError {
+  const details = { operation, endpoints: [], outcomeUnknown, correlationId };
+  const message = `${operation} timed out in the client, while earlier calls waited for the server`;
+  return new LockdTimeoutError("timeout", message, details);
+}
+
+/** True if the server says that the key is held, or that the queue has no message. */
+export function saysToWait(result: AttemptResult): boolean {
+  if ("kind" in result || result.status !== 409) return false;
+  return errorOfResponse(result, {}).code === "waiting";
+}
+
 export function endpointStatusOf(result: AttemptResult): EndpointStatus {
   const error = serverErrorIn(result);
   if ("kind" in result || isGatewayFailure(error)) return "failed";

@@ -11,6 +11,7 @@ import {
 } from "../attempt.ts";
 import type { WebSocketOutcome } from "../websocket/websocket-call.ts";
 import type { WebSocketTransport } from "../websocket/websocket-transport.ts";
+import type { Admission } from "./admission.ts";
 import { endpointStatusOf, notTheOwner, refusalIn } from "./attempt-failure.ts";
 import { Connections } from "./connections.ts";
 import { EndpointHealth } from "./endpoint-health.ts";
@@ -44,6 +45,11 @@ export interface CallScope {
   readonly deadlineMs: number | undefined;
 }
 
+/** One attempt. Probes have no admission, because they must not wait for the calls they watch. */
+interface Attempt extends AttemptTimes {
+  readonly admission?: Admission;
+}
+
 /**
  * Makes single attempts at endpoints, each over the WebSocket if that takes it and otherwise by
  * HTTP, and records what they show about the endpoint's health.
@@ -66,13 +72,16 @@ export class EndpointSender {
     });
   }
 
-  /** @throws the reason of an abort, LockdConfigError, LockdProtocolError */
+  /**
+   * Undefined if nothing was done, because the call has to wait for an HTTP connection.
+   * @throws the reason of an abort, LockdConfigError, LockdProtocolError
+   */
   async send(
     url: string,
     outgoing: OutgoingCall,
     scope: CallScope,
-    { limitMs, silenceMs }: AttemptTimes,
-  ): Promise<AttemptResult> {
+    { limitMs, silenceMs, admission }: Attempt,
+  ): Promise<AttemptResult | undefined> {
     const { clock, owner, endpoints } = this.#options;
     const { signal, deadlineMs, call } = scope;
     const endpoint = endpoints.find((one) => one.url === url) as Endpoint;
@@ -101,13 +110,14 @@ export class EndpointSender {
     let result: WebSocketOutcome;
     if (webSocket !== undefined && outgoing.form !== undefined) {
       const startedMs = clock.monotonicMs();
-      result = await overWebSocket(webSocket, outgoing, limits, call);
+      result = await overWebSocket(webSocket, outgoing, limits, { call, admission });
       if (result === undefined) {
         // A consumer may have waited long for a message that is too large for the WebSocket.
         outgoing.shortenWait(clock.monotonicMs() - startedMs);
         limits = limitsLeft(limits, startedMs);
       }
     }
+    if (result === undefined && admission?.tryHttp() === false) return undefined;
     result ??= await this.#overHttp(endpoint, outgoing, limits, call);
     if ("kind" in result) {
       const leftMs =
@@ -124,8 +134,9 @@ export class EndpointSender {
     url: string,
     outgoing: OutgoingCall,
     scope: CallScope,
-    times: AttemptTimes,
-  ): Promise<AttemptResult> {
+    times: Attempt,
+  ): Promise<AttemptResult | undefined> {
+    if (times.admission?.tryHttp() === false) return undefined;
     const { clock, httpTimeoutMs } = this.#options;
     const { limitMs = Infinity, silenceMs = Infinity } = times;
     const startedMs = clock.monotonicMs();
@@ -139,15 +150,16 @@ export class EndpointSender {
     endpoint: Endpoint,
     outgoing: OutgoingCall,
     limits: HttpLimits,
-    { correlationId }: TransportCall,
+    call: TransportCall,
   ): Promise<AttemptResult> {
     const webSocket = this.connections.webSocketTo(endpoint);
     const dispatcher = await this.connections.to(endpoint);
     outgoing.limitPoll();
-    const request = outgoing.asHttp(this.connections.prefixAt(endpoint), correlationId);
+    const request = outgoing.asHttp(this.connections.prefixAt(endpoint), call.correlationId);
     if (webSocket?.isAnnounced === false) request.headers.push(webSocketHeader, webSocketProtocol);
     const { fullTimeoutMs, isStoreOwner } = this.#options;
     const dependencies = { fullTimeoutMs, isStoreOwner, ask: this.#ask.bind(this, endpoint.url) };
+    noteSending(outgoing, call);
     const result = await exchange(dispatcher, request, {
       ...limits,
       silence: responseSilence(outgoing, limits.silence?.ms, dependencies),
@@ -194,7 +206,7 @@ export class EndpointSender {
     read = new OutgoingCall(readiness, {}, {}),
   ): Promise<AttemptResult> {
     const scope = { signal, deadlineMs: undefined, call: {} };
-    return this.send(url, read, scope, { limitMs, silenceMs: undefined });
+    return this.send(url, read, scope, { limitMs, silenceMs: undefined }) as Promise<AttemptResult>;
   }
 }
 
@@ -203,16 +215,27 @@ function overWebSocket(
   webSocket: WebSocketTransport,
   outgoing: OutgoingCall,
   limits: HttpLimits,
-  { correlationId }: TransportCall,
+  caller: { readonly call: TransportCall; readonly admission: Admission | undefined },
 ): Promise<WebSocketOutcome> | undefined {
+  const { call, admission } = caller;
   const send = (left: HttpLimits) => {
     const connection = webSocket.ready;
-    const packet = connection && outgoing.asPacket(correlationId);
+    const packet = connection && outgoing.asPacket(call.correlationId);
+    if (packet !== undefined) noteSending(outgoing, call);
     return packet && connection?.call(packet, left);
   };
   if (webSocket.ready !== undefined) return send(limits);
+  if (webSocket.isFull) return overWebSocket(webSocket.further(), outgoing, limits, caller);
   const startedMs = limits.clock.monotonicMs();
-  return webSocket
-    .open(outgoing.form?.streams === true, limits)
-    .then((refusal) => (refusal ? unsentFault(refusal) : send(limitsLeft(limits, startedMs))));
+  if (admission?.stage === "must-wait") webSocket.skipCooldown();
+  const isWanted = outgoing.form?.streams === true || admission?.window.isBusy === true;
+  return webSocket.open(isWanted, limits).then((refusal) => {
+    if (refusal) return unsentFault(refusal);
+    const left = limitsLeft(limits, startedMs);
+    return webSocket.isFull ? overWebSocket(webSocket, outgoing, left, caller) : send(left);
+  });
+}
+
+function noteSending({ changes }: OutgoingCall, { sending, signal }: TransportCall): void {
+  if (sending !== undefined && changes && signal?.aborted !== true) sending.wasSent = true;
 }

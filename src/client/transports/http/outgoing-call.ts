@@ -82,6 +82,8 @@ export class OutgoingCall {
   trace: readonly string[] = [];
   /** True if `limitPoll` has shortened the wait of the current poll. */
   isPollLimited = false;
+  /** While true, the request is sent without its wait. Its time limits stay those of a wait. */
+  isTrial = false;
   readonly #entry: Entry;
   #request: Json;
   readonly #details: CallDetails;
@@ -114,6 +116,38 @@ export class OutgoingCall {
     const { blockSeconds, waitSeconds = 0 } = this.#request;
     if (blockSeconds !== undefined) return blockSeconds === -1 ? undefined : "lease";
     return Number(waitSeconds) >= 0 ? "messages" : undefined;
+  }
+
+  /**
+   * A holder's call does not queue behind those of others. The source of a streamed body may be
+   * slow, or make calls itself, so no call with its body at hand queues behind it.
+   */
+  get lane(): string {
+    const { name } = this.#entry;
+    const lane = (this.#request.leaseId ?? this.#request.txnId) ? `${name} of a holder` : name;
+    return this.body === undefined || this.body.whole !== undefined ? lane : `${lane}, streamed`;
+  }
+
+  /** True for a wait for a lease, for messages, or for the outcome of a job. */
+  get asksToWait(): boolean {
+    if (this.#details.withWait !== undefined) return this.waitsFor !== undefined;
+    return Number(this.#request.waitSeconds) > 0;
+  }
+
+  /** False for a subscription, which would end without its wait, and for the wait for a job. */
+  get hasTrial(): boolean {
+    return this.#details.withWait !== undefined && this.#details.window === undefined;
+  }
+
+  /** The key or queue that the call waits for. */
+  get target(): string {
+    const { namespace, key, queue } = this.#request;
+    return `${String(namespace)}/${String(key ?? queue)}`;
+  }
+
+  get #sent(): Json {
+    if (!this.isTrial) return this.#request;
+    return (this.#details.withWait?.(-1) ?? { ...this.#request, waitSeconds: 0 }) as Json;
   }
 
   /** The wait for messages, in seconds. */
@@ -159,7 +193,7 @@ export class OutgoingCall {
     const { method = "POST", path, requestType = jsonType } = this.#entry;
     const wrapper = this.#details.wrapper?.();
     const contentType = wrapper?.contentType ?? requestType;
-    const { whole, exact } = splitExact(this.#entry.request, this.#request);
+    const { whole, exact } = splitExact(this.#entry.request, this.#sent);
     const { headers, query, json } = spread(this.#entry, whole);
     if (exact !== undefined) headers.push(exactHeader, exact);
     const body = this.body?.open(wrapper) ?? (json && Buffer.from(printJson(json))) ?? null;
@@ -180,7 +214,7 @@ export class OutgoingCall {
   asPacket(correlationId: string | undefined): OutgoingPacket | undefined {
     const { form, body, trace } = this;
     const bytes = body?.whole;
-    const { whole, exact } = splitExact(this.#entry.request, this.#request);
+    const { whole, exact } = splitExact(this.#entry.request, this.#sent);
     if (form === undefined || !isWellTyped(form, whole)) return undefined;
     if (body !== undefined && (bytes === undefined || bytes.length > packetBodyBytesMax))
       return undefined;

@@ -1,6 +1,11 @@
-import { LockdError, LockdProtocolError } from "../../../api/errors.ts";
+import { LockdError, LockdProtocolError, LockdTimeoutError } from "../../../api/errors.ts";
+import { closedError } from "../../../api/transport-call.ts";
+import { pause } from "../../../platform/pause.ts";
 import { traceHeaders } from "../../../platform/trace-context.ts";
-import { AttemptFailed } from "../../retry/failures.ts";
+import { asUnknown } from "../../calls/outcome.ts";
+import { isEndpointFailure } from "../../retry/failover.ts";
+import { AttemptFailed, type AttemptFailure } from "../../retry/failures.ts";
+import { waitEndsMs } from "../../retry/long-polls.ts";
 import { giveUp, type RetryDecision, retry } from "../../retry/retry.ts";
 import {
   type CallHistory,
@@ -12,7 +17,8 @@ import {
 } from "../../retry/server-call.ts";
 import { afterFailure, nextAttempt } from "../../retry/server-policy.ts";
 import type { RawResponse } from "../attempt.ts";
-import { failureOf, noTimeLeft } from "./attempt-failure.ts";
+import { Admission, type CallWindow } from "./admission.ts";
+import { failureOf, noTimeLeft, notAdmitted, saysToWait } from "./attempt-failure.ts";
 import type { CallScope, EndpointSender } from "./endpoint-sender.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import type { CallDetails, OutgoingCall } from "./outgoing-call.ts";
@@ -41,6 +47,7 @@ export interface RemoteCallDependencies {
   readonly options: ResolvedHttpOptions;
   readonly settings: RetrySettings;
   readonly sender: EndpointSender;
+  readonly window: CallWindow;
   readonly closing: AbortSignal;
   /** What calls have learned about a proxy's timeout; see `CurrentState`. */
   pollSecondsMax: number;
@@ -56,6 +63,7 @@ export class RemoteCall<Result> {
   readonly #outgoing: OutgoingCall;
   readonly #options: SendOptions<Result>;
   readonly #info: ServerCallInfo;
+  readonly #admission: Admission;
 
   constructor(
     shared: RemoteCallDependencies,
@@ -66,6 +74,7 @@ export class RemoteCall<Result> {
     this.#shared = shared;
     this.#outgoing = outgoing;
     this.#options = options;
+    this.#admission = new Admission(shared.window, outgoing);
     this.history = earlier === undefined ? emptyHistory : { ...emptyHistory, ...earlier };
     this.#info = {
       settings: shared.settings,
@@ -93,18 +102,31 @@ export class RemoteCall<Result> {
   }
 
   #runAttempts(): Promise<Result> {
+    const { sending } = this.#options.scope.call;
+    if (sending !== undefined) sending.isAtServer = true;
+    this.#shared.window.begin();
     return retry(() => this.#attempt(), {
       clock: this.#shared.options.clock,
       signal: this.#options.scope.signal,
       policy: (error) => this.#decide(error),
+      onEnd: () => this.#end(),
     });
+  }
+
+  #end(): void {
+    const { sending, signal } = this.#options.scope.call;
+    if (sending !== undefined) sending.isAtServer = signal?.aborted === true;
+    this.#admission.leave();
+    this.#shared.window.end();
   }
 
   /** @throws AttemptFailed if the policy is to decide; any other error ends the call */
   async #attempt(): Promise<Result> {
-    const { sender } = this.#shared;
+    const { sender, window, options } = this.#shared;
     const { scope, awaitFirst } = this.#options;
     const outgoing = this.#outgoing;
+    const admission = this.#admission;
+    if (!admission.tryEnter()) await this.#waitInClient();
     const next = nextAttempt(this.#info, this.history, this.#currentState());
     if (next.kind === "too-late") {
       throw next.error ?? noTimeLeft(outgoing, scope.call, this.history.outcomeUnknown);
@@ -112,9 +134,17 @@ export class RemoteCall<Result> {
     const { history, endpoint, times } = next;
     if (history.poll !== this.history.poll) outgoing.setWait(history.poll?.seconds);
     this.history = history;
+    const attempt = { limitMs: times.limitMs, silenceMs: times.silenceMs, admission };
     const response = await (next.probesFirst
-      ? sender.sendAfterProbe(endpoint, outgoing, scope, times)
-      : sender.send(endpoint, outgoing, scope, times));
+      ? sender.sendAfterProbe(endpoint, outgoing, scope, attempt)
+      : sender.send(endpoint, outgoing, scope, attempt));
+    if (response === undefined) return await this.#attempt();
+    if (!("kind" in response) && response.status < 500) window.served(options.clock.monotonicMs());
+    if (outgoing.isTrial && history.poll?.seconds !== -1 && saysToWait(response)) {
+      admission.moveTo("must-wait");
+      await this.#waitInClient();
+      return await this.#attempt();
+    }
     if (outgoing.isPollLimited && history.poll !== undefined) {
       const poll = { ...history.poll, seconds: outgoing.pollSeconds, isShortened: true };
       this.history = { ...history, poll };
@@ -128,12 +158,81 @@ export class RemoteCall<Result> {
     return result;
   }
 
+  /** @throws the reason of an abort, a timeout, or the error of a closed client */
+  async #waitInClient(): Promise<void> {
+    const { clock } = this.#shared.options;
+    const { signal, call, deadlineMs = Infinity } = this.#options.scope;
+    const [outgoing, info] = [this.#outgoing, this.#info];
+    const sinceMs = clock.monotonicMs();
+    const endsMs = info.longPoll ? waitEndsMs(info) : info.startedMs + outgoing.pollSeconds * 1_000;
+    const isAdmitted = await this.#admission.enter({ signal, deadlineMs, waitEndsMs: endsMs });
+    if (this.#shared.window.isClosed) {
+      throw this.history.outcomeUnknown ? asUnknown(closedError()) : closedError();
+    }
+    const leftMs = isAdmitted ? this.#shareOutage(sinceMs) : 0;
+    if (leftMs !== undefined || clock.monotonicMs() >= deadlineMs) {
+      this.#admission.leave();
+      if (leftMs !== undefined && leftMs > 0) await pause(clock, leftMs, signal);
+      throw notAdmitted(outgoing, call, this.history.outcomeUnknown);
+    }
+    // The server gets only the rest of the wait, and another endpoint may be the best by now.
+    outgoing.shortenWait(clock.monotonicMs() - sinceMs);
+    const round = this.history.round?.tried.length ? this.history.round : undefined;
+    this.history = { ...this.history, poll: undefined, hasPolled: true, round };
+  }
+
+  /**
+   * A call that has waited through most of an outage does not sit through it again, or a burst
+   * would fail one lane's worth after the other, each on new connections.
+   * @returns the time until the call's timeout, if it is not worth sending
+   */
+  #shareOutage(waitingSinceMs: number): number | undefined {
+    const { window, options } = this.#shared;
+    const outage = window.outages.get(this.#admission.lane);
+    if (outage === undefined) return undefined;
+    const { history, lastedMs, timeout } = outage;
+    const nowMs = options.clock.monotonicMs();
+    const waitedMs = nowMs - Math.max(waitingSinceMs, window.servedMs);
+    if (waitedMs >= lastedMs / 2) {
+      const { retries, acquireFailures, takeoverEndsMs } = history;
+      this.history = { ...this.history, retries, acquireFailures, takeoverEndsMs };
+    }
+    const builtInMs = timeout === "built-in" ? lastedMs - waitedMs : Infinity;
+    const { deadlineMs } = this.#info;
+    const leftMs = deadlineMs === undefined ? builtInMs : deadlineMs - nowMs;
+    return timeout !== undefined && leftMs < waitedMs ? leftMs : undefined;
+  }
+
+  /** A call keeps its places while no server takes it, so that the others do not retry as well. */
+  #noteFailure(failure: AttemptFailure, decision: RetryDecision): void {
+    const { window, options } = this.#shared;
+    const admission = this.#admission;
+    if (!isEndpointFailure(failure)) {
+      admission.leave();
+      return;
+    }
+    window.isRefused ||= failure.effect !== "unknown";
+    // The timeout of a waiter says nothing about the server.
+    if (decision.kind === "retry" || admission.stage.endsWith("wait")) {
+      admission.startOver();
+      return;
+    }
+    const { startedMs, deadlineMs } = this.#info;
+    const limit = deadlineMs === undefined ? "built-in" : "caller's";
+    window.outages.set(admission.lane, {
+      history: this.history,
+      lastedMs: options.clock.monotonicMs() - Math.max(startedMs, window.servedMs),
+      timeout: decision.error instanceof LockdTimeoutError ? limit : undefined,
+    });
+  }
+
   #decide(error: unknown): RetryDecision {
     if (!(error instanceof AttemptFailed)) return giveUp(error);
     const [shared, before] = [this.#shared, this.history];
     const result = afterFailure(this.#info, before, error.failure, this.#currentState());
     const { history, decision, retriedError } = result;
     this.history = history;
+    this.#noteFailure(error.failure, decision);
     for (const endpoint of result.skipped) shared.sender.health.probeAgain(endpoint);
     if (history.lostResponses > before.lostResponses) this.#options.scope.call.onLostResponse?.();
     if (history.pollSecondsMax !== before.pollSecondsMax) {

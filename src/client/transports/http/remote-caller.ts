@@ -1,3 +1,4 @@
+import { setMaxListeners } from "node:events";
 import type { Credentials } from "../../../api/credentials.ts";
 import { LockdConfigError, LockdTransportError } from "../../../api/errors.ts";
 import { callerCorrelationId } from "../../../api/header-value.ts";
@@ -12,6 +13,7 @@ import { anySignal } from "../../calls/call-options.ts";
 import { pollGapMsMin } from "../../retry/long-polls.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream } from "../../retry/retry.ts";
 import type { RetrySettings } from "../../retry/server-call.ts";
+import { CallWindow } from "./admission.ts";
 import { type CallScope, EndpointSender } from "./endpoint-sender.ts";
 import {
   type HttpLockdOptions,
@@ -65,7 +67,9 @@ export class RemoteCaller {
     const sender = new EndpointSender(options, closing);
     const settings = retrySettingsOf(options);
     this.options = options;
-    this.#shared = { options, settings, sender, closing, pollSecondsMax: Infinity };
+    setMaxListeners(0, closing);
+    const window = new CallWindow(options.clock);
+    this.#shared = { options, settings, sender, window, closing, pollSecondsMax: Infinity };
     const { credentials: first } = provided;
     const { connections } = sender;
     this.#certificate =
@@ -84,12 +88,16 @@ export class RemoteCaller {
 
   async #shutDown(): Promise<void> {
     const { clock, closeTimeoutMs } = this.options;
-    const { connections } = this.#shared.sender;
+    const { sender, window } = this.#shared;
+    const { connections } = sender;
     this.#closing.abort(closedError());
     const renewed = this.#certificate?.close(closeTimeoutMs);
     const idle = new AbortController();
-    const drained = connections.drain().then(() => idle.abort());
+    // The calls that wait in the client still need the connections.
+    const draining = window.idle()?.then(() => connections.drain()) ?? connections.drain();
+    const drained = draining.then(() => idle.abort());
     await pause(clock, closeTimeoutMs, idle.signal).catch(() => {});
+    window.close();
     await connections.destroy();
     await drained;
     if (renewed !== undefined) await renewed;

@@ -108,10 +108,17 @@ export class WebSocketConnection implements CallChannel {
     this.#check = clock.schedule(pingMs, () => this.#checkSilence());
   }
 
-  /** False if the next call should go over HTTP. */
   get takesCalls(): boolean {
-    if (this.#webSocket.readyState !== WebSocket.OPEN) return false;
-    return this.#open.size < this.#callsMax && !this.#closing && !this.#isSuspect;
+    return this.#isUsable && this.#open.size < this.#callsMax;
+  }
+
+  /** True if the connection works, but has as many open calls as the server allows. */
+  get isFull(): boolean {
+    return this.#isUsable && this.#callsMax > 0 && this.#open.size >= this.#callsMax;
+  }
+
+  get #isUsable(): boolean {
+    return this.#webSocket.readyState === WebSocket.OPEN && !this.#closing && !this.#isSuspect;
   }
 
   /** Makes one attempt. Allowed only while `takesCalls` is true. */

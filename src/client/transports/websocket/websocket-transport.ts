@@ -1,5 +1,6 @@
 /** The WebSocket transport to one endpoint: when it connects, and when HTTP is used instead. */
 
+import { setMaxListeners } from "node:events";
 import type { Socket } from "node:net";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { pause } from "../../../platform/pause.ts";
@@ -15,6 +16,9 @@ const cooldownMs: Readonly<Record<CloseReason, number>> = {
   retired: 5_000,
   lost: 30_000,
 };
+
+/** Least time between two cooldowns that are skipped. */
+const skipGapMsMin = 5_000;
 
 interface WebSocketDependencies {
   readonly clock: ClientClock;
@@ -43,6 +47,8 @@ export class WebSocketTransport {
   /** Pending from the start of a connection to its end. */
   #lifetime: Promise<void> | undefined;
   #cooldownEndsMs = -Infinity;
+  #skippedMs = -Infinity;
+  #further: WebSocketTransport | undefined;
   #isClosed = false;
 
   constructor(dependencies: WebSocketDependencies) {
@@ -55,13 +61,32 @@ export class WebSocketTransport {
     return this.#connection?.takesCalls === true ? this.#connection : undefined;
   }
 
+  get isFull(): boolean {
+    return this.#connection?.isFull === true;
+  }
+
+  /** The transport for the calls that this one is too full for. */
+  further(): WebSocketTransport {
+    this.#further ??= new WebSocketTransport({ ...this.#dependencies, isExpected: true });
+    return this.#further;
+  }
+
+  /** For the waiters of a burst, each of which would keep an HTTP connection for all its wait. */
+  skipCooldown(): void {
+    const nowMs = this.#dependencies.clock.monotonicMs();
+    if (nowMs >= this.#cooldownEndsMs || nowMs - this.#skippedMs < skipGapMsMin) return;
+    this.#skippedMs = nowMs;
+    this.#cooldownEndsMs = nowMs;
+  }
+
   /**
    * Opens a connection if that is worth trying, and waits a short time for it.
+   * @param isWanted a stream or a burst does not wait for an announcement
    * @returns a TLS refusal, which HTTP need not run into again
    */
-  async open(isStream: boolean, limits: AttemptLimits): Promise<Error | undefined> {
+  async open(isWanted: boolean, limits: AttemptLimits): Promise<Error | undefined> {
     const nowMs = this.#dependencies.clock.monotonicMs();
-    const isWorthTrying = (this.isAnnounced || isStream) && nowMs >= this.#cooldownEndsMs;
+    const isWorthTrying = (this.isAnnounced || isWanted) && nowMs >= this.#cooldownEndsMs;
     if (isWorthTrying && !this.#isClosed) this.#lifetime ??= this.#run(nowMs);
     const opening = this.#opening;
     if (opening !== undefined) await this.#waitFor(opening, limits);
@@ -74,17 +99,19 @@ export class WebSocketTransport {
     if (this.#opening !== undefined) await this.#waitFor(this.#opening, {});
     this.#isClosed = true;
     this.#connection?.close();
-    await this.#lifetime;
+    await Promise.all([this.#lifetime, this.#further?.close()]);
   }
 
   /** The connection takes no calls until it has responded to a ping. */
   suspect(): void {
     this.#connection?.suspect();
+    this.#further?.suspect();
   }
 
   destroy(): void {
     this.#isClosed = true;
     this.#connection?.destroy(new Error("the client was closed"));
+    this.#further?.destroy();
   }
 
   async #waitFor({ over, untilMs }: Opening, limits: Partial<AttemptLimits>): Promise<void> {
@@ -99,6 +126,7 @@ export class WebSocketTransport {
 
   async #run(nowMs: number): Promise<void> {
     const over = new AbortController();
+    setMaxListeners(0, over.signal);
     const opening: Opening = { over: over.signal, untilMs: nowMs + openingMsMax };
     this.#opening = opening;
     const failure = await this.#connect().catch((error: Error) => error);

@@ -1,0 +1,170 @@
+/**
+ * Makes a burst of calls wait in the client. Each operation has a lane of its own, so a renewal,
+ * release or ack waits only for others of its kind.
+ *
+ * A call that asks the server to wait may keep its place for ever, so no call queues behind it
+ * unless it waits for the same key or queue. `docs/internals/retries.md` describes the stages.
+ */
+import type { ClientClock } from "../../../platform/client-ports.ts";
+import type { CallHistory } from "../../retry/server-call.ts";
+import { Lanes } from "../lanes.ts";
+import type { OutgoingCall } from "./outgoing-call.ts";
+
+/** The calls of one lane that are under way, and those of them that have an HTTP connection. */
+export const lanePlaces = { all: 512, http: 64 };
+
+/** With more open calls than this, a WebSocket is tried before a server has announced it. */
+const quietCallsMax = 16;
+
+/** How a call has ended that no server took. Those that waited behind it would fare the same. */
+export interface Outage {
+  readonly history: Readonly<CallHistory>;
+  /** For how long no server had taken a call. */
+  readonly lastedMs: number;
+  /** The limit that ran out, if one did. */
+  readonly timeout: "caller's" | "built-in" | undefined;
+}
+
+/** The lanes of one client, and what the calls in them have found out for those that wait. */
+export class CallWindow {
+  readonly all: Lanes;
+  readonly http: Lanes;
+  /** By lane, since a server last took a call. */
+  readonly outages = new Map<string, Outage>();
+  /** When that was. */
+  servedMs = -Infinity;
+  /** True if an endpoint has refused a connection or a call since then. */
+  isRefused = false;
+  isClosed = false;
+  #openCalls = 0;
+  #onIdle: (() => void) | undefined;
+
+  constructor(clock: ClientClock) {
+    this.all = new Lanes(clock, lanePlaces.all);
+    this.http = new Lanes(clock, lanePlaces.http);
+  }
+
+  get isBusy(): boolean {
+    return this.#openCalls > quietCallsMax;
+  }
+
+  begin(): void {
+    this.#openCalls += 1;
+  }
+
+  end(): void {
+    this.#openCalls -= 1;
+    if (this.#openCalls === 0) this.#onIdle?.();
+  }
+
+  served(nowMs: number): void {
+    this.servedMs = nowMs;
+    this.isRefused = false;
+    if (this.outages.size > 0) this.outages.clear();
+  }
+
+  /** Resolves when all calls have ended; undefined if they are too few for any to wait. */
+  idle(): Promise<void> | undefined {
+    if (this.#openCalls <= lanePlaces.http) return undefined;
+    return new Promise((resolve) => (this.#onIdle = resolve));
+  }
+
+  /** Fails the calls that still wait. */
+  close(): void {
+    this.isClosed = true;
+    this.all.dismiss();
+    this.http.dismiss();
+    this.#onIdle?.();
+  }
+}
+
+/**
+ * - `plain`: the call does not ask the server to wait.
+ * - `may-wait`: it does, and is sent as it is if its lane has room. Nothing queues in that lane.
+ * - `trial`: it is sent without its wait, to find out whether it needs one.
+ * - `must-wait`: it needs one, and is in the lane of its key or queue.
+ */
+type Stage = "plain" | "may-wait" | "trial" | "must-wait";
+
+interface WaitLimits {
+  readonly signal: AbortSignal | undefined;
+  readonly deadlineMs: number;
+  /** The end of the wait that the call asks the server for. */
+  readonly waitEndsMs: number;
+}
+
+/** The places of one call. */
+export class Admission {
+  readonly window: CallWindow;
+  stage: Stage = "plain";
+  lane: string;
+  readonly #outgoing: OutgoingCall;
+  #hasPlace = false;
+  #http: "unneeded" | "needed" | "held" = "unneeded";
+
+  constructor(window: CallWindow, outgoing: OutgoingCall) {
+    this.window = window;
+    this.#outgoing = outgoing;
+    this.lane = outgoing.lane;
+    if (outgoing.asksToWait) this.moveTo("may-wait");
+  }
+
+  /** True if the call has the places that it is known to need. */
+  tryEnter(): boolean {
+    this.#hasPlace ||= this.window.all.tryEnter(this.lane);
+    return this.#hasPlace && (this.#http !== "needed" || this.tryHttp());
+  }
+
+  /** True if the call may use an HTTP connection now. Otherwise `enter` waits for that. */
+  tryHttp(): boolean {
+    if (this.#http !== "held")
+      this.#http = this.window.http.tryEnter(this.lane) ? "held" : "needed";
+    return this.#http === "held";
+  }
+
+  /**
+   * Waits for the places. False if the deadline comes first, or the client is closed.
+   * @throws the reason of an abort
+   */
+  async enter({ signal, deadlineMs, waitEndsMs }: WaitLimits): Promise<boolean> {
+    const { window } = this;
+    for (;;) {
+      signal?.throwIfAborted();
+      if (window.isClosed) return false;
+      if (this.tryEnter()) return true;
+      if (this.stage === "may-wait") {
+        this.moveTo(this.#outgoing.hasTrial ? "trial" : "must-wait");
+        continue;
+      }
+      const untilMs = this.stage === "must-wait" ? Math.min(waitEndsMs, deadlineMs) : deadlineMs;
+      const lanes = this.#hasPlace ? window.http : window.all;
+      if (await lanes.wait(this.lane, signal, untilMs)) {
+        if (this.#hasPlace) this.#http = "held";
+        this.#hasPlace = true;
+        if (window.isRefused) this.startOver();
+      } else if (untilMs < deadlineMs) this.moveTo("trial");
+      else if (signal?.aborted !== true) return false;
+    }
+  }
+
+  /** The server is lost. The waiters of thousands of keys must not all reconnect at once. */
+  startOver(): void {
+    if (this.stage === "must-wait" && this.#outgoing.hasTrial) this.moveTo("trial");
+  }
+
+  moveTo(stage: Exclude<Stage, "plain">): void {
+    const outgoing = this.#outgoing;
+    this.leave();
+    this.stage = stage;
+    outgoing.isTrial = stage === "trial";
+    if (stage === "must-wait") this.lane = `${outgoing.lane} for ${outgoing.target}`;
+    else this.lane = stage === "trial" ? outgoing.lane : "waits";
+  }
+
+  leave(): void {
+    if (this.#http === "held") this.window.http.leave(this.lane);
+    if (this.#hasPlace) this.window.all.leave(this.lane);
+    this.#http = "unneeded";
+    this.#hasPlace = false;
+  }
+}

@@ -1,0 +1,108 @@
+import { BusyMap } from "../../platform/bytes/busy-map.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+
+/** Ends the wait of one call; true if the call has got a place. */
+type Waiter = (hasPlace: boolean) => void;
+
+interface Queue {
+  readonly waiters: Set<Waiter>;
+  /** Kept, because a new iterator would first have to skip all deleted entries. */
+  readonly next: Iterator<Waiter, undefined>;
+}
+
+/** A signal, or a monotonic time. */
+type WaitLimit = AbortSignal | number;
+
+/** The calls whose wait ends with the same limit. They share one listener or timer. */
+interface LimitGroup {
+  readonly waiters: Set<Waiter>;
+  readonly cancel: () => void;
+}
+
+/** Named lanes with the same number of places each. Calls wait for a place in their order. */
+export class Lanes {
+  readonly #clock: ClientClock;
+  readonly #places: number;
+  readonly #taken = new BusyMap<string, number>();
+  readonly #queues = new Map<string, Queue>();
+  readonly #groups = new Map<WaitLimit, LimitGroup>();
+
+  constructor(clock: ClientClock, places: number) {
+    this.#clock = clock;
+    this.#places = places;
+  }
+
+  /** Takes a place if one is free. */
+  tryEnter(lane: string): boolean {
+    const taken = this.#taken.get(lane) ?? 0;
+    if (taken < this.#places) this.#taken.set(lane, taken + 1);
+    return taken < this.#places;
+  }
+
+  /** Waits for a place in a full lane. False if the signal, the time or `dismiss` comes first. */
+  wait(lane: string, signal: AbortSignal | undefined, untilMs: number): Promise<boolean> {
+    const limits: WaitLimit[] = signal === undefined ? [] : [signal];
+    if (untilMs < Infinity) limits.push(Math.ceil(untilMs));
+    const { waiters } = this.#queueOf(lane);
+    return new Promise((resolve) => {
+      const waiter: Waiter = (hasPlace) => {
+        waiters.delete(waiter);
+        if (waiters.size === 0) this.#queues.delete(lane);
+        for (const limit of limits) this.#leaveGroup(limit, waiter);
+        resolve(hasPlace);
+      };
+      waiters.add(waiter);
+      for (const limit of limits) this.#groupOf(limit).waiters.add(waiter);
+    });
+  }
+
+  /** Hands the place to the call that has waited longest. */
+  leave(lane: string): void {
+    const waiter = this.#queues.get(lane)?.next.next().value;
+    const taken = this.#taken.get(lane) ?? 0;
+    if (waiter !== undefined) waiter(true);
+    else if (taken > 1) this.#taken.set(lane, taken - 1);
+    else this.#taken.delete(lane);
+  }
+
+  /** Ends all waits. */
+  dismiss(): void {
+    for (const { waiters } of this.#queues.values()) for (const waiter of waiters) waiter(false);
+  }
+
+  #queueOf(lane: string): Queue {
+    let queue = this.#queues.get(lane);
+    if (queue === undefined) {
+      const waiters = new Set<Waiter>();
+      queue = { waiters, next: waiters.values() };
+      this.#queues.set(lane, queue);
+    }
+    return queue;
+  }
+
+  #groupOf(limit: WaitLimit): LimitGroup {
+    let group = this.#groups.get(limit);
+    if (group !== undefined) return group;
+    const waiters = new Set<Waiter>();
+    const end = (): void => {
+      for (const waiter of waiters) waiter(false);
+    };
+    if (typeof limit === "number") {
+      const timer = this.#clock.schedule(Math.max(0, limit - this.#clock.monotonicMs()), end);
+      group = { waiters, cancel: () => timer.cancel() };
+    } else {
+      limit.addEventListener("abort", end);
+      group = { waiters, cancel: () => limit.removeEventListener("abort", end) };
+    }
+    this.#groups.set(limit, group);
+    return group;
+  }
+
+  #leaveGroup(limit: WaitLimit, waiter: Waiter): void {
+    const group = this.#groups.get(limit);
+    group?.waiters.delete(waiter);
+    if (group?.waiters.size !== 0) return;
+    group.cancel();
+    this.#groups.delete(limit);
+  }
+}

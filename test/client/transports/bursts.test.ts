@@ -1,0 +1,214 @@
+/** A burst of calls waits in the client, and delays no holder. */
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { failure } from "../../../src/api/errors.ts";
+import { lanePlaces } from "../../../src/client/transports/http/admission.ts";
+import { createClient } from "../../../src/index.ts";
+import type { WireUse } from "../../../src/platform/client-ports.ts";
+import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { startRealServer } from "../../support/real-server.ts";
+import { until } from "../../support/until.ts";
+import { failureOf } from "./http/http-fixture.ts";
+import { Front } from "./websocket/front.ts";
+
+const places = lanePlaces.http;
+const long = { ttlMs: 600_000 };
+
+/** The client's clock stands still. `stall` makes the server hold the calls that arrive then. */
+async function served(wire: WireUse = "never") {
+  const resumed = Promise.withResolvers<undefined>();
+  const stall = { isOn: false, calls: 0, resume: () => resumed.resolve(undefined) };
+  const gate = {
+    admit() {
+      if (stall.isOn) stall.calls += 1;
+      return stall.isOn ? resumed.promise : undefined;
+    },
+    poll: async () => undefined,
+    isOwnershipLoss: () => false,
+    status: () => expect.unreachable(),
+  };
+  const server = await startRealServer({ serverOptions: { gate } });
+  const front = await Front.before(server.url);
+  const clock = new ManualClock();
+  await clock.sleep(Date.now() - clock.wallMs());
+  const client = createClient({ endpoints: front.url, disableMtls: true, wire, clock });
+  onTestFinished(async () => {
+    stall.resume();
+    await server.stop();
+  });
+  /** Fills the lane of a call with calls that the server holds, and lets later ones pass. */
+  const fill = async <T>(
+    call: (n: number) => Promise<T>,
+    count = places,
+  ): Promise<Promise<T>[]> => {
+    stall.isOn = true;
+    const calls = times(count, call);
+    await until(() => stall.calls === places);
+    stall.isOn = false;
+    return calls;
+  };
+  return { engine: server.lockd, front, clock, client, stall, fill };
+}
+
+function times<T>(count: number, make: (n: number) => T): T[] {
+  return Array.from({ length: count }, (_, n) => make(n));
+}
+
+function isUnknown(error: unknown): boolean {
+  return (error as { outcomeUnknown?: boolean }).outcomeUnknown === true;
+}
+
+describe("connections", () => {
+  test.each([
+    ["announced", 1_300, 24],
+    ["never", 400, 3 * places],
+  ] as const)("wire %s: %i locks on a new client open at most %i", async (wire, count, most) => {
+    const { client, front } = await served(wire);
+    await Promise.all(times(count, (n) => client.withLease(`k${n}`, () => n, long)));
+    expect(front.connections.made).toBeLessThanOrEqual(most);
+  });
+
+  test("the waiters of more keys than a WebSocket takes get a second one", async () => {
+    const { client, front, engine } = await served("first");
+    const taking = { owner: "other", ttlSeconds: 600 };
+    const held = await Promise.all(
+      times(1_100, (n) => engine.acquire({ ...taking, key: `k${n}` })),
+    );
+    const waiting = times(1_100, (n) => client.acquire(`k${n}`, long));
+    await until(async () => (await engine.status({ key: "k1099" })).waiters === 1);
+    await client.withLease("free", () => {}, long);
+    await Promise.all(held.map((lease) => engine.release(lease)));
+    await Promise.all(waiting);
+    expect([front.paths, front.upgrades]).toEqual([[], 2]);
+  });
+
+  test("while no server takes calls, only those with a place retry", async () => {
+    const { client, front, clock, engine } = await served();
+    const refusing = vi.spyOn(engine, "acquire").mockRejectedValue(failure("node_passive", "no"));
+    const calls = times(400, (n) => client.acquire(`k${n}`, long));
+    await until(() => refusing.mock.calls.length >= 2 * places);
+    await client.describe("k0").catch(() => {});
+    expect(refusing).toHaveBeenCalledTimes(2 * places);
+    refusing.mockRestore();
+    let isDone = false;
+    const done = Promise.all(calls).finally(() => (isDone = true));
+    await until(() => clock.advance(250).then(() => isDone));
+    await done;
+    expect(front.connections.made).toBeLessThanOrEqual(2 * places + 1);
+  });
+});
+
+describe("a holder", () => {
+  test("renews, saves and releases past a burst that the server holds", async () => {
+    const { client, fill, stall } = await served();
+    const lease = await client.acquire("mine", long);
+    const burst = await fill((n) => client.modify(`k${n}`, () => n), 2 * places);
+    await lease.keepAlive();
+    await lease.save((await lease.loadOr(0)) + 1);
+    await lease.release();
+    stall.resume();
+    await Promise.all(burst);
+  });
+
+  test("is not blocked by the waiters for its key, of which most wait in the client", async () => {
+    const { client, engine, front } = await served();
+    let waiting: Promise<unknown>[] = [];
+    const work = async (): Promise<void> => {
+      waiting = times(5 * places, () => client.withLease("k", () => {}, long));
+      await until(async () => (await engine.status({ key: "k" })).waiters === 2 * places);
+      await client.withLease("nested", () => client.enqueue("jobs", {}), long);
+    };
+    await client.withLease("k", work, long);
+    await Promise.all(waiting);
+    expect(front.connections.made).toBeLessThan(4 * places);
+  });
+});
+
+describe("a call that waits in the client", () => {
+  test("times out at its own time, and is not sent when the calls before it time out", async () => {
+    const { client, clock, front, stall } = await served();
+    stall.isOn = true;
+    const cancel = (timeoutMs: number) => failureOf(client.queues.cancel("q", "m", { timeoutMs }));
+    const sent = times(places, () => cancel(1_000));
+    const [early, late] = [cancel(300), times(places, () => cancel(1_100))];
+    await until(() => stall.calls === places);
+    await clock.advance(300);
+    expect(await early).toMatchObject({ code: "timeout", outcomeUnknown: false });
+    await clock.advance(700);
+    expect((await Promise.all(sent)).every(isUnknown)).toBe(true);
+    await clock.advance(100);
+    expect((await Promise.all(late)).some(isUnknown)).toBe(false);
+    expect(front.connections.used).toBe(places);
+  });
+
+  test("fails with those before it when the server is silent", async () => {
+    const { client, clock, stall } = await served();
+    stall.isOn = true;
+    const calls = times(3 * places, () => failureOf(client.queues.cancel("q", "m")));
+    await until(() => stall.calls === places);
+    await clock.advance(15_000);
+    expect((await Promise.all(calls)).filter(isUnknown)).toHaveLength(places);
+  });
+
+  test("is aborted with its signal's reason, which is marked only if it was sent", async () => {
+    const { client, stall } = await served();
+    stall.isOn = true;
+    const aborts = times(places + 1, () => new AbortController());
+    const calls = aborts.map(({ signal }, n) => failureOf(client.enqueue(`q${n}`, {}, { signal })));
+    await until(() => stall.calls === places);
+    for (const abort of aborts.toReversed()) abort.abort();
+    const errors = await Promise.all(calls);
+    expect(errors.at(-1)).toBe(aborts.at(-1)?.signal.reason);
+    expect(errors.map(isUnknown)).toEqual([...times(places, () => true), false]);
+  });
+
+  test("is known not to have committed after an abort", async () => {
+    const { client, clock, fill, stall, engine } = await served();
+    const leases = await Promise.all(times(places, (n) => client.acquire(`k${n}`, long)));
+    const releases = await fill(async (n) => await leases[n]?.release());
+    const abort = new AbortController();
+    const saved = Promise.withResolvers<unknown>();
+    const options = { ...long, signal: abort.signal };
+    const call = failureOf(client.withLease("k", (l) => l.save(1).then(saved.resolve), options));
+    await saved.promise;
+    await settled();
+    abort.abort();
+    await clock.advance(1_000);
+    expect(isUnknown(await call)).toBe(false);
+    stall.resume();
+    await Promise.all(releases);
+    expect(await engine.status({ key: "k" })).toMatchObject({ staged: true });
+  });
+
+  test("asks the server only for the rest of its wait, and ends with it", async () => {
+    const { client, clock, engine } = await served();
+    await client.acquire("k", long);
+    const acquire = vi.spyOn(engine, "acquire");
+    const aborts = times(2 * places, () => new AbortController());
+    for (const { signal } of aborts) void failureOf(client.acquire("k", { ...long, signal }));
+    await until(async () => (await engine.status({ key: "k" })).waiters === 2 * places);
+    const brief = failureOf(client.acquire("k", { ...long, waitMs: 4_000 }));
+    void failureOf(client.acquire("k", { ...long, waitMs: 60_000 }));
+    await until(
+      () => clock.scheduled === 2 * places + 2 && acquire.mock.calls.length === 3 * places + 2,
+    );
+    await clock.advance(4_000);
+    expect(await brief).toMatchObject({ code: "acquire_timeout" });
+    for (const abort of aborts) abort.abort();
+    await until(() => acquire.mock.calls.some(([{ blockSeconds }]) => blockSeconds === 56));
+  });
+
+  test("is still sent when the client closes, unless the time for that runs out", async () => {
+    const { client, engine } = await served();
+    const calls = times(3 * places, (n) => client.queues.cancel("q", `m${n}`).catch(() => {}));
+    const cancel = vi.spyOn(engine.queues, "cancel");
+    await Promise.all([client.close(), ...calls]);
+    expect(cancel).toHaveBeenCalledTimes(3 * places);
+
+    const stalled = await served();
+    const cut = await stalled.fill(() => failureOf(stalled.client.queues.cancel("q", "m")), 100);
+    let isClosed = false;
+    void stalled.client.close().then(() => (isClosed = true));
+    await until(() => stalled.clock.advance(100).then(() => isClosed));
+    expect((await Promise.all(cut)).filter(isUnknown)).toHaveLength(places);
+  });
+});
