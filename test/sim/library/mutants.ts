@@ -68,7 +68,7 @@ export const libraryMutants: readonly LibraryMutant[] = [
     name: "an abort cuts the commit of withLease short",
     property: "failure",
     patches: [
-      [withLease, "{ signal: late }), asUnknown)", "{ signal }), asUnknown)"],
+      [withLease, "{ signal: late }), unknown)", "{ signal }), asUnknown)"],
       ["client/leases/session", "lease.mayHaveCommitted ? asUnknown(error) : error", "error"],
     ],
   },

@@ -228,8 +228,9 @@ function overWebSocket(
   if (webSocket.isFull) return overWebSocket(webSocket.further(), outgoing, limits, caller);
   const startedMs = limits.clock.monotonicMs();
   if (admission?.stage === "must-wait") webSocket.skipCooldown();
-  const isWanted = outgoing.form?.streams === true || admission?.window.isBusy === true;
-  return webSocket.open(isWanted, limits).then((refusal) => {
+  const need = outgoing.form?.streams === true ? "stream" : "call";
+  const isBurst = admission?.window.isBusy === true;
+  return webSocket.open(isBurst ? "burst" : need, limits).then((refusal) => {
     if (refusal) return unsentFault(refusal);
     const left = limitsLeft(limits, startedMs);
     return webSocket.isFull ? overWebSocket(webSocket, outgoing, left, caller) : send(left);

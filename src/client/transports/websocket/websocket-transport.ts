@@ -10,6 +10,9 @@ import type { CloseReason, WebSocketConnection } from "./websocket-connection.ts
 /** How long calls wait for a connection that is opening, at most; then they go by HTTP. */
 const openingMsMax = 1_000;
 
+/** A burst waits this much longer: it keeps the process busy, and would open many connections. */
+const burstOpeningMs = 3_000;
+
 /** How long HTTP is used after a connection has ended. */
 const cooldownMs: Readonly<Record<CloseReason, number>> = {
   unneeded: 0,
@@ -81,16 +84,18 @@ export class WebSocketTransport {
 
   /**
    * Opens a connection if that is worth trying, and waits a short time for it.
-   * @param isWanted a stream or a burst does not wait for an announcement
+   * A stream and a burst need no announcement.
    * @returns a TLS refusal, which HTTP need not run into again
    */
-  async open(isWanted: boolean, limits: AttemptLimits): Promise<Error | undefined> {
+  async open(need: "call" | "stream" | "burst", limits: AttemptLimits): Promise<Error | undefined> {
     const nowMs = this.#dependencies.clock.monotonicMs();
-    const isWorthTrying = (this.isAnnounced || isWanted) && nowMs >= this.#cooldownEndsMs;
+    const isWorthTrying = (this.isAnnounced || need !== "call") && nowMs >= this.#cooldownEndsMs;
     if (isWorthTrying && !this.#isClosed) this.#lifetime ??= this.#run(nowMs);
     const opening = this.#opening;
-    if (opening !== undefined) await this.#waitFor(opening, limits);
-    return opening?.refusal;
+    if (opening === undefined) return undefined;
+    const untilMs = opening.untilMs + (need === "burst" ? burstOpeningMs : 0);
+    await this.#waitFor({ over: opening.over, untilMs }, limits);
+    return opening.refusal;
   }
 
   /** Resolves when the open calls are over and the connection has ended. */
