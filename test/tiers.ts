@@ -21,6 +21,7 @@ export const endToEndCore = [
 /** Files that start no program, but take more than about two seconds or mostly wait. */
 export const slowFiles = [
   "test/cli/auth/revoke.test.ts",
+  "test/client/transports/bursts.test.ts",
   "test/docs/openapi-required.test.ts",
   "test/server/audit-log.test.ts",
   "test/features/islands/server/enrolment/client-renewal.test.ts",
