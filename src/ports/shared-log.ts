@@ -81,6 +81,13 @@ export interface SharedLog {
    * @throws StoreFailure, as a rejection; "outdated" if it is lost
    */
   confirm(): Promise<void> | undefined;
+  /**
+   * For a caller that chooses what to write, among things that other processes choose from too.
+   * Resolves when this process has read their writes, and they wait for it. Batches that are applied
+   * without further I/O get into the frame of that turn. Undefined if there is nothing to wait for,
+   * as when writers take no turns just now. Never rejects.
+   */
+  turn?(): Promise<void> | undefined;
   /** The number of the last frame that this instance has written; 0 if there is none. */
   lastOwnFrame(): number;
   /**

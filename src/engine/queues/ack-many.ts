@@ -139,13 +139,17 @@ class AckWriter {
       .filter(isWaiting)
       .filter(({ index }) => !known.hasGroup(claims[index]?.messageId ?? ""));
     // Without a server each write is a commit, so that message is leased by the write of the ack.
-    const candidates = this.#deps.store.capabilities.exclusive
-      ? this.#take(early)
-      : known.asIfGone(claims, () => this.#take(recipients.filter(isWaiting)));
+    const takeForAll = () => this.#take(recipients.filter(isWaiting));
+    const choose = () =>
+      this.#deps.store.capabilities.exclusive
+        ? this.#take(early)
+        : known.asIfGone(claims, takeForAll);
+    const turn = recipients.length > 0 && this.#queue.inTurn(choose);
+    const candidates = turn ? await turn : choose();
     // Messages that are leased already must not wait for the enqueue of another.
     const endWait = this.#waitForEnqueues(candidates.length === 0 ? early : []);
     await this.#write(claims, candidates).finally(endWait);
-    const late = this.#take(recipients.filter(isWaiting));
+    const late = takeForAll();
     if (late.length === 0) return;
     // The acks stand, whatever becomes of these deliveries.
     await this.#write([], late).catch((error: unknown) => {

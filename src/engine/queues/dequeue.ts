@@ -54,6 +54,11 @@ export interface Consumer {
   readonly payloadBytesMax: number;
 }
 
+interface PageLimit {
+  readonly bytesMax: number;
+  readonly whole?: true;
+}
+
 /** Runs `use` for a consumer. @throws as checkDequeue, shutdown_draining */
 export async function withConsumer<Result>(
   deps: ConsumerDependencies,
@@ -132,8 +137,11 @@ export async function take(consumer: Consumer, wait: WaitOptions): Promise<Deliv
     const leftMs = until - clock.monotonicMs();
     if (leftMs < -overtimeMsMax) break;
     const waitMs = wait.waitMs === undefined ? undefined : Math.max(0, leftMs);
-    const assignment = await nextAssignment(consumer, position, { signal, waitMs });
-    if (assignment === undefined) break;
+    const offered = await nextAssignment(consumer, position, { signal, waitMs });
+    if (offered === undefined) break;
+    const turn = typeof offered === "string" && queue.inTurn(() => queue.next(), offered);
+    const assignment = turn ? await turn : offered;
+    if (assignment === undefined) continue;
     const isCandidate = typeof assignment === "string";
     if (
       isCandidate &&
@@ -161,10 +169,19 @@ export async function take(consumer: Consumer, wait: WaitOptions): Promise<Deliv
 export async function takeReady(
   consumer: Consumer,
   count: number,
-  { bytesMax, whole }: { readonly bytesMax: number; readonly whole?: true },
+  limit: PageLimit,
 ): Promise<Delivery[]> {
   const { queue } = consumer;
   if (!queue.isComplete) await queue.load();
+  const choose = () => takeCandidates(queue, count, limit);
+  const turn = !queue.isComplete && count > 0 && queue.head() !== undefined && queue.inTurn(choose);
+  const results = await Promise.all(
+    (turn ? await turn : choose()).map((candidate) => tryCandidate(consumer, candidate)),
+  );
+  return results.filter((one) => one !== undefined && one !== "failed");
+}
+
+function takeCandidates(queue: LiveQueue, count: number, { bytesMax, whole }: PageLimit): string[] {
   const candidates: string[] = [];
   for (let bytes = 0; candidates.length < count; ) {
     const candidate = queue.next();
@@ -179,10 +196,7 @@ export async function takeReady(
     }
     candidates.push(candidate);
   }
-  const results = await Promise.all(
-    candidates.map((candidate) => tryCandidate(consumer, candidate)),
-  );
-  return results.filter((one) => one !== undefined && one !== "failed");
+  return candidates;
 }
 
 function tooLong(): LockdError {

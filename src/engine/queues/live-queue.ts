@@ -66,6 +66,8 @@ export class LiveQueue {
   #scanning: Promise<void> | undefined;
   /** Calls that wait to scan from the head, and so must not join a scan that reads ahead. */
   #scansWanted = 0;
+  /** Calls that are about to choose in a turn. They were served before those that still wait. */
+  #choosers = 0;
   #removals = 0;
   #timer: ScheduledCall | undefined;
   #timerAt = 0;
@@ -153,6 +155,26 @@ export class LiveQueue {
     return this.known.take();
   }
 
+  /**
+   * Runs `choose` in this process's turn at the store, once memory shows what others have leased.
+   * All processes would otherwise try the same messages. Undefined if writers take no turns now.
+   * @param taken a candidate that is put back first
+   */
+  inTurn<Result>(choose: () => Result, taken?: string): Promise<Result> | undefined {
+    return this.#ports.store.log?.turn?.()?.then(async () => {
+      this.#choosers += 1;
+      if (taken !== undefined) this.setAside(taken, { kind: "later", untilMs: 0 });
+      // The write that follows reports a store that fails.
+      await this.scan().catch(() => {});
+      this.#choosers -= 1;
+      try {
+        return choose();
+      } finally {
+        this.serve();
+      }
+    });
+  }
+
   /** The message that would be delivered next, without taking it. */
   head(): string | undefined {
     return this.#removesFirst() ? undefined : this.known.peek();
@@ -186,7 +208,7 @@ export class LiveQueue {
 
   /** Hands candidates to waiting consumers and re-arms the timer. */
   serve(nowMs?: number): void {
-    while (this.consumers.length > 0) {
+    while (this.consumers.length > 0 && this.#choosers === 0) {
       const candidate = this.next();
       if (candidate === undefined) break;
       this.consumers.serve(candidate);

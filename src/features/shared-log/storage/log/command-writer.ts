@@ -22,6 +22,10 @@ export class CommandWriter extends LogWriter {
   readonly #contention: Contention;
   /** The callers that wait for a poll that has not begun yet. */
   #nextPoll: PromiseWithResolvers<void> | undefined;
+  /** The callers that choose their writes in the next turn. */
+  #nextTurn: PromiseWithResolvers<void> | undefined;
+  /** True while the frame of a turn waits for their batches. */
+  #isTurnOpen = false;
   #mustPoll = false;
 
   /**
@@ -43,29 +47,42 @@ export class CommandWriter extends LogWriter {
     return this.#nextPoll.promise;
   }
 
+  override turn(): Promise<void> | undefined {
+    if (this.#isTurnOpen || !this.#catchesUp || !this.#contention.queues) return undefined;
+    this.#nextTurn ??= Promise.withResolvers();
+    this.wake();
+    return this.#nextTurn.promise;
+  }
+
   async finish(): Promise<void> {
     if (this.queue.deferredWrites.size > 0) await this.flush();
     await this.#contention.giveWay.idle();
   }
 
   protected override get hasWork(): boolean {
-    return super.hasWork || this.#nextPoll !== undefined;
+    return this.#wantsToWrite || this.#nextPoll !== undefined;
+  }
+
+  get #wantsToWrite(): boolean {
+    return !this.queue.isEmpty || this.#nextTurn !== undefined;
   }
 
   protected override failAll(error: unknown): void {
     super.failAll(error);
+    this.#wakeChoosers();
     this.#nextPoll?.reject(error instanceof OutcomeUnknown ? error.cause : error);
     this.#nextPoll = undefined;
     this.#contention.giveWay.stopLosing();
   }
 
   protected async step(): Promise<void> {
-    const pausing = this.queue.isEmpty ? undefined : this.#contention.pause();
+    const pausing = this.#wantsToWrite ? this.#contention.pause() : undefined;
     if (pausing !== undefined) {
       this.#mustPoll = true;
       await pausing;
     }
-    if (this.queue.isEmpty || !this.#contention.queues) return await this.#pollAndSend(false);
+    const takesTurn = this.#nextTurn || (!this.queue.isEmpty && this.#contention.queues);
+    if (!takesTurn) return await this.#pollAndSend(false);
     try {
       await this.#pollAndSend(true);
     } finally {
@@ -80,7 +97,9 @@ export class CommandWriter extends LogWriter {
     const shouldPoll = takesTurn || this.#mustPoll || this.#nextPoll !== undefined || isPollOverdue;
     // A poll is too old for batches that arrive while it is in flight.
     const queuedBeforePoll = shouldPoll ? queue.length : 0;
+    const hasReaders = this.#nextPoll !== undefined;
     if (shouldPoll) await this.#poll(takesTurn);
+    if (takesTurn && (hasReaders || this.#nextTurn !== undefined)) await this.#openTurn();
     if (queue.isEmpty) return;
     const prepared = queue.prepare();
     if (!prepared.needsFrame) {
@@ -99,6 +118,19 @@ export class CommandWriter extends LogWriter {
     this.#mustPoll ||= !isCommitted;
     if (isCommitted) this.#contention.noteWin(tookMs);
     else this.#contention.noteLoss(tookMs);
+  }
+
+  /** Lets the callers that have waited for this turn's poll put their batches into its frame. */
+  async #openTurn(): Promise<void> {
+    this.#isTurnOpen = true;
+    this.#wakeChoosers();
+    await this.handle.node.requests.ports.pause(0);
+    this.#isTurnOpen = false;
+  }
+
+  #wakeChoosers(): void {
+    this.#nextTurn?.resolve();
+    this.#nextTurn = undefined;
   }
 
   #isFresh(): boolean {
@@ -125,7 +157,7 @@ export class CommandWriter extends LogWriter {
       throw error;
     }
     this.#mustPoll = false;
-    if (this.handle.position.number > before && !this.queue.isEmpty) this.#contention.noteOthers();
+    if (this.handle.position.number > before && this.#wantsToWrite) this.#contention.noteOthers();
     waiting?.resolve();
   }
 }

@@ -54,6 +54,7 @@ export class LogStore extends RecordStore implements PersistentStore {
       cache: handle.node.replica.cache,
       clock: handle.node.requests.clock,
       catchUp: () => writer.catchUp(),
+      turn: () => writer.turn?.(),
       confirm: () => handle.confirm(),
       lastOwnFrame: () => handle.failover.lastOwnFrame,
       afterLoss: (recover) => handle.failover.afterLoss(() => recover(lastWriteMs)),

@@ -32,6 +32,9 @@ export abstract class LogWriter {
   /** As `SharedLog.catchUp`. */
   abstract catchUp(): Promise<void> | undefined;
 
+  /** As `SharedLog.turn`. */
+  turn?(): Promise<void> | undefined;
+
   /** Ends this writer's use of the log, after its last write batch. */
   abstract finish(): Promise<void>;
 

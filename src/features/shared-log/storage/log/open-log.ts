@@ -58,7 +58,11 @@ async function openRequests(
     machine,
     random: systemRandom(),
     telemetry: silentTelemetry,
-    pause: (delayMs, signal) => pause(machine, delayMs, signal),
+    // A timer would take a millisecond, for which other writers may have to wait.
+    pause: (delayMs, signal) =>
+      delayMs === 0 && !machine.isManual
+        ? new Promise<void>(setImmediate).then(() => signal?.throwIfAborted())
+        : pause(machine, delayMs, signal),
     times: logTimes,
     retry: { ...(url.kind === "disk" ? retryDefault : bucketRetry), ...settings.retry },
     bufferBytesMax: settings.bufferBytesMax,
