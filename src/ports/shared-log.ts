@@ -93,10 +93,11 @@ export interface SharedLog {
   /**
    * Await this before the first grant. It runs `recover` if some process has noticed that the store
    * lost acknowledged frames, and none has recovered since. After a later loss this instance writes
-   * nothing more. `lastWriteMs` is the time of the last frame before this instance was opened.
+   * nothing more. `ageMs` is at least the age of the last frame before this instance was opened.
+   * It is counted by the store's own clock, so a later call never gets a smaller one for that frame.
    * @throws StoreFailure, and what `recover` throws
    */
-  afterLoss(recover: (lastWriteMs: number) => Promise<void>): Promise<void>;
+  afterLoss(recover: (ageMs: number) => Promise<void>): Promise<void>;
   /** Appends a frame, even an empty one. @throws StoreFailure, as a rejection */
   renew(): Promise<void>;
   /** Aborted, with a StoreFailure, when this instance can no longer be used. */

@@ -268,7 +268,7 @@ describe("a store that goes back", () => {
     const { store, clock } = await withRetention();
     const bytes = floorsCodec.encode({ token: 5 * tokenJumpMin, version: 0 }, "w");
     await store.apply([{ kind: "put", name: "f/default", bytes, when: any }]);
-    const log = { clock, afterLoss: (raise: (ms: number) => unknown) => raise(clock.wallMs()) };
+    const log = { afterLoss: (raise: (ageMs: number) => unknown) => raise(0) };
     await raiseTokensAfterLoss(Object.assign(store, { log }) as unknown as Store);
     expect((await readRestoreMark(store))?.tokenFloor).toBeGreaterThanOrEqual(6 * tokenJumpMin);
     expect(String(store.objects.get(".lockd/restored")?.bytes)).toContain("retention");

@@ -18,10 +18,9 @@ import { listLimitMax, type Store } from "../../../ports/store.ts";
 export async function raiseTokensAfterLoss(store: Store): Promise<void> {
   const { log } = store;
   await callStore(async () =>
-    log?.afterLoss(async (lastWriteMs) => {
+    log?.afterLoss(async (ageMs) => {
       // The sum grows with every millisecond, so that a store that is set back to the same state
       // twice, and so loses its first raise, gets higher tokens the second time.
-      const ageMs = Math.max(0, log.clock.wallMs() - lastWriteMs);
       const jump = tokenJumpMin + Math.ceil((ageMs * tokensPerSecondMax) / 1000);
       await raiseTokenFloor(store, await highestToken(store), jump);
     }),

@@ -11,6 +11,7 @@
  */
 import { StoreFailure } from "../../../../ports/store.ts";
 import type { Condition } from "../blobs/blobs.ts";
+import { resolutionMs } from "./log-clock.ts";
 import type { LogPosition } from "./log-frame.ts";
 import { framePrefix, numberedName } from "./log-objects.ts";
 import type { LogRequests } from "./log-requests.ts";
@@ -83,12 +84,14 @@ export class FailoverChecks {
     await this.#requests.ensure(markerName, body, this.#signal).catch(unlessReadOnly);
   }
 
-  /** As `SharedLog.afterLoss`. */
-  async afterLoss(recover: () => Promise<void>): Promise<void> {
+  /** As `SharedLog.afterLoss`. @param lastWriteMs the time in the last frame */
+  async afterLoss(lastWriteMs: number, recover: (ageMs: number) => Promise<void>): Promise<void> {
     if (!this.isActive) return;
     const signal = this.#signal;
-    if ((await this.#requests.get(markerName, undefined, { signal })).blob !== undefined) {
-      await recover()
+    const { at, blob } = await this.#requests.get(markerName, undefined, { signal });
+    if (blob !== undefined) {
+      // The frame's writer may have had a clock that is ahead of the store's.
+      await recover(Math.max(0, at + resolutionMs - lastWriteMs))
         .then(() => this.#requests.delete([markerName], signal))
         .catch(unlessReadOnly);
     }

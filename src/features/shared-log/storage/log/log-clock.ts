@@ -6,7 +6,7 @@
 import type { Clock, Instant, MachineClock, Monotonic } from "../../../../ports/clock.ts";
 
 /** Stores report whole seconds. */
-const resolutionMs = 1_000;
+export const resolutionMs = 1_000;
 
 /**
  * The largest backward correction: a fixed part, plus a share of the time since the last response.

@@ -57,7 +57,7 @@ export class LogStore extends RecordStore implements PersistentStore {
       turn: () => writer.turn?.(),
       confirm: () => handle.confirm(),
       lastOwnFrame: () => handle.failover.lastOwnFrame,
-      afterLoss: (recover) => handle.failover.afterLoss(() => recover(lastWriteMs)),
+      afterLoss: (recover) => handle.failover.afterLoss(lastWriteMs, recover),
       renew: () => writer.flush(),
       ended: handle.ended,
       abandon: () => void handle.end(new StoreFailure("closed", `${handle.label} was closed`)),

@@ -14,6 +14,7 @@ import {
 import { inspectPostgres } from "../../../../../src/features/sql/client/postgres/inspect.ts";
 import { createClient } from "../../../../../src/index.ts";
 import { SystemClock } from "../../../../../src/platform/clock.ts";
+import { LeaseClock } from "../../../../../src/platform/lease-clock.ts";
 import { systemRandom } from "../../../../../src/platform/random.ts";
 import { type LogUrl, parseStoreUrl } from "../../../../../src/storage/store-url.ts";
 import { patient } from "../../../../conformance/lockd-suite.ts";
@@ -183,6 +184,26 @@ describe("after a dump is restored", () => {
     expect(running.notices).toEqual([expect.stringContaining("has lost frame")]);
     await restore();
     expect(await running.token()).toBeGreaterThan(token + 1);
+  });
+
+  test("the second raise is higher although the machines' clocks differ", async (context) => {
+    const database = await freshDatabase(context);
+    const url = parseStoreUrl(database.url) as LogUrl;
+    const ageAt = async (aheadMs: number) => {
+      const wallMs = () => Date.now() + aheadMs;
+      const steadyMs = () => performance.now();
+      const machine = new SystemClock(new LeaseClock({ steadyMs, wallMs, bootMs: undefined }));
+      const log = { ports: { machine } };
+      const store = await openLogStore(url, { accessMode: "multi-process", log });
+      onTestFinished(() => store.close());
+      await database.query("INSERT INTO lockd.store VALUES ('lost-frames', 0, 1, now(), 'x')");
+      const ages: number[] = [];
+      await store.log?.afterLoss(async (ageMs) => void ages.push(ageMs));
+      return ages[0] ?? Number.NaN;
+    };
+    const ages = [await ageAt(950), await ageAt(950), await ageAt(0)] as const;
+    expect(ages[1]).toBeGreaterThan(ages[0]);
+    expect(ages[2]).toBeGreaterThan(ages[1]);
   });
 
   test("a delivery that was lost does not share its token with the next", async (context) => {
