@@ -29,8 +29,9 @@ const crowdedFramesMin = 4;
 /** A turn costs a request more, so a writer queues only this long after it has met another. */
 const queuesForMs = 1_000;
 
-/** A writer that could not get its turn races for this long, instead of waiting in vain again. */
+/** A writer that could not get its turn races for this long, except after so many losses. */
 const racesForMs = 10_000;
+const racingLossesMax = 2;
 
 export class Contention {
   readonly giveWay: GiveWay;
@@ -56,14 +57,15 @@ export class Contention {
     if (ports.blobs.turns === undefined) return false;
     const nowMs = clock.monotonicMs();
     const metMs = Math.max(this.#metOthersMs, turnSeenMs);
-    return nowMs - metMs < queuesForMs && nowMs >= this.#racesUntilMs;
+    const races = nowMs < this.#racesUntilMs && this.#losses < racingLossesMax;
+    return nowMs - metMs < queuesForMs && !races;
   }
 
   /** Awaited before a frame is prepared. Undefined if there is nothing to wait for. */
   pause(): Promise<void> | undefined {
     const { clock, ports } = this.#handle.node.requests;
     const waitMs = this.#notBeforeMs - clock.monotonicMs();
-    const backsOff = waitMs > 0 && !this.queues && !this.giveWay.isAsking;
+    const backsOff = waitMs > 0 && !this.giveWay.isAsking && (!this.queues || this.#losses > 1);
     return this.giveWay.pause() ?? (backsOff ? ports.pause(waitMs, this.#handle.ended) : undefined);
   }
 
