@@ -24,7 +24,8 @@ import { LocalLockd } from "./local-lockd.ts";
 function lockdOf(data: ExtendingTransport): Lockd {
   if (data.kind === "http") return new HttpLockd(data);
   // The thread that started this one has warned already.
-  return new LocalLockd({ ...data, log: { settings: { ...data.log?.settings, onEndpoint() {} } } });
+  const settings = { ...data.log?.settings, onEndpoint() {} };
+  return new LocalLockd({ ...data, log: { settings, onCrowded() {} } });
 }
 
 const { transport, offers } = workerData as ExtendingData;

@@ -28,8 +28,15 @@ export function linkToLog(
   });
   const link = new LogOwnerLink({ store, url, log, clock, access, onRoute, onNotice });
   let { needsPermit = false } = options;
+  let hasWarned = false;
+  const onCrowded = (label: string): void => {
+    const advice = "start 'lockd serve' on it, and programs will use that";
+    const text = `${label} has too many writers at once to be fast without a server; ${advice}`;
+    if (!hasWarned) process.emitWarning(text, "LockdWarning");
+    hasWarned = true;
+  };
   const open = async (isCrowded: boolean): Promise<InlineEngine> => {
-    const engine = await openInline({ ...log, isCrowded, stopsAtOwner: !link.wasFree });
+    const engine = await openInline({ onCrowded, ...log, isCrowded, stopsAtOwner: !link.wasFree });
     const opened = engine.log;
     return opened ? { ...engine, confirmed: (call) => confirmedIn(opened, call) } : engine;
   };

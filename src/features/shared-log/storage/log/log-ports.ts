@@ -87,6 +87,8 @@ export interface OpenLogOptions extends LogOptions {
   readonly stopsAtOwner?: boolean | undefined;
   /** True if the command has waited long for others, so its user is advised to start a server. */
   readonly isCrowded?: boolean | undefined;
+  /** Called when the log has too many writers, if nobody takes notices. */
+  readonly onCrowded?: ((label: string) => void) | undefined;
   /**
    * Multi-process mode: the caller awaits `log.catchUp` before each of its calls, so not every read
    * must poll.

@@ -144,8 +144,10 @@ async function openAsCommand(node: OpenNode, options: LogStoreOptions): Promise<
     if (!isAdvised) options.onNotice?.("storage.log.wants_server", { store, reason, message });
     isAdvised = true;
   };
-  const onContention = (): void =>
-    advise("has too many commands at once to be fast without a server");
+  const onContention = (): void => {
+    if (options.onNotice === undefined) options.log?.onCrowded?.(store);
+    else advise("has too many commands at once to be fast without a server");
+  };
   const handle = await retryIfOutdated(() =>
     unwrapOutcomeUnknown(
       openHandle({ ...node, onContention }, { beforeCreate: node.beforeCreate, stopsAtOwner }),
