@@ -83,9 +83,9 @@ export interface SharedLog {
   confirm(): Promise<void> | undefined;
   /**
    * For a caller that chooses what to write, among things that other processes choose from too.
-   * Resolves when this process has read their writes, and they wait for it. Batches that are applied
-   * without further I/O get into the frame of that turn. Undefined if there is nothing to wait for,
-   * as when writers take no turns just now. Never rejects.
+   * Resolves when this process has read their writes, and they wait for it. Batches that are
+   * applied without further I/O get into the frame of that turn. Undefined if there is nothing to
+   * wait for, as when writers take no turns just now. Never rejects.
    */
   turn?(): Promise<void> | undefined;
   /** The number of the last frame that this instance has written; 0 if there is none. */
@@ -94,7 +94,7 @@ export interface SharedLog {
    * Await this before the first grant. It runs `recover` if some process has noticed that the store
    * lost acknowledged frames, and none has recovered since. After a later loss this instance writes
    * nothing more. `ageMs` is at least the age of the last frame before this instance was opened.
-   * It is counted by the store's own clock, so a later call never gets a smaller one for that frame.
+   * It is counted by the store's clock, so a later call never gets a smaller one for that frame.
    * @throws StoreFailure, and what `recover` throws
    */
   afterLoss(recover: (ageMs: number) => Promise<void>): Promise<void>;
