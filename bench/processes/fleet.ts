@@ -28,6 +28,8 @@ export interface Spent {
   readonly cpuMs: number;
 }
 
+type ResultOf<Name extends keyof Orders> = Awaited<ReturnType<Orders[Name]>>;
+
 const delayMs = 1;
 const responseMsMax = 300_000;
 
@@ -56,8 +58,11 @@ export class Instance {
   }
 
   /** One order at a time. */
-  async ask<Name extends keyof Orders>(name: Name, ...words: Parameters<Orders[Name]>) {
-    const response = responseOf<{ result: Awaited<ReturnType<Orders[Name]>> }>(this.#child);
+  async ask<Name extends keyof Orders>(
+    name: Name,
+    ...words: Parameters<Orders[Name]>
+  ): Promise<ResultOf<Name>> {
+    const response = responseOf<{ result: ResultOf<Name> }>(this.#child);
     // If the process has ended, the response says so.
     this.#child.send([name, ...words], () => {});
     return (await response).result;

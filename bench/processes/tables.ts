@@ -36,7 +36,7 @@ export function figureTables({ titles, counts, rounds }: Results): string[] {
   const cell = (name: Name, count: number, figure: keyof Figures): string =>
     medianCell(rounds.flatMap((round) => round[name]?.[count]?.[figure] ?? []));
   const measured = allFigures.filter((figure) =>
-    counts.some((count) => titles.keys().some((name) => cell(name, count, figure) !== "")),
+    counts.some((count) => [...titles.keys()].some((name) => cell(name, count, figure) !== "")),
   );
   const byTable = Map.groupBy(measured, (figure) => figure.startsWith("lock"));
   return [...byTable.values()].map((figures) => {
