@@ -13,6 +13,16 @@ export function textArray(texts: readonly string[]): string {
 export const synchronous = `CASE current_setting('synchronous_commit')
   WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END AS sync`;
 
+/**
+ * Columns that make the later statements of this transaction use an index. lockd's tables fill and
+ * empty faster than they are analysed, and with wrong statistics the planner reads a whole table
+ * for each batch. A scan that it cannot avoid then looks so costly that it would be compiled, so
+ * JIT is off too. These settings must not reach a transaction of the application.
+ */
+export const byIndex = `set_config('enable_seqscan', 'off', true) AS seqscan,
+  set_config('enable_bitmapscan', 'off', true) AS bitmapscan,
+  set_config('jit', 'off', true) AS jit`;
+
 /** What creating an object fails with when another session has just done it. */
 export const duplicateStates = ["23505", "42P06", "42P07", "42710"];
 

@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { failure, LockdConfigError } from "../../../../api/errors.ts";
 import type { Outcome } from "../../../../api/islands.ts";
 import { databaseFailure, sqlState } from "../../platform/failures.ts";
-import { literal, synchronous, textArray } from "../../platform/statements.ts";
+import { byIndex, literal, synchronous, textArray } from "../../platform/statements.ts";
 import type { WithOutbox } from "../outbox/outbox-table.ts";
 import type { DatabaseAdapter, DecidingTransaction, LockWaits, OutcomeRow } from "../ports.ts";
 import {
@@ -192,14 +192,17 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
 
   async #isCommitted(txnId: string): Promise<boolean> {
     const select = `SELECT state FROM lockd.outcomes WHERE txn_id = ${literal(txnId)}`;
-    const [[row] = []] = await this.#connections.alone([select]).catch(this.#identity.fail);
+    const [, [row] = []] = await this.#connections
+      .alone([`SELECT ${byIndex}`, select])
+      .catch(this.#identity.fail);
     return row?.state === "commit";
   }
 
   /** Runs a statement in a transaction of its own, and rejects on any other database. */
   async #run(statement: string, fingerprint?: string): Promise<Row[]> {
     const identity = this.#identity;
-    const check = identity.select(this.#settings, "set_config('lock_timeout', '1s', true) AS wait");
+    const wait = "set_config('lock_timeout', '1s', true) AS wait";
+    const check = identity.select(this.#settings, wait, byIndex);
     const [found, rows = []] = await this.#connections
       .alone([check, statement])
       .catch(identity.fail);

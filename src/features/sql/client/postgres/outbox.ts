@@ -1,7 +1,13 @@
 /** The outbox as the table `lockd.outbox`. */
 import { failure, type LockdError } from "../../../../api/errors.ts";
 import { sqlState } from "../../platform/failures.ts";
-import { duplicateStates, literal, synchronous, textArray } from "../../platform/statements.ts";
+import {
+  byIndex,
+  duplicateStates,
+  literal,
+  synchronous,
+  textArray,
+} from "../../platform/statements.ts";
 import {
   type Claim,
   type ClaimedRow,
@@ -130,24 +136,30 @@ export class PostgresOutbox implements OutboxTable {
   /** Renews the time of the last claim on each store's oldest row, unless that claim holds. */
   async attend(stores: readonly string[]): Promise<void> {
     if (!(await this.#exists())) return;
-    const update = `UPDATE lockd.outbox SET claimed_by = NULL, claimed = clock_timestamp()
-      WHERE (store, position) IN (SELECT name, (SELECT min(position) FROM lockd.outbox
-          WHERE store = name AND error IS NULL AND fingerprint = ${this.#identity.fingerprint})
-        FROM unnest(${textArray(stores)}) AS name)
-      AND (claimed_by IS NULL OR claimed < clock_timestamp() - interval '${claimMs} ms')`;
-    await this.#run([rowsLock], [update]);
+    const updates = stores.map(literal).map(
+      (store) => `UPDATE lockd.outbox SET claimed_by = NULL, claimed = clock_timestamp()
+        WHERE store = ${store} AND position = (SELECT position FROM lockd.outbox
+          WHERE store = ${store} AND error IS NULL AND fingerprint = ${this.#identity.fingerprint}
+          ORDER BY position LIMIT 1)
+        AND (claimed_by IS NULL OR claimed < clock_timestamp() - interval '${claimMs} ms')`,
+    );
+    await this.#run([rowsLock], updates);
     await this.#noteUse(false);
   }
 
   async groups(): Promise<readonly OutboxGroup[]> {
     if (!(await this.#exists())) return [];
+    // With its `LIMIT`, the lookup of the oldest row cannot be planned as a join of whole tables.
     const select = `SELECT store, state, fingerprint, count::text, id, error, ${ageMs} AS age,
         ${msSince("greatest(written, attended)")} AS idle, namespace || '/' || queue AS queue
-      FROM (SELECT store, count(*), min(position) AS position, max(claimed) AS attended, CASE
+      FROM (SELECT store, fingerprint, count(*), min(position) AS position,
+          max(claimed) AS attended, CASE
           WHEN fingerprint <> ${this.#identity.fingerprint} THEN 'copied'
           WHEN error IS NOT NULL THEN 'refused' ELSE 'waiting' END AS state
-        FROM lockd.outbox GROUP BY store, fingerprint, state) AS groups
-      JOIN lockd.outbox USING (store, position) ORDER BY written`;
+        FROM lockd.outbox GROUP BY store, fingerprint, state) AS groups,
+      LATERAL (SELECT id, error, written, namespace, queue FROM lockd.outbox
+        WHERE store = groups.store AND position = groups.position LIMIT 1) AS oldest
+      ORDER BY written`;
     const [, rows = []] = await this.#run([], [select]);
     return rows.map(({ store, state, fingerprint, count, id, queue, error, age, idle }) => ({
       store: store ?? "",
@@ -213,7 +225,7 @@ export class PostgresOutbox implements OutboxTable {
     statements: readonly string[],
   ): Promise<[Row[], ...Row[][]]> {
     const identity = this.#identity;
-    const check = identity.select(synchronous, limits, ...columns);
+    const check = identity.select(synchronous, limits, byIndex, ...columns);
     const [found = [], ...rest] = await this.#connections
       .alone([check, ...statements])
       .catch(identity.fail);
@@ -235,14 +247,19 @@ function lacksOutbox(found: Row): LockdError {
   );
 }
 
-/** Each store is searched by itself, so that the primary key gives its rows in their order. */
+/**
+ * Each store is searched by itself, so that the primary key gives its rows in their order. The
+ * update reads one range of that key. `IS TRUE` keeps its last test from becoming a join, which
+ * compares every row with every other when the statistics say that the table is empty.
+ */
 function claimSql(request: ClaimRequest, fingerprint: string): string {
   const { stores, formerStores, skipped, ignoresClaims } = request;
   const forwarder = literal(request.forwarder);
+  const allStores = textArray([...stores, ...formerStores]);
   const isClaimed = `claimed_by <> ${forwarder} AND ${!ignoresClaims}
     AND abs(date_part('epoch', clock_timestamp() - claimed)) * 1000 < ${claimMs}`;
   return `WITH page AS (
-      SELECT one.* FROM unnest(${textArray([...stores, ...formerStores])}) AS known (name),
+      SELECT one.* FROM unnest(${allStores}) AS known (name),
       LATERAL (
         SELECT store, position, namespace || '/' || queue AS target,
           octet_length(payload) AS bytes, ${isClaimed} AS is_claimed
@@ -255,10 +272,13 @@ function claimSql(request: ClaimRequest, fingerprint: string): string {
     free AS (
       SELECT store, position, sum(bytes) OVER (ORDER BY position) - bytes AS bytes_before
       FROM page WHERE target NOT IN (SELECT target FROM page WHERE is_claimed)),
+    chosen AS (SELECT store, position FROM free WHERE bytes_before < ${outboxBytesMax}),
     taken AS (
-      UPDATE lockd.outbox SET claimed_by = ${forwarder}, claimed = clock_timestamp() FROM free
-      WHERE (outbox.store, outbox.position) = (free.store, free.position)
-        AND bytes_before < ${outboxBytesMax} RETURNING outbox.*)
+      UPDATE lockd.outbox SET claimed_by = ${forwarder}, claimed = clock_timestamp()
+      WHERE store = ANY (${allStores})
+        AND position >= (SELECT min(position) FROM chosen)
+        AND position <= (SELECT max(position) FROM chosen)
+        AND ((store, position) IN (TABLE chosen)) IS TRUE RETURNING outbox.*)
     SELECT id, store, position::text AS place, namespace, queue, options, ${ageMs} AS age,
       encode(payload, 'base64') AS payload, more::text
     FROM (SELECT count(*) = ${claimRowsMax} OR count(*) > (SELECT count(*) FROM taken) AS more
@@ -280,10 +300,15 @@ function claimedRow(row: Row): ClaimedRow {
   };
 }
 
-/** After a failover another row may have the same position, but never the same id. */
+/**
+ * After a failover another row may have the same position, but never the same id. The planner
+ * always looks a range of positions up in the primary key, but may test a list on all of a store's
+ * rows.
+ */
 function matching(rows: readonly ClaimedRow[]): string {
   const stores = textArray([...new Set(rows.map(({ store }) => store))]);
-  return `store = ANY (${stores}) AND position = ANY ('{${rows.map((row) => row.position)}}')
+  const positions = rows.map(({ position }) => position).join();
+  return `store = ANY (${stores}) AND position BETWEEN least(${positions}) AND greatest(${positions})
     AND id = ANY (${textArray(rows.map(({ id }) => id))})`;
 }
 
