@@ -170,7 +170,7 @@ test("a claim leaves a copied row that has the position of a claimed one", async
   expect(rows.map(({ id }) => id)).toEqual(["new"]);
 });
 
-test("the program's statements keep their planner settings, behind a pooler too", async (context) => {
+test("the program keeps its planner settings, also behind a pooler", async (context) => {
   const pooler = await (await sharedPostgres(context)).pooler(context);
   context.onTestFinished(() => pooler.stop());
   const database = (await freshDatabase(context)).at(pooler.port);

@@ -308,7 +308,8 @@ function claimedRow(row: Row): ClaimedRow {
 function matching(rows: readonly ClaimedRow[]): string {
   const stores = textArray([...new Set(rows.map(({ store }) => store))]);
   const positions = rows.map(({ position }) => position).join();
-  return `store = ANY (${stores}) AND position BETWEEN least(${positions}) AND greatest(${positions})
+  return `store = ANY (${stores})
+    AND position BETWEEN least(${positions}) AND greatest(${positions})
     AND id = ANY (${textArray(rows.map(({ id }) => id))})`;
 }
 
