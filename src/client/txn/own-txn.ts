@@ -5,7 +5,12 @@
  */
 
 import assert from "node:assert";
-import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
+import {
+  LockdApiError,
+  LockdError,
+  LockdTimeoutError,
+  LockdTransportError,
+} from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
 import { normalizeKey } from "../../api/names.ts";
@@ -59,7 +64,8 @@ export function decideLocal(decision: DecisionRequest): Promise<TxnState> {
   const [store] = holdings;
   assert(store !== undefined, "a transaction has a store of its own");
   const request = { txnId, state, txnLocal: true, participants: participantsOf(store) };
-  return decideWithRetries({ transactions: store.transactions, clock, request, call, msMax });
+  const { transactions } = store;
+  return decideWithRetries({ transactions, clock, request, call, msMax, isOnlyRequest: true });
 }
 
 export function participantsOf({ leases, others }: StoreParticipants): readonly KeyAddress[] {
@@ -75,6 +81,8 @@ export interface DecideOptions {
   readonly call: TransportCall;
   /** Timeout of all attempts together. */
   readonly msMax: number;
+  /** Nothing else can decide the transaction, so a request that was never sent leaves no doubt. */
+  readonly isOnlyRequest?: boolean;
   /** Reads the response. Default: it must be an outcome, or the request is sent again. */
   readonly stateOf?: (result: TxnResult) => TxnState;
 }
@@ -106,7 +114,9 @@ export async function decideWithRetries(decision: DecideOptions): Promise<TxnSta
     isInDoubt ||= mayHaveTakenEffect(error);
     const pauseMs = updatePauseMs(failures);
     const isInTime = clock.monotonicMs() + pauseMs < endMs;
-    return isInTime ? retryAfter(pauseMs) : giveUp(outcomeUnknownError(request, error));
+    if (isInTime) return retryAfter(pauseMs);
+    const isCertain = decision.isOnlyRequest === true && failures === 1 && isUnsentTimeout(error);
+    return giveUp(isCertain ? error : outcomeUnknownError(request, error));
   };
   return await retry(attempt, { clock, policy });
 }
@@ -125,6 +135,11 @@ export function requireOutcome(state: TxnState): Outcome {
 export function isRefusal(error: unknown): boolean {
   if (!(error instanceof LockdError) || error.outcomeUnknown) return false;
   return error instanceof LockdApiError && [400, 401, 403].includes(error.status);
+}
+
+/** True if the time of a call ran out before it could take effect, as behind a burst. */
+export function isUnsentTimeout(error: unknown): boolean {
+  return error instanceof LockdTimeoutError && !error.outcomeUnknown;
 }
 
 /** True for failures after which a decision is requested again. */

@@ -19,7 +19,13 @@ import { type HeldLease, isOwnConflict } from "../leases/held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { QueueShared } from "../queue/queue-shared.ts";
 import { assertFinished } from "./failed-calls.ts";
-import { type DecisionRequest, decideLocal, isRefusal, mintTxnId } from "./own-txn.ts";
+import {
+  type DecisionRequest,
+  decideLocal,
+  isRefusal,
+  isUnsentTimeout,
+  mintTxnId,
+} from "./own-txn.ts";
 import { transactionOverError } from "./transaction-messages.ts";
 import { type TransactionContext, TransactionPart, WaitBudget } from "./transaction-part.ts";
 import type { DistributedRun, StoreTransaction } from "./txn-ports.ts";
@@ -182,7 +188,9 @@ export class RunningTransaction implements TransactionCalls {
       const msMax = this.#context.distributed?.commitMsMax ?? commitMsMax;
       this.mayHaveCommitted = true;
       const state = await this.#decide("commit", msMax).catch((error: unknown) => {
-        throw isRefusal(error) || error instanceof LockdConfigError ? error : asUnknown(error);
+        const isUnsent = this.#context.distributed === undefined && isUnsentTimeout(error);
+        const isCertain = isUnsent || isRefusal(error) || error instanceof LockdConfigError;
+        throw isCertain ? error : asUnknown(error);
       });
       this.mayHaveCommitted = state === "commit";
       if (state !== "commit") throw rolledBackError(this.txnId);

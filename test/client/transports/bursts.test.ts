@@ -179,6 +179,27 @@ describe("a call that waits in the client", () => {
     expect(await engine.status({ key: "k" })).toMatchObject({ staged: true });
   });
 
+  test("is known not to have committed a transaction when its time runs out", async () => {
+    const { client, clock, fill, stall } = await served();
+    const [staged, filled] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const call = failureOf(
+      client.transaction(async (tx) => {
+        await (await tx.acquire("k", long)).save(1);
+        staged.resolve();
+        await filled.promise;
+      }),
+    );
+    await staged.promise;
+    const decide = (n: number) => ({ txnId: `${10_000_000_000_000_000_000n + 10n * BigInt(n)}` });
+    const others = await fill((n) => client.txn.rollback(decide(n), { timeoutMs: 600_000 }));
+    filled.resolve();
+    await settled();
+    await clock.advance(30_000);
+    expect(await call).toMatchObject({ code: "timeout", outcomeUnknown: false });
+    stall.resume();
+    await Promise.all(others);
+  });
+
   test("asks the server only for the rest of its wait, and ends with it", async () => {
     const { client, clock, engine } = await served();
     await client.acquire("k", long);
