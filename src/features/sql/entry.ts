@@ -7,7 +7,7 @@ import type { PoolOptions } from "./platform/pool.ts";
 
 export { diagnose, sqlState } from "./platform/failures.ts";
 export { replicationOf, replicationSql } from "./platform/replication.ts";
-export { duplicateStates, literal, synchronous } from "./platform/statements.ts";
+export { byIndex, duplicateStates, literal, synchronous } from "./platform/statements.ts";
 
 /** Checks a URL, and the variables and files that go with it, offline. @throws UsageError */
 export async function checkConnection(url: string, env: NodeJS.ProcessEnv): Promise<void> {

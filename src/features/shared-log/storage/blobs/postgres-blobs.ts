@@ -6,7 +6,13 @@ import { FixedReads } from "../../../../platform/bytes/fixed-reads.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { StoreFailure } from "../../../../ports/store.ts";
 import { type PostgresUrl, storeLabel } from "../../../../storage/store-url.ts";
-import { checkConnection, duplicateStates, literal, sqlState } from "../../../sql/entry.ts";
+import {
+  byIndex,
+  checkConnection,
+  duplicateStates,
+  literal,
+  sqlState,
+} from "../../../sql/entry.ts";
 import { framePrefix } from "../log/log-objects.ts";
 import {
   type BlobBody,
@@ -147,7 +153,8 @@ export class PostgresBlobs implements Blobs {
 
   async delete(names: readonly string[], signal?: AbortSignal): Promise<void> {
     const list = names.map((name) => literal(this.#url.prefix + name)).join();
-    const text = `DELETE FROM ${this.#table} WHERE name = ANY (ARRAY[${list}]::text[])`;
+    const text = `SELECT ${byIndex};
+      DELETE FROM ${this.#table} WHERE name = ANY (ARRAY[${list}]::text[])`;
     // The server deletes large bodies page by page, and shows no progress meanwhile.
     await this.select(text, { verb: "delete from", lane: "bulk", stallMs: 120_000, signal });
   }

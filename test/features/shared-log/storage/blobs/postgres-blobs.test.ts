@@ -82,6 +82,23 @@ test("lists in pages and by bytes, whatever the database's collation", async (co
   expect((await listed(blobs, "log/")).map(({ name }) => name)).toEqual(names.sort());
 });
 
+test("deletes by the key, although the table was analysed while empty", async (context) => {
+  const { database, table, open } = await place(context);
+  const blobs = await open();
+  await blobs.create("log/0", x);
+  await database.query(`ALTER TABLE ${table} SET (autovacuum_enabled = off); TRUNCATE ${table}`);
+  await database.query(`VACUUM ANALYZE ${table}`);
+  await database.query(`INSERT INTO ${table}
+    SELECT 'log/' || n, 0, 1, now(), 'x' FROM generate_series(1, 10000) AS n`);
+  await blobs.delete(Array.from({ length: 1000 }, (_, at) => `log/${at + 1}`));
+  await blobs.close();
+  const counts = `SELECT seq_tup_read::int AS scanned FROM pg_stat_user_tables
+    WHERE relid = '${table}'::regclass AND n_tup_del = 1000`;
+  expect(await until(async () => (await database.query(counts))[0] ?? false)).toEqual({
+    scanned: 0,
+  });
+});
+
 test("commits synchronously, though the database's default is off", async (context) => {
   const { database, schema, table, open } = await place(context);
   const blobs = await open();
