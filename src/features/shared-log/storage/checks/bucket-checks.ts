@@ -97,7 +97,9 @@ export async function objectChecks(
   const list = async (): Promise<undefined> => {
     for await (const { at, blobs } of requests.pages(probePrefix, { signal })) {
       const old = blobs.filter(({ written }) => at - written > leftoverMs);
-      leftovers.push(...old.map((blob) => blob.name));
+      // Deeper names belong to a store whose prefix lies below this one's probes.
+      const isProbe = (name: string): boolean => !name.includes("/", probePrefix.length);
+      leftovers.push(...old.map((blob) => blob.name).filter(isProbe));
     }
   };
   const get = async (): Promise<undefined> => {

@@ -137,10 +137,14 @@ test("an interrupted check removes its probes, and old ones of others", async (c
     });
   probe("killed", 3_600_000);
   probe("running", 5_000);
+  probe("log/of-another-store", 3_600_000);
   const stop = new AbortController();
   s3.after = ({ verb }) => void (verb === "create" && stop.abort(new Error("interrupted")));
   await expect(verify({ signal: stop.signal })).rejects.toThrow("interrupted");
-  expect([...s3.objects.keys()]).toEqual(["store/lockd-diagnostics/running"]);
+  expect([...s3.objects.keys()]).toEqual([
+    "store/lockd-diagnostics/running",
+    "store/lockd-diagnostics/log/of-another-store",
+  ]);
 });
 
 test("a store that never responds fails within the time limit", async (context) => {
