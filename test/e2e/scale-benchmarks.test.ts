@@ -42,7 +42,7 @@ test("a ratio is the median of the rounds' own ratios, and a missed target is na
   );
 });
 
-test("several processes run on PostgreSQL, and statements and claims are counted", async (context) => {
+test("several processes run on PostgreSQL, with statements and claims counted", async (context) => {
   needsProgram("/usr/lib/postgresql/*/bin/initdb", context);
   const printed = await outputOf("processes.ts", [
     ...["--only=serverless,other", `--other-build=${import.meta.dirname}`, "--processes=2"],
