@@ -1,36 +1,78 @@
 /**
  * Keeps fast writers from starving a slow one. A writer that always wins the race for the next
  * frame sees nothing of those that lose. So a writer that keeps losing creates an object that says
- * since when, and the writers of a busy log look for it. They pause until it is gone, unless they
- * have waited longer themselves.
+ * since when it is due, and the writers of a busy log look for it. They pause until it is gone,
+ * unless they have been due for longer.
  *
  * The object is only a hint. Any request about it may fail or land late, which costs only time.
  */
+import type { ScheduledCall } from "../../../../ports/clock.ts";
 import type { LogRequests } from "./log-requests.ts";
 
 const hintName = "turn-wanted";
 
-/** A writer asks after it has lost for this long, and looks for the hint at most this often. */
-const lookEveryMs = 1_000;
+/** A time in round trips of this writer, within bounds. */
+interface Span {
+  readonly trips: number;
+  readonly msMin: number;
+  readonly msMax: number;
+}
+
+/** A writer that was idle may be renewing a lease, so it is due after losing for this long. */
+const idlePatienceMs = 500;
+/** Busy writers of equal speed seldom lose this long by chance. Each hint stops them all. */
+const busyPatience: Span = { trips: 80, msMin: 1_000, msMax: 15_000 };
+/** Nor do they write this many frames in a round trip. A writer that sees more is due at once. */
+const equalFramesPerTripMax = 0.9;
+
+/** A writer is busy after so many frames, unless it has been idle since. */
+const busyWinsMin = 2;
+const idleAfter: Span = { trips: 12, msMin: 2_000, msMax: 5_000 };
+
+/** Between two looks for the hint. Winners look more often, since they are the ones to stop. */
+const winnerLooks: Span = { trips: 25, msMin: 250, msMax: 1_500 };
+const loserLooks: Span = { trips: 40, msMin: 500, msMax: 6_000 };
+const pausedLooks: Span = { trips: 2, msMin: 100, msMax: 500 };
+const askerLooksMs = 1_000;
 
 /** A slower log leaves every writer time between its frames. */
-const busyFramesPerSecondMin = 2;
+const busyFramesPerSecondMin = 1.5;
 
 /** One pause lets all others notice the hint, and then lasts for some round trips of the asker. */
-const pauseMsMax = 2_500;
-const pausedLookEveryMs = 200;
+const pauseMsMax = 4_000;
+/** After a pause that has reached its limit, the writer goes on for this long regardless. */
+const unpausedMs = 1_000;
 
 /** An older hint may be that of a dead writer. One that still waits creates it again. */
-const hintMsMax = 5_000;
+const hintMsMax = 4_000;
+
+/** The hint of a writer that was idle outlasts its win: a call that timed out is sent again. */
+const lingering: Span = { trips: 2, msMin: 0, msMax: 600 };
+
+interface Losing {
+  /** By the log's clock, like `dueAt`. */
+  readonly since: number;
+  /** The log's last frame at the first loss. */
+  readonly frame: number;
+  /** From when this writer may ask. It is the content of its hint. */
+  dueAt: number;
+  timer?: ScheduledCall;
+}
 
 export class GiveWay {
   readonly #requests: LogRequests;
   readonly #signal: AbortSignal;
-  /** By the log's clock. Undefined unless the last append has lost its race. */
-  #losingSince: number | undefined;
+  /** Undefined unless the last append has lost its race. */
+  #losing: Losing | undefined;
   #isAsking = false;
+  #winsSinceIdle = 0;
+  /** The time of the last race, or the end of the last pause. */
+  #activeMs = -Infinity;
+  /** The shortest time that a request is known to have taken. */
+  #tripMs = Infinity;
   #looked: { readonly ms: number; readonly frame: number } | undefined;
-  #pausedUntilMs = 0;
+  #isLooking = false;
+  #pausedUntilMs = -Infinity;
   /** The requests about the hint run in the background, one after the other. */
   #requesting = Promise.resolve();
 
@@ -44,37 +86,58 @@ export class GiveWay {
     return this.#isAsking;
   }
 
+  /** True while another writer is to go first. */
+  get isPaused(): boolean {
+    return this.#requests.clock.monotonicMs() < this.#pausedUntilMs;
+  }
+
   /** For how long this writer has lost every race. */
   get losingMs(): number {
-    return this.#losingSince === undefined ? 0 : this.#requests.clock.wallMs() - this.#losingSince;
+    return this.#losing === undefined ? 0 : this.#requests.clock.wallMs() - this.#losing.since;
   }
 
   /** @param frame the log's last frame */
   noteWin(frame: number): void {
-    this.stopLosing();
-    this.#lookIfDue(frame);
+    this.#noteRace();
+    this.#winsSinceIdle += 1;
+    this.stopLosing(this.#winsSinceIdle === 1 ? this.#msOf(lingering) : 0);
+    this.#lookIfDue(frame, winnerLooks);
   }
 
-  /** @param tookMs the time of the lost race */
+  /** @param tookMs the time of the lost race, which takes two requests */
   noteLoss(frame: number, tookMs: number): void {
-    this.#losingSince ??= Math.round(this.#requests.clock.wallMs() - tookMs);
-    this.#lookIfDue(frame);
+    const now = this.#requests.clock.wallMs();
+    this.#tripMs = Math.min(this.#tripMs, tookMs / 2);
+    this.#noteRace();
+    if (this.#losing === undefined) {
+      const isBusy = this.#winsSinceIdle >= busyWinsMin;
+      const patienceMs = isBusy ? this.#msOf(busyPatience) : idlePatienceMs;
+      const since = now - tookMs;
+      this.#losing = { since, frame, dueAt: Math.round(since + patienceMs) };
+      this.#askAfter(this.#losing, patienceMs - tookMs);
+    }
+    const losing = this.#losing;
+    const trips = this.losingMs / this.#tripMs;
+    const isOutrun = frame - losing.frame > equalFramesPerTripMax * trips;
+    if (isOutrun && this.losingMs > idlePatienceMs) this.#becomeDue(losing);
+    this.#lookIfDue(frame, loserLooks);
   }
 
   /** To be called when the batches that have lost need no frame any more. */
-  stopLosing(): void {
-    if (this.#losingSince === undefined) return;
-    this.#losingSince = undefined;
+  stopLosing(lingerMs = 0): void {
+    if (this.#losing === undefined) return;
+    this.#losing.timer?.cancel();
+    this.#losing = undefined;
     this.#inBackground(async () => {
       if (!this.#isAsking) return;
-      this.#isAsking = false;
-      await this.#delete();
+      if (lingerMs > 0) await this.#requests.ports.pause(lingerMs);
+      await this.#delete().finally(() => (this.#isAsking = false));
     });
   }
 
   /** Awaited before an append. Undefined if nobody is to go first. @throws the signal's reason */
   pause(): Promise<void> | undefined {
-    return this.#requests.clock.monotonicMs() < this.#pausedUntilMs ? this.#pause() : undefined;
+    return this.isPaused ? this.#pause() : undefined;
   }
 
   /** Resolves when no request about the hint is in flight. */
@@ -84,39 +147,81 @@ export class GiveWay {
 
   async #pause(): Promise<void> {
     const { clock, ports } = this.#requests;
-    while (clock.monotonicMs() < this.#pausedUntilMs) {
-      this.#inBackground(() => this.#look({ isPaused: true }));
-      await ports.pause(pausedLookEveryMs, this.#signal);
+    for (let looks = 0; this.isPaused; looks += 1) {
+      // Every other round only waits for the response.
+      if (looks % 2 === 1) this.#look();
+      await ports.pause(this.#msOf(pausedLooks) / 2, this.#signal);
     }
+    this.#activeMs = clock.monotonicMs();
   }
 
-  #lookIfDue(frame: number): void {
+  #noteRace(): void {
+    const nowMs = this.#requests.clock.monotonicMs();
+    const wasIdle = this.#losing === undefined && nowMs - this.#activeMs > this.#msOf(idleAfter);
+    if (wasIdle) this.#winsSinceIdle = 0;
+    this.#activeMs = nowMs;
+  }
+
+  #becomeDue(losing: Losing): void {
+    const now = this.#requests.clock.wallMs();
+    if (losing.dueAt <= now) return;
+    losing.dueAt = now;
+    this.#askAfter(losing, 0);
+  }
+
+  /** A timer asks, because a distant writer may read for seconds before it can lose again. */
+  #askAfter(losing: Losing, delayMs: number): void {
+    losing.timer?.cancel();
+    losing.timer = this.#requests.clock.schedule(Math.max(0, delayMs) + 1, () => {
+      if (this.#signal.aborted) return;
+      this.#look();
+      this.#askAfter(losing, askerLooksMs);
+    });
+  }
+
+  #lookIfDue(frame: number, span: Span): void {
     const ms = this.#requests.clock.monotonicMs();
     this.#looked ??= { ms, frame };
-    const sinceMs = ms - Math.max(this.#looked.ms, this.#pausedUntilMs);
-    if (sinceMs < lookEveryMs) return;
+    const sinceMs = ms - this.#looked.ms;
+    if (sinceMs < this.#msOf(span) || ms < this.#pausedUntilMs + unpausedMs) return;
     const isBusy = frame - this.#looked.frame >= (busyFramesPerSecondMin * sinceMs) / 1000;
     this.#looked = { ms, frame };
-    if (isBusy || this.losingMs > 0) this.#inBackground(() => this.#look({ isPaused: false }));
+    if (isBusy) this.#look();
   }
 
-  async #look({ isPaused }: { readonly isPaused: boolean }): Promise<void> {
-    const { clock } = this.#requests;
-    if (isPaused && clock.monotonicMs() >= this.#pausedUntilMs) return;
-    const { at, blob } = await this.#requests.ports.blobs.get(hintName, undefined, this.#signal);
-    const isCurrent = blob !== undefined && at - blob.written <= hintMsMax;
+  #look(): void {
+    if (this.#isLooking) return;
+    this.#isLooking = true;
+    this.#inBackground(() => this.#obeyOrAsk().finally(() => (this.#isLooking = false)));
+  }
+
+  async #obeyOrAsk(): Promise<void> {
+    const { clock, ports } = this.#requests;
+    const sentMs = clock.monotonicMs();
+    const { at, blob } = await ports.blobs.get(hintName, undefined, this.#signal);
+    const nowMs = clock.monotonicMs();
+    this.#tripMs = Math.min(this.#tripMs, nowMs - sentMs);
+    const isCurrent = blob !== undefined && Math.abs(at - blob.written) <= hintMsMax;
     const askedSince = isCurrent ? Number(blob.bytes.toString()) : Number.NaN;
-    const ownSince = this.#losingSince;
-    this.#isAsking = askedSince === ownSince;
-    if (askedSince < (ownSince ?? Infinity)) {
-      if (!isPaused) this.#pausedUntilMs = clock.monotonicMs() + pauseMsMax;
+    const dueAt = this.#losing?.dueAt ?? Infinity;
+    // A hint of this writer that it no longer needs is about to be deleted.
+    if (this.#isAsking && this.#losing === undefined) return;
+    this.#isAsking = askedSince === dueAt;
+    if (askedSince < dueAt) {
+      if (nowMs >= this.#pausedUntilMs + unpausedMs) this.#pausedUntilMs = nowMs + pauseMsMax;
       return;
     }
-    this.#pausedUntilMs = Math.min(this.#pausedUntilMs, clock.monotonicMs());
-    if (this.#isAsking || this.losingMs < lookEveryMs) return;
+    this.#pausedUntilMs = -Infinity;
+    if (this.#isAsking || clock.wallMs() < dueAt) return;
     if (blob !== undefined) await this.#delete();
-    const body = Buffer.from(String(ownSince));
+    const body = Buffer.from(String(dueAt));
     this.#isAsking = (await this.#requests.create(hintName, body, this.#signal)).made;
+  }
+
+  /** Before its first request is timed, a writer counts as 40 ms away. */
+  #msOf({ trips, msMin, msMax }: Span): number {
+    const tripMs = Number.isFinite(this.#tripMs) ? this.#tripMs : 40;
+    return Math.min(Math.max(msMin, trips * tripMs), msMax);
   }
 
   #delete(): Promise<void> {

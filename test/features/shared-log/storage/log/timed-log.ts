@@ -37,7 +37,7 @@ export class TimedLog {
   requests = { create: 0, get: 0, list: 0, delete: 0, frames: 0 };
   /** Nodes that start afterwards have channels. */
   channels: SimChannels | undefined;
-  readonly #latencyMs: number;
+  #latencyMs: number;
   #nodes = 0;
 
   constructor(latencyMs = 20) {
@@ -46,6 +46,21 @@ export class TimedLog {
 
   get trueMs(): number {
     return epochMs + this.scheduler.now;
+  }
+
+  /** Makes nodes with a round trip of their own. */
+  at(latencyMs: number): Pick<TimedLog, "command" | "standby"> {
+    const making = <T>(make: () => T): T => {
+      const usualMs = this.#latencyMs;
+      this.#latencyMs = latencyMs;
+      const made = make();
+      this.#latencyMs = usualMs;
+      return made;
+    };
+    return {
+      command: (...args) => making(() => this.command(...args)),
+      standby: () => making(() => this.standby()),
+    };
   }
 
   /** Lets time pass until `work` is done. */
@@ -128,8 +143,9 @@ export class TimedLog {
 
   #slowBlobs(): Blobs {
     const { blobs } = this;
+    const latencyMs = this.#latencyMs;
     const half = (): Promise<void> =>
-      this.scheduler.sleep((this.#latencyMs / 2) * this.rng.between(0.8, 1.2));
+      this.scheduler.sleep((latencyMs / 2) * this.rng.between(0.8, 1.2));
     const slow = async <T>(verb: keyof TimedLog["requests"], call: () => Promise<T>) => {
       this.requests[verb] += 1;
       await half();

@@ -1,0 +1,126 @@
+/** Busy writers on a bucket let a writer that keeps losing go first. */
+import { expect, test, vi } from "vitest";
+import { LogStore } from "../../../../../src/features/shared-log/storage/log/log-store.ts";
+import { LogOwned, type WriteBatch } from "../../../../../src/ports/store.ts";
+import { TimedLog } from "./timed-log.ts";
+
+const hintName = "turn-wanted";
+const distantMs = 150;
+
+/** The time limit of one attempt to renew a lease. */
+const attemptMs = 5_000;
+
+const put: WriteBatch = [{ kind: "put", name: "a", bytes: Buffer.of(1), when: { kind: "any" } }];
+
+/** Starts writers that never rest. Returns the virtual times of their writes so far. */
+async function startBusy(log: TimedLog, count = 1): Promise<number[]> {
+  const writtenMs: number[] = [];
+  const keepWriting = async (store: LogStore): Promise<void> => {
+    for (;;) {
+      await store.log.catchUp();
+      await store.getMany(["a"]);
+      await store.apply(put);
+      writtenMs.push(log.scheduler.now);
+    }
+  };
+  for (let left = count; left > 0; left -= 1) {
+    keepWriting(await log.command()).catch((error: unknown) => {
+      if (!(error instanceof LogOwned)) throw error;
+    });
+  }
+  await log.scheduler.sleep(1_000);
+  return writtenMs;
+}
+
+function longestGapMs(timesMs: readonly number[]): number {
+  return Math.max(...timesMs.map((ms, at) => ms - (timesMs[at - 1] ?? ms)));
+}
+
+/** A distant writer, beside busy ones. */
+async function crowd(count = 1) {
+  const log = new TimedLog(30);
+  const distant = await log.run(() => log.at(distantMs).command());
+  return { log, distant, writtenMs: await log.run(() => startBusy(log, count)) };
+}
+
+test.each([1, 5])("a distant writer gets its frame in time beside %i busy", async (count) => {
+  const { log, distant } = await crowd(count);
+  const { ms } = await log.measure(() => distant.apply(put));
+  expect(ms).toBeLessThan(attemptMs);
+});
+
+test("a distant server gets its claim through, and removes its hint", async () => {
+  const log = new TimedLog(30);
+  await log.run(() => startBusy(log));
+  const standby = log.at(distantMs).standby();
+  const taken = await log.run(() => standby.take({ node: "a", endpoints: [], leaseMs: 10_000 }));
+  expect(taken).toBeInstanceOf(LogStore);
+  expect(log.blobs.objects.has(hintName)).toBe(true);
+  await log.run(() => log.scheduler.sleep(1_000));
+  expect(log.blobs.objects.has(hintName)).toBe(false);
+});
+
+test("the hint is removed after a win, and the busy writer goes on", async () => {
+  const { log, distant, writtenMs } = await crowd();
+  await log.run(() => distant.apply(put));
+  expect(log.blobs.objects.has(hintName)).toBe(true);
+  const before = writtenMs.length;
+  await log.run(() => log.scheduler.sleep(1_500));
+  expect(log.blobs.objects.has(hintName)).toBe(false);
+  expect(writtenMs.length).toBeGreaterThan(before + 5);
+});
+
+test("closing waits until the hint is removed", async () => {
+  const { log, distant } = await crowd();
+  await log.run(() => distant.apply(put));
+  expect(log.blobs.objects.has(hintName)).toBe(true);
+  await log.run(() => distant.close());
+  expect(log.blobs.objects.has(hintName)).toBe(false);
+});
+
+test("a write that follows the asker's win at once need not ask again", async () => {
+  const { log, distant } = await crowd();
+  await log.run(() => distant.apply(put));
+  const { frames } = await log.measure(async () => {
+    await distant.log.catchUp();
+    await distant.apply(put);
+  });
+  expect(frames).toBe(1);
+});
+
+test("the hint of a dead writer stops the others once, for a bounded time", async () => {
+  const log = new TimedLog(30);
+  const writtenMs = await log.run(() => startBusy(log));
+  await log.blobs.create(hintName, Buffer.from(String(log.trueMs)));
+  await log.run(() => log.scheduler.sleep(6_000));
+  expect(longestGapMs(writtenMs)).toBeGreaterThan(2_000);
+  writtenMs.splice(0, writtenMs.length - 1);
+  await log.run(() => log.scheduler.sleep(6_000));
+  expect(longestGapMs([...writtenMs, log.scheduler.now])).toBeLessThan(200);
+});
+
+test.each([
+  { what: "garbage in it", text: "\u0000not a time", aheadMs: 0 },
+  { what: "a date far ahead of the store's clock", text: "1", aheadMs: 3_600_000 },
+])("a hint with $what stops nobody, and an asker replaces it", async ({ text, aheadMs }) => {
+  const { log, distant, writtenMs } = await crowd();
+  log.blobs.objects.set(hintName, { bytes: Buffer.from(text), written: log.trueMs + aheadMs });
+  await log.run(() => log.scheduler.sleep(1_500));
+  expect(longestGapMs([...writtenMs, log.scheduler.now])).toBeLessThan(200);
+  await log.run(() => distant.apply(put));
+  expect(log.blobs.objects.get(hintName)?.bytes.toString()).toMatch(/^\d{13}$/);
+});
+
+test("a short command makes no request about the hint, even if it loses a race", async () => {
+  const log = new TimedLog(30);
+  const [command, other] = await log.run(async () => [await log.command(), await log.command()]);
+  await log.run(() => other.apply(put));
+  const get = vi.spyOn(log.blobs, "get");
+  const requests = await log.measure(async () => {
+    await command.apply(put);
+    await command.apply(put);
+    await command.close();
+  });
+  expect(get.mock.calls.map(([name]) => name)).not.toContain(hintName);
+  expect(requests).toMatchObject({ create: 3, frames: 3, delete: 0 });
+});
