@@ -6,10 +6,15 @@ import type {
   Got,
   ListedBlob,
 } from "../../../src/features/shared-log/storage/blobs/blobs.ts";
+import {
+  framePrefix,
+  numberOfName,
+} from "../../../src/features/shared-log/storage/log/log-objects.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";
 import { lagMsMax } from "./log-faults.ts";
+import { TurnQueue } from "./turn-queue.ts";
 
 export interface BucketObject extends ListedBlob {
   readonly bytes: Buffer;
@@ -30,15 +35,19 @@ interface LateRequest {
 
 export class Bucket {
   objects = new Map<string, BucketObject>();
-  /** Like a database, it may lose its newest objects while in use, and checks conditions. */
-  failsOver = false;
+  /** A database checks conditions, has turns, and may lose its newest objects while in use. */
+  isDatabase = false;
+  /** False for a store that lists all names, also if the caller needs only the later ones. */
+  listsFromName = false;
+  pageSize: number;
+  highestFrameEver = 0;
+  readonly turns: TurnQueue;
   readonly watchers: BucketWatcher[] = [];
   readonly #scheduler: Scheduler;
   readonly #rng: Rng;
   readonly #tickMs: number;
   /** How far the clocks of the store's own machines differ. */
   readonly #spreadMs: number;
-  readonly #pageSize: number;
   readonly #lateRequests = new Set<LateRequest>();
   /** Deleted so recently that a listing may still show them. */
   #gone: { readonly object: BucketObject; readonly atMs: number }[] = [];
@@ -49,7 +58,8 @@ export class Bucket {
     this.#rng = rng;
     this.#tickMs = rng.pick([1, 1_000, 1_000]);
     this.#spreadMs = spreadMs;
-    this.#pageSize = rng.pick([8, 1_000]);
+    this.pageSize = rng.pick([8, 1_000]);
+    this.turns = new TurnQueue(scheduler);
   }
 
   /** What the store's clock showed, `agoMs` ago. */
@@ -79,6 +89,7 @@ export class Bucket {
     if (this.objects.has(name)) return false;
     const object = { name, bytes, written: this.clock(agoMs), sinceMs: this.#scheduler.now };
     this.objects.set(name, object);
+    this.highestFrameEver = Math.max(this.highestFrameEver, numberOfName(framePrefix, name) ?? 0);
     for (const watcher of this.watchers) watcher.created(object);
     return true;
   }
@@ -93,7 +104,7 @@ export class Bucket {
 
   /** Undefined if there is no condition, or this kind of store ignores it. */
   holds(condition: Condition | undefined): boolean | undefined {
-    if (!this.failsOver || condition === undefined) return undefined;
+    if (!this.isDatabase || condition === undefined) return undefined;
     const { same, present = [], absent = "" } = condition;
     if (same && !this.objects.get(same.name)?.bytes.includes(same.contains)) return false;
     return present.every((name) => this.objects.has(name)) && !this.objects.has(absent);
@@ -109,7 +120,7 @@ export class Bucket {
       .filter(({ name }) => name.startsWith(prefix) && name > (after ?? ""))
       .filter(({ sinceMs }) => sinceMs <= thenMs)
       .sort((one, other) => (one.name < other.name ? -1 : 1));
-    const page = found.slice(0, this.#pageSize);
+    const page = found.slice(0, this.pageSize);
     const blobs: ListedBlob[] = [];
     for (const { name, written } of page) {
       blobs.splice(this.#rng.below(blobs.length + 1), 0, { name, written });

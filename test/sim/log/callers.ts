@@ -53,8 +53,8 @@ export class Callers {
   }
 
   /** One call of any kind. Never rejects. */
-  async call(): Promise<void> {
-    const { rng, store, violate, note } = this.#dependencies;
+  call(): Promise<void> {
+    const { rng, store } = this.#dependencies;
     const own = store.capabilities.exclusive ? 1 : 0;
     const weights = {
       read: 4,
@@ -64,8 +64,14 @@ export class Callers {
       readFromCache: 4 * own,
       sweep: own,
     };
+    return this.checked(() => this[rng.weighted(weights)]());
+  }
+
+  /** Never rejects. */
+  async checked(call: () => Promise<unknown>): Promise<void> {
+    const { store, violate, note } = this.#dependencies;
     try {
-      await this[rng.weighted(weights)]();
+      await call();
     } catch (error) {
       note(`fails: ${String(error)}`);
       if (!isExpected(error)) violate("L09 failures", String(error));
@@ -104,9 +110,24 @@ export class Callers {
     return this.#apply((id) => keyIndexes.map((keyIndex) => step(id, keyIndex)));
   }
 
-  /** Replaces the file's body, sometimes so slowly that others take the upload for abandoned. */
-  async upload(): Promise<void> {
-    const { store, rng, pause, newName } = this.#dependencies;
+  /** Writes many frames. Most change one key, so that the others keep their earlier changes. */
+  async burst(frames: number): Promise<void> {
+    const { store, rng } = this.#dependencies;
+    for (let left = frames; left > 0; left -= 1) {
+      if (rng.chance(0.04)) await this.write();
+      await this.#apply((id) => [
+        { kind: "put", name: "a", bytes: Buffer.from(id), when: { kind: "any" } },
+      ]);
+    }
+    if (store.capabilities.exclusive) await this.sweep();
+  }
+
+  /**
+   * Replaces the file's body, sometimes so slowly that others take the upload for abandoned.
+   * @param meanwhile runs between the upload and the batch that names it
+   */
+  async upload(meanwhile = (): Promise<void> => this.#dawdle()): Promise<void> {
+    const { store, newName } = this.#dependencies;
     const name = newName();
     async function* source(): AsyncGenerator<Uint8Array> {
       yield Buffer.from(name);
@@ -115,12 +136,7 @@ export class Callers {
     try {
       await this.#begin();
       await store.putStream(name, source());
-      for (let polls = rng.chance(0.25) ? rng.below(14) : 0; polls > 0; polls -= 1) {
-        await pause(shortTimes.trustMs / 3);
-        await this.read().catch((error: unknown) => {
-          if (!(error instanceof LogOwned)) throw error;
-        });
-      }
+      await meanwhile();
       const old = (await this.read()).at(-1);
       const when = unchanged(old?.tag);
       const isNamed = await this.#apply((id) => [
@@ -153,6 +169,16 @@ export class Callers {
     const idle = names.filter((name) => !this.#uploads.has(name));
     const named = bodyIn(textOf((await this.read()).at(-1)?.bytes));
     for (const name of idle) if (name !== named) await store.deleteStream(name);
+  }
+
+  async #dawdle(): Promise<void> {
+    const { rng, pause } = this.#dependencies;
+    for (let polls = rng.chance(0.25) ? rng.below(14) : 0; polls > 0; polls -= 1) {
+      await pause(shortTimes.trustMs / 3);
+      await this.read().catch((error: unknown) => {
+        if (!(error instanceof LogOwned)) throw error;
+      });
+    }
   }
 
   async #apply(make: (id: string) => WriteBatch): Promise<boolean> {

@@ -1,10 +1,13 @@
 /**
  * One run of a process, from its start to its death: a server that takes the log whenever it may,
- * or a series of commands.
+ * a series of commands, or a quiet program that falls far behind between its calls.
  */
 
 import type { LogPosition } from "../../../src/features/shared-log/storage/log/log-frame.ts";
-import type { LogNode } from "../../../src/features/shared-log/storage/log/log-handle.ts";
+import type {
+  LogHandle,
+  LogNode,
+} from "../../../src/features/shared-log/storage/log/log-handle.ts";
 import type { LogStore } from "../../../src/features/shared-log/storage/log/log-store.ts";
 import { LogOwned } from "../../../src/ports/store.ts";
 import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
@@ -27,6 +30,8 @@ const storeClockErrorMs = 2_000;
 
 const beforeCreate = async (): Promise<undefined> => undefined;
 
+export type Role = "server" | "command" | "quiet";
+
 export class Incarnation {
   /** Calls, openings and closings that have not ended yet. */
   readonly pending = new Set<Promise<unknown>>();
@@ -38,6 +43,10 @@ export class Incarnation {
   readonly #loaded: Promise<void>;
   /** The simulation's failovers when the last opening began. */
   #failovers: number;
+  /** Makes the store lose the last frame that this process wrote before it became quiet. */
+  #failOver: (() => void) | undefined;
+  /** Set while a store is open. */
+  burst: (() => void) | undefined;
 
   constructor(
     simulation: LogSimulation,
@@ -52,6 +61,7 @@ export class Incarnation {
     const rng = simulation.rng.fork("life");
     this.#rng = rng;
     const { process, link } = machine;
+    link.isSpared = false;
     const note = (text: string): void => this.#note(text);
     const random = simRandom(rng.fork("random"), simulation.count());
     const ports = simPorts(
@@ -65,6 +75,10 @@ export class Incarnation {
     note(`starts with a cache of frame ${cache?.position.number ?? 0}`);
   }
 
+  get writer(): string {
+    return this.#node.writer;
+  }
+
   cache(): Cache {
     const { replica } = this.#node;
     const { objects } = replica.scan("", { limit: 1_000 });
@@ -73,7 +87,7 @@ export class Incarnation {
   }
 
   /** Runs until the process is killed. */
-  async run(role: "server" | "command"): Promise<never> {
+  async run(role: Role): Promise<never> {
     await this.#loaded;
     const standby = new this.#simulation.code.LogStandby(this.#node, beforeCreate);
     const claim = { node: this.#name, endpoints: [], leaseMs };
@@ -85,6 +99,7 @@ export class Incarnation {
         const opening = role === "server" ? standby.take(claim) : this.#open(catchesUp);
         const got = await this.#watched(opening);
         if (got instanceof LogOwned) this.#checkWait(got, sinceMs);
+        else if (role === "quiet") await this.#useRarely(got, catchesUp);
         else {
           await this.#use(got, catchesUp);
           // A server that came back at once would leave commands no time.
@@ -113,7 +128,52 @@ export class Incarnation {
   async #open(catchesUp: boolean): Promise<LogStore> {
     const { CommandWriter, LogStore, unwrapOutcomeUnknown, openHandle } = this.#simulation.code;
     const handle = await unwrapOutcomeUnknown(openHandle(this.#node, { beforeCreate }));
+    this.#watchSkips(handle);
     return new LogStore(new CommandWriter(handle, catchesUp), { onClosed: async () => {} });
+  }
+
+  /** Aims faults at a handle that catches up from a checkpoint, and checks its replica then. */
+  #watchSkips(handle: LogHandle): void {
+    const { faults, skips, truth } = this.#simulation;
+    const { skipAhead } = handle;
+    handle.skipAhead = async () => {
+      const from = handle.position.number;
+      const failovers = this.#simulation.failovers;
+      if (faults.strikes("stalls-in-skip")) {
+        this.#failOver?.();
+        this.#simulation.askForBurst();
+        await this.#pause(this.#rng.between(0, leaseMs));
+      }
+      await skipAhead?.().finally(() => {
+        if (this.#simulation.failovers !== failovers) skips["failovers in a skip"] += 1;
+        if (handle.position.number === from) skips["refused skips"] += 1;
+      });
+      const { position, entries } = this.cache();
+      if (position.number === from) return;
+      this.#note(`skips from frame ${from} to ${position.number}`);
+      skips.skips += 1;
+      const skipped = truth.frames.slice(from, position.number);
+      if (skipped.some(({ kind }) => kind === "claim")) skips["skips over a claim"] += 1;
+      truth.checkReplica(this.#name, position, entries);
+    };
+  }
+
+  /** Others write a burst of frames during most pauses, which may be in the middle of an upload. */
+  async #useRarely(store: LogStore, catchesUp: boolean): Promise<void> {
+    const rng = this.#rng;
+    const callers = this.#callers(store, catchesUp);
+    const writeAndRest = async (): Promise<void> => {
+      this.#failOver = this.#simulation.prepareFailover();
+      await callers.write();
+      this.#simulation.askForBurst();
+      await this.#pause(rng.between(0.15, 0.8) * shortTimes.trustMs);
+    };
+    for (let left = rng.pick([2, 8]); left > 0 && !store.log.ended.aborted; left -= 1) {
+      const call = rng.chance(0.2) ? () => callers.upload(writeAndRest) : writeAndRest;
+      await this.#watched(callers.checked(call));
+      await this.#watched(callers.checked(() => callers.read()));
+    }
+    await this.#watched(store.close());
   }
 
   /** Calls go on while the store closes, as they do in a server that is stopped. */
@@ -141,10 +201,20 @@ export class Incarnation {
     const echo = (): void =>
       process.deliver(life, () => isClosed || void this.#watched(callers.call()));
     this.#simulation.listeners.set(this.#name, echo);
+    this.burst = () => process.deliver(life, () => void this.#watched(this.#burst(callers)));
     await over.promise;
+    this.burst = undefined;
     this.#note("closes");
     await this.#watched(store.close());
     isClosed = true;
+  }
+
+  /** With faults of its requests, a burst would take longer than a handle is trusted. */
+  async #burst(callers: Callers): Promise<void> {
+    const { link } = this.#machine;
+    link.isSpared = true;
+    await callers.checked(() => callers.burst(this.#rng.pick([70, 70, 100])));
+    link.isSpared = false;
   }
 
   #callers(store: LogStore, catchesUp: boolean): Callers {

@@ -45,7 +45,7 @@ const bodyPrefix = `${internalPrefix}body/`;
 export class LogCluster {
   readonly code: LogCode;
   readonly bucket: Bucket;
-  /** Half of the runs have a service with notifications. */
+  /** Half of the runs have a database, with notifications and turns. */
   readonly channels: SimChannels | undefined;
   readonly faults: LogFaults;
   readonly violate: Violate;
@@ -75,6 +75,7 @@ export class LogCluster {
     this.#isEncrypted = rng.chance(0.25);
     const ofChannels = parts.rng.fork("channels");
     if (ofChannels.chance(0.5)) this.channels = new SimChannels(scheduler, unreliably(ofChannels));
+    this.bucket.isDatabase = this.channels !== undefined;
     // Mirroring waits for nothing outside, so it is over before the next event.
     let mirrored = Promise.resolve();
     new LogTruth(this.bucket, violate).onFrame = (frame) => {

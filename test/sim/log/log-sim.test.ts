@@ -17,6 +17,25 @@ test("the same seed gives the same trace, also in a copy of the source", async (
   });
 });
 
+test("turns, and skips to a checkpoint, really happen with their faults", async () => {
+  const missing = new Set([
+    "turns",
+    "silent turns",
+    "skips",
+    "refused skips",
+    "failovers in a skip",
+  ]);
+  const faults = ["stalls-in-turn", "stalls-in-skip"] as const;
+  const focus = { faults, serverShare: 0.3, failsOver: true, hasQuietHost: true };
+  for (const seed of seedsFrom(1, 50)) {
+    const { counts, violations } = await runLogSeed(seed, { focus });
+    expect(violations, `seed ${seed}`).toEqual([]);
+    for (const name of missing) if (counts[name]) missing.delete(name);
+    if (missing.size === 0) break;
+  }
+  expect([...missing]).toEqual([]);
+});
+
 test.each(logMutants)("found within the budget: $name", async (mutant) => {
   const report = await search(mutant);
   expect(report).toBeDefined();

@@ -10,6 +10,7 @@ import {
 import {
   decodeLogFrame,
   type LogFrame,
+  type LogPosition,
 } from "../../../src/features/shared-log/storage/log/log-frame.ts";
 import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
 import type { Bucket, BucketObject } from "./bucket.ts";
@@ -37,6 +38,26 @@ export class LogTruth {
   constructor(bucket: Bucket, violate: Violate) {
     this.#violate = violate;
     bucket.watchers.push({ created: (object) => this.#created(object), deleted: () => {} });
+  }
+
+  /** A replica of frames that the store has lost is not checked. */
+  checkReplica(who: string, { number, id }: LogPosition, entries: readonly JournalEntry[]): void {
+    if (this.frames[number - 1]?.id !== id) return;
+    const records = this.#recordsAfter(number);
+    const isEqual = entries.every((entry) => isSame(entry, records.get(entry.name)));
+    if (isEqual && entries.length === records.size) return;
+    this.#violate("L11 replicas", `the replica of ${who} differs from the log up to ${number}`);
+  }
+
+  #recordsAfter(number: number): Map<string, JournalEntry> {
+    const records = new Map<string, JournalEntry>();
+    for (const { entries } of this.frames.slice(0, number)) {
+      for (const entry of entries) {
+        if (entry.bytes === undefined) records.delete(entry.name);
+        else records.set(entry.name, entry);
+      }
+    }
+    return records;
   }
 
   #created(object: BucketObject): void {
@@ -70,13 +91,7 @@ export class LogTruth {
   async #checkCheckpoint(number: number, { name, bytes }: BucketObject): Promise<void> {
     this.checkpoints += 1;
     const frame = this.frames[number - 1];
-    const records = new Map<string, JournalEntry>();
-    for (const { entries } of this.frames.slice(0, number)) {
-      for (const entry of entries) {
-        if (entry.bytes === undefined) records.delete(entry.name);
-        else records.set(entry.name, entry);
-      }
-    }
+    const records = this.#recordsAfter(number);
     const { position, end } = decodeCheckpointHead(bytes, name);
     let isEqual = position.id === frame?.id && position.seq === frame.seq;
     isEqual &&= position.owner?.writer === frame?.owner;

@@ -24,12 +24,13 @@ export interface LogMutant {
 const create = "const created = await requests.create(name, bytes, signal, when);";
 const isTrusted = "at - this.#confirmedAt <";
 const failingOver: Focus = { faults: ["upload-slow"], serverShare: 0.3, failsOver: true };
+const fallingBehind: Focus = { faults: [], serverShare: 0, hasQuietHost: true };
 
 export const logMutants: readonly LogMutant[] = [
   {
     name: "repeat",
     bug: "each attempt at a number sends a new frame",
-    seed: 5,
+    seed: 8,
     patches: [
       [
         "log-handle",
@@ -56,7 +57,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "frameId",
     bug: "a frame is taken for one's own by its writer",
-    seed: 33,
+    seed: 37,
     focus: { faults: ["lands-late", "request-lost", "crash"], serverShare: 1 },
     patches: [["log-handle", "frame.id === sent?.id", "frame.writer === sent?.writer"]],
     setupBug: { writesUnderName: true },
@@ -64,7 +65,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "redecide",
     bug: "a batch keeps its result after a lost race",
-    seed: 2,
+    seed: 3,
     patches: [["log-writer", "= firstFailingStep(", "= queued.step ??= firstFailingStep("]],
   },
   {
@@ -76,7 +77,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "end",
     bug: "every frame that is read keeps the handle from becoming stale",
-    seed: 15,
+    seed: 17,
     focus: { faults: ["link-crawls"], serverShare: 0.3 },
     patches: [["log-handle", isTrusted, "-this.#confirmedAt + (this.#confirmedAt = at) <"]],
   },
@@ -90,7 +91,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "newest",
     bug: "a cache is used although a checkpoint is newer",
-    seed: 40,
+    seed: 65,
     focus: { faults: ["crash", "lands-late"], serverShare: 0.3 },
     patches: [["open-handle", "Math.max(1, newest)", "1"]],
   },
@@ -120,20 +121,20 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "keep",
     bug: "garbage collection deletes behind a checkpoint of any age",
-    seed: 2,
+    seed: 3,
     patches: [["log-maintenance", "at - written > requests.ports.times.keepMs", "true"]],
   },
   {
     name: "visible",
     bug: "a checkpoint is dated from the beginning of an upload that may take any time",
-    seed: 32,
+    seed: 71,
     focus: { faults: ["upload-slow", "listing-lags", "request-slow", "crash"], serverShare: 0.6 },
     setupBug: { hasEndlessUploads: true },
   },
   {
     name: "lastStays",
     bug: "garbage collection also deletes the first retained checkpoint",
-    seed: 20,
+    seed: 23,
     patches: [
       [
         "log-maintenance",
@@ -145,20 +146,20 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "silence",
     bug: "a server claims the log although its owner is not silent",
-    seed: 7,
+    seed: 8,
     patches: [["log-standby", "!this.#mayReplace(owned, claim)", "false"]],
   },
   {
     name: "ask",
     bug: "a command serves reads while a server owns the log",
-    seed: 10,
+    seed: 17,
     focus: { faults: ["answer-slow"], serverShare: 0.5 },
     patches: [["command-writer", "const owned =", "waiting?.resolve(); const owned ="]],
   },
   {
     name: "fromBegin",
     bug: "an owner's lease runs from the response to its append",
-    seed: 3,
+    seed: 4,
     focus: { faults: ["stalls-in-write"], serverShare: 0.6 },
     patches: [
       [
@@ -171,7 +172,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "refusal",
     bug: "an owner reports a conflict without its lease",
-    seed: 14,
+    seed: 18,
     focus: { faults: ["sleep"], serverShare: 0.6 },
     patches: [
       ["owner-writer", "!prepared.needsFrame && this.isLeaseValid()", "!prepared.needsFrame"],
@@ -180,20 +181,20 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "quiet",
     bug: "an owner goes on reading while its release is in flight",
-    seed: 3,
+    seed: 4,
     focus: { faults: ["answer-slow"], serverShare: 0.6 },
     patches: [["owner-writer", "    this.#stopReading();\n", "this.#timer?.cancel();"]],
   },
   {
     name: "afresh",
     bug: "a node that has to open anew says that its last frame is not committed",
-    seed: 17,
+    seed: 22,
     patches: [["log-writer", "if (mayHaveCommitted)", "if (false)"]],
   },
   {
     name: "forget",
     bug: "a writer goes on although a frame has a tombstone for its upload",
-    seed: 5,
+    seed: 8,
     focus: { faults: [], serverShare: 0 },
     patches: [["log-bodies", "this.#unrecordedUploads().has(idIn(name))", "false"]],
   },
@@ -207,7 +208,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "owner stays",
     bug: "an owner keeps what it knows after a frame of somebody else",
-    seed: 1,
+    seed: 2,
     focus: { faults: ["sleep"], serverShare: 0.6 },
     patches: [
       ["owner-writer", "throw handle.end(this.#passiveError(`", "void (this.#passiveError(`"],
@@ -216,7 +217,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "no look",
     bug: "a refused create is taken for a lost race without a poll",
-    seed: 1,
+    seed: 2,
     patches: [["log-handle", create, `${create} if (!created.made) return false;`]],
   },
   {
@@ -234,7 +235,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "Retry-After",
     bug: "the rest of an owner's lease is computed with the machine's wall clock",
-    seed: 5,
+    seed: 8,
     patches: [
       [
         "log-handle",
@@ -258,7 +259,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "owner's sweep",
     bug: "a command names its upload although a server has owned the store meanwhile",
-    seed: 14,
+    seed: 17,
     focus: { faults: [], serverShare: 0.4 },
     patches: [["log-bodies", 'kind === "claim" &&', "false &&"]],
   },
@@ -279,7 +280,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "lost body",
     bug: "a frame refers to a body that the store has lost",
-    seed: 13,
+    seed: 16,
     focus: failingOver,
     patches: [["failover-checks", "present: [...this.#parts]", "present: []"]],
   },
@@ -289,6 +290,47 @@ export const logMutants: readonly LogMutant[] = [
     seed: 1,
     focus: failingOver,
     patches: [["log-maintenance", "stillHas(this.#handle.position)", "{}"]],
+  },
+  {
+    name: "skipped deletions",
+    bug: "a handle that skips to a checkpoint keeps the records that were deleted",
+    seed: 1,
+    focus: fallingBehind,
+    patches: [["read-checkpoint", ", ...deletions]", "]"]],
+  },
+  {
+    name: "skipped write",
+    bug: "a handle that skips to a checkpoint misses the first write after its own frame",
+    seed: 2,
+    focus: fallingBehind,
+    patches: [["read-checkpoint", "seq <= knownSeq", "seq <= knownSeq + 1"]],
+  },
+  {
+    name: "skipped failover",
+    bug: "a handle skips to a checkpoint of another history",
+    seed: 14,
+    focus: { ...fallingBehind, faults: ["stalls-in-skip"], failsOver: true },
+    patches: [["read-checkpoint", "got.holds === false", "false"]],
+  },
+  {
+    name: "skipped claim",
+    bug: "a handle that has uploaded skips frames, among which is a server's claim",
+    seed: 15,
+    focus: { ...fallingBehind, serverShare: 1 },
+    patches: [["log-bodies", "() => this.#maySkip()", "() => true"]],
+  },
+  {
+    name: "cut tail",
+    bug: "a response that ends at its limit is taken for the tail of the log",
+    seed: 1,
+    focus: { faults: ["tail-cut"], serverShare: 0, failsOver: true },
+    patches: [
+      [
+        "log-requests",
+        "return frames;",
+        "return [...frames, { at: frames[0].at, blob: undefined }];",
+      ],
+    ],
   },
   {
     name: "time",

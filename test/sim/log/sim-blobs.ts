@@ -15,7 +15,8 @@ import { wholeBody } from "../response.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import type { Bucket } from "./bucket.ts";
-import { type LogFaults, lagMsMax, leaseMs, shortTimes } from "./log-faults.ts";
+import { type LogFault, type LogFaults, lagMsMax, leaseMs, shortTimes } from "./log-faults.ts";
+import { SimTurns } from "./sim-turns.ts";
 
 /**
  * A machine's connection to the store. While it crawls, each request nearly makes a handle stale.
@@ -23,7 +24,16 @@ import { type LogFaults, lagMsMax, leaseMs, shortTimes } from "./log-faults.ts";
 export interface StoreLink {
   state: "works" | "cut" | "crawls";
   /** Called as an object is sent. */
-  onCreate?: () => void;
+  onCreate?: (name: string) => void;
+  /** Called as a turn of this machine begins at the store. */
+  onTurn?: () => void;
+  onRequest?: () => void;
+  /** Without it, each direction takes 1 to 20 ms. */
+  readonly roundTripMs?: number;
+  /** What the store needs to make an object durable. */
+  readonly syncMs?: number;
+  /** While it is true, no request is lost or slow. */
+  isSpared?: boolean;
 }
 
 export interface SimBlobsDependencies {
@@ -38,11 +48,13 @@ export interface SimBlobsDependencies {
   readonly hasEndlessUploads?: boolean | undefined;
 }
 
-interface Request<Result> {
-  readonly verb: "create" | "get" | "list" | "delete";
+export interface SimRequest<Result> {
+  readonly verb: "create" | "get" | "list" | "delete" | "take" | "end";
   readonly name: string;
   readonly signal: AbortSignal | undefined;
   readonly uploadMs?: number;
+  /** Called on arrival, if the store may let the request wait or refuse it. */
+  waitFor?(begin: () => void, refuse: () => void): void;
   land(): Result;
 }
 
@@ -53,12 +65,14 @@ export class SimBlobs implements Blobs {
   readonly #dependencies: SimBlobsDependencies;
   readonly #life: number;
   readonly confirm?: NonNullable<Blobs["confirm"]>;
+  readonly turns?: SimTurns;
 
   constructor(dependencies: SimBlobsDependencies) {
     this.#dependencies = dependencies;
     this.#life = dependencies.process.life;
     const { bucket } = dependencies;
-    if (!bucket.failsOver) return;
+    if (!bucket.isDatabase) return;
+    this.turns = new SimTurns(dependencies, bucket.turns, (request) => this.#send(request));
     this.confirm = (condition, signal) =>
       this.#send({ verb: "get", name: "", signal, land: () => bucket.holds(condition) === true });
   }
@@ -75,14 +89,17 @@ export class SimBlobs implements Blobs {
     const isSlow = !name.startsWith("log/") && faults.strikes("upload-slow");
     const isEndless = hasEndlessUploads && name.startsWith("checkpoint/");
     const uploadMs = isSlow ? rng.between(0, isEndless ? 2 * shortTimes.keepMs : lagMsMax) : 0;
+    const { syncMs = 0 } = this.#dependencies.link;
     const land = (): Created => {
       if (bucket.holds(when) === false) return { made: false, why: "refused", isRefused: true };
       const made = bucket.create(name, bytes, uploadMs);
       note(`${made ? "created" : "found taken"} ${name}`);
       return made ? { made, at: bucket.clock() } : { made, why: "412" };
     };
-    this.#dependencies.link.onCreate?.();
-    const sending = this.#send({ verb: "create", name, signal, uploadMs, land });
+    this.#dependencies.link.onCreate?.(name);
+    const request = { verb: "create", name, signal, uploadMs: uploadMs + syncMs, land } as const;
+    const sending =
+      this.turns && name.startsWith("log/") ? this.turns.commit(request) : this.#send(request);
     return sending.catch((): Created => ({ made: false, why: "no answer" }));
   }
 
@@ -95,12 +112,12 @@ export class SimBlobs implements Blobs {
     return this.#send({ verb: "get", name, signal, land });
   }
 
-  list(prefix: string, next?: string, signal?: AbortSignal): Promise<BlobPage> {
+  list(prefix: string, next?: string, signal?: AbortSignal, after?: string): Promise<BlobPage> {
     const { bucket, faults, rng, note } = this.#dependencies;
     const lagMs = faults.strikes("listing-lags") ? rng.between(0, lagMsMax) : 0;
     const land = (): BlobPage => {
       note(`listed ${prefix}`);
-      return bucket.list(prefix, next, lagMs);
+      return bucket.list(prefix, next ?? (bucket.listsFromName ? after : undefined), lagMs);
     };
     return this.#send({ verb: "list", name: prefix, signal, land });
   }
@@ -124,10 +141,12 @@ export class SimBlobs implements Blobs {
   async close(): Promise<void> {}
 
   /** What was sent lands whatever becomes of its sender. */
-  #send<Result>({ verb, name, signal, uploadMs = 0, land }: Request<Result>): Promise<Result> {
+  #send<Result>(request: SimRequest<Result>): Promise<Result> {
+    const { verb, name, signal, uploadMs = 0, land, waitFor = (begin) => begin() } = request;
     const { bucket, scheduler, process, link, faults, rng, note } = this.#dependencies;
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
+      link.onRequest?.();
       const abort = (): void => reject(signal?.reason);
       signal?.addEventListener("abort", abort);
       const reply = (delayMs: number, settle: () => void): void => {
@@ -138,28 +157,37 @@ export class SimBlobs implements Blobs {
           }),
         );
       };
-      const fault =
-        link.state === "cut" ? "cut" : requestFaults.find((kind) => faults.strikes(kind));
+      const fail = (delayMs: number, why: string): void =>
+        reply(delayMs, () => reject(new StoreFailure("unavailable", `${name}: ${why}`)));
+      const strikes = (kind: LogFault): boolean => !link.isSpared && faults.strikes(kind);
+      const fault = link.state === "cut" ? "cut" : requestFaults.find(strikes);
       if (fault === undefined) {
         const crawlMs = link.state === "crawls" ? rng.between(0.6, 0.95) * shortTimes.trustMs : 0;
-        bucket.arrive(crawlMs + uploadMs + this.#tripMs("request-slow"), () => {
+        const begin = (): void => {
           const result = land();
           reply(this.#tripMs("answer-slow"), () => resolve(result));
-        });
+        };
+        const refuse = (): void => fail(this.#tripMs("answer-slow"), "refused");
+        bucket.arrive(crawlMs + uploadMs + this.#tripMs("request-slow"), () =>
+          waitFor(begin, refuse),
+        );
         return;
       }
       note(`${fault}: ${verb} ${name}`);
-      const changes = verb === "create" || verb === "delete";
-      if (changes && fault === "answer-lost") bucket.arrive(uploadMs + rng.between(1, 20), land);
-      if (changes && fault === "lands-late") bucket.arriveLate(name, this.#anyTimeMs(), land);
-      const waitMs = fault === "throttled" ? 20 : rng.pick([30, 500, 3_000]);
-      reply(waitMs, () => reject(new StoreFailure("unavailable", `${name}: ${fault}`)));
+      const changes = verb !== "get" && verb !== "list";
+      const landUnheard = (): void => waitFor(land, () => {});
+      if (changes && fault === "answer-lost")
+        bucket.arrive(uploadMs + rng.between(1, 20), landUnheard);
+      if (changes && fault === "lands-late")
+        bucket.arriveLate(name, this.#anyTimeMs(), landUnheard);
+      fail(fault === "throttled" ? 20 : rng.pick([30, 500, 3_000]), fault);
     });
   }
 
   #tripMs(slow: "request-slow" | "answer-slow"): number {
-    const { faults, rng } = this.#dependencies;
-    if (!faults.strikes(slow)) return rng.between(1, 20);
+    const { faults, link, rng } = this.#dependencies;
+    if (link.roundTripMs !== undefined) return (link.roundTripMs / 2) * rng.between(0.8, 1.2);
+    if (link.isSpared || !faults.strikes(slow)) return rng.between(1, 20);
     return rng.between(0, rng.pick([1_000, 4_000, 1.5 * leaseMs]));
   }
 

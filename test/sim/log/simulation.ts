@@ -28,6 +28,7 @@ export interface Focus {
   readonly faults: readonly LogFault[];
   readonly serverShare: number;
   readonly failsOver?: boolean;
+  readonly hasQuietHost?: boolean;
 }
 
 export interface LogOptions {
@@ -45,11 +46,14 @@ export interface LogReport extends Replayed {
 interface Host {
   readonly name: string;
   readonly machine: Machine;
+  readonly isQuiet: boolean;
   life?: Incarnation;
 }
 
 const faultyMs = 6 * shortTimes.keepMs;
 const roundMs = 4_000;
+/** Each burst costs about as much as the rest of a run. */
+const burstsMax = 5;
 const pauseKinds = ["freeze", "sleep", "clocks-stop"] as const;
 
 export class LogSimulation {
@@ -68,6 +72,13 @@ export class LogSimulation {
   isFaultFree = false;
   /** How often the store has lost its newest objects under running processes. */
   failovers = 0;
+  /** What became of the handles that were far behind. */
+  readonly skips = {
+    skips: 0,
+    "skips over a claim": 0,
+    "refused skips": 0,
+    "failovers in a skip": 0,
+  };
   readonly #hosts: readonly Host[];
   readonly #serverShare: number;
   /** All that processes have ever left behind, oldest first. */
@@ -75,6 +86,8 @@ export class LogSimulation {
   #setBack: (() => void) | undefined;
   #setBacks = 0;
   #count = 0;
+  #bursts = 0;
+  #isBurstDue = false;
 
   constructor(seed: number, options: LogOptions) {
     const rng = new Rng(seed, "log simulation");
@@ -86,7 +99,8 @@ export class LogSimulation {
     this.scheduler = new Scheduler(rng.fork("ties"));
     this.faults = drawLogFaults(rng, options.focus?.faults);
     this.bucket = new Bucket(this.scheduler, rng.fork("bucket"));
-    this.bucket.failsOver = options.focus ? options.focus.failsOver === true : seed % 4 === 0;
+    this.bucket.isDatabase = options.focus ? options.focus.failsOver === true : seed % 4 === 0;
+    this.bucket.listsFromName = this.bucket.isDatabase || seed % 2 === 1;
     this.truth = new LogTruth(this.bucket, violate);
     this.oracle = new Oracle(this.bucket, this.truth, violate);
     this.#serverShare = options.focus?.serverShare ?? rng.pick([0, 0.3, 0.6, 1]);
@@ -96,8 +110,11 @@ export class LogSimulation {
         if (rng.chance(echoShare)) this.scheduler.after(rng.between(0, 5), echo);
       }
     };
-    this.#hosts = Array.from({ length: rng.pick([2, 3, 3, 4]) }, (_, number) => ({
+    const busyHosts = rng.pick([2, 3, 3, 4]);
+    const hasQuietHost = options.focus ? options.focus.hasQuietHost === true : seed % 3 === 0;
+    this.#hosts = Array.from({ length: busyHosts + Number(hasQuietHost) }, (_, number) => ({
       name: `n${number}`,
+      isQuiet: number === busyHosts,
       machine: new Machine(this.scheduler, rng),
     }));
   }
@@ -121,26 +138,58 @@ export class LogSimulation {
     for (const host of this.#hosts) {
       this.#start(host, undefined);
       this.#round(host);
-      host.machine.link.onCreate = () => {
-        if (!this.faults.strikes("stalls-in-write")) return;
+      const stallOn = (fault: LogFault) => (): void => {
+        if (!this.faults.strikes(fault)) return;
         this.#later(0, () => this.#pause(host, this.rng.pick(pauseKinds)));
       };
+      host.machine.link.onCreate = stallOn("stalls-in-write");
+      host.machine.link.onTurn = stallOn("stalls-in-turn");
     }
-    if (this.bucket.failsOver) this.#failOverLater();
+    if (this.bucket.isDatabase) this.#failOverLater();
     await this.#pass(faultyMs);
+  }
+
+  /** Soon a process that can write appends more frames than a quiet one would replay. */
+  askForBurst(): void {
+    if (this.#isBurstDue || this.#bursts === burstsMax) return;
+    this.#isBurstDue = true;
+    const begin = (): void => {
+      const owner = this.truth.frames.at(-1)?.owner;
+      const able = this.#hosts.filter(
+        ({ life, machine: { process } }) => process.up && !process.frozen && life?.burst,
+      );
+      const host = able.find(({ life }) => life?.writer === owner) ?? able[0];
+      if (host === undefined) {
+        this.#later(1_000, begin);
+        return;
+      }
+      this.#isBurstDue = false;
+      this.#bursts += 1;
+      host.life?.burst?.();
+    };
+    this.#later(this.rng.between(0, 3_000), begin);
+  }
+
+  /** Returns what makes a database lose all that follows, unless it has lost something since. */
+  prepareFailover(): (() => void) | undefined {
+    if (!this.bucket.isDatabase) return undefined;
+    const putBack = this.oracle.copy(true);
+    const losses = this.#setBacks + this.failovers;
+    return () => {
+      if (this.#setBacks + this.failovers !== losses) return;
+      this.note("the store loses its newest objects");
+      this.failovers += 1;
+      putBack();
+    };
   }
 
   /** The replica that takes over lacks up to a few seconds. */
   #failOverLater(): void {
     this.#later(this.rng.between(0, 4 * leaseMs), () => {
-      const putBack = this.oracle.copy(true);
-      const setBacks = this.#setBacks;
+      const failOver = this.prepareFailover();
       this.#later(this.rng.between(0, this.rng.pick([100, 5_000])), () => {
         this.#failOverLater();
-        if (this.#setBacks !== setBacks) return;
-        this.note("the store loses its newest objects");
-        this.failovers += 1;
-        putBack();
+        failOver?.();
       });
     });
   }
@@ -193,7 +242,8 @@ export class LogSimulation {
   #start(host: Host, cache: Cache | undefined): void {
     host.machine.process.revive();
     host.life = new Incarnation(this, { ...host, cache });
-    void host.life.run(this.rng.chance(this.#serverShare) ? "server" : "command");
+    const role = this.rng.chance(this.#serverShare) ? "server" : "command";
+    void host.life.run(host.isQuiet ? "quiet" : role);
   }
 
   /** Returns the cache that it leaves. */
@@ -273,10 +323,18 @@ export async function runLogSeed(seed: number, options: LogOptions = {}): Promis
   const simulation = new LogSimulation(seed, options);
   await simulation.work();
   if (simulation.violations.length === 0) await simulation.converge();
-  const { violations, trace, truth, oracle, failovers } = simulation;
+  const { violations, trace, truth, oracle, failovers, skips, bucket } = simulation;
   const { frames, ghosts, checkpoints } = truth;
   return {
     ...{ seed, violations: violations.slice(0, 1), traceHash: trace.hash, trace: trace.lines },
-    counts: { frames: frames.length, ghosts, checkpoints, failovers, ...oracle.counts },
+    counts: {
+      frames: frames.length,
+      ghosts,
+      checkpoints,
+      failovers,
+      ...oracle.counts,
+      ...bucket.turns.counts,
+      ...skips,
+    },
   };
 }
