@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 import { databaseMutants, databaseSources } from "./sim/databases/mutants.ts";
 import { islandMutants, islandSources } from "./sim/islands/mutants.ts";
 import { libraryMutants, librarySources } from "./sim/library/mutants.ts";
+import { fairnessMutants } from "./sim/log/fairness/mutants.ts";
 import { logMutants, logSources } from "./sim/log/mutants.ts";
 import { outboxMutants, outboxSources } from "./sim/outbox/mutants.ts";
 import { sourceOf } from "./sim/patched-source.ts";
@@ -15,6 +16,7 @@ const named = Object.entries(databaseMutants).map(([name, mutant]) => ({ name, .
 test.each([
   ["islands", islandSources, islandMutants],
   ["the shared log", logSources, logMutants],
+  ["a fair log", logSources, fairnessMutants],
   ["databases", databaseSources, named],
   ["the outbox", outboxSources, outboxMutants],
   ["the library", librarySources, libraryMutants],

@@ -12,6 +12,7 @@ import { runDatabasesSeed } from "./databases/simulation.ts";
 import { runIslandsSeed } from "./islands/simulation.ts";
 import { runLibrarySeed } from "./library/simulation.ts";
 import { runEnginesSeed } from "./log/engine-simulations.ts";
+import { runFairnessSeed } from "./log/fairness/simulation.ts";
 import { runLogSeed } from "./log/simulation.ts";
 import { runOutboxSeed } from "./outbox/simulation.ts";
 import { plainSimulation } from "./plain-simulation.ts";
@@ -49,6 +50,8 @@ const { values } = parseArgs({
     "log-seeds": { type: "string", default: "80" },
     "log-engines": { type: "boolean", default: false },
     "log-engines-seeds": { type: "string", default: "18" },
+    "log-fairness": { type: "boolean", default: false },
+    "log-fairness-seeds": { type: "string", default: "30" },
     islands: { type: "boolean", default: false },
     "islands-seeds": { type: "string", default: "60" },
     databases: { type: "boolean", default: false },
@@ -166,6 +169,16 @@ const others: readonly SimulationEntry[] = [
     }),
     isChosen: values["log-engines"],
     seeds: values["log-engines-seeds"],
+  },
+  {
+    flag: "log-fairness",
+    simulation: plainSimulation({
+      flag: "log-fairness",
+      run: runFairnessSeed,
+      counts: ({ counts }) => counts,
+    }),
+    isChosen: values["log-fairness"],
+    seeds: values["log-fairness-seeds"],
   },
   {
     flag: "islands",
