@@ -36,9 +36,9 @@ const roundTripsMs = [1, 3, 10, 30, 60, 150, 300];
  */
 const crowdMsMax = 1_000;
 const upgradeCrowdMsMax = 450;
-const upgradeTripMsMax = 60;
+const upgradeTripMsMax = 150;
 /** On a bucket, the longest round trip as a multiple of the shortest. */
-const bucketRatioMax = 5.6;
+const bucketRatioMax = 22;
 const bucketWaitMsMax = 4_000;
 /** A holder that is busy itself is patient, as other busy writers are. */
 const busyHolderTripMsMax = 60;

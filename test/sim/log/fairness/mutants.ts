@@ -31,6 +31,13 @@ export const fairnessMutants: readonly FairnessMutant[] = [
     mix: { isDatabase: false, writers: busy(30), holders: [], server: { roundTripMs: 150 } },
   },
   {
+    name: "silent reader",
+    bug: "a process that never reaches the tail of the log does not ask the writers to give way",
+    property: "F01 renewal",
+    patches: [["log-handle", "this.giveWay.noteOutrun(number)", "{}"]],
+    mix: { isDatabase: false, writers: busy(3), holders: [{ roundTripMs: 300, ttlMs }] },
+  },
+  {
     name: "endless hint",
     bug: "writers pause for as long as a hint exists",
     property: "F02 progress",

@@ -100,7 +100,8 @@ export class CommandWriter extends LogWriter {
     const hasReaders = this.#nextPoll !== undefined;
     if (shouldPoll) await this.#poll(takesTurn);
     if (takesTurn && (hasReaders || this.#nextTurn !== undefined)) await this.#openTurn();
-    if (queue.isEmpty) return;
+    // Batches that arrive during a poll have not been through the pause yet.
+    if (queue.isEmpty || (!takesTurn && this.#contention.giveWay.isPaused)) return;
     const prepared = queue.prepare();
     if (!prepared.needsFrame) {
       const results = this.#isFresh()

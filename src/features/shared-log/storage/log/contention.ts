@@ -5,7 +5,7 @@
 import { StoreFailure } from "../../../../ports/store.ts";
 import type { Got, TurnTimes } from "../blobs/blobs.ts";
 import { stillHas } from "./failover-checks.ts";
-import { GiveWay } from "./give-way.ts";
+import type { GiveWay } from "./give-way.ts";
 import type { LogHandle } from "./log-handle.ts";
 import { framePrefix, numberedName } from "./log-objects.ts";
 import { tailFramesMax } from "./read-frames.ts";
@@ -48,7 +48,7 @@ export class Contention {
 
   constructor(handle: LogHandle) {
     this.#handle = handle;
-    this.giveWay = new GiveWay(handle.node.requests, handle.ended);
+    this.giveWay = handle.giveWay;
   }
 
   /** True if the next frame is to wait for its turn. */
@@ -136,6 +136,6 @@ function turnTimes(roundTripMs: number): TurnTimes {
   const tripMs = Number.isFinite(roundTripMs) ? roundTripMs : 100;
   return {
     silentMsMax: Math.round(Math.min(250 + 3 * tripMs, 1_500)),
-    gapMs: Math.round(Math.min(Math.max(40, 10 * tripMs), 300)),
+    gapMs: Math.round(Math.min(Math.max(40, 10 * tripMs), Math.max(300, 3.5 * tripMs), 600)),
   };
 }

@@ -57,6 +57,8 @@ interface Losing {
   /** From when this writer may ask. It is the content of its hint. */
   dueAt: number;
   timer?: ScheduledCall;
+  /** Set if only a read is losing: when it last made progress. Nothing says that it has failed. */
+  readAt?: number;
 }
 
 export class GiveWay {
@@ -123,6 +125,18 @@ export class GiveWay {
     this.#lookIfDue(frame, loserLooks);
   }
 
+  /** To be called when a read of the log does not reach its tail, because others write faster. */
+  noteOutrun(frame: number): void {
+    const now = this.#requests.clock.wallMs();
+    this.#losing ??= { since: now, frame, dueAt: Infinity, readAt: now };
+    if (this.#losing.readAt !== undefined) this.#losing.readAt = now;
+    this.#becomeDue(this.#losing);
+  }
+
+  noteTail(): void {
+    if (this.#losing?.readAt !== undefined) this.stopLosing(this.#msOf(lingering));
+  }
+
   /** To be called when the batches that have lost need no frame any more. */
   stopLosing(lingerMs = 0): void {
     if (this.#losing === undefined) return;
@@ -174,6 +188,8 @@ export class GiveWay {
     losing.timer?.cancel();
     losing.timer = this.#requests.clock.schedule(Math.max(0, delayMs) + 1, () => {
       if (this.#signal.aborted) return;
+      const silentMs = this.#requests.clock.wallMs() - (losing.readAt ?? Infinity);
+      if (silentMs > hintMsMax) return this.stopLosing();
       this.#look();
       this.#askAfter(losing, askerLooksMs);
     });

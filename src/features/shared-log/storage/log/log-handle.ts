@@ -17,6 +17,7 @@ import { LogOwned, StoreFailure } from "../../../../ports/store.ts";
 import { RecentNames } from "../../../../storage/common/recent-names.ts";
 import type { Blob, Got } from "../blobs/blobs.ts";
 import { FailoverChecks, stillHas } from "./failover-checks.ts";
+import { GiveWay } from "./give-way.ts";
 import {
   continues,
   decodeLogFrame,
@@ -37,15 +38,10 @@ export const readAheadMax = 32;
 /** A reader that is behind requests at least this many: writers add one with each round trip. */
 const readAheadMin = 3;
 
-/**
- * It reads ahead by this share of what it has read so far, since requests past the tail are wasted.
- */
+/** Unless it is losing, it reads ahead by only this share of what it has read, to waste little. */
 const readAheadShare = 1 / 3;
 
-/**
- * A poll this long after the last one also lists the frames. Standbys poll once a second, so they
- * do not.
- */
+/** A poll this long after the last one also lists the frames. Standbys poll more often. */
 const unlistedMsMax = 1_500;
 
 /** A handle that is further behind than this looks for a checkpoint. */
@@ -89,6 +85,7 @@ export class LogHandle {
   readonly node: LogNode;
   readonly initialListing: InitialListing;
   readonly failover: FailoverChecks;
+  readonly giveWay: GiveWay;
   /** Of the frames that this handle has applied. No other one changes the replica meanwhile. */
   readonly recent = new RecentNames();
   /** The newest checkpoint that this node knows of. */
@@ -111,6 +108,7 @@ export class LogHandle {
     this.node = node;
     this.initialListing = initialListing;
     this.failover = new FailoverChecks(node.requests, this.ended);
+    this.giveWay = new GiveWay(node.requests, this.ended);
     this.checkpoint = initialListing.checkpoint;
     this.#confirmedAt = initialListing.at;
     this.#tailSeenUpMs = node.requests.clock.upMs();
@@ -161,6 +159,7 @@ export class LogHandle {
   async follow(prefetched?: PrefetchedFrames, attempts = Infinity): Promise<void> {
     const { frames, highestListed } = prefetched ?? (await this.#poll(attempts));
     const from = this.position.number;
+    const startedAt = frames[0]?.at ?? Infinity;
     for (let responses = frames; ; ) {
       this.ended.throwIfAborted();
       for (const [index, { at, blob, holds }] of responses.entries()) {
@@ -176,11 +175,11 @@ export class LogHandle {
           this.#applyStored(await this.#getSkippedFrame());
         } else return this.#noteTail(at);
       }
-      const wanted = Math.max(
-        readAheadMin,
-        responses.length,
-        (this.position.number - from) * readAheadShare,
-      );
+      const { number, owner } = this.position;
+      const isChasing = number - from > replayedFramesMax && this.#lastFrameWrittenAt >= startedAt;
+      if (isChasing && owner === undefined) this.giveWay.noteOutrun(number);
+      const guess = (number - from) * (this.giveWay.losingMs > 0 ? 1 : readAheadShare);
+      const wanted = Math.max(readAheadMin, responses.length, guess, highestListed - number + 1);
       responses = await this.#getNext(Math.min(Math.ceil(wanted), readAheadMax), attempts);
     }
   }
@@ -379,6 +378,7 @@ export class LogHandle {
     const { clock } = this.node.requests;
     this.#confirmedAt = Math.max(this.#confirmedAt, at);
     this.#tailSeenAt = at;
+    this.giveWay.noteTail();
     this.#tailSeenUpMs = clock.upMs();
     clock.advancePast(this.position.time, at - this.#lastFrameWrittenAt);
   }

@@ -18,7 +18,6 @@ async function startBusy(log: TimedLog, count = 1): Promise<number[]> {
   const keepWriting = async (store: LogStore): Promise<void> => {
     for (;;) {
       await store.log.catchUp();
-      await store.getMany(["a"]);
       await store.apply(put);
       writtenMs.push(log.scheduler.now);
     }
