@@ -103,7 +103,7 @@ export class Contention {
     if (this.#hasSeenContention) this.#backOff(1, 3);
     this.#losses = 0;
     this.#hasSeenContention = false;
-    this.giveWay.noteWin(this.#handle.position.number);
+    this.giveWay.noteWin(this.#handle.position.number, this.queues);
   }
 
   /** @throws StoreFailure if the writer has lost for too long */

@@ -31,6 +31,8 @@ const idleAfter: Span = { trips: 12, msMin: 2_000, msMax: 5_000 };
 
 /** Between two looks for the hint. Winners look more often, since they are the ones to stop. */
 const winnerLooks: Span = { trips: 25, msMin: 250, msMax: 1_500 };
+/** Writers that queue starve nobody who queues too. */
+const queuedLooks: Span = { trips: 25, msMin: 1_000, msMax: 1_500 };
 const loserLooks: Span = { trips: 40, msMin: 500, msMax: 6_000 };
 const pausedLooks: Span = { trips: 2, msMin: 100, msMax: 500 };
 const askerLooksMs = 1_000;
@@ -99,11 +101,11 @@ export class GiveWay {
   }
 
   /** @param frame the log's last frame */
-  noteWin(frame: number): void {
+  noteWin(frame: number, isQueueing: boolean): void {
     this.#noteRace();
     this.#winsSinceIdle += 1;
     this.stopLosing(this.#winsSinceIdle === 1 ? this.#msOf(lingering) : 0);
-    this.#lookIfDue(frame, winnerLooks);
+    this.#lookIfDue(frame, isQueueing ? queuedLooks : winnerLooks);
   }
 
   /** @param tookMs the time of the lost race, which takes two requests */
