@@ -184,7 +184,7 @@ describe("a call that waits in the client", () => {
     const [staged, filled] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
     const call = failureOf(
       client.transaction(async (tx) => {
-        await (await tx.acquire("k", long)).save(1);
+        await (await tx.acquire("k")).save(1);
         staged.resolve();
         await filled.promise;
       }),

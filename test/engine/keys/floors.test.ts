@@ -82,7 +82,7 @@ test("a restore goes above the floor of an earlier one, although no key has used
 });
 
 test("after a loss of writes, the floor is above the highest token, wherever that is", async () => {
-  const { store, clock } = await withHighToken();
+  const { store } = await withHighToken();
   const log = { afterLoss: (raise: (ageMs: number) => unknown) => raise(0) };
   await raiseTokensAfterLoss(Object.assign(store, { log }) as unknown as Store);
   expect((await readRestoreMark(store))?.tokenFloor).toBe(highToken + tokenJumpMin);

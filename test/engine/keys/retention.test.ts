@@ -265,7 +265,7 @@ describe("a store that goes back", () => {
   });
 
   test("after a loss of writes, tokens rise above the floors, and the lock-out stays", async () => {
-    const { store, clock } = await withRetention();
+    const { store } = await withRetention();
     const bytes = floorsCodec.encode({ token: 5 * tokenJumpMin, version: 0 }, "w");
     await store.apply([{ kind: "put", name: "f/default", bytes, when: any }]);
     const log = { afterLoss: (raise: (ageMs: number) => unknown) => raise(0) };

@@ -2,6 +2,7 @@
  * One run of writers with unequal latencies on a shared log whose requests never fail. Every holder
  * must renew in time, every writer must make progress, and a server must get its claim through.
  */
+import assert from "node:assert";
 import { Rng } from "../../rng.ts";
 import { Scheduler } from "../../scheduler.ts";
 import type { Replayed } from "../../seed-selection.ts";
@@ -91,15 +92,18 @@ class FairnessSimulation implements Stage {
     const { scheduler } = this;
     const writers = this.#writers.map(({ member }) => member);
     const members = [...writers, ...this.#holders];
-    const stores = await this.#finished(Promise.all(members.map((member) => member.open())));
+    const opening = members.map(async (member) => [member, await member.open()] as const);
+    const stores = new Map(await this.#finished(Promise.all(opening)));
+    const storeOf = (member: Member) => stores.get(member) ?? assert.fail("it was opened");
     for (const member of members) member.requests = 0;
     const [fromMs, fromEvents] = [scheduler.now, scheduler.ran];
-    for (const [at, { member, plan }] of this.#writers.entries()) {
+    for (const { member, plan } of this.#writers) {
       this.#stopLater(member, plan);
-      void member.keepWriting(stores[at], plan.thinkMs);
+      void member.keepWriting(storeOf(member), plan.thinkMs);
     }
     const keepers = this.#mix.holders.map((plan, at) => {
-      const [member, store] = [this.#holders[at], stores[writers.length + at]];
+      const member = this.#holders[at] ?? assert.fail("each holder has a member");
+      const store = storeOf(member);
       if (plan.isBusy) void member.keepWriting(store, 0);
       return member.keepLease(store, plan);
     });

@@ -60,7 +60,7 @@ async function openRequests(
     telemetry: silentTelemetry,
     // A timer would take a millisecond, for which other writers may have to wait.
     pause: (delayMs, signal) =>
-      delayMs === 0 && !machine.isManual
+      delayMs === 0
         ? new Promise<void>(setImmediate).then(() => signal?.throwIfAborted())
         : pause(machine, delayMs, signal),
     times: logTimes,

@@ -1,5 +1,6 @@
 /** How the writers of a log queue on a real PostgreSQL, directly and behind PgBouncer. */
 import { describe, expect, type TestContext, test } from "vitest";
+import type { Tail } from "../../../../../src/features/shared-log/storage/blobs/blobs.ts";
 import type { PostgresBlobs } from "../../../../../src/features/shared-log/storage/blobs/postgres-blobs.ts";
 import { numberedName } from "../../../../../src/features/shared-log/storage/log/log-objects.ts";
 import { textAt } from "../../../../conformance/blob-suite.ts";
@@ -11,8 +12,7 @@ const x = Buffer.from("x");
 const patient = { silentMsMax: 600_000, gapMs: 0 };
 const frame = (number: number): string => numberedName("log/", number);
 const from = (number: number, count = 9) => ({ from: number, count, check: undefined });
-const sizesOf = ({ frames }: { readonly frames: readonly { blob?: { size: number } }[] }) =>
-  frames.map(({ blob }) => blob?.size);
+const sizesOf = ({ frames }: Tail) => frames.map(({ blob }) => blob?.size);
 
 /** Two writers of a log that has one frame, in a database with unusual defaults. */
 async function writers(context: TestContext, isPooled = false) {

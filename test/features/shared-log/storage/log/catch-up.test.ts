@@ -65,7 +65,7 @@ test.for([1, 2, 3])("it learns of every change and deletion (seed %i)", async (s
 
     const after = await recordsOf(busy);
     expect(await recordsOf(quiet)).toEqual(after);
-    const changesOf = async (store: Store) =>
+    const changesOf = async (store: LogStore) =>
       (await store.changesSince(changed.cursor, 1_000)).objects.map(({ name }) => name);
     expect(await changesOf(quiet)).toEqual(await changesOf(busy));
     const differing = [...before.symmetricDifference(new Set(after))]
