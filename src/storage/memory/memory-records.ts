@@ -83,7 +83,7 @@ const runLengthMax = 512;
  * A set of names in byte order, as runs of sorted names: adding, deleting and finding cost a binary
  * search and a short move, however many names there are.
  */
-class OrderedNames {
+export class OrderedNames {
   /** No run is empty, except the only run of an empty set. */
   readonly #runs: string[][];
 

@@ -15,10 +15,14 @@ import {
 } from "../../../ports/store.ts";
 import { type JournalEntry, tagOf } from "../../common/entry-frame.ts";
 import { changePage, scanPage, sequenceOf } from "../../common/record-store.ts";
+import { OrderedNames } from "../../memory/memory-records.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
 
 /** Rows whose tags are remembered after a read; most are written within a moment, or never. */
 const readTagsMax = 1024;
+
+/** The share of the unsorted names that a page sorts, which costs about as much as visiting all. */
+const sortedShare = 1 / 32;
 
 /**
  * The writes that only the journal has: the newest one of each name, until its segment is
@@ -29,6 +33,8 @@ export class Overlay {
   /** The entries under `changesPrefix`. */
   readonly #tracked = new Map<string, JournalEntry>();
   readonly #readTags = new BusyMap<string, VersionTag | null>();
+  /** The names of all entries, each in one of the two; kept from a listing until the next drop. */
+  #names: { readonly sorted: OrderedNames; readonly unsorted: string[] } | undefined;
   #lastSeq: number;
 
   /** @param lastSeq the last sequence that SQLite has */
@@ -60,12 +66,14 @@ export class Overlay {
   add(entry: JournalEntry): void {
     this.#lastSeq = entry.seq;
     this.#readTags.delete(entry.name);
+    if (this.#names && !this.#entries.has(entry.name)) this.#names.unsorted.push(entry.name);
     this.#entries.set(entry.name, entry);
     if (entry.name.startsWith(changesPrefix)) this.#tracked.set(entry.name, entry);
   }
 
   /** Drops what SQLite has now: the writes of these names up to a sequence number. */
   drop(names: Iterable<string>, lastSeq: number): void {
+    this.#names = undefined;
     for (const name of names) {
       if ((this.#entries.get(name)?.seq ?? Number.POSITIVE_INFINITY) > lastSeq) continue;
       this.#entries.delete(name);
@@ -82,11 +90,16 @@ export class Overlay {
 
   /**
    * A page of names in byte order, including deleted ones, which hide rows. Keeping the entries
-   * sorted would slow every write, so this visits all names but sorts only about a page.
+   * sorted would slow every write, and sorting all at once would block the event loop. So each
+   * page sorts some, and visits the others: a long listing soon has none left to visit.
    */
   page(prefix: string, { after, limit }: PageOptions): NamePage {
-    let names: string[] = [];
-    let more = false;
+    this.#names ??= { sorted: new OrderedNames(), unsorted: [...this.#entries.keys()] };
+    const { sorted, unsorted } = this.#names;
+    for (const name of unsorted.splice(-Math.ceil(unsorted.length * sortedShare))) sorted.add(name);
+    const ofSorted = sorted.page(prefix, { after, limit });
+    let names = [...ofSorted.names];
+    let { more } = ofSorted;
     const shrink = (): void => {
       names.sort(byBytes);
       more ||= names.length > limit;
@@ -94,7 +107,7 @@ export class Overlay {
     };
     const isAfterStart = isAfterInBytes(after ?? "");
     let isAfterPage: ((name: string) => boolean) | undefined;
-    for (const name of this.#entries.keys()) {
+    for (const name of unsorted) {
       if (!isAfterStart(name) || !name.startsWith(prefix) || isAfterPage?.(name)) continue;
       names.push(name);
       if (names.length < 2 * limit) continue;
@@ -181,7 +194,7 @@ export class OverlaidRows {
     },
   ): PageOf<T> {
     const limit = Math.min(options.limit, listLimitMax);
-    // Each round walks the whole overlay, so a long run of deleted names is crossed in long steps.
+    // A round may walk the whole overlay, so a long run of deleted names is crossed in long steps.
     for (let { after } = options, step = limit; ; step = Math.min(8 * step, listLimitMax)) {
       const rows = sources.rows(after, step);
       const { names, more } = this.#overlay.page(prefix, { after, limit: step });

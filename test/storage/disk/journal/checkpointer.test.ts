@@ -232,6 +232,55 @@ describe("listing", () => {
     );
   });
 
+  test("pages of the overlay stay right between writes and checkpoints", () => {
+    const short = fc.string({
+      unit: fc.constantFrom("a", "b", "\uFFFD", "\u{10000}"),
+      maxLength: 3,
+    });
+    const step = fc.record({
+      written: fc.array(short, { maxLength: 8 }),
+      drops: fc.integer({ min: 0, max: 9 }),
+      prefix: fc.constantFrom("", "a", "ab"),
+      after: fc.option(short, { nil: undefined }),
+      limit: fc.integer({ min: 1, max: 5 }),
+    });
+    fc.assert(
+      fc.property(fc.array(step, { minLength: 20, maxLength: 40 }), (steps) => {
+        const overlay = new Overlay(0);
+        const all = new Set<string>();
+        for (const { written, drops, prefix, after, limit } of steps) {
+          if (drops === 0) overlay.drop([...all].slice(0, 3), overlay.lastSeq);
+          for (const one of written) {
+            all.add(`${one}!`);
+            overlay.add({ name: `${one}!`, seq: overlay.lastSeq + 1, bytes: undefined });
+          }
+          const left = [...all]
+            .filter((one) => overlay.get(one) !== undefined && one.startsWith(prefix))
+            .filter((one) => byBytes(one, after ?? "") > 0)
+            .sort(byBytes);
+          const expected = { names: left.slice(0, limit), more: left.length > limit };
+          expect(overlay.page(prefix, { after, limit })).toEqual(expected);
+        }
+      }),
+    );
+  });
+
+  test("a lookup for each of many names does not visit all names each time", () => {
+    const overlay = new Overlay(0);
+    for (let seq = 1; seq <= 3_000; seq += 1)
+      overlay.add({ name: `m/${seq}`, seq, bytes: undefined });
+    // Each comparison with the prefix converts it to a text.
+    let visits = 0;
+    const prefix = Object.assign(new String("x/"), {
+      toString: (): string => {
+        visits += 1;
+        return "x/";
+      },
+    }) as string;
+    for (let page = 0; page < 1_000; page += 1) overlay.page(prefix, { limit: 1 });
+    expect(visits).toBeLessThan(300_000);
+  });
+
   test("a page of the overlay is the first names in byte order", () => {
     const names = fc.uniqueArray(name, { maxLength: 60 });
     fc.assert(
