@@ -348,7 +348,7 @@ export class CoreEngine<Transactions extends EngineTransactions = EngineTransact
 
   /** Every namespace with a key, sorted. */
   namespaces(signal?: AbortSignal): Promise<readonly string[]> {
-    return storedNamespaces(this.#options.store, signal);
+    return storedNamespaces(this.#options, signal);
   }
 
   /** Fails every waiter, deletes known garbage and closes the store; idempotent. */

@@ -3,6 +3,7 @@ import type { Meter } from "../ports/metrics.ts";
 import type { OpenWaiterRegistry } from "../ports/waiter-registry.ts";
 import type { QueueSettings } from "./queues/queue-settings.ts";
 import type { RevokingServer } from "./revocations/revoked-serials.ts";
+import { ScanScheduler } from "./scan-scheduler.ts";
 import type { TxnOptions } from "./transactions/dependencies.ts";
 
 /** The core's configuration and ports; the caller resolves defaults. `engine.ts` adds to them. */
@@ -32,11 +33,12 @@ export interface EngineOptions extends EnginePorts {
   readonly queryEngineDefault?: "index" | "scan" | undefined;
 }
 
-/** The options as the engine's parts use them: with their durations in milliseconds. */
+/** The options as the engine's parts use them: durations in milliseconds, and one scheduler. */
 export function resolveOptions(options: EngineOptions) {
   const { defaultTtlSeconds, maxTtlSeconds, acquireBlockSeconds, ...others } = options;
   return {
     ...others,
+    scans: new ScanScheduler(options.clock),
     defaultTtlMs: defaultTtlSeconds * 1000,
     maxTtlMs: maxTtlSeconds * 1000,
     acquireWaitMs: acquireBlockSeconds * 1000,

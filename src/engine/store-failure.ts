@@ -10,6 +10,7 @@ import {
   StoreFailure,
   type StoreFailureKind,
 } from "../ports/store.ts";
+import type { Pacer } from "./scan-scheduler.ts";
 
 const codeOfKind: Readonly<Record<StoreFailureKind, ErrorCode>> = {
   full: "store_full",
@@ -89,17 +90,19 @@ export async function deleteUnchanged(
 
 /**
  * Records whose names begin with `prefix`, page after page in the order of their names, each as it
- * is when its page is read. @throws store errors
+ * is when its page is read. With a pacer, other calls run between the pages. @throws store errors
  */
 export async function* scanPages(
   store: Pick<Store, "scan">,
   prefix: string,
   { limit, after }: PageOptions,
+  pacer?: Pacer,
 ): AsyncGenerator<readonly NamedObject[]> {
   for (let from = after; ; ) {
     const { objects, more } = await callStore(() => store.scan(prefix, { limit, after: from }));
     yield objects;
     from = objects.at(-1)?.name;
     if (!more || from === undefined) return;
+    if (pacer !== undefined) await pacer.restIfDue();
   }
 }

@@ -2,6 +2,7 @@
  * Lists stored names for shell completion without a full scan: one page of names if they fit into
  * the response, otherwise one lookup for each common prefix.
  */
+
 import { failure } from "../api/errors.ts";
 import { foldKey, keyBytesMax, normalizeNamespace } from "../api/names.ts";
 import {
@@ -15,6 +16,7 @@ import {
 import type { Store } from "../ports/store.ts";
 import { isInternalKey, recordPrefix } from "./keys/key-record.ts";
 import { deadLetterPrefix, messagePrefix } from "./queues/message.ts";
+import type { ScanScheduler } from "./scan-scheduler.ts";
 import { callStore } from "./store-failure.ts";
 import { txnPrefix } from "./transactions/txn-record.ts";
 
@@ -24,8 +26,12 @@ const behindAllNames = "\u{10ffff}";
 /** Characters of a prefix: no name is longer than a key. */
 const prefixLengthMax = keyBytesMax;
 
-interface Listing {
+interface ListingPorts {
   readonly store: Store;
+  readonly scans: ScanScheduler;
+}
+
+interface Listing extends ListingPorts {
   /** The store prefixes of this kind of name. */
   readonly roots: readonly string[];
   readonly prefix: string;
@@ -35,7 +41,7 @@ interface Listing {
 
 /** @throws invalid_observation, invalid_namespace */
 export async function storedNames(
-  { store, defaultNamespace }: { readonly store: Store; readonly defaultNamespace: string },
+  { store, scans, defaultNamespace }: ListingPorts & { readonly defaultNamespace: string },
   request: NamesRequest,
   signal: AbortSignal | undefined,
   isExact = false,
@@ -52,7 +58,7 @@ export async function storedNames(
     throw failure("invalid_observation", detail);
   }
   const namespace = normalizeNamespace(request.namespace, defaultNamespace);
-  const listing = { store, roots: rootsOf(kind, namespace), prefix, limit, signal };
+  const listing = { store, scans, roots: rootsOf(kind, namespace), prefix, limit, signal };
   const found = kind === "key" ? await keysOf(listing) : await firstSegments(listing);
   return { names: found.sort().slice(0, limit), more: found.length > limit };
 }
@@ -83,11 +89,11 @@ async function keysOf(listing: Listing): Promise<string[]> {
 
 /** Every namespace with a key, sorted: one look-up for each, however many keys they have. */
 export async function storedNamespaces(
-  store: Store,
+  { store, scans }: ListingPorts,
   signal: AbortSignal | undefined,
 ): Promise<readonly string[]> {
   const all = { roots: [recordPrefix], prefix: "", limit: Number.POSITIVE_INFINITY };
-  return (await firstSegments({ store, signal, ...all })).sort();
+  return (await firstSegments({ store, scans, signal, ...all })).sort();
 }
 
 /** The distinct names up to their next slash, without the slash. */
@@ -96,11 +102,14 @@ async function firstSegments(listing: Listing): Promise<string[]> {
 }
 
 /** The distinct names up to and including their next slash; over `limit` if there are more. */
-async function segments({ store, roots, prefix, limit, signal }: Listing): Promise<string[]> {
+async function segments(listing: Listing): Promise<string[]> {
+  const { store, scans, roots, prefix, limit, signal } = listing;
+  const pacer = scans.newPacer();
   const found = new Set<string>();
   for (const root of roots) {
     let after: string | undefined;
     for (let lookups = 0; lookups <= limit; lookups += 1) {
+      await pacer.restIfDue();
       signal?.throwIfAborted();
       const { names } = await callStore(() => store.list(root + prefix, { limit: 1, after }));
       const name = names[0]?.slice(root.length);

@@ -1,7 +1,10 @@
 /** The cost of a completion: look-ups are bounded however many keys there are. */
+
 import { expect, test } from "vitest";
+import { ScanScheduler } from "../../src/engine/scan-scheduler.ts";
 import { storedNames } from "../../src/engine/stored-names.ts";
 import type { PageOptions, Store } from "../../src/ports/store.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 
 /** A store whose names are computed, so that very many cost nothing; it counts what is read. */
 function vastStore(count: number) {
@@ -44,7 +47,11 @@ test.each([
   ["001/234/56", 20, Array.from({ length: 10 }, (_, at) => `001/234/56${at}`)],
 ])("%j needs a bounded number of lookups in 3 million keys", async (prefix, limit, names) => {
   const { store, read } = vastStore(3_000_000);
-  const options = { store, defaultNamespace: "default" };
+  const options = {
+    store,
+    scans: new ScanScheduler(new ManualClock()),
+    defaultNamespace: "default",
+  };
   const answer = await storedNames(options, { kind: "key", prefix, limit }, undefined);
   expect(answer.names).toEqual(names);
   expect(answer.more).toBe(prefix === "001/");
@@ -55,7 +62,11 @@ test.each([
 test("an aborted call stops listing", async () => {
   const { store, read } = vastStore(3_000_000);
   const gone = AbortSignal.abort(new Error("gone"));
-  const options = { store, defaultNamespace: "default" };
+  const options = {
+    store,
+    scans: new ScanScheduler(new ManualClock()),
+    defaultNamespace: "default",
+  };
   await expect(storedNames(options, { kind: "key" }, gone)).rejects.toThrow("gone");
   expect(read.lookups).toBe(1);
 });

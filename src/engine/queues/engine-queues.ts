@@ -22,10 +22,12 @@
  * effect in one atomic batch. For a new message, queue-records.ts adds the records of its group,
  * dedupe key (groups-and-dedupe.ts) and unique key (unique-keys.ts).
  */
+
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import type { AckBatch, MessageBatch } from "../../api/message-batch.ts";
 import type * as api from "../../api/queues.ts";
 import type { QueueConsumers } from "../../ports/metrics.ts";
+import type { ScanScheduler } from "../scan-scheduler.ts";
 import type { Orphans } from "../sweep/orphans.ts";
 import { ackMany } from "./ack-many.ts";
 import { cancelMessage, purgeMessages } from "./cancel.ts";
@@ -54,6 +56,7 @@ interface QueueDependencies
     ConsumerDependencies & EnqueueDependencies,
     "records" | "directory" | "ids" | "schedules" | "drained"
   > {
+  readonly scans: ScanScheduler;
   readonly queueSettings: Partial<QueueSettings> | undefined;
   /** When the engine was opened, on the monotonic clock. */
   readonly startedAt: number;
@@ -63,7 +66,7 @@ const noCall: LockdCall = {};
 
 export class EngineQueues implements api.ServedQueues {
   readonly participants: MessageParticipants;
-  readonly #deps: ConsumerDependencies & EnqueueDependencies;
+  readonly #deps: ConsumerDependencies & EnqueueDependencies & Pick<QueueDependencies, "scans">;
   readonly #drained = new AbortController();
   #schedules: EngineSchedules | undefined;
 

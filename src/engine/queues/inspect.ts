@@ -4,9 +4,11 @@
  * Counts come from memory if this process is the only writer or its last scan reached the end of
  * the queue. Otherwise the scan stopped once it had enough to deliver, and records are read just to
  * count them, up to a limit; the result says when that limit was hit.
+ *
+ * Other calls run between two queues, and between two pages of one. So a listing is no snapshot.
  */
 
-import { isAllowed } from "../../api/access.ts";
+import { type Caller, isAllowed } from "../../api/access.ts";
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
@@ -14,6 +16,7 @@ import type * as api from "../../api/queues.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { listLimitMax, type NamePage, type PageOptions, type Store } from "../../ports/store.ts";
 import { present } from "../keys/checked-requests.ts";
+import type { Pacer, ScanScheduler } from "../scan-scheduler.ts";
 import { callStore, openUnlessLost, unlessDamaged } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { keepPrefix } from "./kept-outcomes.ts";
@@ -37,6 +40,7 @@ import { checkQueue, correlationOf, rowLimit } from "./requests.ts";
 
 interface InspectionDependencies extends Pick<EnginePorts, "store" | "clock" | "random"> {
   readonly defaultNamespace: string;
+  readonly scans: ScanScheduler;
   readonly records: QueueRecords;
   readonly directory: QueueDirectory;
   /** Aborted when the server drains. */
@@ -65,7 +69,7 @@ export async function queueStats(
   return deps.directory.with(target, async (queue) => {
     await queue.scan();
     const head = await headOf(deps, queue);
-    const pending = await new QueueCounter(deps).messages(queue);
+    const pending = await new QueueCounter(deps, call.caller).messages(queue);
     return {
       ...target,
       waitingConsumers: queue.consumers.length,
@@ -138,11 +142,11 @@ async function* changesOf(
 export async function listQueues(
   deps: InspectionDependencies,
   request: api.QueueListRequest,
-  { caller }: LockdCall,
+  { caller, signal }: LockdCall,
 ): Promise<api.QueueListResult> {
   const { store, defaultNamespace } = deps;
   const limit = rowLimit(request.limit);
-  const count = new QueueCounter(deps);
+  const count = new QueueCounter(deps, caller);
   const checksPayloads = request.checkPayloads === true;
   const queues: api.QueueSummary[] = [];
   const add = async (target: QueueId): Promise<void> => {
@@ -157,6 +161,8 @@ export async function listQueues(
   const namespace = isOfOne ? normalizeNamespace(request.namespace, defaultNamespace) : undefined;
   let after = checkCursor(request.cursor);
   while (queues.length < limit) {
+    await count.pacer.restIfDue();
+    signal?.throwIfAborted();
     const target = await nextQueue(store, namespace, after);
     if (target === undefined) return { queues, cursor: undefined };
     const isReadable = isAllowed(caller, [{ access: "read", namespace: target.namespace }]);
@@ -177,6 +183,7 @@ export async function* queuesInTurn(
   const turns: QueueId[] = [];
   async function* visit(target: QueueId): AsyncGenerator<api.QueueSummary> {
     turns.push(target);
+    await count.pacer.restIfDue();
     const found = await summaryOf(deps, target, count, false);
     if (isListed(found)) yield found;
   }
@@ -185,15 +192,17 @@ export async function* queuesInTurn(
     yield* visit(first);
   }
   for (const { namespace, queue } of turns) {
+    await count.pacer.restIfDue();
     const next = await nextQueue(store, namespace, `${namespace}/${queue}`);
     if (next !== undefined) yield* visit(next);
   }
 }
 
-/** A queue that holds only staged messages counts as empty. */
+/** A queue that holds only staged messages counts as empty, if all of it was read. */
 function isListed({ ready, delayed, inFlight, dead, ...set }: api.QueueSummary): boolean {
   return (
-    ready + delayed + inFlight + dead > 0 || Boolean(set.paused || set.rate || set.keepSeconds)
+    ready + delayed + inFlight + dead > 0 ||
+    Boolean(set.atLeast || set.paused || set.rate || set.keepSeconds)
   );
 }
 
@@ -230,9 +239,10 @@ function summaryOf(
   return deps.directory.with(target, async (queue) => {
     await queue.scan();
     const { isAll, running, ...messages } = await count.messages(queue);
-    const dead = await count.dead(target);
     const head = await headOf(deps, queue);
-    const lost = checksPayloads ? await lostPayloads(store, target) : 0;
+    // No pause comes before the first page, or a redrive could hide a message from both counts.
+    const dead = await count.dead(target);
+    const lost = checksPayloads ? await lostPayloads(store, target, count.pacer) : 0;
     const keepSeconds = await deps.records.outcomes.read(target);
     const atLeast: api.QueueCounted[] = isAll ? [] : ["messages"];
     if (!dead.isAll) atLeast.push("dead");
@@ -282,10 +292,12 @@ interface CountedMessages extends ReadyCounts {
 
 /** Counts for one call. All queues share one scan budget, but each gets at least one page. */
 class QueueCounter {
+  readonly pacer: Pacer;
   readonly #ports: Pick<EnginePorts, "store" | "clock">;
   #left = queueCountScanMax;
 
-  constructor(ports: Pick<EnginePorts, "store" | "clock">) {
+  constructor(ports: InspectionDependencies, caller?: Caller) {
+    this.pacer = ports.scans.newPacer(caller?.identity);
     this.#ports = ports;
   }
 
@@ -329,17 +341,19 @@ class QueueCounter {
       this.#left -= names.length;
       after = names.at(-1);
       if (!more || after === undefined) return true;
+      await this.pacer.restIfDue();
     }
     return false;
   }
 }
 
 /** Counts missing payloads among the oldest messages and dead letters. @throws store errors */
-async function lostPayloads(store: Store, target: QueueId): Promise<number> {
+async function lostPayloads(store: Store, target: QueueId, pacer: Pacer): Promise<number> {
   let lost = 0;
   for (const prefix of [nameOf(messagePrefix, target), nameOf(deadLetterPrefix, target)]) {
     const page = await callStore(() => store.scan(prefix, { limit: payloadsCheckedMax }));
     for (const { name, bytes } of page.objects) {
+      await pacer.restIfDue();
       const read = unlessDamaged(() => decodeMessage(name, bytes));
       if ("damage" in read || (await hasPayload(store, read.value.message))) continue;
       // An ack deletes the record first and then the payload: it may just have been acked.

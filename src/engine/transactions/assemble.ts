@@ -4,6 +4,7 @@ import type { EnginePorts, Publish } from "../../ports/engine-ports.ts";
 import type { Meter } from "../../ports/metrics.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
+import type { ScanScheduler } from "../scan-scheduler.ts";
 import { Finisher } from "./apply/finisher.ts";
 import { type Notify, OutcomeApplier } from "./apply/outcome-applier.ts";
 import { ParticipantApplier } from "./apply/participant-applier.ts";
@@ -25,6 +26,7 @@ import type { Outcome } from "./txn-record.ts";
 import { type LeasedTxns, TxnScope } from "./txn-scope.ts";
 
 interface PortsAndOptions extends EnginePorts, TtlLimits {
+  readonly scans: ScanScheduler;
   readonly transactions?: TxnOptions | undefined;
 }
 

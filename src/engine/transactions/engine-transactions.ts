@@ -68,7 +68,7 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
     this.layers = assembleLayers(deps, distributed);
     this.recovery = this.layers.recovery;
     this.joining = this.layers.joining;
-    this.views = new TxnViews(this.layers);
+    this.views = new TxnViews({ ...this.layers, scans: deps.options.scans });
   }
 
   /** Ends the calls to other islands; idempotent. */

@@ -5,15 +5,16 @@
  */
 
 import { BusyMap } from "../../../platform/bytes/busy-map.ts";
-import { pause, within } from "../../../ports/clock.ts";
+import { within } from "../../../ports/clock.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
+import type { ScanScheduler } from "../../scan-scheduler.ts";
 import { callStore, scanPages } from "../../store-failure.ts";
 import { ceilToSecond } from "../../time/seconds.ts";
 import { type KeyRecord, type Lease, recordPrefix } from "../key-record.ts";
 import { decodeRecord } from "../record-codec.ts";
 
-/** Held keys visited before yielding to the event loop; about a millisecond. */
-const overviewSliceEntries = 5_000;
+/** Held keys visited between two looks at the clock. */
+const keysBetweenChecks = 1_000;
 
 /** Max records that one overview reads from a multi-process store. */
 const overviewScanRecordsMax = 200_000;
@@ -40,10 +41,14 @@ export interface HeldKey {
   readonly own: boolean;
 }
 
+export interface WalkPorts extends Pick<EnginePorts, "store" | "clock"> {
+  readonly scans: ScanScheduler;
+}
+
 type LeaseListener = (name: string, record: KeyRecord) => void;
 
 export class KnownLeases {
-  readonly #ports: Pick<EnginePorts, "store" | "clock">;
+  readonly #ports: WalkPorts;
   readonly #onLease: LeaseListener | undefined;
   /**
    * By record name, unordered: leases change far more often than they are listed. May include
@@ -59,7 +64,7 @@ export class KnownLeases {
   #written: Set<string> | undefined;
 
   /** `onLease` is given each record from before startup that has a lease. */
-  constructor(ports: Pick<EnginePorts, "store" | "clock">, onLease?: LeaseListener) {
+  constructor(ports: WalkPorts, onLease?: LeaseListener) {
     this.#ports = ports;
     this.#onLease = onLease;
   }
@@ -150,13 +155,17 @@ export class KnownLeases {
     }
   }
 
-  /** Yields to the event loop between slices, so keys may be added or removed meanwhile. */
+  /**
+   * Visits the keys as they were at the call, and yields to the event loop meanwhile. It takes a
+   * copy, because an iterator would meet a key again that is released and acquired during a pause.
+   */
   async #forEach(visit: (key: HeldKey) => void): Promise<void> {
+    const pacer = this.#ports.scans.newPacer();
     let count = 0;
-    for (const key of this.#held.values()) {
+    for (const key of [...this.#held.values()]) {
       visit(key);
       count += 1;
-      if (count % overviewSliceEntries === 0) await pause(this.#ports.clock, 0);
+      if (count % keysBetweenChecks === 0) await pacer.restIfDue();
     }
   }
 
@@ -208,7 +217,7 @@ export interface KeyRange {
   readonly isPrefix: boolean;
 }
 
-/** Records read between two pauses. */
+/** Records read between two looks at the clock. */
 const recordPageSize = 256;
 
 /**
@@ -217,7 +226,7 @@ const recordPageSize = 256;
  * @throws store errors
  */
 export async function* walkRecords(
-  { store, clock }: Pick<EnginePorts, "store" | "clock">,
+  { store, scans }: WalkPorts,
   { name, isPrefix }: KeyRange,
 ): AsyncGenerator<readonly { readonly name: string; readonly record: KeyRecord }[]> {
   if (!isPrefix) {
@@ -225,10 +234,7 @@ export async function* walkRecords(
     if (stored !== undefined) yield [{ name, record: decodeRecord(name, stored.bytes).record }];
     return;
   }
-  let isFirst = true;
-  for await (const page of scanPages(store, name, { limit: recordPageSize })) {
-    if (!isFirst) await pause(clock, 0);
-    isFirst = false;
+  for await (const page of scanPages(store, name, { limit: recordPageSize }, scans.newPacer())) {
     yield page.map((one) => ({ name: one.name, record: decodeRecord(one.name, one.bytes).record }));
   }
 }

@@ -6,6 +6,7 @@ import { decidePermissions } from "../../../api/operations/transactions.ts";
 import type * as api from "../../../api/transactions.ts";
 import { recordName } from "../../keys/key-record.ts";
 import { txnReplayRecordsMax } from "../../limits.ts";
+import type { Pacer, ScanScheduler } from "../../scan-scheduler.ts";
 import { scanPages, unlessDamaged } from "../../store-failure.ts";
 import type { ParticipantApplier } from "../apply/participant-applier.ts";
 import { checkList } from "../checked-txn.ts";
@@ -21,6 +22,7 @@ import {
 } from "./explain-txn.ts";
 
 interface Dependencies extends Pick<TxnServices, "store" | "settings" | "keys" | "log"> {
+  readonly scans: ScanScheduler;
   readonly participants: Pick<ParticipantApplier, "messageStatus">;
 }
 
@@ -51,7 +53,8 @@ export class TxnViews {
     const found: api.TxnSummary[] = [];
     const damaged: api.DamagedTxn[] = [];
     let cursor: string | undefined;
-    for await (const txn of summarise(this.#records(after), after)) {
+    const pacer = this.#deps.scans.newPacer(caller?.identity);
+    for await (const txn of summarise(this.#records(after, pacer), after)) {
       if (decider !== undefined && !isForDecider(txn)) continue;
       if ("detail" in txn) damaged.push(txn);
       else if ((state ?? txn.state) === txn.state && (!inDoubt || txn.inDoubt)) found.push(txn);
@@ -67,9 +70,12 @@ export class TxnViews {
     for await (const one of records) yield "detail" in one ? one : summaryOf(one, keys.nowMs());
   }
 
-  async *#records(after: string | undefined): AsyncGenerator<TxnRecord | api.DamagedTxn> {
+  async *#records(
+    after: string | undefined,
+    pacer: Pacer,
+  ): AsyncGenerator<TxnRecord | api.DamagedTxn> {
     const from = { limit: txnReplayRecordsMax, after: after && txnName(after) };
-    for await (const page of scanPages(this.#deps.store, txnPrefix, from)) {
+    for await (const page of scanPages(this.#deps.store, txnPrefix, from, pacer)) {
       for (const { name, bytes } of page) {
         const read = unlessDamaged(() => decodeTxn(name, bytes));
         if ("damage" in read) yield { txnId: name.slice(txnPrefix.length), detail: read.damage };

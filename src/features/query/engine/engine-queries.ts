@@ -5,15 +5,17 @@ import type * as api from "../../../api/queries.ts";
 import type { IndexFlushRequest, IndexFlushResult } from "../../../api/queries.ts";
 import type { NamespaceConfigs } from "../../../engine/keys/namespace-configs.ts";
 import { Pool } from "../../../engine/pool.ts";
+import type { ScanScheduler } from "../../../engine/scan-scheduler.ts";
 import { callStore } from "../../../engine/store-failure.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
 import type { NamespaceIndex, RebuildOptions } from "./candidates.ts";
-import { type Match, QueryExecutor, ScanScheduler } from "./executor.ts";
+import { type Match, QueryExecutor } from "./executor.ts";
 import type * as lql from "./lql.ts";
 import { flushUnlessFull, IndexSource, scanSource } from "./page-source.ts";
 import { type CheckedQuery, checkQuery, keyOfCursor, wordOf } from "./query-request.ts";
 
 interface QueryDependencies extends FlushDependencies, Pick<EnginePorts, "store"> {
+  readonly scans: ScanScheduler;
   readonly hasIndex: boolean;
   readonly jsonBytesMax: number;
   readonly lql: () => Promise<typeof lql>;
@@ -31,7 +33,6 @@ export class EngineQueries implements api.Queries {
   readonly #deps: QueryDependencies;
   readonly #configs: NamespaceConfigs;
   readonly #flushes: IndexFlushes;
-  readonly #scheduler: ScanScheduler;
   readonly #pool = new Pool({
     size: queriesRunningMax,
     what: "running queries",
@@ -43,7 +44,6 @@ export class EngineQueries implements api.Queries {
     this.#deps = deps;
     this.#configs = configs;
     this.#flushes = new IndexFlushes(deps);
-    this.#scheduler = new ScanScheduler(deps.clock);
   }
 
   async keys(request: api.QueryRequest, call: LockdCall = noCall): Promise<api.QueryKeys> {
@@ -135,7 +135,7 @@ export class EngineQueries implements api.Queries {
         selector.root.kind === "all"
           ? undefined
           : compileSelector(selector, { nowMs: this.#deps.clock.wallMs() });
-      const pacer = this.#scheduler.newPacer(caller?.identity);
+      const pacer = this.#deps.scans.newPacer(caller?.identity);
       const execution = { engine, namespace, source, matcher, after, limit, opens, pacer, signal };
       return { namespace, executor: new QueryExecutor(this.#deps, execution), leave };
     } catch (error) {

@@ -8,8 +8,8 @@ import type { QueryEnd, QueryEngine } from "../../../api/queries.ts";
 import { isInternalKey, recordName } from "../../../engine/keys/key-record.ts";
 import { publishedState } from "../../../engine/keys/record-codec.ts";
 import { stateOpenAttemptsMax } from "../../../engine/limits.ts";
+import type { Pacer } from "../../../engine/scan-scheduler.ts";
 import { callStore, isDamage, unlessDamaged } from "../../../engine/store-failure.ts";
-import type { Clock, Monotonic } from "../../../ports/clock.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
 import type { Matcher } from "../lql/match/compile-selector.ts";
 import type { PageEntry, PageSource } from "./page-source.ts";
@@ -257,92 +257,5 @@ export class QueryExecutor {
   #unreadable(name: string, reason: string): void {
     this.#damaged += 1;
     this.#ports.telemetry.warn("query.scan", "query.document.unreadable", { name, reason });
-  }
-}
-
-/** The time slice of a query, after which it yields to leases, other calls and other queries. */
-const scanSliceMs = 5;
-
-type SlicePosition = "first" | "last";
-
-/**
- * Keeps long queries from blocking the event loop. A query works in time slices, and only one query
- * of the process gets a slice at a time, so other work (above all leases) waits for at most one
- * slice however many queries are running. Slices go round-robin to certificates, and to the queries
- * of each.
- */
-export class ScanScheduler {
-  readonly #clock: Clock;
-  /** The waiting queries by certificate; the certificate that is served next comes first. */
-  readonly #waiting = new Map<string | undefined, (() => void)[]>();
-  #isArmed = false;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
-
-  /** The pacer for a new query, which gets a slice at once unless other queries are waiting. */
-  newPacer(identity?: string): Pacer {
-    return new Pacer(
-      this.#clock,
-      (position) => this.#nextSlice(identity, position),
-      this.#waiting.size > 0,
-    );
-  }
-
-  /** Resolves when the caller gets its next slice. */
-  #nextSlice(identity: string | undefined, position: SlicePosition): Promise<void> {
-    return new Promise((resolve) => {
-      const queue = this.#waiting.get(identity) ?? [];
-      this.#waiting.set(identity, queue);
-      if (position === "first") queue.unshift(resolve);
-      else queue.push(resolve);
-      this.#arm();
-    });
-  }
-
-  #arm(): void {
-    if (this.#isArmed || this.#waiting.size === 0) return;
-    this.#isArmed = true;
-    this.#clock.schedule(0, () => {
-      this.#isArmed = false;
-      const [identity, queue = []] = this.#waiting.entries().next().value ?? [];
-      const next = queue.shift();
-      this.#waiting.delete(identity);
-      if (queue.length > 0) this.#waiting.set(identity, queue);
-      this.#arm();
-      next?.();
-    });
-  }
-}
-
-/** Tracks one query's time slice. */
-class Pacer {
-  readonly #clock: Clock;
-  readonly #nextSlice: (position: SlicePosition) => Promise<void>;
-  #sliceBegan: Monotonic | undefined;
-  #isNew = true;
-
-  constructor(clock: Clock, nextSlice: (position: SlicePosition) => Promise<void>, waits: boolean) {
-    this.#clock = clock;
-    this.#nextSlice = nextSlice;
-    this.#sliceBegan = waits ? undefined : clock.monotonicMs();
-  }
-
-  /** True when the slice is used up. */
-  isDue(nowMs: Monotonic): boolean {
-    return this.#sliceBegan === undefined || nowMs - this.#sliceBegan >= scanSliceMs;
-  }
-
-  /**
-   * If the slice is used up, yields to the event loop and waits for the next one. A new query may
-   * be short, so it goes to the front once.
-   */
-  async restIfDue(): Promise<void> {
-    if (!this.isDue(this.#clock.monotonicMs())) return;
-    const position = this.#isNew ? "first" : "last";
-    this.#isNew = false;
-    await this.#nextSlice(position);
-    this.#sliceBegan = this.#clock.monotonicMs();
   }
 }

@@ -2,15 +2,10 @@
  * A server's metrics, in their own registry. Loaded only if a metrics listener is configured.
  * Gauges of current state are sampled at each scrape.
  */
-import {
-  AggregatorRegistry,
-  Counter,
-  collectDefaultMetrics,
-  Gauge,
-  Histogram,
-  Registry,
-  type RegistryContentType,
-} from "prom-client";
+
+import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from "prom-client";
+import { type Pacer, ScanScheduler } from "../../../engine/scan-scheduler.ts";
+import { SystemClock } from "../../../platform/clock.ts";
 import {
   engineCounters,
   engineHistograms,
@@ -20,6 +15,7 @@ import {
   type Meter,
 } from "../../../ports/metrics.ts";
 import { type MetricName, type MetricRow, metricTable, prometheusName } from "./metric-table.ts";
+import { scrapeText } from "./scrape-text.ts";
 import { zeroSeries } from "./zero-series.ts";
 
 type NamesOf<Kind extends MetricRow["kind"]> = {
@@ -44,6 +40,7 @@ export class LockdMetrics implements IndexMeasures {
   readonly #queues = new LabelValues((lockd_queue, lockd_namespace) =>
     this.#startAtZero({ lockd_namespace, lockd_queue }),
   );
+  readonly #scans = new ScanScheduler(new SystemClock());
   #scrapes: Promise<unknown> = Promise.resolve();
 
   constructor(settings: MetricsSettings) {
@@ -85,11 +82,11 @@ export class LockdMetrics implements IndexMeasures {
   }
 
   /** Renders a scrape after `sample` has set the gauges. Scrapes run one at a time. */
-  text(openMetrics: boolean, sample: () => Promise<unknown>) {
+  text(openMetrics: boolean, sample: (pacer: Pacer) => Promise<unknown>) {
     const scrape = this.#scrapes.then(async () => {
-      await sample();
-      const registry = openMetrics ? await openMetricsCopy(this.registry) : this.registry;
-      return { type: registry.contentType, body: await registry.metrics() };
+      const pacer = this.#scans.newPacer();
+      await sample(pacer);
+      return await scrapeText(this.registry, openMetrics, pacer);
     });
     this.#scrapes = scrape.catch(() => {});
     return scrape;
@@ -109,18 +106,6 @@ export class LockdMetrics implements IndexMeasures {
     if (namespace === undefined) return labels;
     return { ...labels, lockd_namespace: this.namespaceLabel(namespace) };
   }
-}
-
-/** A registry has one format, and OpenMetrics names a counter's family without `_total`. */
-async function openMetricsCopy(registry: Registry): Promise<Registry<RegistryContentType>> {
-  const metrics = (await registry.getMetricsAsJSON()).map((metric) => ({
-    ...metric,
-    name: String(metric.type) === "counter" ? metric.name.replace(/_total$/, "") : metric.name,
-    aggregator: "first",
-  }));
-  const copy = AggregatorRegistry.aggregate<RegistryContentType>([metrics]);
-  copy.setContentType(Registry.OPENMETRICS_CONTENT_TYPE);
-  return copy;
 }
 
 function declareMetric(

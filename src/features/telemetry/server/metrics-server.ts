@@ -35,7 +35,9 @@ export async function startMetrics(options: MetricsOptions): Promise<RunningMetr
     else if (path !== "/metrics") response.writeHead(404).end();
     else {
       const wantsOpen = request.headers.accept?.includes("application/openmetrics-text") === true;
-      const { type, body } = await metrics.text(wantsOpen, () => sampleGauges(metrics, options));
+      const { type, body } = await metrics.text(wantsOpen, (pacer) =>
+        sampleGauges(metrics, options, pacer),
+      );
       response.writeHead(200, { "Content-Type": type }).end(body);
     }
   };

@@ -1,12 +1,12 @@
 /** Gauges of current state, sampled at each scrape. */
 
-import { setImmediate } from "node:timers/promises";
 import { awaitedDecider } from "../../../api/deciders.ts";
 import { LockdError } from "../../../api/errors.ts";
 import type { ServedLockd } from "../../../api/lockd.ts";
 import type { HaStatus, Overview, OverviewTrouble } from "../../../api/observation.ts";
 import type { QueueSummary, ServedQueues } from "../../../api/queues.ts";
 import { healthOf } from "../../../api/server-health.ts";
+import type { Pacer } from "../../../engine/scan-scheduler.ts";
 import type { MachineSample, QueueConsumers } from "../../../ports/metrics.ts";
 import type { StoreEncryption } from "../../../ports/store-encryption.ts";
 import type { StoreSpace } from "../../../ports/store-space.ts";
@@ -61,8 +61,6 @@ const qrfStateNumbers = { disengaged: 0, soft_arm: 1, engaged: 2, recovery: 3 } 
 /** Bounds the series and the time of a scrape. The namespaces share this number evenly. */
 const gaugedQueuesMax = 1_000;
 
-const queuesBetweenPauses = 50;
-
 const queueGauges = [
   ["lockd.queue.pending", "ready"],
   ["lockd.queue.dead_letters", "dead"],
@@ -82,7 +80,11 @@ const ownersGauges = [
   "lockd.txn.prepared.age_seconds",
 ] as const;
 
-export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources): Promise<void> {
+export async function sampleGauges(
+  metrics: LockdMetrics,
+  sources: GaugeSources,
+  pacer: Pacer,
+): Promise<void> {
   const lockd = sources.lockd();
   const ha = sources.ha?.();
   metrics.gauge("lockd.ha.active").set(lockd === undefined ? 0 : 1);
@@ -98,6 +100,11 @@ export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources)
   if (ha?.storeFault) fault.set({ lockd_error_code: ha.storeFault.code }, 1);
   try {
     const overview = lockd && (await overviewOf(lockd));
+    // The first use of a queue's labels creates the series of all its counters.
+    for (const { namespace, queue } of overview?.queues ?? []) {
+      metrics.queueLabels(namespace, queue);
+      await pacer.restIfDue();
+    }
     setIslandGauges(metrics, overview);
     if (lockd !== undefined && overview !== undefined) setLockdGauges(metrics, lockd, overview);
     else for (const name of ownersGauges) metrics.gauge(name).reset();
@@ -107,23 +114,22 @@ export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources)
   }
 }
 
-/** An overview with more queues than a dashboard gets, and with the transactions in doubt. */
+/** An overview with more queues than a dashboard gets, and with pending and in-doubt transactions. */
 async function overviewOf({ observation, queues, transactions }: MeteredEngine): Promise<Overview> {
   let overview = await observation.overview({ limit: 0 });
   if (overview.moreTransactions) {
     // The alerts on these must not be hidden by somebody's many ordinary transactions.
     const page = await transactions.list({ inDoubt: true, limit: 1_000 });
-    const all = new Map(
-      [...overview.transactions, ...page.transactions].map((one) => [one.txnId, one]),
-    );
+    const pending = await transactions.list({ state: "pending", limit: 1_000 });
+    const found = [...overview.transactions, ...pending.transactions, ...page.transactions];
+    const all = new Map(found.map((one) => [one.txnId, one]));
     overview = { ...overview, transactions: [...all.values()] };
   }
   if (!overview.moreQueues) return overview;
   const all: QueueSummary[] = [];
   for await (const one of queues.inTurn()) {
     if (all.length === gaugedQueuesMax) return { ...overview, queues: all };
-    // A local store is read without I/O, so calls would wait for the whole listing.
-    if (all.push(one) % queuesBetweenPauses === 0) await setImmediate();
+    all.push(one);
   }
   return { ...overview, queues: all, moreQueues: false };
 }
@@ -162,7 +168,7 @@ function setLockdGauges(metrics: LockdMetrics, lockd: MeteredEngine, overview: O
   const { counts, queues, transactions, trouble } = overview;
   const isRead = (part: OverviewTrouble["part"]) => trouble.every((one) => one.part !== part);
   const active = metrics.gauge("lockd.lease.active");
-  if (isRead("leases")) active.set({ lockd_lease_kind: "lock" }, counts.keysHeld);
+  if (overview.complete) active.set({ lockd_lease_kind: "lock" }, counts.keysHeld);
   if (isRead("queues")) {
     const messages = queues.reduce((sum, { inFlight }) => sum + inFlight, 0);
     active.set({ lockd_lease_kind: "queue_message" }, messages);

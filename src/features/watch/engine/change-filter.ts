@@ -17,10 +17,12 @@ import { orUndefined } from "../../../api/or-undefined.ts";
 import type { KeyNames } from "../../../engine/keys/checked-requests.ts";
 import { hasData } from "../../../engine/keys/key-lookup.ts";
 import { recordName, recordPrefix } from "../../../engine/keys/key-record.ts";
-import { type KeyRange, walkRecords } from "../../../engine/keys/leases/known-leases.ts";
-import type { ChangeDraft, EnginePorts } from "../../../ports/engine-ports.ts";
-
-type WalkPorts = Pick<EnginePorts, "store" | "clock">;
+import {
+  type KeyRange,
+  type WalkPorts,
+  walkRecords,
+} from "../../../engine/keys/leases/known-leases.ts";
+import type { ChangeDraft } from "../../../ports/engine-ports.ts";
 
 /** A checked {@link ChangesRequest}. */
 export type ChangeFilter = ReturnType<typeof checkChanges>;

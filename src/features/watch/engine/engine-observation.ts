@@ -1,4 +1,5 @@
 /** The calls that observe an engine: overview, change streams and name listings. */
+
 import { failure } from "../../../api/errors.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
 import type * as api from "../../../api/observation.ts";
@@ -6,6 +7,7 @@ import { checkOwner } from "../../../engine/keys/checked-requests.ts";
 import type { KeyRecord } from "../../../engine/keys/key-record.ts";
 import { Pool } from "../../../engine/pool.ts";
 import { queuedMessages } from "../../../engine/queues/peek.ts";
+import type { ScanScheduler } from "../../../engine/scan-scheduler.ts";
 import { storedNames } from "../../../engine/stored-names.ts";
 import type { ScheduledCall } from "../../../ports/clock.ts";
 import type { ChangeDraft, EnginePorts } from "../../../ports/engine-ports.ts";
@@ -16,6 +18,7 @@ import { leaseChange, recordChanges, snapshotOf, subjectOf } from "./record-chan
 import { ChangeRing, RingStream } from "./ring-stream.ts";
 
 interface ObservationDependencies extends OverviewDependencies, Pick<EnginePorts, "random"> {
+  readonly scans: ScanScheduler;
   /** @throws shutdown_draining */
   readonly refuseWhenDraining: () => void;
 }
@@ -67,7 +70,7 @@ export class EngineObservation implements api.Observation {
   }
 
   async changes(request: api.ChangesRequest, call?: LockdCall): Promise<api.ChangeStream> {
-    const { store, clock, random, keys } = this.#deps;
+    const { store, clock, scans, random, keys } = this.#deps;
     const { exclusive } = store.capabilities;
     const address = { namespace: request.namespace, key: request.key ?? request.prefix };
     const names = keys.lookup.plain(address) ?? (await keys.lookup.read(address));
@@ -90,7 +93,7 @@ export class EngineObservation implements api.Observation {
       closed = true;
       ring.wakeAll();
     };
-    const stream = { ring, store, clock, filter, ended: () => closed || this.#over };
+    const stream = { ring, store, clock, scans, filter, ended: () => closed || this.#over };
     // Load leases from before startup, to report their expiry too. If the store cannot be read now,
     // the next stream or overview tries again.
     if (exclusive) void this.#engine.known.load().catch(() => {});

@@ -72,7 +72,6 @@ export async function makeOverview(
     normalizeNamespace(raw, defaultNamespace),
   );
   const window = checkWindow(request, namespaces);
-  const selection = new LeaseWindow(window, clock.wallMs());
   const trouble: OverviewTrouble[] = [];
   /** An expected failure leaves its part out; anything else is a bug and is rethrown. */
   const without =
@@ -82,15 +81,7 @@ export async function makeOverview(
       trouble.push({ part, code: error.code, detail: error.message });
       return otherwise;
     };
-  const waitersByKey = deps.waitQueues().allWaiters();
-  const visibleQueues = [...(waitersByKey ?? [])].filter(([name]) =>
-    isWithin(window.prefixes, name),
-  );
-  const [awaited, complete, queues, transactions] = await Promise.all([
-    awaitedRows(deps, new Map(window.limit === 0 ? [] : visibleQueues)).catch(
-      without("leases", []),
-    ),
-    engine.known.visit((key) => selection.add(key)).catch(without("leases", false)),
+  const [queues, transactions] = await Promise.all([
     queueRows(deps, namespaces).catch(without("queues", { queues: [], moreQueues: false })),
     txnRows(deps, call?.caller === undefined ? [] : namespaces, trouble).catch(
       without("transactions", { transactions: [], moreTransactions: false }),
@@ -100,6 +91,18 @@ export async function makeOverview(
       new StoredRevocations(deps.keys.records, revokingServer)
         .list()
         .catch(without("revocations", undefined)),
+  ]);
+  // The leases come last: they are renewed while the queues are counted, which can take seconds.
+  const selection = new LeaseWindow(window, clock.wallMs());
+  const waitersByKey = deps.waitQueues().allWaiters();
+  const visibleQueues = [...(waitersByKey ?? [])].filter(([name]) =>
+    isWithin(window.prefixes, name),
+  );
+  const [awaited, complete] = await Promise.all([
+    awaitedRows(deps, new Map(window.limit === 0 ? [] : visibleQueues)).catch(
+      without("leases", []),
+    ),
+    engine.known.visit((key) => selection.add(key)).catch(without("leases", false)),
   ]);
   const { keys, cursor } = selection.rows;
   const islands = await engine.islands();

@@ -5,9 +5,8 @@
  */
 import type { ChangeEvent } from "../../../api/observation.ts";
 import { recordName } from "../../../engine/keys/key-record.ts";
-import type { Clock } from "../../../ports/clock.ts";
+import type { WalkPorts } from "../../../engine/keys/leases/known-leases.ts";
 import type { ChangeDraft } from "../../../ports/engine-ports.ts";
-import type { Store } from "../../../ports/store.ts";
 import { type ChangeFilter, filteredRecords, matches } from "./change-filter.ts";
 import {
   absentSnapshot,
@@ -94,10 +93,8 @@ const sentKeysMax = 100_000;
 /** The id of events found by scanning the store; they have no ring position to resume from. */
 export const scanEventId = "look";
 
-export interface StreamDependencies {
+export interface StreamDependencies extends WalkPorts {
   readonly ring: ChangeRing;
-  readonly store: Store;
-  readonly clock: Clock;
   readonly filter: ChangeFilter;
   /** True once the stream is to end. */
   readonly ended: () => boolean;

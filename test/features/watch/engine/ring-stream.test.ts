@@ -8,6 +8,7 @@ import {
   recordName,
 } from "../../../../src/engine/keys/key-record.ts";
 import { encodeRecord } from "../../../../src/engine/keys/record-codec.ts";
+import { ScanScheduler } from "../../../../src/engine/scan-scheduler.ts";
 import { checkChanges } from "../../../../src/features/watch/engine/change-filter.ts";
 import {
   recordChanges,
@@ -71,7 +72,8 @@ class Fixture {
   stream(request: ChangesRequest, ended = () => false): AsyncGenerator<ChangeEvent> {
     const { ring, store, clock } = this;
     const filter = checkChanges(request, { defaultNamespace: "default", isExact: false });
-    return new RingStream({ ring, store, clock, filter, ended }).events();
+    const scans = new ScanScheduler(clock);
+    return new RingStream({ ring, store, clock, scans, filter, ended }).events();
   }
 }
 

@@ -1,0 +1,38 @@
+/** Renders a scrape in parts, as the text of a thousand namespaces takes over a second. */
+import { type Metric, Registry, type RegistryContentType } from "prom-client";
+import type { Pacer } from "../../../engine/scan-scheduler.ts";
+
+/** Series that are rendered at once; a few milliseconds. */
+const seriesPerPart = 1_000;
+
+/** The lines HELP and TYPE, with which each part begins. */
+const heading = /^.*\n.*\n/;
+
+export async function scrapeText(
+  source: Registry,
+  openMetrics: boolean,
+  pacer: Pacer,
+): Promise<{ readonly type: string; readonly body: string }> {
+  // A registry renders only whole metrics, so this one gets each part as a metric of its own.
+  const renderer = new Registry<RegistryContentType>();
+  if (openMetrics) renderer.setContentType(Registry.OPENMETRICS_CONTENT_TYPE);
+  const parts: string[] = [];
+  for (const metric of source.getMetricsAsArray() as unknown as Metric[]) {
+    // One read of a metric, so that the buckets of a histogram agree with each other.
+    const { values, ...family } = await metric.get();
+    // OpenMetrics names a counter's family without `_total`.
+    const isBare = openMetrics && String(family.type) === "counter";
+    const name = isBare ? family.name.replace(/_total$/, "") : family.name;
+    if (!openMetrics && parts.length > 0) parts.push("");
+    for (let at = 0; at === 0 || at < values.length; at += seriesPerPart) {
+      await pacer.restIfDue();
+      const part = { ...family, name, values: values.slice(at, at + seriesPerPart) };
+      renderer.clear();
+      renderer.registerMetric({ name, get: async () => part } as unknown as Metric);
+      const text = await renderer.getSingleMetricAsString(name);
+      parts.push(at === 0 ? text : text.replace(heading, ""));
+    }
+  }
+  if (openMetrics) parts.push("# EOF");
+  return { type: renderer.contentType, body: `${parts.join("\n")}\n` };
+}
