@@ -108,6 +108,7 @@ function overviewJson({ servers }: DashboardState): unknown {
             ...writeFields(deadLetter, letter),
           })),
           schedules: snapshot.schedules?.map((one) => writeFields(scheduleFields, one)),
+          more_schedules: snapshot.moreSchedules || undefined,
           stuck_queues: stuckItemsOf(snapshot).problems.map((one) =>
             writeFields(problemFields, one),
           ),

@@ -151,19 +151,27 @@ export async function needsSecondLook(
   return true;
 }
 
+interface FoundProblems extends Pick<QueueSchedules, "moreSchedules"> {
+  readonly problems: readonly QueueProblem[];
+}
+
 /** The problems of the queues that `request` has just listed. */
 export async function findProblems(
   lockd: Lockd,
   request: QueueAddress,
   listed: readonly QueueSummary[],
   call: LockdCall,
-): Promise<readonly QueueProblem[]> {
+): Promise<FoundProblems> {
   const queues = (await needsSecondLook(listed, call))
     ? await listedQueues(lockd.queues, request, call)
     : listed;
   const ready = queues.filter((one) => one.ready > 0);
-  const { schedules, nowUnixMs = Date.now() } = await schedulesOf(lockd, ready, call);
-  return queueProblems(queues, schedules, nowUnixMs);
+  const {
+    schedules,
+    moreSchedules,
+    nowUnixMs = Date.now(),
+  } = await schedulesOf(lockd, ready, call);
+  return { problems: queueProblems(queues, schedules, nowUnixMs), moreSchedules };
 }
 
 export function problemText({ text, sinceSeconds }: QueueProblem): string {
@@ -179,7 +187,8 @@ export async function problemLines(
 ): Promise<readonly string[]> {
   try {
     const queues = listed ?? (await listedQueues(lockd.queues, request, call));
-    return (await findProblems(lockd, request, queues, call)).flatMap((one) => [
+    const { problems } = await findProblems(lockd, request, queues, call);
+    return problems.flatMap((one) => [
       `stuck: ${one.namespace}/${one.queue}: ${problemText(one)}`,
       `next: ${one.next}`,
     ]);

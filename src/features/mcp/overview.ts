@@ -24,13 +24,16 @@ export async function overview(agent: Agent): Promise<string> {
     paused,
   } = await taskSummary(agent);
   const locks = `${complete ? "" : "at least "}${counts.keysHeld} held`;
-  const tasks = `${paused ? "paused; " : ""}${atLeast ? "at least " : ""}${ready} ready`;
+  const orMore = (kind: "messages" | "dead"): string =>
+    atLeast?.includes(kind) ? "at least " : "";
+  const counted = [`${ready} ready`, `${inFlight} taken`, `${delayed} delayed`];
+  const tasks = counted.map((text) => orMore("messages") + text).join(", ");
   return [
     `You are ${quoted(owner)}, in the namespace ${lockd.namespace} of ${quoted(seen.store)}.`,
     `You hold ${[...holdings.held].map(({ label }) => label).join(", ") || "nothing"}.`,
     `Locks: ${locks}${counts.keysHeld > shownLocksMax ? "; not all are listed" : ""}.`,
     ...[...awaited, ...others].slice(0, shownLocksMax).map(keyText),
-    `Tasks: ${tasks}, ${inFlight} taken, ${delayed} delayed, ${dead} failed for good.`,
+    `Tasks: ${paused ? "paused; " : ""}${tasks}, ${orMore("dead")}${dead} failed for good.`,
     ...seen.trouble.map(({ part, code }) => `The ${part} could not be read: ${code}.`),
     quotingNote,
   ].join("\n");

@@ -47,6 +47,8 @@ export type Snapshot = Omit<Overview, "uptimeMs" | "counts"> & {
   readonly schedules?: readonly Schedule[] | undefined;
   /** True if some schedules were not read. */
   readonly moreSchedules?: boolean | undefined;
+  /** True if transactions that were not read may be in doubt. */
+  readonly moreInDoubt?: boolean | undefined;
 };
 
 export interface QueueName {

@@ -72,14 +72,14 @@ export function lockdSource(
           };
         },
       );
-      const [letters, transactions, { schedules, moreSchedules }] = await Promise.all([
+      const [letters, inDoubt, { schedules, moreSchedules }] = await Promise.all([
         oldestLetters(lockd, snapshot, request, signal),
         withInDoubt(lockd, snapshot, signal),
         schedulesOf(lockd, snapshot.queues, { signal }),
       ]);
       return {
         ...snapshot,
-        transactions,
+        ...inDoubt,
         schedules,
         moreSchedules,
         ...(letters.length > 0 && { letters }),
@@ -127,13 +127,12 @@ async function oldestLetters(
  * them.
  */
 async function withInDoubt(lockd: Lockd, snapshot: Snapshot, signal: AbortSignal) {
-  if (!snapshot.moreTransactions) return snapshot.transactions;
+  if (!snapshot.moreTransactions) return {};
   const page = await lockd.transactions.list({ inDoubt: true }, { signal }).catch(() => undefined);
   const known = new Set(snapshot.transactions.map(({ txnId }) => txnId));
-  return [
-    ...snapshot.transactions,
-    ...(page?.transactions ?? []).filter((one) => !known.has(one.txnId)),
-  ];
+  const others = (page?.transactions ?? []).filter((one) => !known.has(one.txnId));
+  const moreInDoubt = page === undefined || page.cursor !== undefined;
+  return { transactions: [...snapshot.transactions, ...others], moreInDoubt };
 }
 
 type Release = Action & { readonly kind: "release" };

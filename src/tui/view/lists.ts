@@ -1,4 +1,5 @@
 /** The tables of servers, leases, queues, transactions and events. */
+
 import { awaitedDecider } from "../../api/deciders.ts";
 import { neverUnix } from "../../api/exact-seconds.ts";
 import type { OverviewLease, QrfState } from "../../api/observation.ts";
@@ -6,7 +7,7 @@ import type { QueueSummary } from "../../api/queues.ts";
 import { appliedText, type TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, fitText, wrapText } from "../../cli/output/cells.ts";
 import { deliveryText, runningText, workersText } from "../../cli/queue/queue-output.ts";
-import type { StoreEvent } from "../source/dashboard-source.ts";
+import type { Snapshot, StoreEvent } from "../source/dashboard-source.ts";
 import { serverNoun } from "../view-model/islands.ts";
 import { queueId } from "../view-model/polls.ts";
 import { keyId } from "../view-model/row.ts";
@@ -90,11 +91,24 @@ function emptyText(state: DashboardState, screen: ListScreen): Span {
   const { emptyText } = lists[screen];
   const { snapshot, following } = focused(state);
   let text = state.filters[screen] === "" ? emptyText : `${emptyText} that fits the filter`;
+  if (snapshot !== undefined) text = unreadText(snapshot, screen) ?? text;
   if (screen !== "events" && snapshot === undefined) text = "no response from the server yet";
   if (screen === "events" && following === "unavailable") {
     text = "this server has no event stream, or none for this certificate (try -n NAMESPACE)";
   }
   return span(text, "faint");
+}
+
+/** What an empty list says instead, if it was cut short. */
+function unreadText(snapshot: Snapshot, screen: ListScreen): string | undefined {
+  const { complete, moreQueues, moreTransactions, moreSchedules } = snapshot;
+  const texts: Partial<Record<ListScreen, string | false>> = {
+    keys: !complete && "not every held key is known here",
+    queues: moreQueues && "not every queue was looked at",
+    transactions: moreTransactions && "not every transaction was looked at",
+    schedules: (moreSchedules || moreQueues) && "not every schedule was looked at",
+  };
+  return texts[screen] || undefined;
 }
 
 /** The first error from loading the current list, and how many more there are. */

@@ -225,17 +225,20 @@ function serversTable(context: RenderContext): Table<ServerState> {
     });
   const name = (one: ServerState) => span(one.label, one === servers[focus] ? "accent" : "strong");
   const widthMax = Math.max(6, ...servers.map(({ label }) => cellWidth(label)));
+  // Zero would be a claim about what was not read.
+  const known = (value: number | undefined, isCutShort = false): number | undefined =>
+    isCutShort && value === 0 ? undefined : value;
   const problems = (snapshot: Snapshot): number | undefined =>
     snapshot.queues.some(isFromOldServer) ? undefined : stuckItemsOf(snapshot).problems.length;
   const columns: readonly Column<ServerState>[] = [
     column("", 1, (server) => statusSymbolOf(context, server)),
     column(serverNoun(context.state).toUpperCase(), 6, name, { grow: 3, widthMax, cut: "middle" }),
     { ...phaseColumn(context), minWindowWidth: 60 },
-    count("HELD", (snapshot) => snapshot.counts?.keysHeld, "plain", 70),
+    count("HELD", (one) => known(one.counts?.keysHeld, !one.complete), "plain", 70),
     count("WAIT", (snapshot) => snapshot.counts?.waiters, "caution"),
-    count("DEAD", (snapshot) => stuckItemsOf(snapshot).dead, "bad"),
-    count("DOUBT", (snapshot) => stuckItemsOf(snapshot).inDoubtTxns.length, "bad"),
-    count("STUCK", problems, "bad", 78),
+    count("DEAD", (one) => known(stuckItemsOf(one).dead, one.moreQueues), "bad"),
+    count("DOUBT", (one) => known(stuckItemsOf(one).inDoubtTxns.length, one.moreInDoubt), "bad"),
+    count("STUCK", (one) => known(problems(one), one.moreQueues || one.moreSchedules), "bad", 78),
   ];
   return table(columns, size.columns, servers);
 }

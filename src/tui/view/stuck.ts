@@ -77,6 +77,7 @@ function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
     snapshot.counts?.waiters === undefined && "who waits is not known here",
     snapshot.moreQueues && `only ${counted(snapshot.queues.length, "queue")} were looked at`,
     snapshot.moreSchedules === true && "not every schedule was looked at",
+    snapshot.moreInDoubt === true && "not every transaction was looked at",
     unserved > 0 && `no worker seen yet for ${counted(unserved, "queue")}`,
     isOld && "this server does not report workers or running times",
     snapshot.trouble.length > 0 && "not everything could be read",

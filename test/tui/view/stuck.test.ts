@@ -18,6 +18,14 @@ const healthy = { leases: [], queues: [], transactions: [], counts };
 const letters = [1, 2].map((at) => sampleLetter("emails", at, `mailbox ${at} is full`));
 const dead = { ...healthy, queues: sampleQueues.slice(0, 1), letters };
 
+test("a list that was cut short is not called empty", () => {
+  const cutShort = { ...healthy, complete: false, moreTransactions: true, moreInDoubt: true };
+  const driver = new DashboardDriver().poll(cutShort);
+  expect(driver.screen).toContain("Nothing known is stuck: not every transaction was looked at");
+  expect(driver.type("2").screen).not.toContain("no key is held");
+  expect(driver.type("4").screen).toContain("not every transaction was looked at");
+});
+
 describe("the first screen", () => {
   test("names holder, waiters and since when, causes, and what is in doubt", () => {
     const awaited = [sampleStatus(1, ["anna/CN=a#3d175d22f5ba1f63", "bob"])];

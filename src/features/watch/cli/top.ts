@@ -13,6 +13,7 @@ import { cellWidth, clean, cut, wrapText } from "../../../cli/output/cells.ts";
 import { jsonText, note, writeOut } from "../../../cli/output/output.ts";
 import { asLines } from "../../../cli/output/plain-text.ts";
 import { type ColumnShape, gap, layOut } from "../../../cli/output/table.ts";
+import { countText } from "../../../cli/queue/queue-output.ts";
 import { isRefusal } from "../../../client/queue/reconnect.ts";
 import { plainText, spanText } from "../../../platform/text.ts";
 import { islandsSummary } from "../../islands/entry.ts";
@@ -149,10 +150,22 @@ const leaseColumns: readonly Column<OverviewLease>[] = [
 
 const queueColumns: readonly Column<Overview["queues"][number]>[] = [
   { title: "QUEUE", widthMax: 44, cell: ({ namespace, queue }) => `${namespace}/${queue}` },
-  { title: "READY", align: "right", widthMax: 9, cell: ({ ready }) => ready },
-  { title: "DELAYED", align: "right", widthMax: 9, cell: ({ delayed }) => delayed, spare: 3 },
-  { title: "IN FLIGHT", align: "right", widthMax: 9, cell: ({ inFlight }) => inFlight, spare: 2 },
-  { title: "DEAD", align: "right", widthMax: 9, cell: ({ dead }) => dead },
+  { title: "READY", align: "right", widthMax: 9, cell: (one) => countText(one, "ready") },
+  {
+    title: "DELAYED",
+    align: "right",
+    widthMax: 9,
+    cell: (one) => countText(one, "delayed"),
+    spare: 3,
+  },
+  {
+    title: "IN FLIGHT",
+    align: "right",
+    widthMax: 9,
+    cell: (one) => countText(one, "inFlight"),
+    spare: 2,
+  },
+  { title: "DEAD", align: "right", widthMax: 9, cell: (one) => countText(one, "dead") },
   {
     title: "OLDEST",
     align: "right",
@@ -181,6 +194,8 @@ export function overviewText(overview: Overview, width = Infinity, height = Infi
       ({ text, fix }) => `the server ${text}; ${fix}`,
     ),
     ...trouble.map(({ part, code, detail }) => `${part}: ${code}: ${detail}`),
+    ...(overview.moreQueues ? ["not every queue is shown; see lockd queue ls"] : []),
+    ...(overview.moreTransactions ? ["not every transaction is shown; see lockd txn list"] : []),
   ].flatMap((text) => wrap(plainText(`! ${text}`)));
   const unseen = overview.cursor === undefined ? 0 : counts.keysMatching - leases.length;
   const doubtFirst = transactions.toSorted((a, b) => Number(b.inDoubt) - Number(a.inDoubt));
@@ -189,7 +204,7 @@ export function overviewText(overview: Overview, width = Infinity, height = Infi
     {
       lines:
         leases.length === 0 && unseen === 0
-          ? ["no key is held"]
+          ? [overview.complete ? "no key is held" : "not every held key is known here"]
           : table(leaseColumns, leases, width),
       unseen,
     },
@@ -236,9 +251,9 @@ function headline({ version, mode, store, uptimeMs, draining }: Overview): strin
 
 function countLine({ counts, complete }: Overview): string {
   const { keysHeld, staged, waiters } = counts;
-  const held = `${keysHeld} held${complete ? "" : " at least"}`;
+  const orMore = complete ? "" : " at least";
   const waiting = waiters === undefined ? "waiting known to a server only" : `${waiters} waiting`;
-  return `${held}, ${staged} staged, ${waiting}`;
+  return `${keysHeld} held${orMore}, ${staged} staged${orMore}, ${waiting}`;
 }
 
 function islandLine({ islands }: Overview): readonly string[] {

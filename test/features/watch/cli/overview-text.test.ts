@@ -56,6 +56,22 @@ const overview: Overview = {
   trouble: [{ part: "queues", code: "store_unavailable", detail: "busy" }],
 };
 
+test("what was cut short is not shown as none, or as an exact count", () => {
+  const text = overviewText({
+    ...overview,
+    counts: { keysHeld: 0, keysMatching: 0, staged: 0, liveLeases: 0, waiters: 0 },
+    complete: false,
+    leases: [],
+    queues: overview.queues.map((one) => ({ ...one, atLeast: ["messages"] })),
+    moreQueues: true,
+    moreTransactions: true,
+  });
+  expect(text).not.toContain("no key is held");
+  expect(text).toContain("0 held at least, 0 staged at least");
+  expect(text).toMatch(/mail +5\+ +0\+ +12\+ +1 /);
+  expect(text).toMatch(/not every queue is shown.*\n.*not every transaction is shown/);
+});
+
 test("one table: aligned, cut to its columns, and free of control characters", () => {
   expect(overviewText(overview)).toBe(
     [
@@ -97,9 +113,9 @@ test("an empty inline overview says that waiters are unknown", () => {
     waiters: undefined,
   };
   const rest = { leases: [], queues: [], transactions: [], trouble: [], cursor: undefined };
-  const text = overviewText({ ...overview, ...rest, counts, mode: "inline", complete: false });
+  const text = overviewText({ ...overview, ...rest, counts, mode: "inline" });
   expect(text).toBe(
-    "lockd 1.0.0  mem://  inline\n0 held at least, 0 staged, waiting known to a server only\n\n" +
+    "lockd 1.0.0  mem://  inline\n0 held, 0 staged, waiting known to a server only\n\n" +
       "no key is held\n",
   );
 });

@@ -27,6 +27,10 @@ import type { CheckFinding, Metric, ProbeResult } from "./verdict.ts";
 
 const metric = (name: string, value: number, unit: Metric["unit"] = "") => ({ name, value, unit });
 
+function count(name: string, value: number, isCutShort: boolean): Metric {
+  return { ...metric(name, value), ...(isCutShort && { isCutShort }) };
+}
+
 /** Only a server knows the number of waiters. */
 const waitersOf = (waiters: number | undefined): readonly Metric[] =>
   waiters === undefined ? [] : [metric("waiters", waiters)];
@@ -114,28 +118,36 @@ export async function probeQueue(
     queue,
     ...none,
   };
-  const { ready, delayed, inFlight, dead, oldestAgeSeconds = 0 } = found;
+  const { ready, delayed, inFlight, dead, oldestAgeSeconds = 0, atLeast = [] } = found;
   const isPaused = listed.some((one) => one.queue === queue && one.paused);
   const oldest = ready === 0 ? "" : ` (oldest ${spanText(oldestAgeSeconds * 1000)})`;
   const { runningSeconds } = found;
   const longest = runningSeconds === undefined ? "" : `, longest job ${runningText(found)}`;
-  const problems = await findProblems(lockd, { namespace, queue }, [found], call);
+  const { problems, moreSchedules } = await findProblems(
+    lockd,
+    { namespace, queue },
+    [found],
+    call,
+  );
   const isOld = isFromOldServer(stats);
   return {
     subject: `${namespace}/${queue}`,
     metrics: [
-      metric("ready", ready),
+      count("ready", ready, atLeast.includes("messages")),
       metric("age", oldestAgeSeconds, "s"),
-      metric("in-flight", inFlight),
-      metric("delayed", delayed),
-      metric("dead", dead),
+      count("in-flight", inFlight, atLeast.includes("messages")),
+      count("delayed", delayed, atLeast.includes("messages")),
+      count("dead", dead, atLeast.includes("dead")),
       metric("paused", Number(isPaused)),
       ...(workers === undefined
         ? []
         : [{ ...metric("workers", workers), atLeast: workersAtLeast }]),
       ...(isOld
         ? []
-        : [metric("running", runningSeconds ?? 0, "s"), metric("stuck", problems.length)]),
+        : [
+            metric("running", runningSeconds ?? 0, "s"),
+            count("stuck", problems.length, moreSchedules),
+          ]),
     ],
     unknown: isOld ? ["workers", "running", "stuck"] : workers === undefined ? ["workers"] : [],
     findings: [],
@@ -209,7 +221,7 @@ async function probeCalls(lockd: Lockd, probe: ServerProbe, call: LockdCall): Pr
     subject: mode === "server" ? asServer : `${overview.store}, nobody serves it`,
     metrics: [
       metric("latency", latencyMs, "ms"),
-      metric("held", counts.keysHeld),
+      count("held", counts.keysHeld, !overview.complete),
       ...waitersOf(counts.waiters),
     ],
     findings: [
@@ -233,7 +245,7 @@ async function acquireAndRelease(
 
 export const txnMetrics = ["in-doubt", "pending", "pending-age"] as const;
 
-/** Pages read at most; beyond that the counts are a lower bound, far above any threshold. */
+/** Pages read at most; beyond that the counts are a lower bound. */
 const txnPagesMax = 100;
 
 /** A damaged transaction cannot be finished, so it is CRITICAL regardless of thresholds. */
@@ -244,7 +256,9 @@ export async function probeTransactions(lockd: Lockd, call: LockdCall): Promise<
   const damaged: DamagedTxn[] = [];
   const read = (cursor: string | undefined) =>
     lockd.transactions.list({ cursor, limit: 1000 }, call);
+  let isCutShort = false;
   for await (const page of pagesOf(read, txnPagesMax)) {
+    isCutShort = page.cursor !== undefined;
     all.push(...page.transactions);
     damaged.push(...page.damaged);
   }
@@ -258,15 +272,16 @@ export async function probeTransactions(lockd: Lockd, call: LockdCall): Promise<
   const decider = first && awaitedDecider(first);
   const fix = decider === undefined ? "" : `${settleAdvice(decider)}, or see `;
   const example = first === undefined ? "" : ` (${why}${fix}lockd txn explain ${first.txnId})`;
+  const scope = isCutShort ? `of the first ${all.length}: ` : "";
   return {
     subject: "transactions",
     metrics: [
-      metric("in-doubt", inDoubt.length),
-      metric("pending", pending.length),
-      metric("pending-age", ageSeconds, "s"),
+      count("in-doubt", inDoubt.length, isCutShort),
+      count("pending", pending.length, isCutShort),
+      { ...count("pending-age", ageSeconds, isCutShort), unit: "s" },
     ],
     findings: damaged.map(({ detail }): CheckFinding => ({ status: "CRITICAL", text: detail })),
-    text: `${pending.length} pending${oldest}, ${inDoubt.length} in doubt${example}`,
+    text: `${scope}${pending.length} pending${oldest}, ${inDoubt.length} in doubt${example}`,
   };
 }
 

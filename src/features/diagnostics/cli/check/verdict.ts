@@ -23,6 +23,8 @@ export interface Metric {
   readonly unit: "" | "s" | "ms";
   /** The value is a lower bound, so one that is too low proves nothing. */
   readonly atLeast?: true | undefined;
+  /** Counting stopped early. The value is a lower bound, and proves no upper limit either. */
+  readonly isCutShort?: boolean | undefined;
 }
 
 export interface Thresholds {
@@ -79,7 +81,12 @@ function judgeMetric(metric: Metric, { warning, critical }: Thresholds) {
     range !== undefined && isAlert(range, metric.value);
   const found: CheckStatus = alerts(crit) ? "CRITICAL" : alerts(warn) ? "WARNING" : "OK";
   const { start = 0, inside } = (found === "CRITICAL" ? crit : warn) ?? {};
-  const isOpen = found !== "OK" && metric.atLeast && (inside || metric.value < start);
+  const alertsAbove = (range: Range | undefined): boolean =>
+    range !== undefined && (range.inside ? metric.value < range.start : Number.isFinite(range.end));
+  const isOpen =
+    found === "OK"
+      ? metric.isCutShort && [warn, crit].some(alertsAbove)
+      : (metric.atLeast || metric.isCutShort) && (inside || metric.value < start);
   const status: CheckStatus = isOpen ? "UNKNOWN" : found;
   return { ...metric, status, warning: warn?.text, critical: crit?.text };
 }

@@ -54,7 +54,13 @@ export async function serverFindings(server: ServerToCheck): Promise<Finding[]> 
     await lockd.observation.overview({ limit: 0 });
     const sentAtMs = Date.now();
     const overview = await lockd.observation.overview({ limit: 0 });
-    const found = sampleFindings(label, { overview, sentAtMs, receivedAtMs: Date.now() });
+    const receivedAtMs = Date.now();
+    // The overview has only the first transactions, and those in doubt may come after them.
+    const { transactions } = overview.moreTransactions
+      ? await lockd.transactions.list({ inDoubt: true }).catch(() => overview)
+      : overview;
+    const sample = { overview: { ...overview, transactions }, sentAtMs, receivedAtMs };
+    const found = sampleFindings(label, sample);
     const { version, role } = await ownFindings(server, overview);
     return [...found, ...version, ...role, ...(await clusterFindings(server))];
   } catch (error) {

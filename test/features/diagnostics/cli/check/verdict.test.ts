@@ -34,6 +34,20 @@ test.each(["", ":", "@", "x", "1:2:3", "10:5", "~", "1-2", "@:", "1e3", "5s"])(
   },
 );
 
+test.each([
+  ["10", "UNKNOWN"],
+  ["@8:9", "UNKNOWN"],
+  ["8:", "UNKNOWN"],
+  ["3", "WARNING"],
+  ["1:", "OK"],
+  ["@1:2", "OK"],
+])("a count that stopped at 5, with the range %s, is %s", (text, status) => {
+  const metrics = [{ name: "dead", value: 5, unit: "", isCutShort: true }] as const;
+  const thresholds = { warning: new Map([["dead", parseRange(text, "")]]), critical: new Map() };
+  const result = judge("queue", { subject: "q", metrics, findings: [], text: "" }, thresholds);
+  expect(result.status).toBe(status);
+});
+
 const probed: ProbeResult = {
   subject: "default/jobs",
   metrics: [
