@@ -1,9 +1,9 @@
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { Meter } from "../ports/metrics.ts";
+import { ScanScheduler } from "../ports/scan-scheduler.ts";
 import type { OpenWaiterRegistry } from "../ports/waiter-registry.ts";
 import type { QueueSettings } from "./queues/queue-settings.ts";
 import type { RevokingServer } from "./revocations/revoked-serials.ts";
-import { ScanScheduler } from "./scan-scheduler.ts";
 import type { TxnOptions } from "./transactions/dependencies.ts";
 
 /** The core's configuration and ports; the caller resolves defaults. `engine.ts` adds to them. */

@@ -1,6 +1,7 @@
 /** Helpers for calling a store, which turn its failures into the errors that callers see. */
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure, LockdError } from "../api/errors.ts";
+import type { Pacer } from "../ports/scan-scheduler.ts";
 import {
   type BatchStep,
   type NamedObject,
@@ -10,7 +11,6 @@ import {
   StoreFailure,
   type StoreFailureKind,
 } from "../ports/store.ts";
-import type { Pacer } from "./scan-scheduler.ts";
 
 const codeOfKind: Readonly<Record<StoreFailureKind, ErrorCode>> = {
   full: "store_full",

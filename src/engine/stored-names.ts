@@ -13,10 +13,10 @@ import {
   namesDefault,
   namesMax,
 } from "../api/observation.ts";
+import type { ScanScheduler } from "../ports/scan-scheduler.ts";
 import type { Store } from "../ports/store.ts";
 import { isInternalKey, recordPrefix } from "./keys/key-record.ts";
 import { deadLetterPrefix, messagePrefix } from "./queues/message.ts";
-import type { ScanScheduler } from "./scan-scheduler.ts";
 import { callStore } from "./store-failure.ts";
 import { txnPrefix } from "./transactions/txn-record.ts";
 

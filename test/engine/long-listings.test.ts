@@ -22,7 +22,7 @@ class BusyStore extends ScriptedStore {
 function fixture(exclusive = true) {
   const store = new BusyStore({ exclusive });
   const { engine, clock } = testEngine({ store });
-  /** Runs a listing, and `between` in each pause. `longest` is the most pages between two pauses. */
+  /** Runs a listing, and `between` in each pause. `longest` is the most pages at a stretch. */
   async function look<Result>(
     listing: () => Promise<Result>,
     between = async (): Promise<unknown> => 0,
@@ -49,7 +49,7 @@ function fixture(exclusive = true) {
     } while (!isOver);
     return { result: await result, longest };
   }
-  return { engine, look };
+  return { engine, store, look };
 }
 
 const body = Buffer.from("x");
@@ -102,6 +102,15 @@ test.each(Object.entries(listings))("a listing of %s pauses", async (_name, list
   await times(60, (at) => listing.add(engine, at));
   const { result, longest } = await look(() => listing.count(engine, 0));
   expect(result).toBe(60);
+  expect(longest).toBeLessThan(20);
+});
+
+test("a backup pauses", async () => {
+  const { engine, store, look } = fixture();
+  await times(60, (at) => addQueue(engine, at));
+
+  store.snapshot = async () => store;
+  const { longest } = await look(async () => Array.fromAsync(await engine.backups.save({})));
   expect(longest).toBeLessThan(20);
 });
 

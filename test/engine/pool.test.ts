@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { LockdCall } from "../../src/api/lockd.ts";
 import { Pool } from "../../src/engine/pool.ts";
-import { ScanScheduler } from "../../src/engine/scan-scheduler.ts";
+import { ScanScheduler } from "../../src/ports/scan-scheduler.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { testEngine } from "../support/test-engine.ts";
 

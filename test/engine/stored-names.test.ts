@@ -1,8 +1,8 @@
 /** The cost of a completion: look-ups are bounded however many keys there are. */
 
 import { expect, test } from "vitest";
-import { ScanScheduler } from "../../src/engine/scan-scheduler.ts";
 import { storedNames } from "../../src/engine/stored-names.ts";
+import { ScanScheduler } from "../../src/ports/scan-scheduler.ts";
 import type { PageOptions, Store } from "../../src/ports/store.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 

@@ -27,7 +27,7 @@ import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import type { AckBatch, MessageBatch } from "../../api/message-batch.ts";
 import type * as api from "../../api/queues.ts";
 import type { QueueConsumers } from "../../ports/metrics.ts";
-import type { ScanScheduler } from "../scan-scheduler.ts";
+import type { ScanScheduler } from "../../ports/scan-scheduler.ts";
 import type { Orphans } from "../sweep/orphans.ts";
 import { ackMany } from "./ack-many.ts";
 import { cancelMessage, purgeMessages } from "./cancel.ts";

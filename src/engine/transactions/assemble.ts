@@ -2,9 +2,9 @@
 
 import type { EnginePorts, Publish } from "../../ports/engine-ports.ts";
 import type { Meter } from "../../ports/metrics.ts";
+import type { ScanScheduler } from "../../ports/scan-scheduler.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
-import type { ScanScheduler } from "../scan-scheduler.ts";
 import { Finisher } from "./apply/finisher.ts";
 import { type Notify, OutcomeApplier } from "./apply/outcome-applier.ts";
 import { ParticipantApplier } from "./apply/participant-applier.ts";

@@ -7,7 +7,7 @@ import type { QueueSummary } from "../../api/queues.ts";
 import { appliedText, type TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, fitText, wrapText } from "../../cli/output/cells.ts";
 import { deliveryText, runningText, workersText } from "../../cli/queue/queue-output.ts";
-import type { Snapshot, StoreEvent } from "../source/dashboard-source.ts";
+import type { StoreEvent } from "../source/dashboard-source.ts";
 import { serverNoun } from "../view-model/islands.ts";
 import { queueId } from "../view-model/polls.ts";
 import { keyId } from "../view-model/row.ts";
@@ -17,11 +17,11 @@ import {
   type DashboardState,
   focused,
   remainingMs,
-  type ScreenName,
   type ServerState,
   serverNowMs,
   snapshotAgeMs,
 } from "../view-model/state.ts";
+import { emptyText, type ListScreen } from "./empty-lists.ts";
 import {
   type Line,
   line,
@@ -46,21 +46,15 @@ import {
 import { scheduleTable } from "./schedules.ts";
 import { type Column, column, countCell, right, type Table, table } from "./table.ts";
 
-export type ListScreen = Exclude<ScreenName, "overview" | "cluster">;
+/** The row type differs by screen, hence `never`. */
+type TableOf = (context: RenderContext, shown: readonly never[]) => Table<never>;
 
-/** A screen that shows one list, and its text for an empty list. */
-interface List {
-  /** The row type differs by screen, hence `never`. */
-  readonly table: (context: RenderContext, shown: readonly never[]) => Table<never>;
-  readonly emptyText: string;
-}
-
-const lists: Readonly<Record<ListScreen, List>> = {
-  keys: { table: leaseTable, emptyText: "no key is held" },
-  queues: { table: queueTable, emptyText: "no queue has messages" },
-  transactions: { table: transactionTable, emptyText: "no transaction is recorded" },
-  events: { table: eventTable, emptyText: "nothing has happened yet" },
-  schedules: { table: scheduleTable, emptyText: "no schedule is known" },
+const tables: Readonly<Record<ListScreen, TableOf>> = {
+  keys: leaseTable,
+  queues: queueTable,
+  transactions: transactionTable,
+  events: eventTable,
+  schedules: scheduleTable,
 };
 
 export function listBody(context: RenderContext, screen: ListScreen): readonly Line[] {
@@ -68,7 +62,7 @@ export function listBody(context: RenderContext, screen: ListScreen): readonly L
   const rows = rowsOf(state);
   const { index, top } = state.selections[screen];
   const shown = rows.slice(top, top + bodyRows(state) - 1).map(({ item }) => item as never);
-  const { head, row } = lists[screen].table(context, shown);
+  const { head, row } = tables[screen](context, shown);
   if (rows.length === 0)
     return [head, ...noticeLines(state, listErrorOf(state) ?? emptyText(state, screen))];
   return [head, ...withSelected(shown.map(row), index - top, state)];
@@ -85,30 +79,6 @@ function withSelected(
 /** Wrapped, so that the cause at the end of an error is not lost. */
 export function noticeLines({ size }: DashboardState, { text, tone }: Span): readonly Line[] {
   return wrapText(text, size.columns - 2).map((piece) => line(" ", span(piece, tone)));
-}
-
-function emptyText(state: DashboardState, screen: ListScreen): Span {
-  const { emptyText } = lists[screen];
-  const { snapshot, following } = focused(state);
-  let text = state.filters[screen] === "" ? emptyText : `${emptyText} that fits the filter`;
-  if (snapshot !== undefined) text = unreadText(snapshot, screen) ?? text;
-  if (screen !== "events" && snapshot === undefined) text = "no response from the server yet";
-  if (screen === "events" && following === "unavailable") {
-    text = "this server has no event stream, or none for this certificate (try -n NAMESPACE)";
-  }
-  return span(text, "faint");
-}
-
-/** What an empty list says instead, if it was cut short. */
-function unreadText(snapshot: Snapshot, screen: ListScreen): string | undefined {
-  const { complete, moreQueues, moreTransactions, moreSchedules } = snapshot;
-  const texts: Partial<Record<ListScreen, string | false>> = {
-    keys: !complete && "not every held key is known here",
-    queues: moreQueues && "not every queue was looked at",
-    transactions: moreTransactions && "not every transaction was looked at",
-    schedules: (moreSchedules || moreQueues) && "not every schedule was looked at",
-  };
-  return texts[screen] || undefined;
 }
 
 /** The first error from loading the current list, and how many more there are. */

@@ -8,6 +8,7 @@ import { oneChunk } from "../../../src/engine/keys/state/body-intake.ts";
 import { EngineBackups } from "../../../src/features/backup/engine/engine-backups.ts";
 import { restoreBackup } from "../../../src/features/backup/engine/restore-backup.ts";
 import { hasOtherIslands } from "../../../src/features/islands/engine/consensus/vote-records.ts";
+import { ScanScheduler } from "../../../src/ports/scan-scheduler.ts";
 import type { Store } from "../../../src/ports/store.ts";
 import { encrypted } from "../encryption.ts";
 import { Faults } from "../faults.ts";
@@ -48,6 +49,7 @@ export class Restorer implements Actor {
     const source = {
       store,
       clock,
+      scans: new ScanScheduler(clock),
       defaultNamespace: "default",
       backendHash: "",
       hasOtherIslands: () => hasOtherIslands(store),

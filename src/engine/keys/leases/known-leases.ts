@@ -7,7 +7,7 @@
 import { BusyMap } from "../../../platform/bytes/busy-map.ts";
 import { within } from "../../../ports/clock.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
-import type { ScanScheduler } from "../../scan-scheduler.ts";
+import type { ScanScheduler } from "../../../ports/scan-scheduler.ts";
 import { callStore, scanPages } from "../../store-failure.ts";
 import { ceilToSecond } from "../../time/seconds.ts";
 import { type KeyRecord, type Lease, recordPrefix } from "../key-record.ts";

@@ -1,4 +1,5 @@
 /** Backups of one engine, streamed from a snapshot as fast as the consumer reads. */
+
 import type { BackupRequest, Backups, RestoreResult } from "../../../api/backups.ts";
 import { failure } from "../../../api/errors.ts";
 import type { BodyIn, BodyOutStream, LockdCall } from "../../../api/lockd.ts";
@@ -17,6 +18,7 @@ import { decodeMarker, decodeTxn } from "../../../engine/transactions/txn-codec.
 import { markerPrefix, txnPrefix } from "../../../engine/transactions/txn-record.ts";
 import type { SteppedClock } from "../../../ports/clock.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
+import type { Pacer, ScanScheduler } from "../../../ports/scan-scheduler.ts";
 import type { NamedObject, ObjectStream, Snapshot } from "../../../ports/store.ts";
 import { type BackupHeader, encodeName, FrameWriter } from "./backup-format.ts";
 import { isUndecided, kindOf, storedKinds, txnIn } from "./stored-kinds.ts";
@@ -31,6 +33,7 @@ export type RestoreStore = (
 ) => Promise<RestoreResult>;
 
 interface BackupDependencies extends Pick<EnginePorts, "store" | "clock"> {
+  readonly scans: ScanScheduler;
   readonly defaultNamespace: string;
   readonly backendHash: string;
   readonly version?: string | undefined;
@@ -66,7 +69,8 @@ export class EngineBackups implements Backups {
       const createdAtMs = clock.wallMs();
       // A step during the backup is already part of its age at the restore.
       const atSnapshot = { wallMs: () => createdAtMs, steps: clock.steps ?? [] };
-      const input = { snapshot, source, damaged, clock: atSnapshot };
+      const pacer = this.#deps.scans.newPacer();
+      const input = { snapshot, source, damaged, clock: atSnapshot, pacer };
       const bytes = writeBackup(input, new FrameWriter(cipher), {
         createdAtMs,
         ...(version === undefined ? {} : { lockd: version }),
@@ -112,6 +116,7 @@ function withoutReadAhead(snapshot: Snapshot): BackupSource {
 }
 
 interface BackupInput {
+  readonly pacer: Pacer;
   readonly clock: SteppedClock;
   readonly snapshot: Snapshot;
   readonly source: BackupSource;
@@ -120,14 +125,14 @@ interface BackupInput {
 
 /** @throws not_found for a namespace that has nothing, store errors */
 async function* writeBackup(
-  { snapshot, source, damaged, clock }: BackupInput,
+  { snapshot, source, damaged, clock, pacer }: BackupInput,
   frames: FrameWriter,
   header: BackupHeader,
 ): AsyncGenerator<Uint8Array> {
   const undecided: string[] = [];
   const counts = { keys: 0, messages: 0, deadLetters: 0, bodies: 0, bodyBytes: 0 };
   frames.add("H", Buffer.from(JSON.stringify(header)));
-  for await (const object of source.records(chosen(snapshot, header.namespaces))) {
+  for await (const object of source.records(chosen(snapshot, header.namespaces, pacer))) {
     const { name } = object;
     const kind = kindOf(name);
     const read = unlessDamaged(() => ({
@@ -190,6 +195,7 @@ async function* writeBody(
 async function* chosen(
   snapshot: Snapshot,
   namespaces: readonly string[] | undefined,
+  pacer: Pacer,
 ): AsyncGenerator<NamedObject> {
   for (const { prefix } of storedKinds) {
     const isGlobal = prefix === txnPrefix || prefix === markerPrefix;
@@ -198,7 +204,7 @@ async function* chosen(
       ? undefined
       : namespaces?.map((one) => ({ from: prefix + one, of: [one] }));
     for (const { from, of } of parts ?? [{ from: prefix, of: namespaces }]) {
-      for await (const page of scanPages(snapshot, from, { limit: recordsPerPage })) {
+      for await (const page of scanPages(snapshot, from, { limit: recordsPerPage }, pacer)) {
         for (const object of page) if (isWanted(object, of)) yield object;
       }
     }

@@ -4,7 +4,6 @@
  */
 
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from "prom-client";
-import { type Pacer, ScanScheduler } from "../../../engine/scan-scheduler.ts";
 import { SystemClock } from "../../../platform/clock.ts";
 import {
   engineCounters,
@@ -14,6 +13,7 @@ import {
   type MeasureLabels,
   type Meter,
 } from "../../../ports/metrics.ts";
+import { type Pacer, ScanScheduler } from "../../../ports/scan-scheduler.ts";
 import { type MetricName, type MetricRow, metricTable, prometheusName } from "./metric-table.ts";
 import { scrapeText } from "./scrape-text.ts";
 import { zeroSeries } from "./zero-series.ts";

@@ -6,8 +6,8 @@ import type { ServedLockd } from "../../../api/lockd.ts";
 import type { HaStatus, Overview, OverviewTrouble } from "../../../api/observation.ts";
 import type { QueueSummary, ServedQueues } from "../../../api/queues.ts";
 import { healthOf } from "../../../api/server-health.ts";
-import type { Pacer } from "../../../engine/scan-scheduler.ts";
 import type { MachineSample, QueueConsumers } from "../../../ports/metrics.ts";
+import type { Pacer } from "../../../ports/scan-scheduler.ts";
 import type { StoreEncryption } from "../../../ports/store-encryption.ts";
 import type { StoreSpace } from "../../../ports/store-space.ts";
 import type { CallsInFlight } from "../../../server/protection/calls-in-flight.ts";
@@ -114,7 +114,7 @@ export async function sampleGauges(
   }
 }
 
-/** An overview with more queues than a dashboard gets, and with pending and in-doubt transactions. */
+/** An overview with more queues than a dashboard gets, and with the open transactions. */
 async function overviewOf({ observation, queues, transactions }: MeteredEngine): Promise<Overview> {
   let overview = await observation.overview({ limit: 0 });
   if (overview.moreTransactions) {

@@ -1,6 +1,6 @@
 /** Renders a scrape in parts, as the text of a thousand namespaces takes over a second. */
 import { type Metric, Registry, type RegistryContentType } from "prom-client";
-import type { Pacer } from "../../../engine/scan-scheduler.ts";
+import type { Pacer } from "../../../ports/scan-scheduler.ts";
 
 /** Series that are rendered at once; a few milliseconds. */
 const seriesPerPart = 1_000;

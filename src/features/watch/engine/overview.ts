@@ -95,9 +95,7 @@ export async function makeOverview(
   // The leases come last: they are renewed while the queues are counted, which can take seconds.
   const selection = new LeaseWindow(window, clock.wallMs());
   const waitersByKey = deps.waitQueues().allWaiters();
-  const visibleQueues = [...(waitersByKey ?? [])].filter(([name]) =>
-    isWithin(window.prefixes, name),
-  );
+  const visibleQueues = queuesWithin(window.prefixes, waitersByKey);
   const [awaited, complete] = await Promise.all([
     awaitedRows(deps, new Map(window.limit === 0 ? [] : visibleQueues)).catch(
       without("leases", []),
@@ -139,6 +137,10 @@ function awaitedRows(deps: OverviewDependencies, waitersByKey: WaitersByKey) {
     .sort(([, [one]], [, [other]]) => (one?.sinceUnixMs ?? 0) - (other?.sinceUnixMs ?? 0))
     .slice(0, awaitedKeysMax);
   return Promise.all(longest.map(([name]) => keyStatus(deps, subjectOf(name, 0), waitersByKey)));
+}
+
+function queuesWithin(prefixes: readonly string[], waitersByKey: WaitersByKey | undefined) {
+  return [...(waitersByKey ?? [])].filter(([name]) => isWithin(prefixes, name));
 }
 
 function isWithin(prefixes: readonly string[], name: string): boolean {

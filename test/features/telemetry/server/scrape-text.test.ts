@@ -1,8 +1,8 @@
 /** A scrape is rendered in parts, and reads as if it were rendered at once. */
 import { Counter, Gauge, Histogram, Registry } from "prom-client";
 import { expect, test } from "vitest";
-import { Pacer } from "../../../../src/engine/scan-scheduler.ts";
 import { scrapeText } from "../../../../src/features/telemetry/server/scrape-text.ts";
+import { Pacer } from "../../../../src/ports/scan-scheduler.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 test.each([false, true])(

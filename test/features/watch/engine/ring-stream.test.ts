@@ -8,7 +8,6 @@ import {
   recordName,
 } from "../../../../src/engine/keys/key-record.ts";
 import { encodeRecord } from "../../../../src/engine/keys/record-codec.ts";
-import { ScanScheduler } from "../../../../src/engine/scan-scheduler.ts";
 import { checkChanges } from "../../../../src/features/watch/engine/change-filter.ts";
 import {
   recordChanges,
@@ -17,6 +16,7 @@ import {
 } from "../../../../src/features/watch/engine/record-changes.ts";
 import { ChangeRing, RingStream } from "../../../../src/features/watch/engine/ring-stream.ts";
 import { SystemClock } from "../../../../src/platform/clock.ts";
+import { ScanScheduler } from "../../../../src/ports/scan-scheduler.ts";
 import { MemoryStore } from "../../../../src/storage/memory/memory-store.ts";
 import { ScriptedStore } from "../../../support/scripted-store.ts";
 import { fc } from "../../../support/seeded-fc.ts";

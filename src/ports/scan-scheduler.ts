@@ -1,8 +1,8 @@
 /**
- * Keeps long reads (queries, listings, overviews and scrapes) from blocking the event loop. A local
+ * Keeps long reads (queries, listings, scrapes and backups) from blocking the event loop. A local
  * store responds without any I/O, so awaiting it lets no other call run.
  */
-import type { Clock, Monotonic } from "../ports/clock.ts";
+import type { Clock, Monotonic } from "./clock.ts";
 
 /** The time slice of a scan, after which it yields to leases, other calls and other scans. */
 const scanSliceMs = 5;
