@@ -21,7 +21,10 @@ import type { SqliteRows } from "../sqlite-rows.ts";
 /** Rows whose tags are remembered after a read; most are written within a moment, or never. */
 const readTagsMax = 1024;
 
-/** The share of the unsorted names that a page sorts, which costs about as much as visiting all. */
+/** Sorting a name costs about as much as this many visits, so occasional pages sort nothing. */
+const pagesBeforeSorting = 128;
+
+/** The share of the unsorted names that each further page sorts. */
 const sortedShare = 1 / 32;
 
 /**
@@ -35,6 +38,7 @@ export class Overlay {
   readonly #readTags = new BusyMap<string, VersionTag | null>();
   /** The names of all entries, each in one of the two; kept from a listing until the next drop. */
   #names: { readonly sorted: OrderedNames; readonly unsorted: string[] } | undefined;
+  #pagesSinceDrop = 0;
   #lastSeq: number;
 
   /** @param lastSeq the last sequence that SQLite has */
@@ -74,6 +78,7 @@ export class Overlay {
   /** Drops what SQLite has now: the writes of these names up to a sequence number. */
   drop(names: Iterable<string>, lastSeq: number): void {
     this.#names = undefined;
+    this.#pagesSinceDrop = 0;
     for (const name of names) {
       if ((this.#entries.get(name)?.seq ?? Number.POSITIVE_INFINITY) > lastSeq) continue;
       this.#entries.delete(name);
@@ -91,12 +96,16 @@ export class Overlay {
   /**
    * A page of names in byte order, including deleted ones, which hide rows. Keeping the entries
    * sorted would slow every write, and sorting all at once would block the event loop. So each
-   * page sorts some, and visits the others: a long listing soon has none left to visit.
+   * page of a long listing sorts some and visits the others, until none is left to visit.
    */
   page(prefix: string, { after, limit }: PageOptions): NamePage {
     this.#names ??= { sorted: new OrderedNames(), unsorted: [...this.#entries.keys()] };
     const { sorted, unsorted } = this.#names;
-    for (const name of unsorted.splice(-Math.ceil(unsorted.length * sortedShare))) sorted.add(name);
+    this.#pagesSinceDrop += 1;
+    if (this.#pagesSinceDrop > pagesBeforeSorting) {
+      const count = Math.ceil(unsorted.length * sortedShare);
+      for (const name of unsorted.splice(-count)) sorted.add(name);
+    }
     const ofSorted = sorted.page(prefix, { after, limit });
     let names = [...ofSorted.names];
     let { more } = ofSorted;

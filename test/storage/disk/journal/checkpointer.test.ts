@@ -250,6 +250,8 @@ describe("listing", () => {
         const all = new Set<string>();
         for (const { written, drops, prefix, after, limit } of steps) {
           if (drops === 0) overlay.drop([...all].slice(0, 3), overlay.lastSeq);
+          // Enough pages for some names to be sorted.
+          if (drops < 3) for (let page = 0; page < 130; page += 1) overlay.page("z", { limit });
           for (const one of written) {
             all.add(`${one}!`);
             overlay.add({ name: `${one}!`, seq: overlay.lastSeq + 1, bytes: undefined });
@@ -278,7 +280,7 @@ describe("listing", () => {
       },
     }) as string;
     for (let page = 0; page < 1_000; page += 1) overlay.page(prefix, { limit: 1 });
-    expect(visits).toBeLessThan(300_000);
+    expect(visits).toBeLessThan(600_000);
   });
 
   test("a page of the overlay is the first names in byte order", () => {
