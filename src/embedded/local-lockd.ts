@@ -18,7 +18,7 @@ import { queueCalls } from "../api/operations/queues.ts";
 import { revocationCalls } from "../api/operations/revocations.ts";
 import { scheduleCalls } from "../api/operations/schedules.ts";
 import { transactionMethodsOf } from "../api/operations/transactions.ts";
-import type { DocumentRow, Queries, QueryDocuments } from "../api/queries.ts";
+import type { Queries } from "../api/queries.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, Queues } from "../api/queues.ts";
 import type { Transactions } from "../api/transactions.ts";
 import type { TransportCall } from "../api/transport-call.ts";
@@ -158,10 +158,13 @@ function localAttachments(caller: StoreCaller): Attachments {
 
 function localBackups(caller: StoreCaller): Backups {
   return {
-    save: (request, call) =>
-      caller.call(backupCalls.save, request, { call }, ({ backups }, limited) =>
+    async save(request, call) {
+      const body = await caller.call(backupCalls.save, request, { call }, ({ backups }, limited) =>
         backups.save(request, limited),
-      ),
+      );
+      const chunks = awakeItems(caller, body);
+      return { close: () => body.close(), [Symbol.asyncIterator]: () => chunks };
+    },
     restore: (request, content, call) =>
       caller.upload(backupCalls.restore, request, { content, call }, (lockd, body, limited) =>
         lockd.backups.restore(request, body, limited),
@@ -200,7 +203,7 @@ function localQueries(caller: StoreCaller): Queries {
         { call },
         ({ queries }, limited) => queries.documents(request, limited),
       );
-      const rows = awakeRows(caller, documents);
+      const rows = awakeItems(caller, documents);
       return {
         namespace: documents.namespace,
         get end() {
@@ -213,20 +216,21 @@ function localQueries(caller: StoreCaller): Queries {
   };
 }
 
-/** Keeps the process alive while a row is being read. */
-async function* awakeRows(
+/** Keeps the process alive while a row or chunk is being read. */
+async function* awakeItems<Item>(
   { inline }: StoreCaller,
-  documents: QueryDocuments,
-): AsyncGenerator<DocumentRow> {
-  const rows = documents[Symbol.asyncIterator]();
+  source: AsyncIterable<Item> & { close(): Promise<void> },
+): AsyncGenerator<Item> {
+  const items = source[Symbol.asyncIterator]();
   try {
     for (;;) {
-      const row = await inline.whileAwake(() => rows.next());
-      if (row.done === true) return;
-      yield row.value;
+      const item = await inline.whileAwake(() => items.next());
+      if (item.done === true) return;
+      yield item.value;
     }
   } finally {
-    await documents.close();
+    await items.return?.();
+    await source.close();
   }
 }
 

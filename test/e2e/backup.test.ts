@@ -261,3 +261,12 @@ test("backup and restore name a transaction that other islands may commit", asyn
     expect(stderr).toMatch(new RegExp(`^warning: .* may commit them:\n  ${txnId}\n`));
   }
 });
+
+test("without a server, a backup that pauses keeps its process alive", async () => {
+  const script = [
+    'seq 5000 | sed \'s/.*/{"payload":"&"}/\' | lockd enqueue jobs --jsonl -',
+    `lockd backup ${fileIn("long")}`,
+  ];
+  expect(await sandbox.runScript(script.join(" && "))).toMatchObject({ code: 0 });
+  expect(statSync(fileIn("long")).size).toBeGreaterThan(100_000);
+});

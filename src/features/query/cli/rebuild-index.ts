@@ -7,6 +7,8 @@ import { asLines } from "../../../cli/output/plain-text.ts";
 import { Progress, type ProgressMode } from "../../../cli/output/progress.ts";
 import { requireStore, type StoreTarget } from "../../../embedded/existing-store.ts";
 import type { Engine } from "../../../engine/engine.ts";
+import { SystemClock } from "../../../platform/clock.ts";
+import { keepAwake } from "../../../platform/pause.ts";
 
 interface RebuildOptions extends StoreTarget {
   /** Undefined: all namespaces. */
@@ -25,6 +27,8 @@ export async function printRebuilds(job: RebuildOptions): Promise<void> {
   const label = (await import("../../../storage/store-url.ts")).storeLabel(store);
   const { openInlineEngine } = await import("../../../embedded/inline-engine.ts");
   const { lockd: engine } = await openInlineEngine(store, { encryption, log });
+  // The listing of namespaces pauses on the engine's timers, which keep no process alive.
+  const awake = keepAwake(new SystemClock());
   try {
     const names = namespace === undefined ? await engine.namespaces() : [namespace];
     if (names.length === 0) throw failure("not_found", `${label} has no namespaces yet`);
@@ -38,6 +42,7 @@ export async function printRebuilds(job: RebuildOptions): Promise<void> {
       await writeOut(asLines(asJson ? JSON.stringify(result) : text));
     }
   } finally {
+    clearInterval(awake);
     await engine.close();
   }
 }
