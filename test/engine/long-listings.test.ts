@@ -105,6 +105,15 @@ test.each(Object.entries(listings))("a listing of %s pauses", async (_name, list
   expect(longest).toBeLessThan(20);
 });
 
+test.each([true, false])("the scan of one long queue pauses (sole writer: %s)", async (isSole) => {
+  const { engine, store, look } = fixture(isSole);
+  const other = testEngine({ store }).engine;
+  await times(60, () => other.queues.enqueue({ queue: "q", delaySeconds: 600 }, body));
+  const { result, longest } = await look(() => engine.queues.list({ queue: "q" }));
+  expect(result.queues).toMatchObject([{ delayed: 60 }]);
+  expect(longest).toBeLessThan(8);
+});
+
 test("a backup pauses", async () => {
   const { engine, store, look } = fixture();
   await times(60, (at) => addQueue(engine, at));

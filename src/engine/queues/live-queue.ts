@@ -8,6 +8,7 @@
  */
 import type { ScheduledCall } from "../../ports/clock.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
+import type { ScanScheduler } from "../../ports/scan-scheduler.ts";
 import type { Subscription } from "../../ports/shared-log.ts";
 import { topics } from "../topics.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
@@ -40,6 +41,7 @@ const wakeDelayMsMax = 200;
 const timerMsMax = 60_000;
 
 export interface LiveQueuePorts extends EnginePorts {
+  readonly scans: ScanScheduler;
   readonly settings: QueueSettings;
   /** Removes an expired or exhausted message; the result is "gone", or why it must stay. */
   readonly remove: (at: MessageLocator) => Promise<Obstacle>;
@@ -89,6 +91,7 @@ export class LiveQueue {
     this.#scanner = new QueueScanner(target, {
       store: ports.store,
       clock: ports.clock,
+      scans: ports.scans,
       settings: ports.settings,
       known: this.known,
       config: this.config,

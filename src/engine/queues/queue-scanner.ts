@@ -8,9 +8,9 @@
  *
  * A read takes time, so this process's own writes during it take precedence over its result.
  */
-import { pause } from "../../ports/clock.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { recentWritesMin } from "../../ports/recent-writes.ts";
+import type { ScanScheduler } from "../../ports/scan-scheduler.ts";
 import { getManyMax, listLimitMax } from "../../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import { isMessageId, messagePrefix, nameOf, type QueueId } from "./message.ts";
@@ -18,9 +18,6 @@ import { readSchedule } from "./message-codec.ts";
 import type { LiveConfig } from "./queue-config.ts";
 import type { QueueSettings } from "./queue-settings.ts";
 import type { ReadySet } from "./ready-set.ts";
-
-/** Pages of a load after which other calls may run: a store can respond without any I/O. */
-const pagesBetweenPauses = 8;
 
 /** A scan of up to so many pages is simply repeated. */
 const repeatedPagesMax = 2;
@@ -32,6 +29,7 @@ const longPageFactor = 8;
 const goneMax = 1_024;
 
 interface ScannerDependencies extends Pick<EnginePorts, "store" | "clock"> {
+  readonly scans: ScanScheduler;
   readonly settings: QueueSettings;
   readonly known: ReadySet;
   readonly config: LiveConfig;
@@ -129,8 +127,10 @@ export class QueueScanner {
     const mayFollow = this.#following === undefined && store.writtenSince !== undefined;
     let after = from;
     this.sawEnd = false;
+    const pacer = this.#deps.scans.newPacer();
     for (let pages = 1; !this.sawEnd; pages += 1) {
-      if (exclusive && pages % pagesBetweenPauses === 0) await pause(clock, 0);
+      // A short scan is part of a dequeue, which must not wait for listings.
+      if (pages > repeatedPagesMax) await pacer.restIfDue();
       if (!exclusive && mayFollow && pages > repeatedPagesMax) return false;
       const [{ objects, more }] = await Promise.all([
         callStore(() => store.scan(this.#prefix, { after, limit })),

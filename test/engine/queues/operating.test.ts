@@ -172,6 +172,11 @@ test("loading a long queue lets other work run", async () => {
   for (let at = 1; stored && at < 9_000; at += 1) {
     store.objects.set(`m/default/jobs/${id.slice(0, -12)}${String(at).padStart(12, "0")}`, stored);
   }
+  const scan = store.scan.bind(store);
+  store.scan = (prefix, options) => {
+    clock.work(1);
+    return scan(prefix, options);
+  };
   const order: string[] = [];
   clock.schedule(0, () => order.push("other"));
   const listed = one.queues.list({}).finally(() => order.push("loaded"));

@@ -5,6 +5,7 @@ import { Engine } from "../../../src/engine/engine.ts";
 import { LiveQueue } from "../../../src/engine/queues/live-queue.ts";
 import type { Message, QueueName } from "../../../src/engine/queues/message.ts";
 import { queueSettings } from "../../../src/engine/queues/queue-settings.ts";
+import { ScanScheduler } from "../../../src/ports/scan-scheduler.ts";
 import { type ApplyResult, StoreFailure, type WriteBatch } from "../../../src/ports/store.ts";
 import { silentTelemetry } from "../../../src/ports/telemetry.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
@@ -138,13 +139,15 @@ test("an ack of unknown outcome is not confirmed if its message became a dead le
 test("a late report of dead-lettering does not drop the redriven message from memory", () => {
   const messageId = "00000000-0000-7000-8000-000000000001";
   const target = { namespace: "default" as Namespace, queue: queue as QueueName };
+  const clock = new ManualClock();
   const known = new LiveQueue(target, {
-    ...{ store: new ScriptedStore(), clock: new ManualClock(), random: countingRandom() },
-    ...{
-      settings: queueSettings(),
-      remove: async () => ({ kind: "gone" }),
-      telemetry: silentTelemetry,
-    },
+    store: new ScriptedStore(),
+    clock,
+    scans: new ScanScheduler(clock),
+    random: countingRandom(),
+    settings: queueSettings(),
+    remove: async () => ({ kind: "gone" }),
+    telemetry: silentTelemetry,
   });
   const payload = { size: 0 };
   const back = { notVisibleUntilMs: 0, maxAttempts: 1, failureAttempts: 0, payload } as Message;
