@@ -180,7 +180,8 @@ test("loading a long queue lets other work run", async () => {
   const order: string[] = [];
   clock.schedule(0, () => order.push("other"));
   const listed = one.queues.list({}).finally(() => order.push("loaded"));
-  await clock.advance(0);
+  await settled();
+  await clock.advance(100);
   expect((await listed).queues).toMatchObject([{ ready: 9_000 }]);
   expect(order).toEqual(["other", "loaded"]);
 });
