@@ -14,6 +14,7 @@ import { closedError, type TransportCall, withoutRetries } from "../../api/trans
 import { blockSeconds, checkOwner, protocolSeconds } from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
 import type { ClientBase, ClientShared } from "../calls/client-base.ts";
+import { isUnsent, withSending } from "../calls/outcome.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
 import { HeldLease, type LeaseHost } from "./held-lease.ts";
 import type { AcquireRequest } from "./lease-types.ts";
@@ -106,6 +107,7 @@ export async function acquireOnce(
   // A client of 0.3.0, which `tx.on` may be given, keeps no such set.
   const { acquires }: Partial<ClientShared> = client.shared;
   if (mayAbandon) acquires?.add(abandon);
+  const noted = withSending(call);
   try {
     // The fields are written out, because a spread followed by more fields is slow.
     const request = {
@@ -121,7 +123,7 @@ export async function acquireOnce(
       exact: true,
       returnState,
     };
-    const grant = await requestLease(client, request, call, slots);
+    const grant = await requestLease(client, request, noted, slots);
     const { result } = grant;
     if (txnId !== undefined) {
       await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
@@ -134,8 +136,7 @@ export async function acquireOnce(
     return grant;
   } catch (error) {
     if (isAbandoned) throw closedError();
-    const isCutShort = call.signal?.aborted || error instanceof LockdTimeoutError;
-    if (mayAbandon && (isCutShort || (error instanceof LockdApiError && error.outcomeUnknown))) {
+    if (mayAbandon && mayBeGranted(error, noted)) {
       const abandoning = abandon();
       void abandoning.then(client.atClose(() => abandoning));
     }
@@ -143,6 +144,13 @@ export async function acquireOnce(
   } finally {
     acquires?.delete(abandon);
   }
+}
+
+/** Of a burst that is aborted, only the calls that were sent may compete for an `abandon`. */
+function mayBeGranted(error: unknown, { signal, sending }: TransportCall): boolean {
+  if (signal?.aborted) return !isUnsent(sending);
+  const mayBeUnknown = error instanceof LockdTimeoutError || error instanceof LockdApiError;
+  return mayBeUnknown && error.outcomeUnknown;
 }
 
 const warnedOfFolding = new WeakSet<object>();

@@ -65,6 +65,10 @@ export class Lanes {
     else this.#taken.delete(lane);
   }
 
+  hasWaiters(lane: string): boolean {
+    return this.#queues.has(lane);
+  }
+
   /** Ends all waits. */
   dismiss(): void {
     for (const { waiters } of this.#queues.values()) for (const waiter of waiters) waiter(false);

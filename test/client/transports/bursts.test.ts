@@ -161,6 +161,41 @@ describe("a call that waits in the client", () => {
     expect(errors.map(isUnknown)).toEqual([...times(places, () => true), false]);
   });
 
+  test("is not sent in the place of an aborted call, just before its own abort", async () => {
+    const { client, clock, stall } = await served();
+    stall.isOn = true;
+    const aborts = times(2 * places, () => new AbortController());
+    const calls = aborts.map(({ signal }, n) => failureOf(client.enqueue(`q${n}`, {}, { signal })));
+    const last = client.enqueue("last", {});
+    await until(() => stall.calls === places);
+    stall.isOn = false;
+    for (const [at, abort] of aborts.entries()) {
+      abort.abort();
+      await calls[at];
+      await settled();
+    }
+    expect((await Promise.all(calls)).filter(isUnknown)).toHaveLength(places);
+    await clock.advance(250);
+    await last;
+  });
+
+  test("is not abandoned at the server after its abort or timeout", async () => {
+    const { client, clock, fill, stall, engine } = await served();
+    const abandon = vi.spyOn(engine, "abandon");
+    const sent = await fill((n) => client.tryAcquire(`k${n}`, long));
+    const abort = new AbortController();
+    const limits = [{ signal: abort.signal }, { timeoutMs: 100 }];
+    const calls = limits.map((limit) => failureOf(client.tryAcquire("k", { ...long, ...limit })));
+    await settled();
+    abort.abort();
+    await clock.advance(100);
+    await Promise.all(calls);
+    stall.resume();
+    await Promise.all(sent);
+    await client.close();
+    expect(abandon).not.toHaveBeenCalled();
+  });
+
   test("is known not to have committed after an abort", async () => {
     const { client, clock, fill, stall, engine } = await served();
     const leases = await Promise.all(times(places, (n) => client.acquire(`k${n}`, long)));
@@ -205,7 +240,7 @@ describe("a call that waits in the client", () => {
     await client.acquire("k", long);
     const acquire = vi.spyOn(engine, "acquire");
     const aborts = times(2 * places, () => new AbortController());
-    for (const { signal } of aborts) void failureOf(client.acquire("k", { ...long, signal }));
+    const first = aborts.map(({ signal }) => failureOf(client.acquire("k", { ...long, signal })));
     await until(async () => (await engine.status({ key: "k" })).waiters === 2 * places);
     const brief = failureOf(client.acquire("k", { ...long, waitMs: 4_000 }));
     void failureOf(client.acquire("k", { ...long, waitMs: 60_000 }));
@@ -215,7 +250,9 @@ describe("a call that waits in the client", () => {
     await clock.advance(4_000);
     expect(await brief).toMatchObject({ code: "acquire_timeout" });
     for (const abort of aborts) abort.abort();
-    await until(() => acquire.mock.calls.some(([{ blockSeconds }]) => blockSeconds === 56));
+    await Promise.all(first);
+    await clock.advance(250);
+    await until(() => acquire.mock.calls.some(([{ blockSeconds }]) => blockSeconds === 55.75));
   });
 
   test("is still sent when the client closes, unless the time for that runs out", async () => {

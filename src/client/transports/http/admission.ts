@@ -6,6 +6,7 @@
  * unless it waits for the same key or queue. `docs/internals/retries.md` describes the stages.
  */
 import type { ClientClock } from "../../../platform/client-ports.ts";
+import { pause } from "../../../platform/pause.ts";
 import type { CallHistory } from "../../retry/server-call.ts";
 import { Lanes } from "../lanes.ts";
 import type { OutgoingCall } from "./outgoing-call.ts";
@@ -15,6 +16,12 @@ export const lanePlaces = { all: 512, http: 64 };
 
 /** With more open calls than this, a WebSocket is tried before a server has announced it. */
 const quietCallsMax = 16;
+
+/**
+ * An aborted call keeps its place for this long. The server may still be working on it, and the
+ * calls behind it are often about to be aborted too, which they had better be before they are sent.
+ */
+const abortedPlaceMs = 250;
 
 /** How a call has ended that no server took. Those that waited behind it would fare the same. */
 export interface Outage {
@@ -159,6 +166,14 @@ export class Admission {
     outgoing.isTrial = stage === "trial";
     if (stage === "must-wait") this.lane = `${outgoing.lane} for ${outgoing.target}`;
     else this.lane = stage === "trial" ? outgoing.lane : "waits";
+  }
+
+  /** As `leave`, for a call that was aborted. */
+  leaveSoon(clock: ClientClock): void {
+    const { all, http } = this.window;
+    const isAwaited = this.#hasPlace && (all.hasWaiters(this.lane) || http.hasWaiters(this.lane));
+    if (isAwaited) void pause(clock, abortedPlaceMs, undefined).then(() => this.leave());
+    else this.leave();
   }
 
   leave(): void {

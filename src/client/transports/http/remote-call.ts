@@ -115,8 +115,10 @@ export class RemoteCall<Result> {
 
   #end(): void {
     const { sending, signal } = this.#options.scope.call;
-    if (sending !== undefined) sending.isAtServer = signal?.aborted === true;
-    this.#admission.leave();
+    const isAborted = signal?.aborted === true;
+    if (sending !== undefined) sending.isAtServer = isAborted;
+    if (isAborted) this.#admission.leaveSoon(this.#shared.options.clock);
+    else this.#admission.leave();
     this.#shared.window.end();
   }
 
