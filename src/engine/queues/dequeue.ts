@@ -234,8 +234,9 @@ async function nextAssignment(
   if (!queue.isComplete) await queue.load();
   const known = queue.next();
   if (known !== undefined) return known;
-  // Scan only once per call: after a failed candidate the consumer waits like any other.
-  if (!queue.isComplete && !position.hasScanned) {
+  // Scan only once per call: after a failed candidate the consumer waits like any other. But a scan
+  // stops at a page of ready messages, which is too few for a burst of calls.
+  while (!queue.isComplete && (!position.hasScanned || queue.hasRunOut)) {
     position.hasScanned = true;
     await queue.scan();
     const found = queue.next();

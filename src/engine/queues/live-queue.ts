@@ -109,6 +109,11 @@ export class LiveQueue {
     return this.isComplete || this.#scanner.sawEnd;
   }
 
+  /** True if no known message is ready, and the last scan stopped before the end of the queue. */
+  get hasRunOut(): boolean {
+    return this.#scanner.scannedTo !== undefined && this.counts().ready === 0;
+  }
+
   /** How many known messages are ready, delayed or in flight. */
   counts(): ReadyCounts {
     this.known.advance(this.#ports.clock.wallMs());

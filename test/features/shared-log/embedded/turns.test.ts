@@ -23,6 +23,8 @@ class Program {
   nowMs = 0;
   isTurnTaken = false;
   hasTurn = false;
+  /** What reads of the tail and new frames fail with. */
+  failure: StoreFailure | undefined;
   /** Runs while the program waits for its turn. */
   beforeTurn: () => Promise<unknown> = async () => {};
   /** Runs before each frame. */
@@ -55,6 +57,7 @@ class Program {
     const create: Blobs["create"] = async (name, body) => {
       if (!name.startsWith("log/")) return await memory.create(name, body);
       await this.beforeFrame();
+      if (this.failure !== undefined) throw this.failure;
       const created = await memory.create(name, body);
       this.requests.push(created.made ? "won" : "lost");
       this.hasTurn = false;
@@ -82,6 +85,7 @@ class Program {
   }
 
   async #tail({ from }: FrameRange): Promise<Tail> {
+    if (this.failure !== undefined) throw this.failure;
     const frames: Got[] = [];
     do frames.push(await this.#memory.get(numberedName("log/", from + frames.length)));
     while (frames.at(-1)?.blob !== undefined);
@@ -189,6 +193,33 @@ test("a dequeue finds the queue empty in its turn", async () => {
   compete();
   expect(await one.client.dequeue("jobs", worker)).toBeNull();
   expect(one.requests).not.toContain("won");
+});
+
+test("a dequeue gets the message that it was offered before its turn", async () => {
+  const [one, other] = await twoPrograms();
+  await other.client.enqueue("jobs", "only");
+  one.isTurnTaken = true;
+  expect(await (await one.client.dequeue("jobs", worker))?.payload.text()).toBe("only");
+});
+
+test("a dequeue fails if the store fails while it waits for its turn", async () => {
+  const { one, compete } = await rivals(0);
+  compete();
+  one.beforeTurn = async () => {
+    one.failure = new StoreFailure("failed", "broken");
+    throw one.failure;
+  };
+  await expect(one.client.dequeue("jobs", worker)).rejects.toThrow("broken");
+});
+
+test.for([false, true])("a burst of dequeues gets all messages (turns: %s)", async (hasTurns) => {
+  const [one, other] = await twoPrograms();
+  const jobs = Array.from({ length: 400 }, () => ({ payload: "x" }));
+  await other.client.enqueueMany("jobs", jobs);
+  one.isTurnTaken = hasTurns;
+  const messages = await Promise.all(jobs.map(() => one.client.dequeue("jobs", worker)));
+  expect(messages.filter((message) => message === null)).toHaveLength(0);
+  expect(await one.client.dequeue("jobs", worker)).toBeNull();
 });
 
 test("an ack and the worker's next job share one turn", async () => {
