@@ -123,6 +123,34 @@ describe("a holder", () => {
   });
 });
 
+test("the consumers of an empty queue do not delay those of another", async () => {
+  const { client, engine } = await served();
+  const dequeue = vi.spyOn(engine.queues, "dequeue");
+  const waiting = (queue: string): number =>
+    dequeue.mock.calls.filter(([one]) => one.queue === queue && one.waitSeconds !== -1).length;
+  const abort = new AbortController();
+  const options = { owner: "w", waitMs: 600_000, signal: abort.signal };
+  const idle = times(2 * places, () => failureOf(client.dequeue("idle", options)));
+  await until(() => waiting("idle") === 2 * places);
+  const taking = client.dequeue("busy", options);
+  await until(() => waiting("busy") === 1);
+  await client.enqueue("busy", "job");
+  expect(await (await taking)?.payload.text()).toBe("job");
+  abort.abort();
+  await Promise.all(idle);
+});
+
+test("a change that was sent over a WebSocket is in doubt after an abort", async () => {
+  const { client, front, stall } = await served("first");
+  await client.enqueue("jobs", {});
+  stall.isOn = true;
+  const abort = new AbortController();
+  const call = failureOf(client.enqueue("jobs", {}, { signal: abort.signal }));
+  await until(() => stall.calls === 1);
+  abort.abort();
+  expect([isUnknown(await call), front.paths]).toEqual([true, []]);
+});
+
 describe("a call that waits in the client", () => {
   test("times out at its own time, and is not sent when the calls before it time out", async () => {
     const { client, clock, front, stall } = await served();
@@ -138,6 +166,20 @@ describe("a call that waits in the client", () => {
     await clock.advance(100);
     expect((await Promise.all(late)).some(isUnknown)).toBe(false);
     expect(front.connections.used).toBe(places);
+  });
+
+  test("stays in doubt if it was sent before, over a WebSocket that was cut", async () => {
+    const { client, clock, front, stall } = await served("first");
+    await client.enqueue("jobs", {});
+    stall.isOn = true;
+    const count = places + 8;
+    const options = { dedupeKey: "once", timeoutMs: 5_000 };
+    const calls = times(count, (n) => failureOf(client.enqueue(`q${n}`, {}, options)));
+    await until(() => stall.calls === count);
+    front.cut();
+    await until(() => clock.advance(1).then(() => stall.calls === count + places));
+    await clock.advance(5_000);
+    expect((await Promise.all(calls)).filter(isUnknown)).toHaveLength(count);
   });
 
   test("fails with those before it when the server is silent", async () => {

@@ -169,6 +169,21 @@ test("the frames are read if the checkpoint is damaged", async () => {
   expect(await log.run(() => textOf(quiet, "k/busy"))).toBe(`${frames - 1}`);
 });
 
+test("the checkpoint is left alone if the store has lost the last frame meanwhile", async () => {
+  const log = new TimedLog();
+  const [quiet, busy] = await twoCommands(log);
+  await log.run(() => writeMany(busy).then(() => busy.close()));
+  const get = log.blobs.get.bind(log.blobs);
+  let hasFailedOver = false;
+  log.blobs.get = async (name, range) => {
+    hasFailedOver ||= name.startsWith("checkpoint/");
+    return { ...(await get(name, range)), holds: !hasFailedOver };
+  };
+  const { frame } = quiet.log.status();
+  await log.run(async () => quiet.log.catchUp()).catch(() => {});
+  expect([hasFailedOver, quiet.log.status().frame]).toEqual([true, frame]);
+});
+
 test("a store that was set back, and has grown again, is not mixed with the replica", async () => {
   const log = new TimedLog();
   const quiet = await log.run(() => log.command());
