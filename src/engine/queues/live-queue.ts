@@ -13,6 +13,7 @@ import type { Subscription } from "../../ports/shared-log.ts";
 import { topics } from "../topics.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
 import { type Message, type MessageLocator, type QueueId, scheduleOf } from "./message.ts";
+import { pollIntervalMs } from "./poll-interval.ts";
 import { LiveConfig } from "./queue-config.ts";
 import { QueueScanner } from "./queue-scanner.ts";
 import type { QueueSettings } from "./queue-settings.ts";
@@ -27,12 +28,6 @@ export const candidateRetryMs = 50;
 
 /** Concurrent removals of expired or exhausted messages. */
 const removalsMax = 64;
-
-/**
- * Milliseconds between polls for watchers when the store has no change feed, so that they see every
- * change in little more than a second.
- */
-const watchPollMs = 750;
 
 /** A process that keeps losing jobs to others reacts to a notification at most this late. */
 const wakeDelayMsMax = 200;
@@ -360,7 +355,9 @@ export class LiveQueue {
     }
     const { clock, settings } = this.#ports;
     const nowMs = knownMs ?? clock.wallMs();
-    if (!this.isComplete && this.#pollAt <= nowMs) this.#pollAt = nowMs + this.#pollMs();
+    if (!this.isComplete && this.#pollAt <= nowMs) {
+      this.#pollAt = nowMs + pollIntervalMs(this.#ports, this.#watchers.size > 0);
+    }
     // The commit behind such a message has been reported already, and there may be no other.
     if (this.#scanner.hasUnread) this.#pollAt = Math.min(this.#pollAt, nowMs + settings.pollMs);
     // No advance here: a message that fell due since the last one would be ready, yet not served.
@@ -395,13 +392,5 @@ export class LiveQueue {
       if (this.storeErrors.ofScan !== undefined) this.consumers.failAll(() => error);
       this.storeErrors.ofScan = error;
     });
-  }
-
-  #pollMs(): number {
-    const { settings, random, store } = this.#ports;
-    const feeds = store.capabilities.watch && settings.usesWatch;
-    if (feeds) return settings.safetyPollMs;
-    const base = this.#watchers.size > 0 ? watchPollMs : Number.POSITIVE_INFINITY;
-    return Math.min(base, settings.pollMs) + random.fraction() * settings.pollJitterMs;
   }
 }
