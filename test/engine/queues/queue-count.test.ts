@@ -113,6 +113,20 @@ test("beyond the scan limit message counts are lower bounds, in list and stats",
   expect(stats).toMatchObject({ pendingCandidates: ready, pendingAtLeast: true });
 });
 
+test("a queue is listed if its count is cut short before the first message", async () => {
+  const store = new EndlessMessages({ exclusive: false });
+  const given = fixture(store);
+  await given.put();
+  const scan = store.scan.bind(store);
+  // The count has larger pages than the queue's own scan, and finds no message in them.
+  store.scan = async (prefix, options) => {
+    const page = await scan(prefix, options);
+    if (options.limit <= 2) return page;
+    return { ...page, objects: page.objects.map((one) => ({ ...one, name: `${one.name}/x` })) };
+  };
+  expect(await summary(given)).toMatchObject({ ready: 0, atLeast: ["messages"] });
+});
+
 test("a sole writer counts from memory, without scanning", async () => {
   const store = new ScriptedStore();
   const given = fixture(store);
