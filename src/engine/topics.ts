@@ -21,7 +21,7 @@ export const topics = {
   changes: (name = ""): string => `changes ${name}`,
   /** A message may be ready, or due sooner than the waiters know. */
   queue: (target: QueueId): string => nameOf(messagePrefix, target),
-  /** The job has finished. */
+  /** The job has an outcome, or has become a dead letter. */
   job: (at: MessageLocator): string => nameOf(messagePrefix, at, at.messageId),
 };
 
@@ -51,9 +51,7 @@ export function notifyOfMessage(
   before: Message | undefined,
   after: Message | undefined,
 ): void {
-  if (notifications === undefined) return;
-  if (after === undefined) notifications.notify(topics.job(at));
-  if (givesWork(before, after)) notifications.notify(topics.queue(at));
+  if (notifications && givesWork(before, after)) notifications.notify(topics.queue(at));
 }
 
 function givesWork(before: Message | undefined, after: Message | undefined): boolean {

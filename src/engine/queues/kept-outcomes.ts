@@ -104,6 +104,11 @@ export class KeptOutcomes {
     return read.value?.keepSeconds;
   }
 
+  /** True if the last batch with `preconditions` has found the setting. */
+  isKnownToKeep(target: QueueId): boolean {
+    return this.#found.size > 0 && this.#found.has(this.#setting(target).name);
+  }
+
   /** What makes a batch fail if `keepSeconds` has wrongly assumed that there is no setting. */
   preconditions(target: QueueId): readonly Write[] {
     const ref = this.#setting(target);

@@ -22,7 +22,7 @@ import {
 import type { Discard } from "../records/garbage.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import { unlessDamaged } from "../store-failure.ts";
-import { notifyOfMessage } from "../topics.ts";
+import { notifyOfMessage, topics } from "../topics.ts";
 import { JobWaiters } from "./job-waiters.ts";
 import { KeptOutcomes } from "./kept-outcomes.ts";
 import {
@@ -267,6 +267,11 @@ export class MessageRecords {
     const after = decision.kind === "put" ? decision.next : undefined;
     this.#changed(at, before, after);
     this.jobWaiters.wake(at.messageId);
+    // Most acks leave nothing to wait for, and a notification would wake every process.
+    const notifications = after === undefined ? this.#deps.store.log?.notifications : undefined;
+    if (notifications && (decision.kind === "dead letter" || this.outcomes.isKnownToKeep(at))) {
+      notifications.notify(topics.job(at));
+    }
     if (before === undefined) return;
     const step = { kind: decision.kind, before, after, isCancel: "isCancel" in decision };
     publish(() => messageChange(at, step, clock.wallMs()));

@@ -92,6 +92,13 @@ const cases: Readonly<Record<string, Case>> = {
       wait: (waiter) => waiter.queues.outcome({ queue, messageId: job.messageId, waitSeconds: 30 }),
     };
   },
+  "a job that has become a dead letter": async (writer) => {
+    const job = await running(writer, { maxAttempts: 1 });
+    return {
+      change: () => writer.queues.nack(job),
+      wait: (waiter) => waiter.queues.outcome({ queue, messageId: job.messageId, waitSeconds: 30 }),
+    };
+  },
   "a released key": async (writer) => {
     const held = await writer.acquire({ key: "a", ...lease });
     return {
