@@ -29,11 +29,21 @@ export interface TransportCall extends LockdCall {
   readonly onEndpoint?: ((endpoint: string) => void) | undefined;
   /** Called for each request that got no response from lockd, and so may still arrive there. */
   readonly onLostResponse?: (() => void) | undefined;
+  /** Called just before each request is handed to a connection. */
+  readonly onSend?: (() => void) | undefined;
   readonly sending?: Sending | undefined;
   /** The key of an enqueue or batch that has none; used only where responses can get lost. */
   readonly repeatKey?: string | undefined;
   /** Overrides the client's backoff for a waiting acquire. */
   readonly backoff?: Partial<AcquireBackoff> | undefined;
+}
+
+/** A call for a lease, which notes what its holder must know. A copy of it notes nothing. */
+export interface NotingCall extends TransportCall {
+  /** The server that has responded. */
+  readonly endpoint: string;
+  /** The monotonic time at which the first request left for a server, if one has. */
+  readonly sentAt: number | undefined;
 }
 
 /** The error of calls on a closed client. */

@@ -3,7 +3,7 @@
 import { LockdConfigError } from "../../api/errors.ts";
 import { callerCorrelationId } from "../../api/header-value.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { closedError, type TransportCall } from "../../api/transport-call.ts";
+import { closedError, type NotingCall, type TransportCall } from "../../api/transport-call.ts";
 import { BusyMap, BusySet } from "../../platform/bytes/busy-map.ts";
 import { callOptions, defaultOwner, transportOptions } from "./call-options.ts";
 import type { Call } from "./call-types.ts";
@@ -99,13 +99,17 @@ export class ClientBase<Shared extends ClientShared = ClientShared> {
     return { signal, timeoutMs, correlationId };
   }
 
-  /** Like `transportOptions`, and sets `endpoint` to the server that responds. */
-  notingCall(options: Call<object> | undefined): TransportCall & { readonly endpoint: string } {
+  /** Like `transportOptions`, for a call that takes a lease. */
+  notingCall(options: Call<object> | undefined): NotingCall {
     const { signal, timeoutMs, correlationId } = transportOptions(this, options);
     const onEndpoint = (url: string): void => {
       call.endpoint = url;
     };
-    const call = { signal, timeoutMs, correlationId, endpoint: "", onEndpoint };
+    const onSend = (): void => {
+      call.sentAt ??= this.options.clock.monotonicMs();
+    };
+    const sentAt = undefined as number | undefined;
+    const call = { signal, timeoutMs, correlationId, endpoint: "", onEndpoint, sentAt, onSend };
     return call;
   }
 

@@ -56,10 +56,15 @@ export function asUnknown(error: unknown): unknown {
   return new LockdTransportError(code === "tls_fatal" ? code : "transport", message, details);
 }
 
-/** The call, with a record of whether it was sent. Only a call that can be aborted needs one. */
+/** A new record of whether the call was sent. Only a call that can be aborted needs one. */
+export function sendingFor({ signal }: TransportCall): Sending | undefined {
+  return signal && { wasSent: false, isAtServer: false };
+}
+
+/** The call, with such a record. */
 export function withSending(call: TransportCall): TransportCall {
-  if (call.signal === undefined) return call;
-  return { ...call, sending: { wasSent: false, isAtServer: false } };
+  const sending = sendingFor(call);
+  return sending === undefined ? call : { ...call, sending };
 }
 
 /** True if the abort is known to have come before any change left the client. */

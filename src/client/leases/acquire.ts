@@ -10,11 +10,16 @@ import type {
 import { slotsMax } from "../../api/keys.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { acquiredKey, droppedPrefixText, hasNamespacePrefix, shownKey } from "../../api/names.ts";
-import { closedError, type TransportCall, withoutRetries } from "../../api/transport-call.ts";
+import {
+  closedError,
+  type NotingCall,
+  type TransportCall,
+  withoutRetries,
+} from "../../api/transport-call.ts";
 import { blockSeconds, checkOwner, protocolSeconds } from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
 import type { ClientBase, ClientShared } from "../calls/client-base.ts";
-import { isUnsent, withSending } from "../calls/outcome.ts";
+import { isUnsent, sendingFor } from "../calls/outcome.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
 import { HeldLease, type LeaseHost } from "./held-lease.ts";
 import type { AcquireRequest } from "./lease-types.ts";
@@ -36,12 +41,12 @@ export interface Grant {
 
 /**
  * Sends an acquire in the protocol's form. The hold counts from before the request was sent,
- * however long the wait was. @throws what the transport throws
+ * however long it has waited at the server. @throws what the transport throws
  */
 export async function requestLease(
   host: LeaseHost,
   request: ProtocolRequest & { readonly ttlSeconds: number },
-  call: TransportCall & { readonly endpoint?: string },
+  call: Partial<NotingCall>,
   slots?: SlotOptions,
 ): Promise<Grant> {
   const { lockd } = host;
@@ -70,7 +75,7 @@ export async function requestLease(
     isGranted: true,
     joined: request.txnId !== undefined,
   });
-  lease.heldFor(slot?.sentAt ?? startedMs, ttlSeconds * 1_000);
+  lease.heldFor(Math.max(slot?.sentAt ?? startedMs, call.sentAt ?? startedMs), ttlSeconds * 1_000);
   return { lease, result, state, isReplayed: replayed === true };
 }
 
@@ -86,7 +91,8 @@ export async function acquireOnce(
 ): Promise<Grant> {
   const { lockd } = client;
   const { clock, closeTimeoutMs } = client.options;
-  const call = Object.assign(client.notingCall(options), { backoff: input.backoff });
+  const noting = client.notingCall(options);
+  const call = Object.assign(noting, { backoff: input.backoff, sending: sendingFor(noting) });
   const ttlSeconds = protocolSeconds("ttlMs", input.ttlMs);
   checkOwner(input.owner, "acquire");
   const { key, namespace = client.namespace, owner, ifNotExists, txnId, txnLocal } = input;
@@ -107,7 +113,6 @@ export async function acquireOnce(
   // A client of 0.3.0, which `tx.on` may be given, keeps no such set.
   const { acquires }: Partial<ClientShared> = client.shared;
   if (mayAbandon) acquires?.add(abandon);
-  const noted = withSending(call);
   try {
     // The fields are written out, because a spread followed by more fields is slow.
     const request = {
@@ -123,7 +128,7 @@ export async function acquireOnce(
       exact: true,
       returnState,
     };
-    const grant = await requestLease(client, request, noted, slots);
+    const grant = await requestLease(client, request, call, slots);
     const { result } = grant;
     if (txnId !== undefined) {
       await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
@@ -136,7 +141,7 @@ export async function acquireOnce(
     return grant;
   } catch (error) {
     if (isAbandoned) throw closedError();
-    if (mayAbandon && mayBeGranted(error, noted)) {
+    if (mayAbandon && mayBeGranted(error, call)) {
       const abandoning = abandon();
       void abandoning.then(client.atClose(() => abandoning));
     }

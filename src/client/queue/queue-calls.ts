@@ -150,9 +150,9 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     try {
       // The call is repeated if the leases of all its messages have ended on their way.
       for (;;) {
-        const sentAt = clock.monotonicMs();
+        const askedMs = clock.monotonicMs();
         const deliveries = await this.lockd.queues.dequeue(request, call);
-        const { endpoint } = call;
+        const { endpoint, sentAt = askedMs } = call;
         const taken = deliveries.map((delivery) =>
           receivedMessage(this, { delivery, endpoint, onCloseDelayMs, sentAt }, request),
         );

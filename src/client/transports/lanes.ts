@@ -19,24 +19,26 @@ interface LimitGroup {
   readonly cancel: () => void;
 }
 
-/** Named lanes with the same number of places each. Calls wait for a place in their order. */
+/** Named lanes with a limited number of places. Calls wait for a place in their order. */
 export class Lanes {
   readonly #clock: ClientClock;
-  readonly #places: number;
+  readonly #placesIn: (lane: string) => number;
   readonly #taken = new BusyMap<string, number>();
   readonly #queues = new Map<string, Queue>();
   readonly #groups = new Map<WaitLimit, LimitGroup>();
 
-  constructor(clock: ClientClock, places: number) {
+  /** @param placesIn may change its result at any time, which must be at least 1 */
+  constructor(clock: ClientClock, placesIn: (lane: string) => number) {
     this.#clock = clock;
-    this.#places = places;
+    this.#placesIn = placesIn;
   }
 
-  /** Takes a place if one is free. */
+  /** Takes a place if one is free, and no call waits for it. */
   tryEnter(lane: string): boolean {
     const taken = this.#taken.get(lane) ?? 0;
-    if (taken < this.#places) this.#taken.set(lane, taken + 1);
-    return taken < this.#places;
+    const isFree = taken < this.#placesIn(lane) && !this.hasWaiters(lane);
+    if (isFree) this.#taken.set(lane, taken + 1);
+    return isFree;
   }
 
   /** Waits for a place in a full lane. False if the signal, the time or `dismiss` comes first. */
@@ -56,12 +58,13 @@ export class Lanes {
     });
   }
 
-  /** Hands the place to the call that has waited longest. */
+  /** Frees a place, and hands all free places to the calls that have waited longest. */
   leave(lane: string): void {
-    const waiter = this.#queues.get(lane)?.next.next().value;
-    const taken = this.#taken.get(lane) ?? 0;
-    if (waiter !== undefined) waiter(true);
-    else if (taken > 1) this.#taken.set(lane, taken - 1);
+    let taken = (this.#taken.get(lane) ?? 0) - 1;
+    for (; this.hasWaiters(lane) && taken < this.#placesIn(lane); taken += 1) {
+      this.#queues.get(lane)?.next.next().value?.(true);
+    }
+    if (taken > 0) this.#taken.set(lane, taken);
     else this.#taken.delete(lane);
   }
 

@@ -2,7 +2,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import { lanePlaces } from "../../../src/client/transports/http/admission.ts";
-import { createClient } from "../../../src/index.ts";
+import { createClient, type LeaseSession, type Lockd } from "../../../src/index.ts";
 import type { WireUse } from "../../../src/platform/client-ports.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { startRealServer } from "../../support/real-server.ts";
@@ -15,8 +15,16 @@ const long = { ttlMs: 600_000 };
 
 /** The client's clock stands still. `stall` makes the server hold the calls that arrive then. */
 async function served(wire: WireUse = "never") {
-  const resumed = Promise.withResolvers<undefined>();
-  const stall = { isOn: false, calls: 0, resume: () => resumed.resolve(undefined) };
+  let resumed = Promise.withResolvers<undefined>();
+  const stall = {
+    isOn: false,
+    calls: 0,
+    resume: () => resumed.resolve(undefined),
+    again() {
+      resumed = Promise.withResolvers();
+      stall.calls = 0;
+    },
+  };
   const gate = {
     admit() {
       if (stall.isOn) stall.calls += 1;
@@ -120,6 +128,70 @@ describe("a holder", () => {
     await client.withLease("k", work, long);
     await Promise.all(waiting);
     expect(front.connections.made).toBeLessThan(4 * places);
+  });
+});
+
+describe("a burst of leases", () => {
+  const leasing = {
+    acquire: (client: Lockd, n: number, ttlMs: number, signal?: AbortSignal) =>
+      client.acquire(`k${n}`, { ttlMs, waitMs: "none", signal }),
+    dequeue: (client: Lockd, _n: number, visibilityMs: number, signal?: AbortSignal) =>
+      client.dequeue("jobs", { owner: "w", visibilityMs, waitMs: "none", signal }),
+  };
+  const kinds = ["acquire", "dequeue"] as const;
+  const jobs = times(2 * places, () => ({ payload: "job" }));
+
+  test("holds few keys at a time, although each needs many calls", async () => {
+    const { client } = await served();
+    const held = { now: 0, most: 0 };
+    const work = async (lease: LeaseSession): Promise<void> => {
+      held.now += 1;
+      held.most = Math.max(held.most, held.now);
+      for (let saves = 0; saves < 4; saves += 1) await lease.save(saves);
+      held.now -= 1;
+    };
+    await Promise.all(times(8 * places, (n) => client.withLease(`k${n}`, work, long)));
+    expect(held.most).toBeLessThan(3 * places);
+  });
+
+  test.each(kinds)("%s has few places beside other calls, and all after them", async (kind) => {
+    const { client, fill, stall } = await served();
+    await client.enqueueMany("jobs", jobs);
+    const others = await fill((n) => client.load(`other${n}`).catch(() => {}));
+    stall.isOn = true;
+    const abort = new AbortController();
+    const take = (n: number) => leasing[kind](client, n, long.ttlMs, abort.signal);
+    const calls = times(places, take);
+    await until(() => stall.calls >= places + 4);
+    stall.isOn = false;
+    await client.enqueue("round-trip", {});
+    expect(stall.calls).toBe(places + 4);
+    stall.resume();
+    await Promise.all([...others, ...calls]);
+    stall.again();
+    const later = await fill(async (n) => await take(places + n));
+    stall.resume();
+    await Promise.all(later);
+  });
+
+  test.each(kinds)("%s renews only the grants that were long on their way", async (kind) => {
+    const { client, clock, engine, fill, stall } = await served();
+    await client.enqueueMany("jobs", jobs);
+    const renew =
+      kind === "acquire" ? vi.spyOn(engine, "keepAlive") : vi.spyOn(engine.queues, "extend");
+    const take = async (n: number) =>
+      await leasing[kind](client, n, 20_000, new AbortController().signal);
+    const calls = await fill(take, 2 * places);
+    await clock.advance(10_000);
+    stall.resume();
+    await Promise.all(calls);
+    expect(renew).toHaveBeenCalledTimes(places);
+  });
+
+  test("a lease knows its server, also if its call could be aborted", async () => {
+    const { client, front } = await served();
+    const lease = await client.acquire("k", { ...long, signal: new AbortController().signal });
+    expect(lease.endpoint).toBe(front.url);
   });
 });
 

@@ -1,6 +1,7 @@
 /**
  * Makes a burst of calls wait in the client. Each operation has a lane of its own, so a renewal,
- * release or ack waits only for others of its kind.
+ * release or ack waits only for others of its kind. Those do not pile up, because new leases are
+ * taken only as fast as the calls under them finish.
  *
  * A call that asks the server to wait may keep its place for ever, so no call queues behind it
  * unless it waits for the same key or queue. `docs/internals/retries.md` describes the stages.
@@ -9,10 +10,22 @@ import type { ClientClock } from "../../../platform/client-ports.ts";
 import { pause } from "../../../platform/pause.ts";
 import type { CallHistory } from "../../retry/server-call.ts";
 import { Lanes } from "../lanes.ts";
-import type { OutgoingCall } from "./outgoing-call.ts";
+import { holderLane, type OutgoingCall } from "./outgoing-call.ts";
 
 /** The calls of one lane that are under way, and those of them that have an HTTP connection. */
 export const lanePlaces = { all: 512, http: 64 };
+
+/**
+ * The calls in these lanes take leases. Each has only the places that the client's other calls
+ * leave, and at least `leasingShareMin` of them, so that it cannot starve.
+ */
+const leasingLanes: ReadonlySet<string> = new Set(
+  ["acquire", "queue.dequeue", "queue.dequeueWithState"].flatMap((name) => [
+    name,
+    holderLane(name),
+  ]),
+);
+const leasingShareMin = 1 / 16;
 
 /** With more open calls than this, a WebSocket is tried before a server has announced it. */
 const quietCallsMax = 16;
@@ -44,22 +57,25 @@ export class CallWindow {
   isRefused = false;
   isClosed = false;
   #openCalls = 0;
+  #workingCalls = 0;
   #onIdle: (() => void) | undefined;
 
   constructor(clock: ClientClock) {
-    this.all = new Lanes(clock, lanePlaces.all);
-    this.http = new Lanes(clock, lanePlaces.http);
+    this.all = new Lanes(clock, (lane) => this.#placesIn(lane, lanePlaces.all));
+    this.http = new Lanes(clock, (lane) => this.#placesIn(lane, lanePlaces.http));
   }
 
   get isBusy(): boolean {
     return this.#openCalls > quietCallsMax;
   }
 
-  begin(): void {
+  begin({ isWorking }: Admission): void {
+    if (isWorking) this.#workingCalls += 1;
     this.#openCalls += 1;
   }
 
-  end(): void {
+  end({ isWorking }: Admission): void {
+    if (isWorking) this.#workingCalls -= 1;
     this.#openCalls -= 1;
     if (this.#openCalls === 0) this.#onIdle?.();
   }
@@ -83,6 +99,11 @@ export class CallWindow {
     this.http.dismiss();
     this.#onIdle?.();
   }
+
+  #placesIn(lane: string, places: number): number {
+    if (!leasingLanes.has(lane)) return places;
+    return Math.max(places - this.#workingCalls, Math.ceil(places * leasingShareMin));
+  }
 }
 
 /**
@@ -103,6 +124,8 @@ interface WaitLimits {
 /** The places of one call. */
 export class Admission {
   readonly window: CallWindow;
+  /** True if the call neither takes a lease nor asks the server to wait. */
+  readonly isWorking: boolean;
   stage: Stage = "plain";
   lane: string;
   readonly #outgoing: OutgoingCall;
@@ -114,6 +137,7 @@ export class Admission {
     this.#outgoing = outgoing;
     this.lane = outgoing.lane;
     if (outgoing.asksToWait) this.moveTo("may-wait");
+    this.isWorking = this.stage === "plain" && !leasingLanes.has(this.lane);
   }
 
   /** True if the call has the places that it is known to need. */

@@ -237,6 +237,7 @@ function overWebSocket(
   });
 }
 
-function noteSending({ changes }: OutgoingCall, { sending, signal }: TransportCall): void {
+function noteSending({ changes }: OutgoingCall, { sending, signal, onSend }: TransportCall): void {
+  onSend?.();
   if (sending !== undefined && changes && signal?.aborted !== true) sending.wasSent = true;
 }

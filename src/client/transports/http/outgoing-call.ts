@@ -124,7 +124,7 @@ export class OutgoingCall {
    */
   get lane(): string {
     const { name } = this.#entry;
-    const lane = (this.#request.leaseId ?? this.#request.txnId) ? `${name} of a holder` : name;
+    const lane = (this.#request.leaseId ?? this.#request.txnId) ? holderLane(name) : name;
     return this.body === undefined || this.body.whole !== undefined ? lane : `${lane}, streamed`;
   }
 
@@ -232,6 +232,11 @@ export class OutgoingCall {
     const { changes, neverShed: isUrgent = false } = this.#entry;
     return { text, changes, isUrgent, window, unwanted: this.#details.unwanted };
   }
+}
+
+/** The lane of an operation's calls under a lease or in a transaction. */
+export function holderLane(operation: string): string {
+  return `${operation} of a holder`;
 }
 
 /** Distributes the fields of a request over headers, query string and JSON body. */

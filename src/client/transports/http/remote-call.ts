@@ -104,7 +104,7 @@ export class RemoteCall<Result> {
   #runAttempts(): Promise<Result> {
     const { sending } = this.#options.scope.call;
     if (sending !== undefined) sending.isAtServer = true;
-    this.#shared.window.begin();
+    this.#shared.window.begin(this.#admission);
     return retry(() => this.#attempt(), {
       clock: this.#shared.options.clock,
       signal: this.#options.scope.signal,
@@ -119,7 +119,7 @@ export class RemoteCall<Result> {
     if (sending !== undefined) sending.isAtServer = isAborted;
     if (isAborted) this.#admission.leaveSoon(this.#shared.options.clock);
     else this.#admission.leave();
-    this.#shared.window.end();
+    this.#shared.window.end(this.#admission);
   }
 
   /** @throws AttemptFailed if the policy is to decide; any other error ends the call */
