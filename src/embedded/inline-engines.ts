@@ -1,3 +1,4 @@
+import { LockdApiError } from "../api/errors.ts";
 import { storeFailureIn } from "../ports/store.ts";
 import { finishForDeadOwner, isRekeyed } from "./inline-engine.ts";
 import type { InlineEngine } from "./local-options.ts";
@@ -32,6 +33,16 @@ export class InlineEngines {
     while (this.#deadOwner) await this.#finishForDeadOwner();
     if (!opens && engine.log !== undefined) await this.#catchUp(engine);
     return engine;
+  }
+
+  /** Tells an open shared log of a call that renews a lease, and has just begun. */
+  noteRenewal(call: Promise<unknown>): void {
+    const end = this.#current?.log?.beginRenewal();
+    if (end === undefined) return;
+    call.then(
+      () => end(false),
+      (error: unknown) => end(!(error instanceof LockdApiError)),
+    );
   }
 
   /** False once calls must leave this engine. May read the log; never rejects. */

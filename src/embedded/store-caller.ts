@@ -7,7 +7,7 @@ import type { Operation, PlainCallSender } from "../api/operations/operation.ts"
 import { closedError } from "../api/transport-call.ts";
 import { anySignal, blockSecondsLeft } from "../client/calls/call-options.ts";
 import { closeTimeoutMsDefault } from "../client/calls/common-options.ts";
-import { AttemptFailed, isLeaving } from "../client/retry/failures.ts";
+import { AttemptFailed, isLeaving, isOwned } from "../client/retry/failures.ts";
 import { isRepeatable } from "../client/retry/may-resend.ts";
 import { type RetryDecision, retry } from "../client/retry/retry.ts";
 import {
@@ -39,7 +39,7 @@ class RouteChanged extends Error {
 /** What the operation table says about a call that matters for its route. */
 type StoreOperation<Request> = Pick<
   Operation<Request, unknown>,
-  "name" | "verb" | "changes" | "repeatable"
+  "name" | "verb" | "changes" | "repeatable" | "renews"
 >;
 
 /** One attempt. `waitSeconds` is the rest of the wait; -1 when that is over, for a last check. */
@@ -232,11 +232,13 @@ export class StoreCaller {
       startedMs: this.clock.monotonicMs(),
       history: emptyStoreHistory,
     };
-    return retry(() => this.#attempt(call, attempt), {
+    const result = retry(() => this.#attempt(call, attempt), {
       clock: this.clock,
       signal: call.options.signal,
       policy: (error) => decide(call, error, this.#elapsedMs(call)),
     });
+    if (operation.renews) this.#engines.noteRenewal(result);
+    return result;
   }
 
   async #attempt<T>(call: StoreCall, attempt: Attempt<T>): Promise<T> {
@@ -392,8 +394,4 @@ function isInline(route: Route): route is InlineEngine {
 
 function isSource(result: unknown): result is object {
   return typeof result === "object" && result !== null && Symbol.asyncIterator in result;
-}
-
-function isOwned(error: unknown): boolean {
-  return error instanceof LockdError && error.code === "store_owned";
 }

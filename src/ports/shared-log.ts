@@ -60,6 +60,9 @@ export interface Subscription {
   close(): void;
 }
 
+/** @param isGivenUp the caller has stopped waiting, and will probably try again */
+export type EndRenewal = (isGivenUp: boolean) => void;
+
 export interface SharedLog {
   /** Undefined for an owner, and if the service has no notifications. */
   readonly notifications?: Notifications | undefined;
@@ -88,6 +91,12 @@ export interface SharedLog {
    * wait for, as when writers take no turns just now. Never rejects.
    */
   turn?(): Promise<void> | undefined;
+  /**
+   * Call this at the start of a call that renews a lease, and the returned function when
+   * that call ends. If the renewal is slow, other processes are asked to give way to it.
+   * Undefined for an owner.
+   */
+  beginRenewal(): EndRenewal | undefined;
   /** The number of the last frame that this instance has written; 0 if there is none. */
   lastOwnFrame(): number;
   /**

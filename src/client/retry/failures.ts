@@ -1,5 +1,5 @@
 /** What a failed attempt says about the server, and about the effect of the request. */
-import { LockdApiError, type LockdError, LockdTransportError } from "../../api/errors.ts";
+import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import type { AttemptEffect } from "./may-resend.ts";
 
 /** What an error tells the caller about all attempts so far. */
@@ -82,4 +82,9 @@ export function isUnreachable(error: unknown): boolean {
 /** The pause that the server asks for with `Retry-After`. */
 export function hintMsOf(error: unknown): number | undefined {
   return error instanceof LockdApiError ? error.retryAfterMs : undefined;
+}
+
+/** True if the engine in this process has found that a server owns its store. */
+export function isOwned(error: unknown): boolean {
+  return error instanceof LockdError && error.code === "store_owned";
 }

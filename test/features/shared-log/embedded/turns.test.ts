@@ -31,10 +31,10 @@ class Program {
   beforeFrame: () => Promise<unknown> = async () => {};
   requests: string[] = [];
   readonly client: ReturnType<typeof createClient>;
-  readonly #memory: MemoryBlobs;
+  readonly memory: MemoryBlobs;
 
   constructor(memory: MemoryBlobs) {
-    this.#memory = memory;
+    this.memory = memory;
     const raw = { steadyMs: () => this.nowMs, bootMs: undefined };
     const machine = new SystemClock(new LeaseClock(raw));
     const pause = () => new Promise<void>(setImmediate);
@@ -53,7 +53,7 @@ class Program {
   }
 
   #blobs(): Blobs {
-    const memory = this.#memory;
+    const memory = this.memory;
     const create: Blobs["create"] = async (name, body) => {
       if (!name.startsWith("log/")) return await memory.create(name, body);
       await this.beforeFrame();
@@ -87,7 +87,7 @@ class Program {
   async #tail({ from }: FrameRange): Promise<Tail> {
     if (this.failure !== undefined) throw this.failure;
     const frames: Got[] = [];
-    do frames.push(await this.#memory.get(numberedName("log/", from + frames.length)));
+    do frames.push(await this.memory.get(numberedName("log/", from + frames.length)));
     while (frames.at(-1)?.blob !== undefined);
     return { at: frames[0]?.at ?? 0, frames, isTurnTaken: this.isTurnTaken };
   }
@@ -165,6 +165,38 @@ test("a program warns once when many others are ahead of it in turn after turn",
   expect(counts).toEqual([0, 1, 1, 1]);
   expect(warn.mock.calls[0]?.[0]).toMatch(/too many writers at once.*start 'lockd serve' on it/);
 });
+
+test.each(["key", "message"])(
+  "a %s's starved renewal asks to go first, and warns",
+  async (kind) => {
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+    onTestFinished(() => warn.mockRestore());
+    const [one, other] = await twoPrograms();
+    await one.client.enqueue("jobs", {});
+    const message = await one.client.dequeue("jobs", worker);
+    const lease = await one.client.acquire("held", { ttlMs: 600_000 });
+    const turn = Promise.withResolvers<void>();
+    onTestFinished(() => turn.resolve());
+    one.beforeFrame = times(1, () => other.write());
+    one.beforeTurn = () => (one.requests.includes("lost") ? turn.promise : Promise.resolve());
+    one.requests = [];
+    const abort = new AbortController();
+    const { signal } = abort;
+    const renewal =
+      kind === "key"
+        ? lease.keepAlive({ ttlMs: 900_000, signal })
+        : message?.extend({ byMs: 900_000, signal });
+    await until(() => {
+      one.nowMs += 10;
+      return one.memory.objects.has("renewal-wanted");
+    });
+    expect(warn).not.toHaveBeenCalled();
+    abort.abort();
+    await expect(renewal).rejects.toThrow();
+    await until(() => warn.mock.calls.length > 0);
+    expect(warn.mock.calls[0]?.[0]).toMatch(/too many writers at once/);
+  },
+);
 
 /** Both programs know the jobs 1 to 9, and the other takes `count` of them before the next turn. */
 async function rivals(count: number) {

@@ -44,3 +44,39 @@ test.each([
     expect(now.requestsPerWrite / old.requestsPerWrite).toBeLessThan(1.15);
   },
 );
+
+const alike = <Plan>(length: number, plan: Plan): Plan[] => Array.from({ length }, () => plan);
+
+// The manual states these times and counts.
+test.each([
+  { store: "a bucket", writers: 1, holders: 1, roundTripMs: 60, seconds: 2 },
+  { store: "a bucket", writers: 1, holders: 1, roundTripMs: 150, seconds: 3 },
+  { store: "a bucket", writers: 1, holders: 1, roundTripMs: 300, seconds: 5 },
+  { store: "a bucket", writers: 10, holders: 6, roundTripMs: 150, seconds: 9 },
+  { store: "a database", writers: 1, holders: 1, roundTripMs: 300, seconds: 4 },
+])(
+  "$holders holders, $roundTripMs ms from $store, renew within $seconds s beside $writers writers",
+  async ({ store, writers, holders, roundTripMs, seconds }) => {
+    const mix = {
+      isDatabase: store === "a database",
+      writers: alike(writers, { roundTripMs: 30, thinkMs: 0 }),
+      holders: alike(holders, { roundTripMs, ttlMs: 30_000 }),
+    };
+    for (const seed of seedsFrom(1, 5)) {
+      const report = await runFairnessSeed(seed, { mix, durationMs: 40_000 });
+      expect(report.violations).toEqual([]);
+      expect(report.longestRenewalMs).toBeLessThan(seconds * 1_000);
+    }
+  },
+);
+
+test.each([
+  { count: 1, requests: 2 },
+  { count: 3, requests: 8 },
+  { count: 10, requests: 20 },
+])("a write takes about $requests requests among $count machines", async ({ count, requests }) => {
+  const writers = alike(count, { roundTripMs: 30, thinkMs: 0 });
+  const mix = { isDatabase: false, writers, holders: [] };
+  const report = await runFairnessSeed(1, { mix, durationMs: 40_000 });
+  expect(Math.abs(report.requestsPerWrite / requests - 1)).toBeLessThan(0.15);
+});

@@ -25,7 +25,7 @@ import type { StoreLink } from "../sim-blobs.ts";
 import { simPorts } from "../sim-ports.ts";
 import type { Holder, Placed } from "./mix.ts";
 
-export const hintName = "turn-wanted";
+export const isHint = (name = ""): boolean => name.endsWith("-wanted");
 
 export interface Stage {
   readonly bucket: Bucket;
@@ -99,17 +99,19 @@ export class Member {
    * Keeps a lease with the library's own timers. The lease is so old that its first renewal is due
    * within a few seconds, which keeps a run short.
    */
-  keepLease(store: LogStore, { ttlMs }: Holder): LeaseKeeper {
+  keepLease(store: LogStore, { ttlMs }: Holder, key: string): LeaseKeeper {
     const { scheduler } = this.#stage;
     let dueMs: number | undefined;
     const renew = async (limitMs: number): Promise<Hold> => {
       const sentAt = scheduler.now;
       dueMs ??= sentAt;
       let isRenewed = false;
-      const renewing = this.#change(store, "lease", () => scheduler.now > sentAt + limitMs).then(
+      const endRenewal = this.#isOld ? undefined : store.log.beginRenewal();
+      const renewing = this.#change(store, key, () => scheduler.now > sentAt + limitMs).then(
         (isChanged) => (isRenewed = isChanged),
       );
       await within(this.#machine, limitMs, renewing);
+      endRenewal?.(!isRenewed);
       if (!isRenewed) throw failure("timeout", "the renewal took too long");
       this.renewalsMs.push(scheduler.now - dueMs);
       this.#stage.note(`${this.name} has renewed in ${Math.round(scheduler.now - dueMs)} ms`);
@@ -177,10 +179,10 @@ function asOld(blobs: Blobs): Blobs {
   const unknown = (): Promise<never> => Promise.reject(new Error("0.4.0 knows no hint"));
   return {
     label: blobs.label,
-    create: (name, ...rest) => (name === hintName ? unknown() : blobs.create(name, ...rest)),
-    get: (name, ...rest) => (name === hintName ? unknown() : blobs.get(name, ...rest)),
+    create: (name, ...rest) => (isHint(name) ? unknown() : blobs.create(name, ...rest)),
+    get: (name, ...rest) => (isHint(name) ? unknown() : blobs.get(name, ...rest)),
     list: (...args) => blobs.list(...args),
-    delete: (names, signal) => (names[0] === hintName ? unknown() : blobs.delete(names, signal)),
+    delete: (names, signal) => (isHint(names[0]) ? unknown() : blobs.delete(names, signal)),
     close: () => blobs.close(),
     ...(blobs.confirm && { confirm: blobs.confirm }),
   };

@@ -16,6 +16,8 @@ export interface BusyWriter extends Placed {
 
 export interface Holder extends Placed {
   readonly ttlMs: number;
+  /** Default: 1. */
+  readonly leases?: number;
   /** Its process also writes without a pause, as a worker with a backlog does. */
   readonly isBusy?: boolean;
 }
@@ -34,14 +36,15 @@ const roundTripsMs = [1, 3, 10, 30, 60, 150, 300];
  * The limits within which every holder must renew in time. Beyond the sums of the busy writers'
  * round trips, a fair share of the log takes longer than one attempt at a renewal may.
  */
-const crowdMsMax = 1_000;
+const crowdMsMax = 1_500;
 const upgradeCrowdMsMax = 450;
-const upgradeTripMsMax = 150;
-/** On a bucket, the longest round trip as a multiple of the shortest. */
-const bucketRatioMax = 22;
-const bucketWaitMsMax = 4_000;
-/** A holder that is busy itself is patient, as other busy writers are. */
-const busyHolderTripMsMax = 60;
+/** Further from a bucket, writers of 0.4.0 starve their own holders now and then. */
+const upgradeTripMsMax = { bucket: 60, database: 150 };
+/** A process that is further away than this needs a smaller crowd. */
+const farTripMs = 150;
+const farCrowdMsMax = { bucket: 500, database: 1_000 };
+/** On a bucket, the longest round trip as a multiple of the shortest. It limits catching up. */
+const bucketRatioMax = 34;
 /** A lease of 10 s needs a small crowd, short round trips, and nobody that stops. */
 const shortLeaseCrowdMsMax = 100;
 const shortLeaseTripMsMax = 30;
@@ -51,13 +54,14 @@ export function mixOf(seed: number): Mix {
   const rng = new Rng(seed, "mix");
   for (;;) {
     const mix = drawMix(rng, seed % 2 === 0);
-    if (mix.isDatabase || fitsBucket(mix)) return mix;
+    if (isWithinLimits(mix)) return mix;
   }
 }
 
 function drawMix(rng: Rng, isDatabase: boolean): Mix {
   const isUpgrade = rng.chance(0.25);
-  const usualMs = rng.pick(roundTripsMs.filter((ms) => !isUpgrade || ms <= upgradeTripMsMax));
+  const upgradeMsMax = isDatabase ? upgradeTripMsMax.database : upgradeTripMsMax.bucket;
+  const usualMs = rng.pick(roundTripsMs.filter((ms) => !isUpgrade || ms <= upgradeMsMax));
   const differ = rng.chance(0.5);
   const tripMs = (isAnywhere: boolean): number =>
     isAnywhere && !isUpgrade ? rng.pick(roundTripsMs) : usualMs * rng.between(0.9, 1);
@@ -81,23 +85,23 @@ function drawMix(rng: Rng, isDatabase: boolean): Mix {
     roundTripMs,
     isOld: isOld(),
     ttlMs: isShort ? 10_000 : 30_000,
-    isBusy: !isUpgrade && !isShort && roundTripMs <= busyHolderTripMsMax && rng.chance(0.2),
+    isBusy: !isUpgrade && !isShort && rng.chance(0.3),
+    leases: isUpgrade ? 1 : rng.pick([1, 1, 8]),
   }));
-  const server = rng.chance(0.3) ? { roundTripMs: tripMs(true) } : undefined;
+  // A busy writer of 0.4.0 gives way to nobody.
+  const mayClaim = writers.every((writer) => writer.isOld !== true);
+  const server = mayClaim && rng.chance(0.3) ? { roundTripMs: tripMs(true) } : undefined;
   return { isDatabase, writers, holders, server };
 }
 
-/** On a bucket the more distant processes go first one after the other, and that takes time. */
-function fitsBucket({ writers, holders, server }: Mix): boolean {
+function isWithinLimits({ isDatabase, writers, holders, server }: Mix): boolean {
   const busy = [...writers, ...holders.filter(({ isBusy }) => isBusy)];
   const nearestMs = Math.min(...busy.map(({ roundTripMs }) => roundTripMs));
-  const members = [...writers, ...holders];
-  const tripsMs = [...members, ...(server ? [server] : [])].map(({ roundTripMs }) => roundTripMs);
-  const askers = members.filter(({ roundTripMs }) => roundTripMs > 1.5 * nearestMs);
-  const stopping = writers.filter(({ fate }) => fate !== undefined);
-  const waitMs =
-    500 * askers.length + 8 * sumOf(askers) + 3 * sumOf(busy) + 1_000 * stopping.length;
-  return waitMs <= bucketWaitMsMax && Math.max(...tripsMs) <= bucketRatioMax * nearestMs;
+  const members = [...(isDatabase ? [] : writers), ...holders, ...(server ? [server] : [])];
+  const farthestMs = Math.max(...members.map(({ roundTripMs }) => roundTripMs));
+  const farMsMax = isDatabase ? farCrowdMsMax.database : farCrowdMsMax.bucket;
+  if (farthestMs > farTripMs && sumOf(busy) > farMsMax) return false;
+  return isDatabase || farthestMs <= bucketRatioMax * nearestMs;
 }
 
 function sumOf(members: readonly Placed[]): number {

@@ -10,7 +10,7 @@ import { Trace } from "../../trace.ts";
 import type { Violation } from "../../violation.ts";
 import { Bucket } from "../bucket.ts";
 import { type LogCode, product } from "../log-code.ts";
-import { hintName, Member, type Stage } from "./member.ts";
+import { isHint, Member, type Stage } from "./member.ts";
 import { type BusyWriter, type Mix, mixOf } from "./mix.ts";
 
 /** A busy writer's call fails after a minute of lost races. */
@@ -68,7 +68,7 @@ class FairnessSimulation implements Stage {
       pageSize: 1_000,
     });
     this.bucket.watchers.push({
-      created: ({ name }) => (this.counts.hints += Number(name === hintName)),
+      created: ({ name }) => (this.counts.hints += Number(isHint(name))),
       deleted: () => {},
     });
     this.#writers = mix.writers.map((plan, at) => ({
@@ -101,11 +101,14 @@ class FairnessSimulation implements Stage {
       this.#stopLater(member, plan);
       void member.keepWriting(storeOf(member), plan.thinkMs);
     }
-    const keepers = this.#mix.holders.map((plan, at) => {
+    const keepers = this.#mix.holders.flatMap((plan, at) => {
       const member = this.#holders[at] ?? assert.fail("each holder has a member");
       const store = storeOf(member);
       if (plan.isBusy) void member.keepWriting(store, 0);
-      return member.keepLease(store, plan);
+      const length = plan.leases ?? 1;
+      return Array.from({ length }, (_, number) =>
+        member.keepLease(store, plan, `lease ${number}`),
+      );
     });
     const isLongEnough = (): boolean =>
       scheduler.now - fromMs >= (durationMs ?? usualMs) ||
@@ -166,7 +169,7 @@ class FairnessSimulation implements Stage {
         for (const run of process.thaw()) this.scheduler.after(0, run);
       });
     };
-    link.onCreate = (object) => object === hintName && stop("hint");
+    link.onCreate = (object) => isHint(object) && stop("hint");
     link.onTurn = () => this.rng.chance(0.3) && stop("turn");
   }
 

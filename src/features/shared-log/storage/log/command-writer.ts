@@ -3,6 +3,7 @@
  * competes with other commands for each frame number, and neither reads nor appends while a server
  * owns the log.
  */
+import type { EndRenewal } from "../../../../ports/shared-log.ts";
 import { Contention } from "./contention.ts";
 import { type LogHandle, OutcomeUnknown } from "./log-handle.ts";
 import { LogWriter } from "./log-writer.ts";
@@ -54,9 +55,13 @@ export class CommandWriter extends LogWriter {
     return this.#nextTurn.promise;
   }
 
+  override beginRenewal(): EndRenewal {
+    return this.#contention.beginRenewal();
+  }
+
   async finish(): Promise<void> {
     if (this.queue.deferredWrites.size > 0) await this.flush();
-    await this.#contention.giveWay.idle();
+    await this.#contention.giveWay.finish();
   }
 
   protected override get hasWork(): boolean {

@@ -2,6 +2,7 @@
  * What a command does when others write too: it queues for its turn if the service has turns, and
  * otherwise backs off. Either way it gives way to a writer that keeps losing.
  */
+import type { EndRenewal } from "../../../../ports/shared-log.ts";
 import { StoreFailure } from "../../../../ports/store.ts";
 import type { Got, TurnTimes } from "../blobs/blobs.ts";
 import { stillHas } from "./failover-checks.ts";
@@ -89,6 +90,15 @@ export class Contention {
       this.#racesUntilMs = clock.monotonicMs() + racesForMs;
       return undefined;
     }
+  }
+
+  /** A renewal that times out behind other writers shows that the store needs a server too. */
+  beginRenewal(): EndRenewal {
+    const end = this.giveWay.renewals.begin();
+    return (isGivenUp) => {
+      if (isGivenUp && this.giveWay.isRenewalDue) this.#handle.node.onContention?.();
+      end(isGivenUp);
+    };
   }
 
   /** To be called when others have written while this writer was waiting to. */

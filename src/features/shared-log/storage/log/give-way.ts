@@ -1,15 +1,15 @@
 /**
  * Keeps fast writers from starving a slow one. A writer that always wins the race for the next
- * frame sees nothing of those that lose. So a writer that keeps losing creates an object that says
- * since when it is due, and the writers of a busy log look for it. They pause until it is gone,
- * unless they have been due for longer.
+ * frame sees nothing of those that lose. So a writer that keeps losing asks by a hint, and the
+ * writers of a busy log look for that. This file decides when to ask and when to look.
  *
- * The object is only a hint. Any request about it may fail or land late, which costs only time.
+ * Renewals have a hint of their own, which goes first. In a crowd the writers race for the other
+ * one too, and a distant holder would lose that race as well.
  */
 import type { ScheduledCall } from "../../../../ports/clock.ts";
+import { Hint, hintMsMax } from "./hint.ts";
 import type { LogRequests } from "./log-requests.ts";
-
-const hintName = "turn-wanted";
+import { OpenRenewals } from "./open-renewals.ts";
 
 /** A time in round trips of this writer, within bounds. */
 interface Span {
@@ -18,7 +18,7 @@ interface Span {
   readonly msMax: number;
 }
 
-/** A writer that was idle may be renewing a lease, so it is due after losing for this long. */
+/** A writer that was idle may be releasing a lease, so it is due after losing for this long. */
 const idlePatienceMs = 500;
 /** Busy writers of equal speed seldom lose this long by chance. Each hint stops them all. */
 const busyPatience: Span = { trips: 80, msMin: 1_000, msMax: 15_000 };
@@ -38,15 +38,12 @@ const pausedLooks: Span = { trips: 2, msMin: 100, msMax: 500 };
 const askerLooksMs = 1_000;
 
 /** A slower log leaves every writer time between its frames. */
-const busyFramesPerSecondMin = 1.5;
+const busyFramesPerSecondMin = 1;
 
-/** One pause lets all others notice the hint, and then lasts for some round trips of the asker. */
-const pauseMsMax = 4_000;
-/** After a pause that has reached its limit, the writer goes on for this long regardless. */
-const unpausedMs = 1_000;
-
-/** An older hint may be that of a dead writer. One that still waits creates it again. */
-const hintMsMax = 4_000;
+/** A renewal that has lost no race asks after this time. It may be reading, queueing or paused. */
+const renewalPatienceMs = 1_500;
+/** After this time a renewal pauses for nobody, so that one hint serves all that are open. */
+const renewalPauseMsMax = 2_000;
 
 /** The hint of a writer that was idle outlasts its win: a call that timed out is sent again. */
 const lingering: Span = { trips: 2, msMin: 0, msMax: 600 };
@@ -64,35 +61,52 @@ interface Losing {
 }
 
 export class GiveWay {
+  readonly renewals: OpenRenewals;
+  readonly #turnHint: Hint;
+  readonly #renewalHint: Hint;
   readonly #requests: LogRequests;
   readonly #signal: AbortSignal;
   /** Undefined unless the last append has lost its race. */
   #losing: Losing | undefined;
-  #isAsking = false;
   #winsSinceIdle = 0;
   /** The time of the last race, or the end of the last pause. */
   #activeMs = -Infinity;
   /** The shortest time that a request is known to have taken. */
   #tripMs = Infinity;
   #looked: { readonly ms: number; readonly frame: number } | undefined;
-  #isLooking = false;
-  #pausedUntilMs = -Infinity;
-  /** The requests about the hint run in the background, one after the other. */
-  #requesting = Promise.resolve();
+  /** When this process last read a frame of another. */
+  #othersWroteMs = -Infinity;
+  /** The content of the renewals' hint; Infinity unless they ask. */
+  #renewalDueAt = Infinity;
 
   constructor(requests: LogRequests, signal: AbortSignal) {
     this.#requests = requests;
     this.#signal = signal;
+    const onTrip = (ms: number): void => this.#noteTrip(ms);
+    const hint = (name: string, dueAt: () => number): Hint =>
+      new Hint({ name, requests, signal, dueAt, onTrip });
+    this.#turnHint = hint("turn-wanted", () => this.#losing?.dueAt ?? Infinity);
+    this.#renewalHint = hint("renewal-wanted", () => this.#renewalDueAt);
+    this.renewals = new OpenRenewals(requests.clock, {
+      onWaiting: () => this.#askForRenewals(),
+      onOver: () => this.#stopAskingForRenewals(),
+    });
   }
 
-  /** True while the hint asks others to give way to this writer. */
+  /** True while a hint asks others to give way to this writer. */
   get isAsking(): boolean {
-    return this.#isAsking;
+    return this.#turnHint.isAsking || this.#renewalHint.isAsking;
+  }
+
+  /** True while other writers hold up the renewals of this one. */
+  get isRenewalDue(): boolean {
+    return this.#renewalDueAt < Infinity;
   }
 
   /** True while another writer is to go first. */
   get isPaused(): boolean {
-    return this.#requests.clock.monotonicMs() < this.#pausedUntilMs;
+    if (this.#renewalHint.isPaused) return this.renewals.waitedMs < renewalPauseMsMax;
+    return this.#turnHint.isPaused && !this.isRenewalDue;
   }
 
   /** For how long this writer has lost every race. */
@@ -111,7 +125,7 @@ export class GiveWay {
   /** @param tookMs the time of the lost race, which takes two requests */
   noteLoss(frame: number, tookMs: number): void {
     const now = this.#requests.clock.wallMs();
-    this.#tripMs = Math.min(this.#tripMs, tookMs / 2);
+    this.#noteTrip(tookMs / 2);
     this.#noteRace();
     if (this.#losing === undefined) {
       const isBusy = this.#winsSinceIdle >= busyWinsMin;
@@ -135,6 +149,10 @@ export class GiveWay {
     this.#becomeDue(this.#losing);
   }
 
+  noteForeignFrame(): void {
+    this.#othersWroteMs = this.#requests.clock.monotonicMs();
+  }
+
   noteTail(): void {
     if (this.#losing?.readAt !== undefined) this.stopLosing(this.#msOf(lingering));
   }
@@ -144,11 +162,7 @@ export class GiveWay {
     if (this.#losing === undefined) return;
     this.#losing.timer?.cancel();
     this.#losing = undefined;
-    this.#inBackground(async () => {
-      if (!this.#isAsking) return;
-      if (lingerMs > 0) await this.#requests.ports.pause(lingerMs);
-      await this.#delete().finally(() => (this.#isAsking = false));
-    });
+    this.#turnHint.withdraw(lingerMs);
   }
 
   /** Awaited before an append. Undefined if nobody is to go first. @throws the signal's reason */
@@ -156,16 +170,19 @@ export class GiveWay {
     return this.isPaused ? this.#pause() : undefined;
   }
 
-  /** Resolves when no request about the hint is in flight. */
-  idle(): Promise<void> {
-    return this.#requesting;
+  /** Resolves when this writer's hints are removed. */
+  async finish(): Promise<void> {
+    this.#othersWroteMs = -Infinity;
+    this.#stopAskingForRenewals();
+    await Promise.all([this.#turnHint.idle(), this.#renewalHint.idle()]);
   }
 
   async #pause(): Promise<void> {
     const { clock, ports } = this.#requests;
     for (let looks = 0; this.isPaused; looks += 1) {
+      const hint = this.#renewalHint.isPaused ? this.#renewalHint : this.#turnHint;
       // Every other round only waits for the response.
-      if (looks % 2 === 1) this.#look();
+      if (looks % 2 === 1) hint.look();
       await ports.pause(this.#msOf(pausedLooks) / 2, this.#signal);
     }
     this.#activeMs = clock.monotonicMs();
@@ -192,7 +209,7 @@ export class GiveWay {
       if (this.#signal.aborted) return;
       const silentMs = this.#requests.clock.wallMs() - (losing.readAt ?? Infinity);
       if (silentMs > hintMsMax) return this.stopLosing();
-      this.#look();
+      if (!this.isRenewalDue) this.#turnHint.look();
       this.#askAfter(losing, askerLooksMs);
     });
   }
@@ -201,52 +218,36 @@ export class GiveWay {
     const ms = this.#requests.clock.monotonicMs();
     this.#looked ??= { ms, frame };
     const sinceMs = ms - this.#looked.ms;
-    if (sinceMs < this.#msOf(span) || ms < this.#pausedUntilMs + unpausedMs) return;
+    if (sinceMs < this.#msOf(span) || !this.#renewalHint.mayPause) return;
     const isBusy = frame - this.#looked.frame >= (busyFramesPerSecondMin * sinceMs) / 1000;
     this.#looked = { ms, frame };
-    if (isBusy) this.#look();
+    if (!isBusy) return;
+    if (this.#turnHint.mayPause) this.#turnHint.look();
+    this.#renewalHint.look();
   }
 
-  #look(): void {
-    if (this.#isLooking) return;
-    this.#isLooking = true;
-    this.#inBackground(() => this.#obeyOrAsk().finally(() => (this.#isLooking = false)));
+  #askForRenewals(): void {
+    const { since, waitedMs } = this.renewals;
+    // A store that is merely slow or down is no reason to ask.
+    const othersWrite = this.#requests.clock.monotonicMs() - this.#othersWroteMs < hintMsMax;
+    const isLate = this.#losing !== undefined || waitedMs >= renewalPatienceMs;
+    if (othersWrite && isLate) this.#renewalDueAt = since;
+    if (this.isRenewalDue && !this.#signal.aborted) this.#renewalHint.look();
   }
 
-  async #obeyOrAsk(): Promise<void> {
-    const { clock, ports } = this.#requests;
-    const sentMs = clock.monotonicMs();
-    const { at, blob } = await ports.blobs.get(hintName, undefined, this.#signal);
-    const nowMs = clock.monotonicMs();
-    this.#tripMs = Math.min(this.#tripMs, nowMs - sentMs);
-    const isCurrent = blob !== undefined && Math.abs(at - blob.written) <= hintMsMax;
-    const askedSince = isCurrent ? Number(blob.bytes.toString()) : Number.NaN;
-    const dueAt = this.#losing?.dueAt ?? Infinity;
-    // A hint of this writer that it no longer needs is about to be deleted.
-    if (this.#isAsking && this.#losing === undefined) return;
-    this.#isAsking = askedSince === dueAt;
-    if (askedSince < dueAt) {
-      if (nowMs >= this.#pausedUntilMs + unpausedMs) this.#pausedUntilMs = nowMs + pauseMsMax;
-      return;
-    }
-    this.#pausedUntilMs = -Infinity;
-    if (this.#isAsking || clock.wallMs() < dueAt) return;
-    if (blob !== undefined) await this.#delete();
-    const body = Buffer.from(String(dueAt));
-    this.#isAsking = (await this.#requests.create(hintName, body, this.#signal)).made;
+  #stopAskingForRenewals(): void {
+    if (!this.isRenewalDue) return;
+    this.#renewalDueAt = Infinity;
+    this.#renewalHint.withdraw();
+  }
+
+  #noteTrip(ms: number): void {
+    this.#tripMs = Math.min(this.#tripMs, ms);
   }
 
   /** Before its first request is timed, a writer counts as 40 ms away. */
   #msOf({ trips, msMin, msMax }: Span): number {
     const tripMs = Number.isFinite(this.#tripMs) ? this.#tripMs : 40;
     return Math.min(Math.max(msMin, trips * tripMs), msMax);
-  }
-
-  #delete(): Promise<void> {
-    return this.#requests.ports.blobs.delete([hintName], this.#signal);
-  }
-
-  #inBackground(request: () => Promise<void>): void {
-    this.#requesting = this.#requesting.then(request).catch(() => {});
   }
 }

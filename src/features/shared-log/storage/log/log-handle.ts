@@ -178,7 +178,8 @@ export class LogHandle {
       const { number, owner } = this.position;
       const isChasing = number - from > replayedFramesMax && this.#lastFrameWrittenAt >= startedAt;
       if (isChasing && owner === undefined) this.giveWay.noteOutrun(number);
-      const guess = (number - from) * (this.giveWay.losingMs > 0 ? 1 : readAheadShare);
+      const isUrgent = this.giveWay.losingMs > 0 || this.giveWay.isRenewalDue;
+      const guess = (number - from) * (isUrgent ? 1 : readAheadShare);
       const wanted = Math.max(readAheadMin, responses.length, guess, highestListed - number + 1);
       responses = await this.#getNext(Math.min(Math.ceil(wanted), readAheadMax), attempts);
     }
@@ -358,7 +359,10 @@ export class LogHandle {
       throw this.end(new StoreFailure("corrupt", detail));
     }
     const isOwn = frame.id === sent?.id;
-    if (!isOwn) this.onForeignFrame?.(frame);
+    if (!isOwn) {
+      this.giveWay.noteForeignFrame();
+      this.onForeignFrame?.(frame);
+    }
     this.#apply(frame, blob.size, blob.written);
     return isOwn;
   }

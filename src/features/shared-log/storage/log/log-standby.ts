@@ -5,7 +5,6 @@
 import assert from "node:assert";
 import type { LogClaim, LogStatus } from "../../../../ports/shared-log.ts";
 import { type LogOwned, StoreFailure } from "../../../../ports/store.ts";
-import { GiveWay } from "./give-way.ts";
 import { type LogHandle, type LogNode, OutcomeUnknown } from "./log-handle.ts";
 import { LogStore } from "./log-store.ts";
 import { type OpenHandleOptions, openHandle } from "./open-handle.ts";
@@ -55,15 +54,14 @@ export class LogStandby {
    * @throws StoreFailure
    */
   async take(claim: LogClaim, onClosed = async () => {}): Promise<LogStore | LogOwned> {
-    const giveWay = new GiveWay(this.#node.requests, this.#closing.signal);
     try {
-      return await this.#take(claim, onClosed, giveWay);
+      return await this.#take(claim, onClosed);
     } finally {
-      giveWay.stopLosing();
+      this.#handle?.giveWay.stopLosing();
     }
   }
 
-  async #take(claim: LogClaim, onClosed: () => Promise<void>, giveWay: GiveWay) {
+  async #take(claim: LogClaim, onClosed: () => Promise<void>) {
     for (;;) {
       const handle = await this.follow();
       const owned = handle.liveOwner();
@@ -74,7 +72,8 @@ export class LogStandby {
       const beforeClaim = handle.position;
       const startedAt = this.#node.requests.ports.machine.read();
       if (!(await unwrapOutcomeUnknown(handle.append({ kind: "claim", entries: [], claim })))) {
-        giveWay.noteLoss(handle.position.number, this.#node.requests.clock.upMs() - startedAt.upMs);
+        const tookMs = this.#node.requests.clock.upMs() - startedAt.upMs;
+        handle.giveWay.noteLoss(handle.position.number, tookMs);
         continue;
       }
       this.#hasPolled = true;

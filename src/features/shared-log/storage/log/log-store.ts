@@ -55,6 +55,7 @@ export class LogStore extends RecordStore implements PersistentStore {
       clock: handle.node.requests.clock,
       catchUp: () => writer.catchUp(),
       turn: () => writer.turn?.(),
+      beginRenewal: () => writer.beginRenewal?.(),
       confirm: () => handle.confirm(),
       lastOwnFrame: () => handle.failover.lastOwnFrame,
       afterLoss: (recover) => handle.failover.afterLoss(lastWriteMs, recover),

@@ -2,6 +2,7 @@
  * Group commit on a shared log, for owners and commands alike. Write batches wait in one queue, and
  * one frame at a time carries all that have arrived.
  */
+import type { EndRenewal } from "../../../../ports/shared-log.ts";
 import { type ApplyResult, StoreFailure, type WriteBatch } from "../../../../ports/store.ts";
 import {
   bytesOfBatch,
@@ -34,6 +35,9 @@ export abstract class LogWriter {
 
   /** As `SharedLog.turn`. */
   turn?(): Promise<void> | undefined;
+
+  /** As `SharedLog.beginRenewal`. */
+  beginRenewal?(): EndRenewal;
 
   /** Ends this writer's use of the log, after its last write batch. */
   abstract finish(): Promise<void>;

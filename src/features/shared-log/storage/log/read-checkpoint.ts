@@ -58,6 +58,7 @@ export function isWorthLoading(head: CheckpointHead, position: LogPosition): boo
 export async function skipToCheckpoint(handle: LogHandle): Promise<void> {
   const { requests, replica } = handle.node;
   const { position, ended: signal } = handle;
+  handle.giveWay.noteForeignFrame();
   try {
     const { newest } = await listCheckpoints(requests, { signal });
     if (newest <= position.number) return;

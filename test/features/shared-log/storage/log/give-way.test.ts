@@ -1,5 +1,5 @@
 /** Busy writers on a bucket let a writer that keeps losing go first. */
-import { expect, test, vi } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { LogStore } from "../../../../../src/features/shared-log/storage/log/log-store.ts";
 import { LogOwned, type WriteBatch } from "../../../../../src/ports/store.ts";
 import { TimedLog } from "./timed-log.ts";
@@ -122,4 +122,73 @@ test("a short command makes no request about the hint, even if it loses a race",
   });
   expect(get.mock.calls.map(([name]) => name)).not.toContain(hintName);
   expect(requests).toMatchObject({ create: 3, frames: 3, delete: 0 });
+});
+
+describe("the hint of renewals", () => {
+  /** A renewal of the distant writer is open, and has asked. */
+  async function asking() {
+    const { log, distant, writtenMs } = await crowd();
+    const pass = (ms: number) => log.run(() => log.scheduler.sleep(ms));
+    const begin = () => distant.log.beginRenewal() ?? expect.unreachable();
+    const isThere = (): boolean => log.blobs.objects.has("renewal-wanted");
+    await log.run(async () => await distant.log.catchUp());
+    const end = begin();
+    await pass(1_400);
+    expect(isThere()).toBe(false);
+    await pass(600);
+    expect(isThere()).toBe(true);
+    return { log, distant, writtenMs, pass, begin, isThere, end };
+  }
+
+  test("stops the busy writer until the renewal has its response", async () => {
+    const { writtenMs, pass, isThere, end } = await asking();
+    await pass(1_000);
+    const before = writtenMs.length;
+    await pass(1_000);
+    expect(writtenMs).toHaveLength(before);
+    end(false);
+    await pass(1_000);
+    expect(isThere()).toBe(false);
+    expect(writtenMs.length).toBeGreaterThan(before);
+  });
+
+  test("stays for the next attempt after a timeout, and goes if none follows", async () => {
+    const { pass, begin, isThere, end } = await asking();
+    end(true);
+    await pass(500);
+    const endRetry = begin();
+    await pass(1_000);
+    expect(isThere()).toBe(true);
+    endRetry(true);
+    await pass(1_500);
+    expect(isThere()).toBe(false);
+  });
+
+  test("stays for all that were open at the first response, but not for later ones", async () => {
+    const { pass, begin, isThere, end } = await asking();
+    const endSecond = begin();
+    end(false);
+    begin();
+    await pass(500);
+    expect(isThere()).toBe(true);
+    endSecond(false);
+    await pass(500);
+    expect(isThere()).toBe(false);
+  });
+
+  test("is removed when its process closes the store", async () => {
+    const { log, distant, isThere, end } = await asking();
+    end(true);
+    await log.run(() => distant.close());
+    expect(isThere()).toBe(false);
+    expect(await log.measure(() => log.scheduler.sleep(2_000))).toMatchObject({ delete: 0 });
+    expect(isThere()).toBe(false);
+  });
+
+  test("costs no request if the store is merely slow", async () => {
+    const log = new TimedLog(2_000);
+    const alone = await log.run(() => log.command());
+    alone.log.beginRenewal();
+    expect(await log.measure(() => alone.apply(put))).toMatchObject({ create: 1, get: 0 });
+  });
 });
