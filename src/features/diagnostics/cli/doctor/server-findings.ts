@@ -54,13 +54,9 @@ export async function serverFindings(server: ServerToCheck): Promise<Finding[]> 
     await lockd.observation.overview({ limit: 0 });
     const sentAtMs = Date.now();
     const overview = await lockd.observation.overview({ limit: 0 });
-    const receivedAtMs = Date.now();
+    const found = sampleFindings(label, { overview, sentAtMs, receivedAtMs: Date.now() });
     // The overview has only the first transactions, and those in doubt may come after them.
-    const { transactions } = overview.moreTransactions
-      ? await lockd.transactions.list({ inDoubt: true }).catch(() => overview)
-      : overview;
-    const sample = { overview: { ...overview, transactions }, sentAtMs, receivedAtMs };
-    const found = sampleFindings(label, sample);
+    if (overview.moreTransactions) found.push(...(await inDoubtFindings(lockd)));
     const { version, role } = await ownFindings(server, overview);
     return [...found, ...version, ...role, ...(await clusterFindings(server))];
   } catch (error) {
@@ -183,11 +179,25 @@ export function sampleFindings(label: string, sample: ServerSample): Finding[] {
     const fix = detail.includes(repairCommand) ? repairCommand : "see its log";
     findings.push(failFinding("server", `${label}: ${part}: ${code}: ${detail}`, fix));
   }
-  return [...findings, ...preparedFindings(overview.transactions)];
+  if (!overview.moreTransactions) findings.push(...preparedFindings(overview.transactions));
+  return findings;
+}
+
+/** Lists the transactions in doubt, and warns if it could not read them all. */
+export async function inDoubtFindings(lockd: Lockd): Promise<Finding[]> {
+  const unchecked = (why: string): Finding =>
+    warnFinding("transactions", `not all were checked: ${why}`, "see lockd txn list --in-doubt");
+  try {
+    const { transactions, cursor } = await lockd.transactions.list({ inDoubt: true });
+    const rest = cursor === undefined ? [] : [unchecked("too many are in doubt")];
+    return [...preparedFindings(transactions), ...rest];
+  } catch (error) {
+    return [unchecked(reasonOf(error))];
+  }
 }
 
 /** One warning for each database that transactions in doubt wait for. */
-export function preparedFindings(transactions: readonly TxnSummary[]): Finding[] {
+function preparedFindings(transactions: readonly TxnSummary[]): Finding[] {
   const waiting = Map.groupBy(transactions, (txn) => txn.inDoubt && awaitedDecider(txn));
   return [...waiting].flatMap(([decider, [first, ...others]]) => {
     if (!decider) return [];

@@ -23,7 +23,7 @@ import { checkKeys } from "../../../encryption/entry.ts";
 import { verifyStoreAndTransactions } from "../../embedded/verify-store.ts";
 import { namesIn, statOf } from "./config-findings.ts";
 import { deniedFinding, permissionFindings } from "./permission-findings.ts";
-import { isListening, preparedFindings } from "./server-findings.ts";
+import { inDoubtFindings, isListening } from "./server-findings.ts";
 import { sweepFindings } from "./sweep-findings.ts";
 
 /** Fewer free inodes than this trigger a warning. */
@@ -198,18 +198,17 @@ export async function payloadFindings({ store, encryption, log }: StoreTarget): 
   const lockd = new LocalLockd({ store, encryption, log });
   try {
     const fix = "restore them from a backup, or lockd queue dlq purge";
-    const lost = lostPayloadLines(await checkedQueues(lockd.queues, {}));
-    const { transactions } = await lockd.transactions.list({ inDoubt: true });
+    const payloads = await checkedQueues(lockd.queues, {}).then(
+      (queues) => lostPayloadLines(queues).map((line) => failFinding("payloads", line, fix)),
+      (error) => [warnFinding("payloads", `not checked: ${reasonOf(error)}`, "see lockd queue ls")],
+    );
     const clock = await storeClockProblem(lockd);
     return [
       ...(clock === undefined ? [] : [warnFinding("store clock", clock, clockAdvice)]),
-      ...lost.map((line) => failFinding("payloads", line, fix)),
-      ...preparedFindings(transactions),
+      ...payloads,
+      ...(await inDoubtFindings(lockd)),
       ...(await sweepFindings({ store, encryption, log }).catch(() => [])),
     ];
-  } catch {
-    // An unreadable store is reported by `checkFindings`.
-    return [];
   } finally {
     await lockd.close();
   }
