@@ -38,7 +38,8 @@ export default class TxnList extends BaseCommand {
     const page = await connection.lockd.transactions.list(request, this.call);
     const json = writeFields(txnCalls.list.response, page);
     const names = await namesForList({ input: this.input, connection, cluster: txnCluster }, page);
-    await writeList(flags, json, listText(page, names), "no transactions to list");
+    const none = page.damaged.length > 0 ? "only damaged transactions" : "no transactions";
+    await writeList(flags, json, listText(page, names), `${none} to list`);
     if (flags.json !== true) for (const text of settleNotes(page)) note(text);
     noteDamaged(page.damaged.map(({ txnId, detail }) => [txnId, detail]));
   }
