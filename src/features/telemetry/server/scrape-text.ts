@@ -1,5 +1,5 @@
 /** Renders a scrape in parts, as the text of a thousand namespaces takes over a second. */
-import { type Metric, Registry, type RegistryContentType } from "prom-client";
+import { AggregatorRegistry, Registry, type RegistryContentType } from "prom-client";
 import type { Pacer } from "../../../ports/scan-scheduler.ts";
 
 /** Series that are rendered at once; a few milliseconds. */
@@ -13,11 +13,11 @@ export async function scrapeText(
   openMetrics: boolean,
   pacer: Pacer,
 ): Promise<{ readonly type: string; readonly body: string }> {
-  // A registry renders only whole metrics, so this one gets each part as a metric of its own.
-  const renderer = new Registry<RegistryContentType>();
-  if (openMetrics) renderer.setContentType(Registry.OPENMETRICS_CONTENT_TYPE);
+  const type = openMetrics ? Registry.OPENMETRICS_CONTENT_TYPE : Registry.PROMETHEUS_CONTENT_TYPE;
   const parts: string[] = [];
-  for (const metric of source.getMetricsAsArray() as unknown as Metric[]) {
+  for (const listed of source.getMetricsAsArray()) {
+    const metric = source.getSingleMetric(listed.name);
+    if (metric === undefined) continue;
     // One read of a metric, so that the buckets of a histogram agree with each other.
     const { values, ...family } = await metric.get();
     // OpenMetrics names a counter's family without `_total`.
@@ -27,12 +27,15 @@ export async function scrapeText(
     for (let at = 0; at === 0 || at < values.length; at += seriesPerPart) {
       await pacer.restIfDue();
       const part = { ...family, name, values: values.slice(at, at + seriesPerPart) };
-      renderer.clear();
-      renderer.registerMetric({ name, get: async () => part } as unknown as Metric);
+      // A registry renders only whole metrics, so each part gets a registry of its own.
+      const renderer = AggregatorRegistry.aggregate<RegistryContentType>([
+        [{ ...part, aggregator: "first" }],
+      ]);
+      renderer.setContentType(type);
       const text = await renderer.getSingleMetricAsString(name);
       parts.push(at === 0 ? text : text.replace(heading, ""));
     }
   }
   if (openMetrics) parts.push("# EOF");
-  return { type: renderer.contentType, body: `${parts.join("\n")}\n` };
+  return { type, body: `${parts.join("\n")}\n` };
 }

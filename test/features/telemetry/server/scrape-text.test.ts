@@ -14,6 +14,8 @@ test.each([false, true])(
     const counter = new Counter({ ...common, name: "calls_total" });
     const histogram = new Histogram({ ...common, name: "times", buckets: [1, 2] });
     new Gauge({ ...common, name: "empty" });
+    // How a cluster would combine a metric does not matter here.
+    new Gauge({ ...common, name: "own", aggregator: "omit" }).set({ n: 1 }, 2);
     let [rendered, longest] = [0, 0];
     // Rendering this label takes time.
     const label = (at: number): string =>
@@ -33,7 +35,8 @@ test.each([false, true])(
     rendered = 0;
     const { type, body } = await scrapeText(registry, isOpen, new Pacer(clock, pause, false));
     await pause();
-    expect(longest).toBe(1_000);
+    // A part has 1,000 series, and each label is read to group them and to print them.
+    expect(longest).toBe(2 * 1_000);
     if (isOpen) {
       (registry as Registry<never>).setContentType(Registry.OPENMETRICS_CONTENT_TYPE as never);
     }
