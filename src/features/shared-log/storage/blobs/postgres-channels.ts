@@ -75,7 +75,8 @@ export class PostgresChannels implements Channels {
       for (let isListening = false; !ended.aborted; isListening = true) {
         const { pid, crowded } = (await ask(client, sessionSql)).rows[0];
         // A pooler announces a process id of its own making. A LISTEN would stay on the pooled
-        // session, whose later users would get the notifications.
+        // session, whose later users would get the notifications. pg has no documented way to
+        // read the announced id; if this field goes, nobody listens, and waiters poll.
         if (pid !== Reflect.get(client, "processID")) return "pooler";
         if (crowded) return "crowded";
         if (!isListening) {

@@ -37,6 +37,13 @@ async function notificationCheck(url: string) {
   return checks.find(({ name }) => name === "Notifications");
 }
 
+test("pg keeps the announced process id in its undocumented field", async (context) => {
+  const client = await (await freshDatabase(context)).pool().connect();
+  context.onTestFinished(() => client.release(true));
+  const { rows } = await client.query("SELECT pg_backend_pid() AS pid");
+  expect(Reflect.get(client, "processID")).toBe(rows[0].pid);
+});
+
 test("a sender learns whether anybody listens", async (context) => {
   const channels = await channelsAt(context, (await freshDatabase(context)).url);
   const send = (payload: string) => channels.send(channel, payload, context.signal);
