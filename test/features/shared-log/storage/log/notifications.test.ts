@@ -153,6 +153,22 @@ describe.for(Object.entries(cases))("%s", ([, prepare]) => {
   });
 });
 
+test.for(["ack", "cancel"] as const)("%s without an outcome is found by a poll", async (end) => {
+  const prepare: Case = async (writer) => {
+    const job = await running(writer);
+    const request = { queue, messageId: job.messageId, waitSeconds: 30 };
+    return {
+      change: () => writer.queues[end](job),
+      wait: (waiter) =>
+        expect(waiter.queues.outcome(request)).rejects.toMatchObject({ code: "outcome_not_found" }),
+    };
+  };
+  const times = [await reactionMs(prepare, 7_100), await reactionMs(prepare, 7_350)];
+  // A notification for each ack would wake every process that listens.
+  expect(Math.max(...times)).toBeGreaterThan(200);
+  expect(Math.max(...times)).toBeLessThan(550);
+});
+
 test("a job is not missed, at whichever moment of the consumer's start it arrives", async () => {
   for (const isListening of [false, true]) {
     for (let offsetMs = 0; offsetMs < 12; offsetMs += 0.5) {
