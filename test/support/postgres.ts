@@ -5,6 +5,7 @@
 import { randomUUID } from "node:crypto";
 import pg from "pg";
 import { type RunningService, type Skips, start } from "./services.ts";
+import { until } from "./until.ts";
 
 type Settings = Readonly<Record<string, string | number>>;
 type Row = Record<string, unknown>;
@@ -155,4 +156,12 @@ export async function sharedPostgres(context = neverSkips): Promise<PostgresServ
 /** A new, empty database on the shared server. */
 export async function freshDatabase(context = neverSkips, settings: Settings = {}) {
   return (await sharedPostgres(context)).database(settings);
+}
+
+/** Changes the whole server, which must be the test's own. */
+export async function setStandbyNames(database: TestDatabase, names: string): Promise<void> {
+  await database.admin(`ALTER SYSTEM SET synchronous_standby_names = '${names}'`);
+  await database.admin("SELECT pg_reload_conf()");
+  const show = async () => (await database.admin("SHOW synchronous_standby_names"))[0];
+  await until(async () => (await show())?.synchronous_standby_names === names);
 }

@@ -19,7 +19,12 @@ import { systemRandom } from "../../../../../src/platform/random.ts";
 import { type LogUrl, parseStoreUrl } from "../../../../../src/storage/store-url.ts";
 import { patient } from "../../../../conformance/lockd-suite.ts";
 import { openServer } from "../../../../conformance/shared-log/open-store.ts";
-import { freshDatabase, PostgresServer, type TestDatabase } from "../../../../support/postgres.ts";
+import {
+  freshDatabase,
+  PostgresServer,
+  setStandbyNames,
+  type TestDatabase,
+} from "../../../../support/postgres.ts";
 import { temporaryDirectory } from "../../../../support/shared-stores.ts";
 import { TcpProxy } from "../../../../support/tcp-proxy.ts";
 import { until, withGrowingTime } from "../../../../support/until.ts";
@@ -68,13 +73,6 @@ async function replicated(context: TestContext) {
   const standby = await primary.standby();
   context.onTestFinished(() => standby.stop());
   return { primary, standby, database };
-}
-
-async function setStandbyNames(database: TestDatabase, names: string): Promise<void> {
-  await database.admin(`ALTER SYSTEM SET synchronous_standby_names = '${names}'`);
-  await database.admin("SELECT pg_reload_conf()");
-  const show = async () => (await database.admin("SHOW synchronous_standby_names"))[0];
-  await until(async () => (await show())?.synchronous_standby_names === names);
 }
 
 /** Returns what puts today's rows back, as the restore of a dump does. */
