@@ -188,6 +188,20 @@ describe("a burst of leases", () => {
     expect(renew).toHaveBeenCalledTimes(places);
   });
 
+  test("a lease counts from the first request, which may have got it", async () => {
+    const { client, clock, engine } = await served();
+    const grant = engine.acquire.bind(engine);
+    const renew = vi.spyOn(engine, "keepAlive");
+    vi.spyOn(engine, "acquire").mockImplementationOnce(async (request) => {
+      await grant(request);
+      await clock.advance(10_000);
+      throw failure("node_passive", "no");
+    });
+    const acquiring = client.acquire("k", { ttlMs: 20_000 });
+    await until(() => Promise.race([acquiring, clock.advance(10).then(() => false)]));
+    expect(renew).toHaveBeenCalledTimes(1);
+  });
+
   test("a lease knows its server, also if its call could be aborted", async () => {
     const { client, front } = await served();
     const lease = await client.acquire("k", { ...long, signal: new AbortController().signal });
