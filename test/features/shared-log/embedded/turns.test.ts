@@ -198,6 +198,38 @@ test.each(["key", "message"])(
   },
 );
 
+test("a renewal that has asked and then succeeds removes its hint, and does not warn", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const [one, other] = await twoPrograms();
+  const lease = await one.client.acquire("held", { ttlMs: 600_000 });
+  const isAsking = (): boolean => one.memory.objects.has("renewal-wanted");
+  one.beforeFrame = times(1, () => other.write());
+  one.beforeTurn = () =>
+    until(() => {
+      one.nowMs += 10;
+      return !one.requests.includes("lost") || isAsking();
+    });
+  one.requests = [];
+  await lease.keepAlive({ ttlMs: 900_000 });
+  expect(one.requests.slice(-3)).toEqual(["lost", "turn", "won"]);
+  one.requests = [];
+  await until(() => !isAsking());
+  expect(warn).not.toHaveBeenCalled();
+});
+
+test("a renewal that is given up without other writers does not warn", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const alone = new Program(new MemoryBlobs(Date.now));
+  const lease = await alone.client.acquire("held", { ttlMs: 600_000 });
+  const abort = new AbortController();
+  alone.beforeFrame = async () => abort.abort();
+  await expect(lease.keepAlive({ ttlMs: 900_000, signal: abort.signal })).rejects.toThrow();
+  await alone.write();
+  expect(warn).not.toHaveBeenCalled();
+});
+
 /** Both programs know the jobs 1 to 9, and the other takes `count` of them before the next turn. */
 async function rivals(count: number) {
   const [one, other] = await twoPrograms();

@@ -176,6 +176,37 @@ describe("the hint of renewals", () => {
     expect(isThere()).toBe(false);
   });
 
+  test("comes back for a later renewal that is slow too", async () => {
+    const { log, distant, pass, begin, isThere, end } = await asking();
+    const endSecond = begin();
+    end(false);
+    begin();
+    await log.run(async () => await distant.log.catchUp());
+    endSecond(false);
+    await pass(500);
+    expect(isThere()).toBe(false);
+    await pass(1_500);
+    expect(isThere()).toBe(true);
+  });
+
+  test.each([hintName, "renewal-wanted"])(
+    "a renewal does not sit out an older %s",
+    async (name) => {
+      const log = new TimedLog(10);
+      const [holder, other] = await log.run(async () => [await log.command(), await log.command()]);
+      await log.run(() => other.apply(put));
+      await log.blobs.create(name, Buffer.from("1"));
+      let longestMs = 0;
+      for (let renewals = 0; renewals < 200; renewals += 1) {
+        const end = holder.log.beginRenewal();
+        longestMs = Math.max(longestMs, (await log.measure(() => holder.apply(put))).ms);
+        end?.(false);
+      }
+      expect(longestMs).toBeGreaterThan(1_000);
+      expect(longestMs).toBeLessThan(2_500);
+    },
+  );
+
   test("is removed when its process closes the store", async () => {
     const { log, distant, isThere, end } = await asking();
     end(true);
