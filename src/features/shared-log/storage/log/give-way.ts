@@ -105,8 +105,8 @@ export class GiveWay {
 
   /** True while another writer is to go first. */
   get isPaused(): boolean {
-    if (this.#renewalHint.isPaused) return this.renewals.waitedMs < renewalPauseMsMax;
-    return this.#turnHint.isPaused && !this.isRenewalDue;
+    const isAsked = this.#renewalHint.isPaused || (this.#turnHint.isPaused && !this.isRenewalDue);
+    return isAsked && this.renewals.waitedMs < renewalPauseMsMax;
   }
 
   /** For how long this writer has lost every race. */

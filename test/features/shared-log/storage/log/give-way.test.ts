@@ -189,23 +189,24 @@ describe("the hint of renewals", () => {
     expect(isThere()).toBe(true);
   });
 
-  test.each([hintName, "renewal-wanted"])(
-    "a renewal does not sit out an older %s",
-    async (name) => {
-      const log = new TimedLog(10);
-      const [holder, other] = await log.run(async () => [await log.command(), await log.command()]);
-      await log.run(() => other.apply(put));
-      await log.blobs.create(name, Buffer.from("1"));
-      let longestMs = 0;
-      for (let renewals = 0; renewals < 200; renewals += 1) {
-        const end = holder.log.beginRenewal();
-        longestMs = Math.max(longestMs, (await log.measure(() => holder.apply(put))).ms);
-        end?.(false);
-      }
-      expect(longestMs).toBeGreaterThan(1_000);
-      expect(longestMs).toBeLessThan(2_500);
-    },
-  );
+  test.each([
+    [hintName, 1],
+    [hintName, 0],
+    ["renewal-wanted", 1],
+  ])("a renewal does not sit out an older %s, after %i frames of others", async (name, frames) => {
+    const log = new TimedLog(10);
+    const [holder, other] = await log.run(async () => [await log.command(), await log.command()]);
+    if (frames > 0) await log.run(() => other.apply(put));
+    await log.blobs.create(name, Buffer.from("1"));
+    let longestMs = 0;
+    for (let renewals = 0; renewals < 200; renewals += 1) {
+      const end = holder.log.beginRenewal();
+      longestMs = Math.max(longestMs, (await log.measure(() => holder.apply(put))).ms);
+      end?.(false);
+    }
+    expect(longestMs).toBeGreaterThan(1_000);
+    expect(longestMs).toBeLessThan(2_500);
+  });
 
   test("is removed when its process closes the store", async () => {
     const { log, distant, isThere, end } = await asking();
