@@ -75,7 +75,9 @@ export async function requestLease(
     isGranted: true,
     joined: request.txnId !== undefined,
   });
-  lease.heldFor(Math.max(slot?.sentAt ?? startedMs, call.sentAt ?? startedMs), ttlSeconds * 1_000);
+  // The engine in this process may have made a grant that a server has only replayed.
+  const sentAt = replayed === true ? startedMs : (call.sentAt ?? startedMs);
+  lease.heldFor(Math.max(slot?.sentAt ?? startedMs, sentAt), ttlSeconds * 1_000);
   return { lease, result, state, isReplayed: replayed === true };
 }
 

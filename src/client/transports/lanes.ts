@@ -8,6 +8,8 @@ interface Queue {
   readonly waiters: Set<Waiter>;
   /** Kept, because a new iterator would first have to skip all deleted entries. */
   readonly next: Iterator<Waiter, undefined>;
+  /** True once a call has left the lane. */
+  isMoving: boolean;
 }
 
 /** A signal, or a monotonic time. */
@@ -35,7 +37,7 @@ export class Lanes {
 
   /** Takes a place if one is free, and no call waits for it. */
   tryEnter(lane: string): boolean {
-    const taken = this.#taken.get(lane) ?? 0;
+    const taken = this.takenIn(lane);
     const isFree = taken < this.#placesIn(lane) && !this.hasWaiters(lane);
     if (isFree) this.#taken.set(lane, taken + 1);
     return isFree;
@@ -60,12 +62,23 @@ export class Lanes {
 
   /** Frees a place, and hands all free places to the calls that have waited longest. */
   leave(lane: string): void {
-    let taken = (this.#taken.get(lane) ?? 0) - 1;
+    const queue = this.#queues.get(lane);
+    if (queue !== undefined) queue.isMoving = true;
+    let taken = this.takenIn(lane) - 1;
     for (; this.hasWaiters(lane) && taken < this.#placesIn(lane); taken += 1) {
-      this.#queues.get(lane)?.next.next().value?.(true);
+      queue?.next.next().value?.(true);
     }
     if (taken > 0) this.#taken.set(lane, taken);
     else this.#taken.delete(lane);
+  }
+
+  takenIn(lane: string): number {
+    return this.#taken.get(lane) ?? 0;
+  }
+
+  /** True if calls wait for the lane, and have seen another one leave it. */
+  isMoving(lane: string): boolean {
+    return this.#queues.get(lane)?.isMoving === true;
   }
 
   hasWaiters(lane: string): boolean {
@@ -81,7 +94,7 @@ export class Lanes {
     let queue = this.#queues.get(lane);
     if (queue === undefined) {
       const waiters = new Set<Waiter>();
-      queue = { waiters, next: waiters.values() };
+      queue = { waiters, next: waiters.values(), isMoving: false };
       this.#queues.set(lane, queue);
     }
     return queue;

@@ -1,5 +1,7 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { keyCalls } from "../../../src/api/operations/keys.ts";
+import { queueCalls } from "../../../src/api/operations/queues.ts";
+import type { TransportCall } from "../../../src/api/transport-call.ts";
 import {
   Admission,
   CallWindow,
@@ -7,7 +9,11 @@ import {
 } from "../../../src/client/transports/http/admission.ts";
 import { OutgoingCall } from "../../../src/client/transports/http/outgoing-call.ts";
 import { Lanes } from "../../../src/client/transports/lanes.ts";
+import { createClient } from "../../../src/index.ts";
+import { patient } from "../../conformance/lockd-suite.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
+import { startRealServer } from "../../support/real-server.ts";
+import { testEngine } from "../../support/test-engine.ts";
 
 test("the new places of a lane that has grown go to the calls that wait", async () => {
   let places = 1;
@@ -22,7 +28,13 @@ test("the new places of a lane that has grown go to the calls that wait", async 
 });
 
 const request = { key: "k", owner: "a", blockSeconds: -1 };
+const held = { leaseId: "l" };
 const calls = {
+  renewal: new OutgoingCall(keyCalls.keepAlive, held, {}),
+  extension: new OutgoingCall(queueCalls.extend, held, {}),
+  release: new OutgoingCall(keyCalls.release, held, {}),
+  ack: new OutgoingCall(queueCalls.ack, held, {}),
+  "batch of acks": new OutgoingCall(queueCalls.ackMany, {}, {}),
   read: new OutgoingCall(keyCalls.describe, { key: "k" }, {}),
   acquire: new OutgoingCall(keyCalls.acquire, request, {}),
   "acquire in a transaction": new OutgoingCall(keyCalls.acquire, { ...request, txnId: "t" }, {}),
@@ -37,10 +49,58 @@ test.each([
   ["acquire", 100, "read"],
   ["acquire in a transaction", 100, "read"],
   ["acquire", 0, "waiter"],
-] as const)("the lane of an %s yields %i places to a hundred %ss", (kind, yielded, other) => {
+  ["read", 100, "renewal"],
+  ["read", 100, "extension"],
+  ["renewal", 0, "extension"],
+  ["release", 0, "renewal"],
+  ["ack", 0, "renewal"],
+  ["batch of acks", 0, "renewal"],
+  ["waiter", 0, "renewal"],
+] as const)("%s: its lane yields %i places to a hundred %ss", (kind, yielded, other) => {
   const window = new CallWindow(new ManualClock());
-  for (let open = 0; open < 100; open += 1) window.begin(new Admission(window, calls[other]));
+  const others = Array.from({ length: 150 }, () => new Admission(window, calls[other]));
+  for (const admission of others) window.begin(admission);
+  for (const admission of others.slice(100)) window.end(admission);
   let places = 0;
   while (new Admission(window, calls[kind]).tryEnter()) places += 1;
   expect(places).toBe(lanePlaces.all - yielded);
+});
+
+test.each(["announced", "never"] as const)(
+  "wire %s: nested leases do not wait for the end of their burst",
+  async (wire) => {
+    const server = await startRealServer({});
+    onTestFinished(() => server.stop());
+    const client = createClient({ ...patient, endpoints: server.url, disableMtls: true, wire });
+    onTestFinished(() => client.close());
+    const places = wire === "never" ? lanePlaces.http : lanePlaces.all;
+    const options = { ttlMs: 600_000, waitMs: "none" } as const;
+    const outer = { held: 0, most: 0 };
+    const nest = (_: unknown, n: number) =>
+      client.withLease(`outer${n}`, options, async () => {
+        outer.held += 1;
+        outer.most = Math.max(outer.most, outer.held);
+        await client.withLease(`inner${n}`, () => {}, options);
+        outer.held -= 1;
+      });
+    await Promise.all(Array.from({ length: 6 * places }, nest));
+    expect(outer.most).toBeLessThan(4 * places);
+  },
+);
+
+test("a replayed grant counts from the start of its call, not from its sending", async () => {
+  const { engine } = testEngine();
+  onTestFinished(() => engine.close());
+  const clock = new ManualClock();
+  const grant = engine.acquire.bind(engine);
+  const renew = vi.spyOn(engine, "keepAlive");
+  // As when a server takes over the store in which this process has made the grant.
+  vi.spyOn(engine, "acquire").mockImplementationOnce(async (request, call?: TransportCall) => {
+    await grant(request);
+    await clock.advance(10_000);
+    call?.onSend?.();
+    return await grant(request);
+  });
+  await createClient({ transport: engine, clock }).acquire("k", { ttlMs: 20_000 });
+  expect(renew).toHaveBeenCalledOnce();
 });

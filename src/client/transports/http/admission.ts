@@ -16,16 +16,24 @@ import { holderLane, type OutgoingCall } from "./outgoing-call.ts";
 export const lanePlaces = { all: 512, http: 64 };
 
 /**
- * The calls in these lanes take leases. Each has only the places that the client's other calls
- * leave, and at least `leasingShareMin` of them, so that it cannot starve.
+ * The lanes of the calls that take leases, each with a second one for calls that begin while a
+ * burst is being worked off. They may be nested in its leases, and so cannot wait for its end.
  */
-const leasingLanes: ReadonlySet<string> = new Set(
-  ["acquire", "queue.dequeue", "queue.dequeueWithState"].flatMap((name) => [
-    name,
-    holderLane(name),
-  ]),
+const laterLanes: ReadonlyMap<string, string> = new Map(
+  ["acquire", "queue.dequeue", "queue.dequeueWithState"]
+    .flatMap((name) => [name, holderLane(name)])
+    .map((lane) => [lane, `${lane}, later`]),
 );
-const leasingShareMin = 1 / 16;
+const leasingLanes: ReadonlySet<string> = new Set([...laterLanes].flat());
+
+const renewingLanes: ReadonlySet<string> = new Set(["keepalive", "queue.extend"].map(holderLane));
+const endingLanes: ReadonlySet<string> = new Set([
+  ...["release", "queue.ack", "queue.nack"].map(holderLane),
+  "queue.ackMany",
+]);
+
+/** A lane that yields to other calls keeps this share of its places, so that it cannot starve. */
+const yieldingShareMin = 1 / 16;
 
 /** With more open calls than this, a WebSocket is tried before a server has announced it. */
 const quietCallsMax = 16;
@@ -58,6 +66,7 @@ export class CallWindow {
   isClosed = false;
   #openCalls = 0;
   #workingCalls = 0;
+  #renewals = 0;
   #onIdle: (() => void) | undefined;
 
   constructor(clock: ClientClock) {
@@ -69,12 +78,14 @@ export class CallWindow {
     return this.#openCalls > quietCallsMax;
   }
 
-  begin({ isWorking }: Admission): void {
+  begin({ isWorking, lane }: Admission): void {
+    if (renewingLanes.has(lane)) this.#renewals += 1;
     if (isWorking) this.#workingCalls += 1;
     this.#openCalls += 1;
   }
 
-  end({ isWorking }: Admission): void {
+  end({ isWorking, lane }: Admission): void {
+    if (renewingLanes.has(lane)) this.#renewals -= 1;
     if (isWorking) this.#workingCalls -= 1;
     this.#openCalls -= 1;
     if (this.#openCalls === 0) this.#onIdle?.();
@@ -100,9 +111,25 @@ export class CallWindow {
     this.#onIdle?.();
   }
 
+  /** The lane of a call that begins now. */
+  laneOf({ lane }: OutgoingCall): string {
+    const isLater = this.all.isMoving(lane) || this.http.isMoving(lane);
+    return isLater ? (laterLanes.get(lane) ?? lane) : lane;
+  }
+
   #placesIn(lane: string, places: number): number {
-    if (!leasingLanes.has(lane)) return places;
-    return Math.max(places - this.#workingCalls, Math.ceil(places * leasingShareMin));
+    return Math.max(places - this.#callsBefore(lane), Math.ceil(places * yieldingShareMin));
+  }
+
+  /** The open calls that a lane yields to: work yields to renewals, and new leases to all work. */
+  #callsBefore(lane: string): number {
+    if (leasingLanes.has(lane)) {
+      const later = laterLanes.get(lane);
+      return this.#workingCalls + (later === undefined ? 0 : this.all.takenIn(later));
+    }
+    const keepsPlaces =
+      renewingLanes.has(lane) || endingLanes.has(lane) || lane.startsWith("waits");
+    return keepsPlaces ? 0 : this.#renewals;
   }
 }
 
@@ -129,13 +156,16 @@ export class Admission {
   stage: Stage = "plain";
   lane: string;
   readonly #outgoing: OutgoingCall;
+  /** Its lane whenever it is sent without a wait. */
+  readonly #plainLane: string;
   #hasPlace = false;
   #http: "unneeded" | "needed" | "held" = "unneeded";
 
   constructor(window: CallWindow, outgoing: OutgoingCall) {
     this.window = window;
     this.#outgoing = outgoing;
-    this.lane = outgoing.lane;
+    this.#plainLane = window.laneOf(outgoing);
+    this.lane = this.#plainLane;
     if (outgoing.asksToWait) this.moveTo("may-wait");
     this.isWorking = this.stage === "plain" && !leasingLanes.has(this.lane);
   }
@@ -188,8 +218,8 @@ export class Admission {
     this.leave();
     this.stage = stage;
     outgoing.isTrial = stage === "trial";
-    if (stage === "must-wait") this.lane = `${outgoing.lane} for ${outgoing.target}`;
-    else this.lane = stage === "trial" ? outgoing.lane : "waits";
+    if (stage === "must-wait") this.lane = `waits of ${outgoing.lane} for ${outgoing.target}`;
+    else this.lane = stage === "trial" ? this.#plainLane : "waits";
   }
 
   /** As `leave`, for a call that was aborted. */
