@@ -27,8 +27,8 @@ const epochMs = 1_700_000_000_000;
 const beforeCreate = async (): Promise<undefined> => undefined;
 
 export class TimedLog {
-  readonly rng = new Rng(1);
-  readonly scheduler = new Scheduler(this.rng);
+  readonly rng: Rng;
+  readonly scheduler: Scheduler;
   /** Like a real store, it tells whole seconds. */
   readonly blobs = new MemoryBlobs(() => Math.floor(this.trueMs / 1000) * 1000 + this.storeAheadMs);
   storeAheadMs = 0;
@@ -40,7 +40,9 @@ export class TimedLog {
   #latencyMs: number;
   #nodes = 0;
 
-  constructor(latencyMs = 20) {
+  constructor(latencyMs = 20, seed = 1) {
+    this.rng = new Rng(seed);
+    this.scheduler = new Scheduler(this.rng);
     this.#latencyMs = latencyMs;
   }
 
