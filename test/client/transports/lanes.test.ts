@@ -1,3 +1,4 @@
+import { Readable } from "node:stream";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { keyCalls } from "../../../src/api/operations/keys.ts";
 import { queueCalls } from "../../../src/api/operations/queues.ts";
@@ -9,6 +10,7 @@ import {
 } from "../../../src/client/transports/http/admission.ts";
 import { OutgoingCall } from "../../../src/client/transports/http/outgoing-call.ts";
 import { Lanes } from "../../../src/client/transports/lanes.ts";
+import { OutgoingBody } from "../../../src/client/transports/outgoing-body.ts";
 import { createClient } from "../../../src/index.ts";
 import { patient } from "../../conformance/lockd-suite.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -32,6 +34,7 @@ const held = { leaseId: "l" };
 const calls = {
   renewal: new OutgoingCall(keyCalls.keepAlive, held, {}),
   extension: new OutgoingCall(queueCalls.extend, held, {}),
+  upload: new OutgoingCall(keyCalls.update, held, { body: new OutgoingBody(Readable.from([])) }),
   release: new OutgoingCall(keyCalls.release, held, {}),
   ack: new OutgoingCall(queueCalls.ack, held, {}),
   "batch of acks": new OutgoingCall(queueCalls.ackMany, {}, {}),
@@ -55,6 +58,7 @@ test.each([
   ["release", 0, "renewal"],
   ["ack", 0, "renewal"],
   ["batch of acks", 0, "renewal"],
+  ["upload", 0, "renewal"],
   ["waiter", 0, "renewal"],
 ] as const)("%s: its lane yields %i places to a hundred %ss", (kind, yielded, other) => {
   const window = new CallWindow(new ManualClock());

@@ -127,9 +127,9 @@ export class CallWindow {
       const later = laterLanes.get(lane);
       return this.#workingCalls + (later === undefined ? 0 : this.all.takenIn(later));
     }
-    const keepsPlaces =
-      renewingLanes.has(lane) || endingLanes.has(lane) || lane.startsWith("waits");
-    return keepsPlaces ? 0 : this.#renewals;
+    // A lane grows again only when a call leaves it, which a waiter or a stream may never do.
+    const mayStay = lane.startsWith("waits") || lane.endsWith("streamed");
+    return mayStay || renewingLanes.has(lane) || endingLanes.has(lane) ? 0 : this.#renewals;
   }
 }
 
