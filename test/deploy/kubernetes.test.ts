@@ -232,6 +232,8 @@ test.for(["bundles.yaml", "cert-manager.yaml"])(
     for (const at of [1, 0] as const) {
       servers[at].child.kill("SIGTERM");
       expect((await servers[at].ended).code).toBe(0);
+      // On a fast machine, the new pod could claim the store before the standby's next poll.
+      await until(() => owns(servers[at === 0 ? 1 : 0]));
       servers[at] = await ready(startServer(`lockd-${at}`));
     }
     // The first name that clients try is now the standby's, which forwards.
