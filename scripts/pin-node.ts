@@ -1,6 +1,7 @@
 /**
  * Rewrites `bin/node-pins.json`: for each system, the newest release that the registry has in the
- * line of Node.js that lockd is developed on. Run `node scripts/pin-node.ts`.
+ * line of Node.js that lockd is developed on. Fails if a system lacks the release in
+ * `package.json`, because `npm ci` would fail there. Run `node scripts/pin-node.ts`.
  */
 import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
@@ -13,13 +14,19 @@ interface Release {
   readonly "dist.integrity": string;
 }
 
-const [major] = manifest.devDependencies.node.split(".");
+const developed = manifest.devDependencies.node;
+const [major] = developed.split(".");
 for (const pin of Object.values(pins)) {
   const words = ["view", `${pin.package}@${major}`, "version", "dist.integrity", "--json"];
-  const releases = JSON.parse(execFileSync("npm", words, { encoding: "utf8" })) as Release[];
-  const [newest] = [releases]
-    .flat()
-    .sort((one, other) => other.version.localeCompare(one.version, "en", { numeric: true }));
+  const releases = [
+    JSON.parse(execFileSync("npm", words, { encoding: "utf8" })) as Release[],
+  ].flat();
+  if (!releases.some(({ version }) => version === developed)) {
+    throw new Error(`there is no ${pin.package}@${developed}; choose another in package.json`);
+  }
+  const [newest] = releases.sort((one, other) =>
+    other.version.localeCompare(one.version, "en", { numeric: true }),
+  );
   if (newest === undefined) throw new Error(`there is no ${pin.package}@${major}`);
   Object.assign(pin, { version: newest.version, integrity: newest["dist.integrity"] });
 }
