@@ -15,6 +15,7 @@ import {
 import { useContextNamespace } from "./connection/contexts.ts";
 import type { ConnectInput } from "./connection/mode.ts";
 import { bundleOfTlsFlags } from "./connection/tls-files.ts";
+import { exitNow } from "./exit.ts";
 import { globalFlags } from "./flags.ts";
 import { normalizeArgv, parseFailure } from "./grammar.ts";
 import {
@@ -265,7 +266,7 @@ export abstract class BaseCommand {
    * export of traces or a call to a dead network disk, must not keep a finished command running.
    */
   protected exitWithin(ms = 100): void {
-    setTimeout(() => process.exit(), ms).unref();
+    setTimeout(() => exitNow(), ms).unref();
   }
 
   /** The command line without `lockd`, with each flag as `--name` or `--name=value`. */

@@ -8,6 +8,7 @@ import { withoutSecrets } from "../platform/text.ts";
 import { undecodedWords } from "../runner/process/raw-bytes.ts";
 import { keepIgnoring } from "../runner/process/signals.ts";
 import { loadConfig, serverValue } from "./connection/config-file.ts";
+import { exitDespiteHungCalls } from "./exit.ts";
 import { ownWords } from "./output/eval-output.ts";
 import { failureReport } from "./output/failure-report.ts";
 import { note, noteLines, quietOnClosedPipe, writeOut } from "./output/output.ts";
@@ -39,6 +40,7 @@ export async function launch(provided: readonly string[], root: string): Promise
     else noteLines(report.text);
     process.exitCode = report.exitCode;
   }
+  exitDespiteHungCalls();
 }
 
 /**

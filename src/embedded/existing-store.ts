@@ -1,8 +1,7 @@
 /** A store that a maintenance task opens directly, and must not create by opening it. */
-import { statSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../api/errors.ts";
-import { orUndefined } from "../api/or-undefined.ts";
+import { stat } from "../platform/files/mount-files.ts";
 import type { EncryptionOptions } from "../ports/encryption-options.ts";
 import type { LogOptions } from "../ports/persistent-store.ts";
 
@@ -20,7 +19,7 @@ export async function requireStore(store: string, log: LogOptions | undefined): 
   const { parseStoreUrl, storeLabel } = await import("../storage/store-url.ts");
   const url = parseStoreUrl(store);
   // A directory that this user cannot search may hold a store; opening it reports the real cause.
-  if (url.kind === "disk" && !canSearch(url.directory)) return;
+  if (url.kind === "disk" && !(await canSearch(url.directory))) return;
   const problem =
     url.kind === "memory"
       ? "the store exists only in its server's memory; name that server with --server"
@@ -28,8 +27,9 @@ export async function requireStore(store: string, log: LogOptions | undefined): 
   throw failure("not_found", `${storeLabel(store)}: ${problem}`);
 }
 
-function canSearch(directory: string): boolean {
-  const statDatabase = () =>
-    statSync(path.join(directory, "lockd.db"), { throwIfNoEntry: false }) ?? true;
-  return orUndefined(statDatabase) !== undefined;
+function canSearch(directory: string): Promise<boolean> {
+  return stat(path.join(directory, "lockd.db")).then(
+    () => true,
+    ({ code }: NodeJS.ErrnoException) => code === "ENOENT" || code === "ENOTDIR",
+  );
 }

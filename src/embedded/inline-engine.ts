@@ -5,12 +5,13 @@
 import type { LockdApiError } from "../api/errors.ts";
 import type { MutateRequest } from "../api/lockd.ts";
 import type { Engine } from "../engine/engine.ts";
-import type { EngineOptions } from "../engine/options.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import { SystemClock } from "../platform/clock.ts";
 import type { Clock } from "../ports/clock.ts";
+import type { Random } from "../ports/random.ts";
 import { type Store, storeFailureIn } from "../ports/store.ts";
 import { silentTelemetry, type Telemetry } from "../ports/telemetry.ts";
+import type { OpenWaiterRegistry } from "../ports/waiter-registry.ts";
 import type { StoreUrl } from "../storage/store-url.ts";
 import { InlineSweep } from "./inline-sweep.ts";
 import type { InlineEngine, InlineOptions, LocalLockdOptions, StoreLink } from "./local-options.ts";
@@ -77,14 +78,20 @@ export async function openInlineEngine(
     const clock =
       manualClockOf(options) ??
       (await code.clocks.openClock({ store: opened, machine: new SystemClock() }));
-    const lockd = await createEngine({ store, opened, clock }, options, code);
+    const random = code.random.systemRandom(manualClockOf(options) && (() => clock.wallMs()));
+    const parts = { store, opened, clock, random };
+    const registry = await waiterRegistryOf(code.urls.parseStoreUrl(store), parts);
+    const lockd = await createEngine(parts, registry, options, code);
     // Read now, while the copy of a shared log is up to date and a read costs no request.
     const { record } = await code.sweeps.readSweepRecord(opened).catch(() => neverSwept);
     const dueInMs = code.sweeps.msUntilDue(record.dueMs, clock.wallMs());
     const onFailure = options.onSweepFailure;
     const { log } = opened;
     const sweep = new InlineSweep({ engine: lockd, clock, log, dueInMs, onFailure });
-    const catchUp = () => code.failures.callStore(async () => log?.catchUp());
+    const catchUp = () =>
+      code.failures.callStore(async () => {
+        await Promise.all([log?.catchUp(), registry?.refresh?.()]);
+      });
     return { lockd, log, sweep, catchUp };
   } catch (error) {
     await opened.close();
@@ -124,19 +131,28 @@ async function loadEngineCode() {
   };
 }
 
+interface EngineParts {
+  readonly store: string;
+  readonly opened: Store;
+  readonly clock: Clock;
+  readonly random: Random;
+}
+
+interface InlineRegistry {
+  readonly open: OpenWaiterRegistry;
+  /** For a registry that reads in the background. */
+  refresh?(): Promise<void>;
+}
+
 async function createEngine(
-  {
-    store,
-    opened,
-    clock,
-  }: { readonly store: string; readonly opened: Store; readonly clock: Clock },
+  { store, opened, clock, random }: EngineParts,
+  registry: InlineRegistry | undefined,
   options: InlineOptions,
   code: Awaited<ReturnType<typeof loadEngineCode>>,
 ): Promise<Engine> {
   const { engine, limits, indexing } = code;
   const { onlyRestorable, readRestoreMark, unfinished } = code.marks;
   const { encryption } = options;
-  const random = code.random.systemRandom(manualClockOf(options) && (() => clock.wallMs()));
   const isNew = (await opened.get(code.stores.backendIdName).catch(() => null)) === undefined;
   if (isNew) options.onNewStore?.(code.urls.storeLabel(store));
   const firstSteps = isNew ? [code.sweeps.firstSweepStep(clock.wallMs())] : [];
@@ -167,11 +183,7 @@ async function createEngine(
     defaultTtlSeconds: options.defaultTtlSeconds ?? limits.leaseTtlSecondsDefault,
     maxTtlSeconds: options.maxTtlSeconds ?? limits.leaseTtlSecondsMaxDefault,
     acquireBlockSeconds: limits.acquireBlockSecondsDefault,
-    waiterRegistry: await waiterRegistryOf(code.urls.parseStoreUrl(store), {
-      store: opened,
-      clock,
-      random,
-    }),
+    waiterRegistry: registry?.open,
     async restore(source, call) {
       const { restoreInline } = await import("../features/backup/embedded/restore-inline.ts");
       try {
@@ -198,12 +210,19 @@ async function createEngine(
  */
 async function waiterRegistryOf(
   url: StoreUrl,
-  { store, clock, random }: Pick<EngineOptions, "store" | "clock" | "random">,
-): Promise<EngineOptions["waiterRegistry"]> {
+  { opened, clock, random }: EngineParts,
+): Promise<InlineRegistry | undefined> {
   if (url.kind !== "disk") return undefined;
-  const { WaitFiles } = await import("../storage/disk/wait-files.ts");
-  const hidesOwners = store.encryption !== undefined;
-  return (woken) => new WaitFiles({ root: url.directory, clock, random, hidesOwners, woken });
+  const hidesOwners = opened.encryption !== undefined;
+  const options = { root: url.directory, clock, random, hidesOwners };
+  if (opened.log === undefined) {
+    const { WaitFiles } = await import("../storage/disk/wait-files.ts");
+    return { open: (woken) => new WaitFiles(options, woken) };
+  }
+  const { LogWaitFiles } = await import("../features/shared-log/storage/log-wait-files.ts");
+  const registry = new LogWaitFiles(options);
+  await registry.refresh();
+  return registry;
 }
 
 /**

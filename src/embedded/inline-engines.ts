@@ -75,6 +75,11 @@ export class InlineEngines {
     this.#deadOwner ||= this.#opening !== undefined;
   }
 
+  /** Ends the requests of a shared log, whose outcomes then stay unknown. */
+  abandon(): void {
+    this.#current?.log?.abandon();
+  }
+
   async close(): Promise<void> {
     const engine = await this.#opening?.catch(() => undefined);
     await engine?.sweep.close();

@@ -55,6 +55,8 @@ export interface InlineEngine {
 }
 
 export interface StoreLink {
+  /** Set for a shared log in a directory, whose mount may hang. */
+  readonly logDirectory?: string | undefined;
   /** Undefined for a store that no server can own. */
   readonly link: OwnerLink | undefined;
   readonly isLog: boolean;

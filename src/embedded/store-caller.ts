@@ -1,21 +1,18 @@
 import assert from "node:assert";
 import { LockdError, LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
-import type { Exact } from "../api/exact-seconds.ts";
 import type { BodyIn, Lockd, LockdCall } from "../api/lockd.ts";
 import { inlinePayloadBytesMax } from "../api/message-batch.ts";
-import type { Operation, PlainCallSender } from "../api/operations/operation.ts";
+import type { PlainCallSender } from "../api/operations/operation.ts";
 import { closedError } from "../api/transport-call.ts";
 import { anySignal, blockSecondsLeft } from "../client/calls/call-options.ts";
 import { closeTimeoutMsDefault } from "../client/calls/common-options.ts";
 import { AttemptFailed, isLeaving, isOwned } from "../client/retry/failures.ts";
 import { isRepeatable } from "../client/retry/may-resend.ts";
-import { type RetryDecision, retry } from "../client/retry/retry.ts";
+import { retry } from "../client/retry/retry.ts";
 import {
-  afterRouteFailure,
   emptyStoreHistory,
   ownerWatchMs,
   type RouteFailure,
-  type StoreCallHistory,
 } from "../client/retry/store-policy.ts";
 import type { HttpLockd } from "../client/transports/http/http-lockd.ts";
 import { InProcessTransport } from "../client/transports/in-process-transport.ts";
@@ -24,9 +21,17 @@ import type { ClientClock } from "../platform/client-ports.ts";
 import { SystemClock } from "../platform/clock.ts";
 import { withinGrace } from "../platform/pause.ts";
 import { LogOwned, storeFailureIn } from "../ports/store.ts";
+import { unlessHung } from "./hung-mount.ts";
 import { openLink } from "./inline-engine.ts";
 import { InlineEngines } from "./inline-engines.ts";
 import type { InlineEngine, LocalLockdOptions, StoreLink } from "./local-options.ts";
+import {
+  type Attempt,
+  decide,
+  type StoreCall,
+  type StoreCallOptions,
+  type StoreOperation,
+} from "./store-call.ts";
 
 /** Milliseconds that a stream gets to yield an item already in flight when the owner changes. */
 const inFlightMs = 50;
@@ -36,40 +41,8 @@ class RouteChanged extends Error {
   override readonly name = "RouteChanged";
 }
 
-/** What the operation table says about a call that matters for its route. */
-type StoreOperation<Request> = Pick<
-  Operation<Request, unknown>,
-  "name" | "verb" | "changes" | "repeatable" | "renews"
->;
-
-/** One attempt. `waitSeconds` is the rest of the wait; -1 when that is over, for a last check. */
-type Attempt<T> = (lockd: Lockd, call: LockdCall, waitSeconds: number | undefined) => Promise<T>;
-
-interface StoreCallOptions {
-  readonly call?: LockdCall | undefined;
-  /** Default: as the operation table says. */
-  readonly isRepeatable?: () => boolean;
-  /** For how long a server knows the key that makes the request repeatable; default: for ever. */
-  readonly repeatMs?: number | undefined;
-  readonly body?: OutgoingBody | undefined;
-  /** Set for a call that may wait: for this many seconds; 0 or undefined means for ever. */
-  readonly waits?: (Exact & { readonly seconds: number | undefined }) | undefined;
-}
-
 /** A stream of items. One of deliveries or changes has to be closed. */
 type Source<T> = AsyncIterable<T> & { readonly close?: () => Promise<void> };
-
-/** A call that is under way. */
-interface StoreCall extends Pick<StoreCallOptions, "body" | "waits" | "repeatMs"> {
-  /** The verb, for messages. */
-  readonly operation: string;
-  readonly changes: boolean;
-  /** Called only after a failure: for a mutate it is costly. */
-  readonly isRepeatable: () => boolean;
-  readonly options: LockdCall;
-  readonly startedMs: number;
-  history: StoreCallHistory;
-}
 
 /** Where a call went: to the owner, or to an engine of this process. */
 type Route = HttpLockd | InlineEngine;
@@ -117,7 +90,13 @@ export class StoreCaller {
   close(): Promise<void> {
     this.#closed ??= this.inline.whileAwake(async () => {
       const linked = await this.#linking?.catch(() => undefined);
-      await Promise.all([linked?.link?.close(), this.#closeEngines()]);
+      const closing = Promise.all([linked?.link?.close(), this.#closeEngines()]);
+      const directory = linked?.logDirectory;
+      if (directory === undefined) return void (await closing);
+      await unlessHung({ clock: this.clock, directory, afterMs: 0 }, async (hung) => {
+        hung.addEventListener("abort", () => this.#engines.abandon());
+        await withinGrace(this.clock, closing, hung, 0);
+      });
     });
     return this.#closed;
   }
@@ -244,7 +223,18 @@ export class StoreCaller {
   async #attempt<T>(call: StoreCall, attempt: Attempt<T>): Promise<T> {
     if (this.#closed !== undefined) throw closedError();
     this.#linked ??= await this.#link();
-    const { link } = this.#linked;
+    const directory = this.#linked.logDirectory;
+    const waitSeconds = directory === undefined ? undefined : this.#waitLeft(call);
+    if (directory === undefined || !waitSeconds) return await this.#route(call, attempt);
+    const afterMs = Math.max(0, waitSeconds) * 1_000;
+    return await unlessHung({ clock: this.clock, directory, afterMs }, (hung) => {
+      const options = { ...call.options, signal: anySignal(call.options.signal, hung) };
+      return this.#route({ ...call, options }, attempt);
+    });
+  }
+
+  async #route<T>(call: StoreCall, attempt: Attempt<T>): Promise<T> {
+    const link = this.#linked?.link;
     let route: Route | undefined = link?.lockd;
     if (link?.search !== undefined) {
       // Nothing is sent until it is known who owns the store.
@@ -376,16 +366,6 @@ export class StoreCaller {
     });
     return this.#linking;
   }
-}
-
-function decide(call: StoreCall, error: unknown, elapsedMs: number): RetryDecision {
-  const failure: RouteFailure =
-    error instanceof AttemptFailed ? error.failure : { kind: "final", error };
-  const repeatable = elapsedMs < (call.repeatMs ?? Infinity) && call.isRepeatable();
-  const info = { repeatable, body: call.body?.state ?? "replayable" };
-  const { history, decision } = afterRouteFailure(info, call.history, failure);
-  call.history = history;
-  return decision;
 }
 
 function isInline(route: Route): route is InlineEngine {

@@ -211,7 +211,7 @@ export async function prepareLocation(
 export async function storeExists(url: string, log?: OpenLogOptions): Promise<boolean> {
   const location = await locationOf(url);
   if (location.kind === "memory") return false;
-  if (location.kind === "sqlite") return kindHeldIn(location.directory) !== undefined;
+  if (location.kind === "sqlite") return (await kindHeldIn(location.directory)) !== undefined;
   const { logExists, openError } = await import("../features/shared-log/storage/log/open-log.ts");
   return logExists(location.url, log).catch((error) => Promise.reject(openError(error)));
 }

@@ -1,6 +1,6 @@
 /** How a list of checks of a store is run, and the checks that every directory gets. */
-import { mkdir, rm, stat, writeFile } from "node:fs/promises";
 import path from "node:path";
+import { mkdir, rm, stat, writeFile } from "../platform/files/mount-files.ts";
 import { unless } from "../platform/files/sqlite-failure.ts";
 
 export interface StoreCheck {

@@ -1,7 +1,8 @@
 /** Decides which kind of store a URL leads to: memory, a SQLite directory or a shared log. */
-import { existsSync } from "node:fs";
 import { failure } from "../api/errors.ts";
-import { orUndefined } from "../api/or-undefined.ts";
+import { KeyedMutex } from "../platform/bytes/keyed-mutex.ts";
+import { limitCallsIn, whileResponding } from "../platform/files/mount-calls.ts";
+import { exists } from "../platform/files/mount-files.ts";
 import { convertingDirectoryOf, kindHeldIn } from "./disk/directory-layout.ts";
 import { checkMarkers } from "./store-markers.ts";
 import { type DiskUrl, type LogUrl, parseStoreUrl, storeLabel } from "./store-url.ts";
@@ -12,30 +13,46 @@ export type StoreLocation =
   | { readonly kind: "sqlite"; readonly directory: string }
   | { readonly kind: "log"; readonly url: LogUrl };
 
+/** However often a directory is tried while its mount hangs, that takes one thread. */
+const inspections = new KeyedMutex();
+
 /**
  * A directory that holds a store keeps its kind. For an empty one, the URL or the file system
  * decides.
  * @throws invalid_store; store_unusable if an interrupted conversion cannot be finished, or if the
- * directory is empty because its network mount is absent
+ * directory is empty because its network mount is absent; store_unavailable if that mount hangs
  */
-export async function locationOf(text: string): Promise<StoreLocation> {
+export async function locationOf(text: string, limitMs?: number): Promise<StoreLocation> {
   const url = parseStoreUrl(text);
   if (url.kind === "memory") return url;
   if (url.kind !== "disk") return { kind: "log", url };
-  refuseMisreadPercent(text, url.directory);
-  if (existsSync(convertingDirectoryOf(url.directory))) {
-    await (await import("./disk/finish-conversion.ts")).finishConversion(url.directory);
+  const { directory } = url;
+  limitCallsIn(directory, { isLog: url.isShared === true });
+  if (await inspect(directory, () => exists(convertingDirectoryOf(directory)), limitMs)) {
+    await (await import("./disk/finish-conversion.ts")).finishConversion(directory);
   }
-  const held = kindHeldIn(url.directory);
-  if (held === undefined) await checkMarkers(url.directory);
-  const kind = held ?? ((await wantsLog(url)) ? "log" : "sqlite");
-  return kind === "log" ? { kind, url } : { kind, directory: url.directory };
+  const kind = await inspect(directory, () => kindOf(text, url), limitMs);
+  if (kind === "sqlite") return { kind, directory };
+  limitCallsIn(directory, { isLog: true });
+  return { kind, url };
+}
+
+function inspect<T>(directory: string, step: () => Promise<T>, limitMs?: number): Promise<T> {
+  return whileResponding(directory, () => inspections.run(directory, step), limitMs);
+}
+
+async function kindOf(text: string, url: DiskUrl): Promise<"sqlite" | "log"> {
+  await refuseMisreadPercent(text, url.directory);
+  const held = await kindHeldIn(url.directory);
+  if (held !== undefined) return held;
+  await checkMarkers(url.directory);
+  return (await wantsLog(url)) ? "log" : "sqlite";
 }
 
 /** Build servers name directories like `feature%2Fx`; decoded, that is another one. */
-function refuseMisreadPercent(text: string, directory: string): void {
+async function refuseMisreadPercent(text: string, directory: string): Promise<void> {
   const [, written] = /^disk:\/\/\/*(.*%[^/]*)/is.exec(storeLabel(text)) ?? [];
-  if (written === undefined || existsSync(directory) || !existsSync(`/${written}`)) return;
+  if (written === undefined || (await exists(directory)) || !(await exists(`/${written}`))) return;
   const detail = `"${storeLabel(text)}" means ${directory}; for /${written}, write % as %25`;
   throw failure("invalid_store", detail);
 }
@@ -44,7 +61,7 @@ function refuseMisreadPercent(text: string, directory: string): void {
 export async function wantsLog({ directory, isShared }: DiskUrl): Promise<boolean> {
   if (isShared !== undefined) return isShared;
   const { suitsLog } = await import("../platform/files/file-systems.ts");
-  return orUndefined(() => suitsLog(directory)) ?? false;
+  return await suitsLog(directory).catch(() => false);
 }
 
 /**
@@ -57,13 +74,15 @@ export async function networkNotice(text: string) {
   if (url.kind !== "disk" || url.isShared !== undefined) return undefined;
   const { directory } = url;
   const { kindAt, whyUnreliableForSqlite } = await import("../platform/files/file-systems.ts");
-  const system = orUndefined(() => kindAt(directory));
-  if (system?.trait === "fuse" && kindHeldIn(directory) === undefined) {
+  const system = await inspect(directory, () => kindAt(directory).catch(() => undefined));
+  if (system?.trait !== "fuse" && system?.trait !== "network") return undefined;
+  const held = await inspect(directory, () => kindHeldIn(directory));
+  if (system.trait === "fuse" && held === undefined) {
     const risk = "if its file locks do nothing, a key may be held twice";
     const message = `${directory} is on ${system.name}; ${risk}: see lockd verify store`;
     return { message, isUnsafe: true };
   }
-  if (system?.trait !== "network" || kindHeldIn(directory) === "log") return undefined;
+  if (system.trait !== "network" || held === "log") return undefined;
   if ((await locationOf(text)).kind === "log") {
     const made = "so it becomes a shared log, which works across machines but is slower";
     const message = `${directory} is on ${system.name}, ${made}; see lockd verify store`;

@@ -6,12 +6,21 @@
  * A marker is a file whose name is the hash of that path. Its suffix says whether the store was a
  * shared log on a network mount, so that even a marker with damaged content protects that log.
  */
-import { lstat, readdir, readFile, rm, stat, utimes } from "node:fs/promises";
 import path from "node:path";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { hash } from "../platform/bytes/checksums.ts";
 import { knownConfigDirectory } from "../platform/files/home-directory.ts";
+import { whileResponding } from "../platform/files/mount-calls.ts";
+import {
+  exists,
+  lstat,
+  readdir,
+  readFile,
+  rm,
+  stat,
+  utimes,
+} from "../platform/files/mount-files.ts";
 import { type Mount, mountOf, resolvedPath } from "../platform/files/mounts.ts";
 import { shellWord } from "../platform/text.ts";
 import { logDirectoryOf } from "./disk/directory-layout.ts";
@@ -55,17 +64,23 @@ export async function openMarked<T>(
   warn: (message: string) => void,
   open: () => Promise<T>,
 ): Promise<T> {
-  const { holdsStore, warning, lacksMount, outdated = [] } = await checkMarkers(directory);
+  const {
+    holdsStore,
+    warning,
+    lacksMount,
+    outdated = [],
+  } = await whileResponding(directory, () => checkMarkers(directory));
   if (warning !== undefined) warn(warning);
   if (lacksMount === true) return await open();
+  const mark = () => whileResponding(directory, () => markStore(directory, kind));
   if (holdsStore && outdated.length === 0) {
     // Before the step, which fails if a server owns the log. The caller then uses that server.
-    await markStore(directory, kind);
+    await mark();
     return await open();
   }
   const opened = await open();
   for (const { file } of outdated) await rm(file).catch(() => {});
-  await markStore(directory, kind);
+  await mark().catch(() => {});
   return opened;
 }
 
@@ -233,8 +248,4 @@ function machineDirectory(): string {
 async function isOwn(directory: string): Promise<boolean> {
   const found = await lstat(directory).catch(() => undefined);
   return found?.isDirectory() === true && found.uid === process.geteuid?.();
-}
-
-async function exists(file: string): Promise<boolean> {
-  return (await stat(file).catch(() => undefined)) !== undefined;
 }

@@ -66,7 +66,8 @@ export class TestArea {
     if (!found?.isDirectory()) throw new Error(`${parent} is not a directory; is it mounted?`);
     await mkdir(directory);
     this.isUsed = true;
-    return kindAt(parent)?.trait === "network" ? undefined : `${parent} is not a network mount`;
+    const { trait } = await kindAt(parent);
+    return trait === "network" ? undefined : `${parent} is not a network mount`;
   }
 
   async #deleteObjects(): Promise<void> {

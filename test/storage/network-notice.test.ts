@@ -5,12 +5,13 @@ import path from "node:path";
 import { afterAll, expect, test, vi } from "vitest";
 import { LocalLockd } from "../../src/embedded/local-lockd.ts";
 
-vi.mock("node:fs", async (original) => {
-  const fs = await original<typeof import("node:fs")>();
+vi.mock("node:fs/promises", async (original) => {
+  const fs = await original<typeof import("node:fs/promises")>();
   const nfs = 0x6969;
   const fuse = 0x65735546;
   const typeOf = (file: string): number => (file.includes("/fuse") ? fuse : nfs);
-  return { ...fs, statfsSync: (file: string) => ({ ...fs.statfsSync(file), type: typeOf(file) }) };
+  const statfs = async (file: string) => ({ ...(await fs.statfs(file)), type: typeOf(file) });
+  return { ...fs, statfs };
 });
 
 const top = mkdtempSync(path.join(tmpdir(), "lockd-network-"));

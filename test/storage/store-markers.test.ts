@@ -30,14 +30,6 @@ const mountAt = await vi.hoisted(async () => {
   };
 });
 
-vi.mock("node:fs", async (original) => {
-  const fs = await original<typeof import("node:fs")>();
-  const statfsSync = (file: string) => ({ ...fs.statfsSync(file), type: mountAt(file) ?? 0xef53 });
-  const statfs = (file: string, done: (error: null, found: object) => void): void =>
-    done(null, statfsSync(file));
-  return { ...fs, statfs, statfsSync };
-});
-
 vi.mock("node:fs/promises", async (original) => {
   const fs = await original<typeof import("node:fs/promises")>();
   async function stat(file: string, options?: object) {
@@ -45,7 +37,10 @@ vi.mock("node:fs/promises", async (original) => {
     const isMadeUp = options === undefined && found.isDirectory() && mountAt(file) !== undefined;
     return isMadeUp ? Object.assign(found, { dev: -1 }) : found;
   }
-  return { ...fs, stat };
+  async function statfs(file: string) {
+    return { ...(await fs.statfs(file)), type: mountAt(file) ?? 0xef53 };
+  }
+  return { ...fs, stat, statfs };
 });
 
 const nfs = 0x6969;

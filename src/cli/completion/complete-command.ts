@@ -3,6 +3,7 @@
  * `nospace` or `files`), then one candidate per line. Never reports errors.
  */
 import { parseTimeLimit } from "../../platform/values.ts";
+import { exitNow } from "../exit.ts";
 import type { Outline } from "../program.ts";
 import { type Candidate, type Completion, completionAt } from "./candidates.ts";
 import {
@@ -59,7 +60,7 @@ export async function printCompletions(
 }
 
 function exit(): void {
-  process.exit(0);
+  exitNow(0);
 }
 
 /** bash passes the line up to the cursor and readline's word-break characters. */

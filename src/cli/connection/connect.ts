@@ -5,7 +5,7 @@
  */
 
 import type { Credentials } from "../../api/credentials.ts";
-import { LockdTimeoutError, LockdTransportError } from "../../api/errors.ts";
+import { type LockdError, LockdTimeoutError, LockdTransportError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
@@ -49,6 +49,9 @@ export interface Connection {
     label: string,
   ) => Promise<{ readonly clusterId: string; readonly backendHash: string }>;
 }
+
+/** A `--timeout` that suits a server may be too short for a busy local disk. */
+const directoryMsMin = 5_000;
 
 const clusterNames = () => import("../../features/islands/cli/cluster-names.ts");
 
@@ -170,8 +173,12 @@ async function openInline(
   const { locationOf } = await import("../../storage/store-location.ts");
   const keys = await inlineKeys(input, config);
   const { encryption, ignored } = keys;
-  // An invalid URL is reported by the first call.
-  const location = await locationOf(mode.storeUrl).catch(() => undefined);
+  const { httpTimeoutMs } = socketTimeout(input, config);
+  const limitMs = httpTimeoutMs && Math.max(httpTimeoutMs, directoryMsMin);
+  const location = await locationOf(mode.storeUrl, limitMs).catch((error: LockdError) => {
+    // The first call reports the other errors, but would wait for a hung mount once more.
+    if (error.code === "store_unavailable") throw error;
+  });
   const isLog = location?.kind === "log";
   const ofLog = isLog ? await import("../../features/shared-log/cli/log-access.ts") : undefined;
   const sharedLog = ofLog?.logAccess(input, config, { mode, client: ignored });

@@ -7,6 +7,7 @@ import { writeSync } from "node:fs";
 import { constants } from "node:os";
 import { controlCharacters } from "../../api/control-characters.ts";
 import { plainShellWord, shellWord } from "../../platform/text.ts";
+import { exitNow } from "../exit.ts";
 import { asLines } from "./plain-text.ts";
 
 /** Commands whose usual output is assignments; others print them with `--output env`. */
@@ -52,7 +53,7 @@ export function failEvaluationOnSignals(): void {
       if (process.listenerCount(name) > 0) return;
       const exitCode = 128 + constants.signals[name];
       failEvaluation(exitCode);
-      process.exit(exitCode);
+      exitNow(exitCode);
     });
   }
 }

@@ -10,6 +10,7 @@ import { failure } from "../../api/errors.ts";
 import { printJson, stringEnd } from "../../api/json-text.ts";
 import type { Content } from "../../platform/files/replace-file.ts";
 import { plainText } from "../../platform/text.ts";
+import { exitNow } from "../exit.ts";
 import { asLines } from "./plain-text.ts";
 
 /** Two spaces of indent and one newline at the end. */
@@ -120,7 +121,7 @@ function isClosedPipe(error: Error): boolean {
 export function quietOnClosedPipe(): void {
   process.stderr.on("error", () => {});
   process.stdout.on("error", (error) => {
-    if (isClosedPipe(error)) process.exit(0);
+    if (isClosedPipe(error)) exitNow(0);
     // The writer reports the error; this only ensures a non-zero exit code.
     process.exitCode = exitCodes.error;
   });

@@ -1,10 +1,14 @@
 /** Finds conflicts between a server's flags and its config file that may surprise the user. */
-import { realpathSync } from "node:fs";
-import { orUndefined } from "../../api/or-undefined.ts";
+
 import { expandStoreUrl } from "../../platform/files/home-directory.ts";
+import { whileResponding } from "../../platform/files/mount-calls.ts";
+import { realpath } from "../../platform/files/mount-files.ts";
 import { withoutSecrets } from "../../platform/text.ts";
 import { type LoadedConfig, serverValue } from "../connection/config-file.ts";
 import { type SettingValues, settingReaders } from "./settings.ts";
+
+/** The other store may be on a hung mount, which must not keep this server from starting. */
+const resolveMsMax = 5_000;
 
 export interface ConfigConflict {
   readonly problem: string;
@@ -53,5 +57,8 @@ export async function storeIdentity(url: string, env: NodeJS.ProcessEnv): Promis
   const store = parseStoreUrl(expandStoreUrl(url, env));
   if (store.kind === "memory") return "";
   if (store.kind !== "disk") return identityOf(store);
-  return orUndefined(() => realpathSync(store.directory)) ?? store.directory;
+  const { directory } = store;
+  return await whileResponding(directory, () => realpath(directory), resolveMsMax).catch(
+    () => directory,
+  );
 }

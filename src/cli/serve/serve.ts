@@ -9,6 +9,7 @@ import type { ProcessControl } from "../../server/node/life-cycle.ts";
 import type { ServingNode } from "../../server/node/node.ts";
 import type { NodeOptions } from "../../server/node/options.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
+import { exitNow } from "../exit.ts";
 import { writeOut } from "../output/output.ts";
 import { unsavedSettings } from "./bootstrap-config.ts";
 import { configConflictsOf } from "./config-conflicts.ts";
@@ -112,7 +113,7 @@ function openLog(level: LogLevel): Telemetry {
 function endSignal(): AbortSignal {
   const ending = new AbortController();
   const onSignal = (name: NodeJS.Signals): void => {
-    if (ending.signal.aborted) process.exit(name === "SIGINT" ? 130 : 143);
+    if (ending.signal.aborted) exitNow(name === "SIGINT" ? 130 : 143);
     ending.abort();
   };
   // A script that starts a server in the background may end it with SIGINT.

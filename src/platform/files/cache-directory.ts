@@ -3,7 +3,7 @@ import { statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { passwdHome } from "./home-directory.ts";
-import { existingAbove } from "./make-directory.ts";
+import { existingAboveSync } from "./make-directory.ts";
 
 /**
  * Undefined for a user without a home. Root does not use another user's home, as after `sudo -E`.
@@ -15,5 +15,5 @@ export function cacheRoot(env: Readonly<Record<string, string | undefined>>): st
     path.isAbsolute(one) ? path.join(one, ".cache", "lockd") : undefined;
   const root = path.isAbsolute(base) ? path.join(base, "lockd") : inHome(home);
   if (root === undefined || process.geteuid?.() !== 0) return root;
-  return orUndefined(() => statSync(existingAbove(root)).uid) ? inHome(passwdHome()) : root;
+  return orUndefined(() => statSync(existingAboveSync(root)).uid) ? inHome(passwdHome()) : root;
 }

@@ -3,22 +3,12 @@
  * where that is FUSE, by the name of the program behind it.
  */
 
-import {
-  existsSync,
-  linkSync,
-  readFileSync,
-  rmSync,
-  statfs,
-  statfsSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
-import { stat } from "node:fs/promises";
+import { statfsSync } from "node:fs";
 import path from "node:path";
-import { promisify } from "node:util";
 import { StoreFailure } from "../../ports/store.ts";
 import { otherLocks } from "../text.ts";
-import { existingAbove } from "./make-directory.ts";
+import { existingAbove, link, rm, stat, statfs, writeFile } from "./mount-files.ts";
+import { readMountInfo } from "./mount-table.ts";
 import { codeOf } from "./sqlite-failure.ts";
 
 type FileSystemTrait =
@@ -90,30 +80,20 @@ const fusePrograms: readonly (readonly [RegExp, FileSystemTrait, string?])[] = [
 
 /** @throws file system errors */
 export async function fileSystemOf(directory: string): Promise<FileSystem> {
-  const { type, bsize, bavail, files, ffree } = await promisify(statfs)(directory);
-  const device = type === fuseType ? (await stat(directory)).dev : 0;
+  const { type, bsize, bavail, files, ffree } = await statfs(directory);
   return {
-    ...kindOf(type, () => device),
+    ...(await kindOf(directory, type)),
     freeBytes: bavail * bsize,
     freeFiles: files === 0 ? undefined : ffree,
   };
 }
 
-function kindOf(signed: number, deviceOf: () => number): FileSystemKind {
+async function kindOf(directory: string, signed: number): Promise<FileSystemKind> {
   // The type is an unsigned 32-bit word that some systems report as signed.
   const type = signed >>> 0;
-  if (type === fuseType) return fuseOf(deviceOf);
+  if (type === fuseType) return classifyFuseMount(readMountInfo(), (await stat(directory)).dev);
   const [name, trait, fault] = knownTypes.get(type) ?? [`type 0x${type.toString(16)}`, "local"];
   return { name, trait, fault };
-}
-
-function fuseOf(deviceOf: () => number): FileSystemKind {
-  try {
-    const mounts = readFileSync("/proc/self/mountinfo", "utf8");
-    return classifyFuseMount(mounts, deviceOf());
-  } catch {
-    return { name: "FUSE", trait: "fuse", fault: undefined };
-  }
 }
 
 /** Classifies the FUSE mount of a device number in `mountinfo`; exported for its test. */
@@ -131,9 +111,8 @@ export function classifyFuseMount(mounts: string, device: number): FileSystemKin
 }
 
 /** The file system of a directory, which need not exist yet. @throws file system errors */
-export function kindAt(directory: string): FileSystemKind {
-  const found = existingAbove(directory);
-  return kindOf(statfsSync(found).type, () => statSync(found).dev);
+export async function kindAt(directory: string): Promise<FileSystemKind> {
+  return await fileSystemOf(await existingAbove(directory));
 }
 
 const noLinks = new Set(["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EINVAL", "EMLINK"]);
@@ -148,17 +127,17 @@ export function lacksLinks(error: unknown): boolean {
  * that a shared log needs. A probe that fails for any other reason than missing support for links
  * also gives true.
  */
-export function suitsLog(directory: string): boolean {
-  if (kindAt(directory).trait !== "network") return false;
-  const probe = path.join(existingAbove(directory), `.lockd-link-${crypto.randomUUID()}`);
+export async function suitsLog(directory: string): Promise<boolean> {
+  if ((await kindAt(directory)).trait !== "network") return false;
+  const probe = path.join(await existingAbove(directory), `.lockd-link-${crypto.randomUUID()}`);
   try {
-    writeFileSync(probe, "");
-    linkSync(probe, `${probe}-2`);
+    await writeFile(probe, "");
+    await link(probe, `${probe}-2`);
     return true;
   } catch (error) {
     return !lacksLinks(error);
   } finally {
-    for (const file of [probe, `${probe}-2`].filter(existsSync)) rmSync(file);
+    for (const file of [probe, `${probe}-2`]) await rm(file).catch(() => {});
   }
 }
 

@@ -5,9 +5,11 @@
  */
 
 import { fchmodSync, fchownSync, type Stats, statSync } from "node:fs";
-import { open, writeFile } from "node:fs/promises";
+import { type FileHandle, open } from "node:fs/promises";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { callOnMount } from "./mount-calls.ts";
+import { statIfAble } from "./mount-files.ts";
 
 export interface Access {
   /** Set only for root, in another user's directory. */
@@ -27,20 +29,36 @@ export function isSetUpForGroup({ mode }: Stats): boolean {
  * Undefined if new files should simply be private. An existing database overrides the directory:
  * its owner may differ, and a store that was created private stays so.
  */
-export function accessIn(directory: string): Access | undefined {
+export async function accessIn(directory: string): Promise<Access | undefined> {
+  const found = await statIfAble(directory);
+  if (found === undefined || !mayPassOn(found)) return undefined;
+  return accessOf(found, await statIfAble(path.join(directory, "lockd.db")));
+}
+
+export function accessInSync(directory: string): Access | undefined {
   const found = statOf(directory);
-  if (found === undefined) return undefined;
-  const isRoot = process.geteuid?.() === 0;
-  if (!isRoot && !isSetUpForGroup(found)) return undefined;
-  const { mode, uid, gid } = statOf(path.join(directory, "lockd.db")) ?? found;
-  const isForGroup = isSetUpForGroup(found) && (mode & 0o020) !== 0;
-  const owner = isRoot && uid !== 0 ? { uid, gid } : undefined;
+  if (found === undefined || !mayPassOn(found)) return undefined;
+  return accessOf(found, statOf(path.join(directory, "lockd.db")));
+}
+
+function isRoot(): boolean {
+  return process.geteuid?.() === 0;
+}
+
+function mayPassOn(directory: Stats): boolean {
+  return isRoot() || isSetUpForGroup(directory);
+}
+
+function accessOf(directory: Stats, database: Stats | undefined): Access | undefined {
+  const { mode, uid, gid } = database ?? directory;
+  const isForGroup = isSetUpForGroup(directory) && (mode & 0o020) !== 0;
+  const owner = isRoot() && uid !== 0 ? { uid, gid } : undefined;
   return owner === undefined && !isForGroup ? undefined : { owner, isForGroup };
 }
 
 /** For a directory that is no part of a store: only its parent's owner counts. */
-export function ownerAccessIn(directory: string): Access | undefined {
-  const { uid = 0, gid = 0 } = (process.geteuid?.() === 0 && statOf(directory)) || {};
+export async function ownerAccessIn(directory: string): Promise<Access | undefined> {
+  const { uid = 0, gid = 0 } = (isRoot() && (await statIfAble(directory))) || {};
   return uid === 0 ? undefined : { owner: { uid, gid }, isForGroup: false };
 }
 
@@ -48,31 +66,47 @@ export function ownerAccessIn(directory: string): Access | undefined {
  * For a file or directory that this process has just made. Takes a descriptor, since others could
  * swap a name for a link. Never fails: some file systems have no owners or modes.
  */
-export function grant(fd: number, access: Access | undefined, groupMode = groupFileMode): void {
+export async function grant(
+  handle: FileHandle,
+  access: Access | undefined,
+  groupMode = groupFileMode,
+): Promise<void> {
+  if (access === undefined) return;
+  const { owner, isForGroup } = access;
+  if (isForGroup) await handle.chmod(groupMode).catch(() => {});
+  if (owner !== undefined) await handle.chown(owner.uid, owner.gid).catch(() => {});
+}
+
+export function grantSync(fd: number, access: Access | undefined, groupMode = groupFileMode): void {
   if (access === undefined) return;
   const { owner, isForGroup } = access;
   if (isForGroup) orUndefined(() => fchmodSync(fd, groupMode));
   if (owner !== undefined) orUndefined(() => fchownSync(fd, owner.uid, owner.gid));
 }
 
-/** Gives a new file the access of its directory. */
+/** Gives a new file of a SQLite store the access of its directory. */
 export function inherit(fd: number, file: string): void {
-  grant(fd, accessIn(path.dirname(file)));
+  grantSync(fd, accessInSync(path.dirname(file)));
 }
 
 /** Writes and syncs a file that must not exist yet. @throws file system errors */
 export async function writeNewFile(
   file: string,
-  content: Parameters<typeof writeFile>[1],
+  content: Uint8Array | string | AsyncIterable<Uint8Array>,
   signal?: AbortSignal,
 ): Promise<void> {
-  const handle = await open(file, "wx", 0o600);
+  const access = await accessIn(path.dirname(file));
+  const chunks = typeof content === "string" || content instanceof Uint8Array ? [content] : content;
+  const handle = await callOnMount(file, () => open(file, "wx", 0o600));
   try {
-    inherit(handle.fd, file);
-    await writeFile(handle, content, { signal });
-    await handle.sync();
+    if (access !== undefined) await callOnMount(file, () => grant(handle, access));
+    // Other calls get their turns between the chunks.
+    for await (const chunk of chunks) {
+      await callOnMount(file, () => handle.writeFile(chunk, { signal }));
+    }
+    await callOnMount(file, () => handle.sync());
   } finally {
-    await handle.close();
+    await callOnMount(file, () => handle.close());
   }
 }
 

@@ -1,7 +1,7 @@
 /** Where a path leads, and on which mount it lies. A hung mount does not block the process. */
-import { realpath, stat } from "node:fs/promises";
 import path from "node:path";
 import { type FileSystem, fileSystemOf } from "./file-systems.ts";
+import { realpath, statIfAble } from "./mount-files.ts";
 
 export interface Mount extends Pick<FileSystem, "trait"> {
   readonly point: string;
@@ -20,7 +20,7 @@ export async function resolvedPath(file: string): Promise<string> {
 export async function mountOf(directory: string): Promise<Mount> {
   const parts = (await resolvedPath(directory)).split(path.sep);
   const paths = parts.map((_, at) => parts.slice(0, at + 1).join(path.sep) || path.sep);
-  const stats = await Promise.all(paths.map((one) => stat(one).catch(() => undefined)));
+  const stats = await Promise.all(paths.map(statIfAble));
   const deepest = stats.findLastIndex((found) => found !== undefined);
   const device = stats[deepest]?.dev ?? 0;
   const above = stats.slice(0, deepest).findLastIndex((found) => found?.dev !== device);

@@ -7,6 +7,7 @@ import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { knownConfigDirectory } from "./home-directory.ts";
+import { withFile } from "./mount-files.ts";
 
 export type Content = Uint8Array | string | AsyncIterable<Uint8Array | string>;
 
@@ -128,12 +129,7 @@ export async function writing<T>(file: string, step: () => T | Promise<T>): Prom
 
 /** Makes a rename or a new file in the directory durable. */
 export async function syncDirectory(directory: string): Promise<void> {
-  const handle = await open(directory, "r");
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  await withFile(directory, "r", (handle) => handle.sync());
 }
 
 /** Some shares cannot sync a directory, and a user may write one without the right to read it. */

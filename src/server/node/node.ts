@@ -289,11 +289,11 @@ async function ownerSocket(
   telemetry: Telemetry,
 ): Promise<ListenerAddress[]> {
   if (location.kind !== "sqlite") return [];
-  const { accessIn } = await import("../../platform/files/inherited-access.ts");
+  const { accessInSync } = await import("../../platform/files/inherited-access.ts");
   const path = `${location.directory}/${socketName}`;
   if (isLinkedSocket(path)) rmSync(path, { force: true });
   const via = usableSocketPath(path);
-  if (via !== undefined) return [{ proto: "unix", path, via, ...accessIn(location.directory) }];
+  if (via !== undefined) return [{ proto: "unix", path, via, ...accessInSync(location.directory) }];
   telemetry.warn("server.lifecycle.init", "owner_socket.path_too_long", { path });
   return [];
 }

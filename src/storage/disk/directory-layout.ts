@@ -1,7 +1,6 @@
 /** The names inside a store directory that tell which kind of store it holds. Loads no SQLite. */
-import { existsSync, statSync } from "node:fs";
 import path from "node:path";
-import { orUndefined } from "../../api/or-undefined.ts";
+import { exists, statIfAble } from "../../platform/files/mount-files.ts";
 
 export function logDirectoryOf(directory: string): string {
   return path.join(directory, "shared-log");
@@ -13,10 +12,10 @@ export function convertingDirectoryOf(directory: string): string {
 }
 
 /** Which kind of store a directory holds; undefined if none was created yet. */
-export function kindHeldIn(directory: string): "sqlite" | "log" | undefined {
-  if (existsSync(logDirectoryOf(directory))) return "log";
-  const database = orUndefined(() => statSync(path.join(directory, "lockd.db")));
+export async function kindHeldIn(directory: string): Promise<"sqlite" | "log" | undefined> {
+  if (await exists(logDirectoryOf(directory))) return "log";
+  const database = await statIfAble(path.join(directory, "lockd.db"));
   if (database !== undefined) return database.isDirectory() ? "log" : "sqlite";
   // A store that lost its database must be refused, not created anew as a log.
-  return existsSync(path.join(directory, "lockd.made")) ? "sqlite" : undefined;
+  return (await exists(path.join(directory, "lockd.made"))) ? "sqlite" : undefined;
 }

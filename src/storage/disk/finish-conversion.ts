@@ -3,12 +3,11 @@
  * directory does this first, as only then does its layout tell which kind of store it holds.
  */
 import { randomUUID } from "node:crypto";
-import { existsSync } from "node:fs";
-import { rename, rm } from "node:fs/promises";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
 import { writeNewFile } from "../../platform/files/inherited-access.ts";
+import { exists, rename, rm } from "../../platform/files/mount-files.ts";
 import { syncDirectory } from "../../platform/files/replace-file.ts";
 import { codeOf, retryWhileBusy, storeFailureOf } from "../../platform/files/sqlite-failure.ts";
 import { convertingDirectoryOf, logDirectoryOf } from "./directory-layout.ts";
@@ -36,7 +35,7 @@ export async function finishConversion(directory: string): Promise<void> {
   const root = logDirectoryOf(directory);
   const file = path.join(directory, "lockd.db");
   try {
-    if (!existsSync(root)) {
+    if (!(await exists(root))) {
       const name = await retryWhileBusy(() => readSuccessor(file));
       if (name === undefined) return;
       await rename(path.join(converting, name), root);
@@ -51,7 +50,7 @@ export async function finishConversion(directory: string): Promise<void> {
     }
   } catch (error) {
     // With the log in place, the rest only frees space, and the next process tries again.
-    if (existsSync(root)) return;
+    if (await exists(root)) return;
     const cause = storeFailureOf(error, directory);
     throw failure("store_unusable", cause.message, { cause });
   }

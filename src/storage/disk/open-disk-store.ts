@@ -50,7 +50,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
   try {
     const exists = existsSync(path.join(directory, createdFileName));
     const encryptionMetadata = exists ? undefined : await options.initialMetadata?.();
-    makeStoreDirectory(directory);
+    await makeStoreDirectory(directory);
     refuseLostDatabase(directory);
     if (options.accessMode === "exclusive") await requireFileLocking(directory, options.onNotice);
     const file = path.join(directory, "lockd.db");

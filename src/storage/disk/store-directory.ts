@@ -1,10 +1,11 @@
 /** Makes a store's directory, and explains why one cannot be used. */
 
-import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
+import { accessSync, constants, readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { existingAbove, makeDirectory } from "../../platform/files/make-directory.ts";
-import { codeOf, onFile } from "../../platform/files/sqlite-failure.ts";
+import { existingAboveSync, makeDirectory } from "../../platform/files/make-directory.ts";
+import { existingAbove, statIfAble } from "../../platform/files/mount-files.ts";
+import { codeOf, failureOfFile } from "../../platform/files/sqlite-failure.ts";
 import { otherLocks } from "../../platform/text.ts";
 import { StoreFailure } from "../../ports/store.ts";
 
@@ -16,20 +17,20 @@ const toShare = "to share a store, make its directory with `sudo install -d -m 2
 /**
  * @throws StoreFailure, also for a new path that looks like a mistake, such as an unexpanded `~`
  */
-export function makeStoreDirectory(directory: string): void {
-  if (existsSync(directory) && statSync(directory).isDirectory()) return;
-  const mistake = mistakeInName(directory);
+export async function makeStoreDirectory(directory: string): Promise<void> {
+  if ((await statIfAble(directory))?.isDirectory()) return;
+  const mistake = await mistakeInName(directory);
   if (mistake !== undefined) {
     const advice = "write the real path, or make the directory first if that is its name";
     throw new StoreFailure("failed", `${mistake}; ${advice}`);
   }
   // Never shared with a group: that requires a directory that somebody has set up for this store.
-  onFile(directory, () => makeDirectory(directory, 0o755, "owner"));
+  await makeDirectory(directory, 0o755, "owner").catch(failureOfFile(directory));
 }
 
 /** Why a path looks like a mistake, if it does. Checks only the part that does not exist yet. */
-export function mistakeInName(directory: string): string | undefined {
-  const missing = `/${path.relative(existingAbove(directory), directory)}`;
+export async function mistakeInName(directory: string): Promise<string | undefined> {
+  const missing = `/${path.relative(await existingAbove(directory), directory)}`;
   // What Node.js makes of such bytes in `HOME` or the working directory.
   if (missing.includes("\ufffd")) return "its name is not UTF-8";
   const [word] = unexpanded.exec(missing) ?? [];
@@ -38,7 +39,7 @@ export function mistakeInName(directory: string): string | undefined {
 
 /** The first part of a store, or the directory above it, that this process may not change. */
 export function deniedPart(directory: string) {
-  const above = existingAbove(directory);
+  const above = existingAboveSync(directory);
   const names = above === directory ? (orUndefined(() => readdirSync(directory)) ?? []) : [];
   const parts = names.filter((name) => partName.test(name)).map((name) => path.join(above, name));
   for (const file of [above, ...parts]) {

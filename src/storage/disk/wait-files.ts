@@ -1,8 +1,6 @@
 /**
- * The waiter registry of a directory store, on which processes show their waiters to each other.
- * `waiting/` has one file, an entry, for each process with waiters. An entry that is not rewritten
- * belongs to a process that was killed or stopped. Like the store's SQLite, it is read and written
- * synchronously, because a grant is decided in one step.
+ * The waiter registry of a SQLite store. Like the database, it is read and written synchronously,
+ * so that each grant sees the latest waiters.
  */
 import * as fs from "node:fs";
 import path from "node:path";
@@ -11,42 +9,21 @@ import { performance } from "node:perf_hooks";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { inherit } from "../../platform/files/inherited-access.ts";
 import { makeStorePart } from "../../platform/files/make-directory.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Random } from "../../ports/random.ts";
+import type { ListedWaiter, WaiterRegistry } from "../../ports/waiter-registry.ts";
 import {
-  entryValidMs,
-  type ListedWaiter,
-  type WaiterRegistry,
-} from "../../ports/waiter-registry.ts";
-
-/** An older file is deleted by any process that reads the registry. */
-const leftoverMs = 60_000;
-
-/**
- * The registry is read again after so many times the last reading's duration, within these bounds.
- */
-const reread = { times: 20, msMin: 1, msMax: 100 };
-
-/** An entry or its draft. Nothing else in the directory is read or deleted. */
-const entryName = /^[0-9a-f-]{36}\.json(\.new)?$/;
-
-interface Entry {
-  readonly atMs: number;
-  readonly waiters: readonly ListedWaiter[];
-}
-
-interface WaitFilesOptions {
-  /** The store's directory. */
-  readonly root: string;
-  readonly clock: Pick<Clock, "wallMs">;
-  readonly random: Pick<Random, "uuid">;
-  /** An encrypted store hides owners, so its waiters go by their process id. */
-  readonly hidesOwners: boolean;
-  readonly woken: () => void;
-}
+  decodeEntry,
+  encodeEntry,
+  entryName,
+  leftoverMs,
+  readingKeptMs,
+  type WaitFilesOptions,
+  waitersOf,
+  wakeFlags,
+} from "./wait-entries.ts";
 
 export class WaitFiles implements WaiterRegistry {
   readonly #options: WaitFilesOptions;
+  readonly #woken: () => void;
   readonly #directory: string;
   #ownFile: string | undefined;
   #watcher: fs.FSWatcher | undefined;
@@ -54,7 +31,8 @@ export class WaitFiles implements WaiterRegistry {
   #readAgainMs = 0;
   readonly #fileOf = new WeakMap<ListedWaiter, string>();
 
-  constructor(options: WaitFilesOptions) {
+  constructor(options: WaitFilesOptions, woken: () => void) {
+    this.#woken = woken;
     this.#options = options;
     this.#directory = path.join(options.root, "waiting");
   }
@@ -73,16 +51,14 @@ export class WaitFiles implements WaiterRegistry {
     const names = orUndefined(() => this.#names());
     const waiters = names?.flatMap((name) => this.#read(path.join(this.#directory, name)));
     this.#others = waiters && Map.groupBy(waiters, ({ name }) => name);
-    const keptMs = (performance.now() - startedMs) * reread.times;
-    this.#readAgainMs = startedMs + Math.min(Math.max(keptMs, reread.msMin), reread.msMax);
+    this.#readAgainMs = startedMs + readingKeptMs(performance.now() - startedMs);
     return this.#others;
   }
 
   /** Appends a space to the waiter's entry, which its process watches. */
   wake(waiter: ListedWaiter): void {
-    const { O_WRONLY, O_APPEND, O_NOFOLLOW } = fs.constants;
     orUndefined(() => {
-      const fd = fs.openSync(this.#fileOf.get(waiter) ?? "", O_WRONLY | O_APPEND | O_NOFOLLOW);
+      const fd = fs.openSync(this.#fileOf.get(waiter) ?? "", wakeFlags);
       orUndefined(() => fs.writeSync(fd, " "));
       fs.closeSync(fd);
     });
@@ -99,13 +75,10 @@ export class WaitFiles implements WaiterRegistry {
     }
   }
 
-  #write(file: string, provided: readonly ListedWaiter[]): void {
-    const { root, clock, hidesOwners, woken } = this.#options;
-    const owner = `process ${process.pid}`;
-    const waiters = hidesOwners ? provided.map((one) => ({ ...one, owner })) : provided;
-    const text = JSON.stringify({ atMs: clock.wallMs(), waiters } satisfies Entry);
+  #write(file: string, waiters: readonly ListedWaiter[]): void {
+    const text = encodeEntry(waiters, this.#options);
     // A store that was deleted is not made again.
-    fs.accessSync(root);
+    fs.accessSync(this.#options.root);
     const draft = `${file}.new`;
     const create = (): number => {
       makeStorePart(this.#directory);
@@ -126,7 +99,7 @@ export class WaitFiles implements WaiterRegistry {
     // Without this watcher, the store's own finds the commit, only later.
     this.#watcher = fs.watch(file, { persistent: false }, () => {
       this.#readAgainMs = 0;
-      woken();
+      this.#woken();
     });
     this.#watcher.on("error", () => {});
   }
@@ -134,14 +107,11 @@ export class WaitFiles implements WaiterRegistry {
   #read(file: string): readonly ListedWaiter[] {
     if (file === this.#ownFile) return [];
     try {
-      const text = fs.readFileSync(file, "utf8");
-      // A crash may have left it empty.
-      const entry = orUndefined(() => JSON.parse(text) as Entry);
+      const entry = decodeEntry(fs.readFileSync(file, "utf8"));
       const atMs = entry?.atMs ?? fs.statSync(file).mtimeMs;
       const ageMs = Math.abs(this.#options.clock.wallMs() - atMs);
       if (ageMs > leftoverMs) this.#remove(file);
-      const isValid = entry !== undefined && ageMs <= entryValidMs && file.endsWith(".json");
-      const waiters = isValid ? entry.waiters.filter(isWaiter) : [];
+      const waiters = waitersOf(file, entry, ageMs);
       for (const waiter of waiters) this.#fileOf.set(waiter, file);
       return waiters;
     } catch {
@@ -155,8 +125,4 @@ export class WaitFiles implements WaiterRegistry {
     fs.rmSync(file, { force: true });
     fs.rmdirSync(this.#directory);
   }
-}
-
-function isWaiter({ name, owner, sinceUnixMs }: ListedWaiter): boolean {
-  return typeof name === "string" && typeof owner === "string" && Number.isFinite(sinceUnixMs);
 }

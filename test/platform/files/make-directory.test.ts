@@ -11,28 +11,28 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(root, { recursive: true, force: true }));
 
-test("creates missing directories and leaves existing ones alone", () => {
+test("creates missing directories and leaves existing ones alone", async () => {
   const deep = path.join(root, "a", "b", "c");
-  makeDirectory(deep, 0o700);
-  makeDirectory(deep, 0o755);
+  await makeDirectory(deep, 0o700);
+  await makeDirectory(deep, 0o755);
   expect(statSync(deep).mode & 0o777).toBe(0o700);
   expect(statSync(path.dirname(deep)).mode & 0o777).toBe(0o700);
-  makeDirectory("/", 0o700);
+  await makeDirectory("/", 0o700);
 });
 
-test("accepts a link to a directory, but not a file or a dangling link", () => {
+test("accepts a link to a directory, but not a file or a dangling link", async () => {
   symlinkSync(root, path.join(root, "link"));
-  makeDirectory(path.join(root, "link", "a"), 0o700);
+  await makeDirectory(path.join(root, "link", "a"), 0o700);
   expect(statSync(path.join(root, "a")).isDirectory()).toBe(true);
   writeFileSync(path.join(root, "file"), "");
-  expect(() => makeDirectory(path.join(root, "file"), 0o700)).toThrow(/^not a directory$/);
-  expect(() => makeDirectory(path.join(root, "file", "a"), 0o700)).toThrow("ENOTDIR");
+  await expect(makeDirectory(path.join(root, "file"), 0o700)).rejects.toThrow(/^not a directory$/);
+  await expect(makeDirectory(path.join(root, "file", "a"), 0o700)).rejects.toThrow("ENOTDIR");
   symlinkSync("nothing", path.join(root, "dangling"));
-  expect(() => makeDirectory(path.join(root, "dangling", "a"), 0o700)).toThrow("EEXIST");
+  await expect(makeDirectory(path.join(root, "dangling", "a"), 0o700)).rejects.toThrow("EEXIST");
 });
 
-test("fails instead of looping where nothing can be created", ({ skip }) => {
+test("fails instead of looping where nothing can be created", async ({ skip }) => {
   skip(process.platform !== "linux", "needs Linux");
   // Node's own recursive mkdir loops forever here.
-  expect(() => makeDirectory("/proc/lockd/store", 0o700)).toThrow(/ENOENT|EACCES/);
+  await expect(makeDirectory("/proc/lockd/store", 0o700)).rejects.toThrow(/ENOENT|EACCES/);
 });

@@ -45,7 +45,7 @@ const anna = { name: "k/default/a", owner: "anna", sinceUnixMs: 0 };
 
 function registry(root: string, nowMs = 0, hidesOwners = false, woken = () => {}): WaitFiles {
   const clock = { wallMs: () => nowMs as Instant };
-  return new WaitFiles({ root, clock, random: { uuid: randomUUID }, hidesOwners, woken });
+  return new WaitFiles({ root, clock, random: { uuid: randomUUID }, hidesOwners }, woken);
 }
 
 test("the entry of a killed process is first ignored, then removed", async () => {

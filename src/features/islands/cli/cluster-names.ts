@@ -265,6 +265,6 @@ async function save(env: Env, endpoints: string, cluster: KnownCluster): Promise
   if (file === undefined) return;
   const { makeDirectory } = await import("../../../platform/files/make-directory.ts");
   const { replaceFile } = await import("../../../platform/files/replace-file.ts");
-  orUndefined(() => makeDirectory(path.dirname(file), 0o700));
+  await makeDirectory(path.dirname(file), 0o700).catch(() => {});
   await replaceFile(file, JSON.stringify(cluster), { durable: false }).catch(() => {});
 }

@@ -125,7 +125,7 @@ export async function createInvitation(options: InvitationOptions) {
     const folder = invitationFolder(directory);
     await writing(folder, async () => {
       deleteExpiredInvitations(directory, nowMs);
-      if (makeDirectory(folder, 0o700, "owner") !== undefined) await syncDirectory(directory);
+      if (await makeDirectory(folder, 0o700, "owner")) await syncDirectory(directory);
     });
     await saveInvitation(directory, publicKeyText(key), { ...invitation, expiresAtMs });
   });

@@ -39,6 +39,7 @@ import {
 } from "../../../engine/keys/state/write-state.ts";
 import { type KeyDecision, keep, refuse } from "../../../engine/keys/transition.ts";
 import { callStore } from "../../../engine/store-failure.ts";
+import { KeyedMutex } from "../../../platform/bytes/keyed-mutex.ts";
 import type { Mutation } from "../lql/mutation/mutation.ts";
 import type * as lql from "./lql.ts";
 
@@ -281,22 +282,4 @@ function mutateResponseOf(
       spillBytes: 0,
     },
   };
-}
-
-/** One mutex for each name, first come first served. */
-class KeyedMutex {
-  readonly #last = new Map<string, Promise<unknown>>();
-
-  /** Runs `call` when the calls before it for `name` are over, however they ended. */
-  async run<Result>(name: string, call: () => Promise<Result>): Promise<Result> {
-    const before = this.#last.get(name);
-    const own = before === undefined ? call() : before.then(call, call);
-    const settled = own.catch(() => undefined);
-    this.#last.set(name, settled);
-    try {
-      return await own;
-    } finally {
-      if (this.#last.get(name) === settled) this.#last.delete(name);
-    }
-  }
 }

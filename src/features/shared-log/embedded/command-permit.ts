@@ -72,7 +72,7 @@ export async function waitQueueOf(
   const root = cacheRoot(env);
   if (root === undefined) return undefined;
   const directory = path.join(root, "turns");
-  orUndefined(() => makeDirectory(directory, 0o700));
+  await makeDirectory(directory, 0o700).catch(() => {});
   return { directory, store: path.basename(storeDirectory(root, url)) };
 }
 

@@ -48,7 +48,8 @@ export function linkToLog(
     const queue = await waitQueueOf(url, log.settings?.env ?? process.env);
     return await openWithPermit({ queue, clock, signal: link.closing }, open);
   };
-  return { link, isLog: true, openEngine };
+  const logDirectory = url.kind === "disk" ? url.directory : undefined;
+  return { link, isLog: true, logDirectory, openEngine };
 }
 
 async function confirmedIn<T>(log: SharedLog, call: () => Promise<T>): Promise<T> {

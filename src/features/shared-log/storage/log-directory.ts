@@ -5,10 +5,10 @@
  * also stops versions of lockd that know no logs.
  */
 
-import { existsSync, statSync } from "node:fs";
 import path from "node:path";
 import { writeNewFile } from "../../../platform/files/inherited-access.ts";
-import { makeDirectory, makeStorePart } from "../../../platform/files/make-directory.ts";
+import { makeDirectory } from "../../../platform/files/make-directory.ts";
+import { exists, statIfAble } from "../../../platform/files/mount-files.ts";
 import { syncDirectory } from "../../../platform/files/replace-file.ts";
 import { StoreFailure } from "../../../ports/store.ts";
 import { logDirectoryOf } from "../../../storage/disk/directory-layout.ts";
@@ -30,20 +30,20 @@ export function directoryBlobs(directory: string): FileBlobs {
 /** @throws StoreFailure if the directory holds a database; file system errors */
 async function makeLogDirectory(directory: string): Promise<void> {
   const root = logDirectoryOf(directory);
-  if (existsSync(root)) return;
+  if (await exists(root)) return;
   const blocker = path.join(directory, "lockd.db");
-  makeStoreDirectory(directory);
+  await makeStoreDirectory(directory);
   try {
-    makeDirectory(blocker, 0o755, "access");
+    await makeDirectory(blocker, 0o755, "access");
   } catch (error) {
-    if (statSync(blocker, { throwIfNoEntry: false })?.isFile() !== true) throw error;
+    if ((await statIfAble(blocker))?.isFile() !== true) throw error;
     const detail = "another process has just made it a SQLite store; try again";
     throw new StoreFailure("failed", `disk://${directory}: ${detail}`);
   }
   // Only a notice, which another process may have written already.
   await writeNewFile(path.join(blocker, "README"), notice).catch(() => {});
   await syncDirectory(directory);
-  makeStorePart(root);
+  await makeDirectory(root, 0o700, "access");
   await syncDirectory(directory);
   // The parent directory may be searchable but not readable.
   await syncDirectory(path.dirname(directory)).catch(() => {});

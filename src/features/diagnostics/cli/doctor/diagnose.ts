@@ -125,6 +125,9 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
       return [...findings, ...own, ...ofOther, ...(await contextFindings(input, config))];
     }
     findings.push(...homeFindings(mode.storeUrl, env));
+    const vanished = await vanishedFinding(mode.storeUrl);
+    if (vanished !== undefined) findings.push(vanished);
+    if (vanished?.level === "fail") return findings;
     // A client bundle has no storage key, but it is needed to reach the owner of a shared log.
     const { encryption, ignored: clientBundle } = await inlineKeys(input, config);
     // A wrong URL is reported by `storeFindings`.
@@ -132,9 +135,6 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
       if (error instanceof UsageError) throw error;
       return undefined;
     });
-    const vanished = await vanishedFinding(mode.storeUrl);
-    if (vanished !== undefined) findings.push(vanished);
-    if (vanished?.level === "fail") return findings;
     if (log !== undefined) {
       const target = {
         store: mode.storeUrl,

@@ -57,7 +57,7 @@ function sharingCommands(directory: string, { mode, gid }: Stats): string {
 }
 
 export async function permissionFindings(directory: string, found: Stats): Promise<Finding[]> {
-  const { accessIn, isSetUpForGroup } = await import(
+  const { accessInSync, isSetUpForGroup } = await import(
     "../../../../platform/files/inherited-access.ts"
   );
   const isForGroup = isSetUpForGroup(found);
@@ -67,7 +67,7 @@ export async function permissionFindings(directory: string, found: Stats): Promi
     const text = `others may change ${directory} (${modeText(found)})`;
     findings.push(failFinding(what, text, `chmod ${who}-w ${shellWord(directory)}`));
   }
-  if (isForGroup && accessIn(directory)?.isForGroup !== true) {
+  if (isForGroup && accessInSync(directory)?.isForGroup !== true) {
     const text = `${directory} is for group ${found.gid}, but the store in it is private`;
     findings.push(warnFinding(what, text, sharingCommands(directory, found)));
   }

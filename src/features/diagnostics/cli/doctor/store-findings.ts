@@ -15,6 +15,7 @@ import { clockAdvice, storeClockProblem } from "../../../../cli/store/store-cloc
 import { checkedQueues } from "../../../../client/queue/bulk-calls.ts";
 import type { StoreTarget } from "../../../../embedded/existing-store.ts";
 import type { FileSystem } from "../../../../platform/files/file-systems.ts";
+import { whileResponding } from "../../../../platform/files/mount-calls.ts";
 import { otherLocks, shellWord, withoutSecrets } from "../../../../platform/text.ts";
 import type { EncryptionOptions } from "../../../../ports/encryption-options.ts";
 import type { StoreSpace } from "../../../../ports/store-space.ts";
@@ -92,7 +93,7 @@ export async function vanishedFinding(storeUrl: string): Promise<Finding | undef
   const { checkMarkers } = await import("../../../../storage/store-markers.ts");
   const fix = "mount the store's file system, unless you have moved or deleted the store";
   try {
-    const { warning } = await checkMarkers(url.directory);
+    const { warning } = await whileResponding(url.directory, () => checkMarkers(url.directory));
     return warning === undefined ? undefined : warnFinding("store", warning, fix);
   } catch (error) {
     return failFinding("store", reasonOf(error), fix);
@@ -114,12 +115,12 @@ export async function logDirectoryFindings(directory: string): Promise<Finding[]
 }
 
 export async function missingDirectoryFinding(directory: string): Promise<Finding> {
-  const { existingAbove } = await import("../../../../platform/files/make-directory.ts");
+  const { existingAboveSync } = await import("../../../../platform/files/make-directory.ts");
   const { mistakeInName } = await import("../../../../storage/disk/store-directory.ts");
-  const mistake = mistakeInName(directory);
+  const mistake = await mistakeInName(directory);
   if (mistake !== undefined)
     return failFinding("store", `${directory}: ${mistake}`, "write the real path");
-  const parent = existingAbove(directory);
+  const parent = existingAboveSync(directory);
   try {
     accessSync(parent, constants.W_OK | constants.X_OK);
     return okFinding("store", `${directory} is not there yet; the first command makes it`);

@@ -8,11 +8,25 @@
 
 import { randomUUID } from "node:crypto";
 import type { Stats } from "node:fs";
-import { type FileHandle, link, mkdir, open, readdir, rm, rmdir, stat } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import path from "node:path";
+import { KeyedMutex } from "../../../../platform/bytes/keyed-mutex.ts";
 import { lacksLinks } from "../../../../platform/files/file-systems.ts";
-import { writeNewFile } from "../../../../platform/files/inherited-access.ts";
-import { makeStorePart } from "../../../../platform/files/make-directory.ts";
+import { accessIn, writeNewFile } from "../../../../platform/files/inherited-access.ts";
+import { makeOneDirectory } from "../../../../platform/files/make-directory.ts";
+import {
+  mountMsMax,
+  noResponseError,
+  withinLimit,
+} from "../../../../platform/files/mount-calls.ts";
+import {
+  link,
+  readdir,
+  rm,
+  rmdir,
+  stat,
+  withFile,
+} from "../../../../platform/files/mount-files.ts";
 import { syncDirectory } from "../../../../platform/files/replace-file.ts";
 import { codeOf, storeFailureOf, unless } from "../../../../platform/files/sqlite-failure.ts";
 import { StoreFailure } from "../../../../ports/store.ts";
@@ -28,9 +42,11 @@ import type {
 } from "./blobs.ts";
 import { FileClock } from "./file-clock.ts";
 
-/** A mount that has lost its server blocks for ever. */
-const callMsMax = 30_000;
 const uploadMsMax = 10 * 60_000;
+
+/** Larger files are written one at a time, so that their long syncs leave a thread to frames. */
+const concurrentBytesMax = 4 * 1024 * 1024;
+const largeWrites = new KeyedMutex();
 
 /** A temporary file this old is removed. If its writer is still alive, its `link` fails. */
 const abandonedMs = 60 * 60_000;
@@ -74,7 +90,7 @@ export class FileBlobs implements Blobs {
   }
 
   async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
-    const limitMs = body instanceof Uint8Array ? callMsMax : uploadMsMax;
+    const limitMs = body instanceof Uint8Array ? mountMsMax : uploadMsMax;
     try {
       return await this.#call((ended) => this.#create(name, body, ended), signal, limitMs);
     } catch (error) {
@@ -94,7 +110,7 @@ export class FileBlobs implements Blobs {
       if (blob !== undefined) return { at: after, blob };
       // Absence is dated before the read, or an owner's lease could seem over too early. That date
       // would hide a long pause of this machine, so such a call fails.
-      if (after - before > callMsMax) throw this.#timeoutError(callMsMax);
+      if (after - before > mountMsMax) throw noResponseError(this.label, mountMsMax);
       return { at: before, blob };
     }, signal);
   }
@@ -140,7 +156,9 @@ export class FileBlobs implements Blobs {
     await this.#makeDirectory(this.#temporaries);
     try {
       const source = body instanceof Uint8Array ? body : body.open();
-      await writeNewFile(temporary, source, signal);
+      const write = (): Promise<void> => writeNewFile(temporary, source, signal);
+      const isLarge = !(body instanceof Uint8Array) && body.size > concurrentBytesMax;
+      await (isLarge ? largeWrites.run(this.#temporaries, write) : write());
       await this.#link(temporary, target);
     } catch (error) {
       // NFS repeats a request whose response was lost, and then finds the name taken by the first.
@@ -185,11 +203,9 @@ export class FileBlobs implements Blobs {
   async #makeDirectory(directory: string): Promise<void> {
     if (directory === this.#options.root || this.#synced.has(directory)) return;
     await this.#makeDirectory(path.dirname(directory));
-    // Avoids the synchronous `makeStorePart` where it can: it blocks on a hung mount, and would
-    // recreate a lost root.
-    const { uid, mode } = await stat(path.dirname(directory));
-    if (uid !== process.geteuid?.() || (mode & 0o020) !== 0) makeStorePart(directory);
-    else await mkdir(directory, { mode: 0o700 }).catch(unless("EEXIST"));
+    const access = await accessIn(path.dirname(directory));
+    // NFS may still remember that the name was missing.
+    await makeOneDirectory(directory, 0o700, access).catch(unless("EEXIST"));
     await syncDirectory(path.dirname(directory));
     if (this.#synced.size === syncedDirectoriesMax) this.#synced.clear();
     this.#synced.add(directory);
@@ -202,7 +218,7 @@ export class FileBlobs implements Blobs {
 
   /** NFS remembers that a name was missing, until its directory is opened and found changed. */
   async #refresh(directory: string): Promise<void> {
-    const touch = async (): Promise<void> => (await open(directory, "r")).close();
+    const touch = (): Promise<void> => withFile(directory, "r", async () => {});
     try {
       await touch();
     } catch (error) {
@@ -244,28 +260,14 @@ export class FileBlobs implements Blobs {
     return path.join(this.#options.root, ...parts);
   }
 
-  /** Adds a time limit. File calls cannot be aborted, so one that timed out keeps running. */
   #call<T>(
     run: (ended: AbortSignal) => Promise<T>,
     signal: AbortSignal | undefined,
-    limitMs = callMsMax,
+    limitMs = mountMsMax,
   ): Promise<T> {
-    const ending = new AbortController();
-    const abort = (): void => ending.abort(signal?.reason);
-    const timer = setTimeout(() => ending.abort(this.#timeoutError(limitMs)), limitMs);
-    signal?.addEventListener("abort", abort);
-    return new Promise<T>((resolve, reject) => {
-      signal?.throwIfAborted();
-      ending.signal.addEventListener("abort", () => reject(ending.signal.reason));
-      run(ending.signal).then(resolve, (error: unknown) => reject(this.#failure(error)));
-    }).finally(() => {
-      clearTimeout(timer);
-      signal?.removeEventListener("abort", abort);
-    });
-  }
-
-  #timeoutError(limitMs: number): StoreFailure {
-    return new StoreFailure("unavailable", `${this.label} did not respond in ${limitMs / 1000} s`);
+    return withinLimit({ label: this.label, limitMs, signal }, (ended) =>
+      run(ended).catch((error: unknown) => Promise.reject(this.#failure(error))),
+    );
   }
 
   #failure(error: unknown): StoreFailure {
@@ -276,18 +278,17 @@ export class FileBlobs implements Blobs {
 }
 
 async function readBlob(file: string, range: ByteRange | undefined): Promise<Blob | undefined> {
-  const handle = await open(file, "r").catch(unless("ENOENT"));
-  if (handle === undefined) return undefined;
-  try {
+  const read = await withFile(file, "r", async (handle) => {
     const found = await handle.stat();
-    // Nobody may act on a blob that a power cut could still take away.
-    if (found.nlink > 1) await syncDirectory(path.dirname(file)).catch(unless("EROFS", "EINVAL"));
     const { from, length } = range ?? { from: 0, length: found.size };
     const bytes = await readFully(handle, from, Math.max(0, Math.min(length, found.size - from)));
-    return { bytes, size: found.size, written: timeOf(found) };
-  } finally {
-    await handle.close();
-  }
+    return { found, bytes };
+  }).catch(unless("ENOENT"));
+  if (read === undefined) return undefined;
+  const { found, bytes } = read;
+  // Nobody may act on a blob that a power cut could still take away.
+  if (found.nlink > 1) await syncDirectory(path.dirname(file)).catch(unless("EROFS", "EINVAL"));
+  return { bytes, size: found.size, written: timeOf(found) };
 }
 
 async function readFully(handle: FileHandle, from: number, length: number): Promise<Buffer> {

@@ -1,7 +1,7 @@
 /** The clock of a file server, read from the time that it gives a new file. */
 import { randomUUID } from "node:crypto";
-import { open, rm } from "node:fs/promises";
 import path from "node:path";
+import { rm, withFile } from "../../../../platform/files/mount-files.ts";
 import { codeOf } from "../../../../platform/files/sqlite-failure.ts";
 
 /** `lowerBound` reuses a reading that is at most this old. */
@@ -78,10 +78,5 @@ export class FileClock {
 
 /** Uses `open`, since NFS serves a plain `stat` from its cache. */
 async function changedAt(file: string, flags: "r" | "wx"): Promise<number> {
-  const handle = await open(file, flags, 0o600);
-  try {
-    return Math.floor((await handle.stat()).ctimeMs);
-  } finally {
-    await handle.close();
-  }
+  return Math.floor((await withFile(file, flags, (handle) => handle.stat())).ctimeMs);
 }

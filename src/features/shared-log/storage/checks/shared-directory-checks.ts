@@ -1,9 +1,13 @@
 /** The checks of `verify store` for a directory that holds a shared log, or is going to. */
 
 import { randomUUID } from "node:crypto";
-import { readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import path from "node:path";
-import { orUndefined } from "../../../../api/or-undefined.ts";
+import { readdir, realpath, statIfAble } from "../../../../platform/files/mount-files.ts";
+import {
+  mountAbove,
+  parseMountInfo,
+  readMountInfo,
+} from "../../../../platform/files/mount-table.ts";
 import {
   type CheckWarning,
   removeProbe,
@@ -45,7 +49,6 @@ export async function directoryChecks(
   const root = path.join(directory, probeStart + randomUUID());
   const blobs = new FileBlobs({ label: `disk://${directory}`, root, makeRoot: async () => {} });
   const probe = new StoreProbe(new LogRequests({ ...requests.ports, blobs }), { signal });
-  const mounts = orUndefined(() => readFileSync("/proc/self/mountinfo", "utf8")) ?? "";
   const writing = ["ConditionalPut", "ClockSkew"];
   const checks = await runChecks(
     [
@@ -53,7 +56,7 @@ export async function directoryChecks(
       ["RootWritable", () => rootWritable(root)],
       ["ConditionalPut", () => probe.createOnce()],
       ["ClockSkew", async () => probe.clockSkew(leaseMs)],
-      ["MountOptions", async () => mountOptions(mounts, realpathSync(directory))],
+      ["MountOptions", async () => mountOptions(readMountInfo(), await realpath(directory))],
       ["StoredData", () => stored.check(signal)],
       ["Cleanup", () => removeProbes(root)],
     ],
@@ -69,11 +72,11 @@ export async function directoryChecks(
 async function removeProbes(own: string): Promise<undefined> {
   await removeProbe(own);
   const directory = path.dirname(own);
-  const names = orUndefined(() => readdirSync(directory)) ?? [];
+  const names = await readdir(directory).catch(() => []);
   for (const name of names.filter((one) => one.startsWith(probeStart))) {
     const probe = path.join(directory, name);
-    const ageMs = orUndefined(() => Date.now() - statSync(probe).mtimeMs) ?? 0;
-    if (ageMs > leftoverMs) await removeProbe(probe).catch(() => {});
+    const found = await statIfAble(probe);
+    if (found && Date.now() - found.mtimeMs > leftoverMs) await removeProbe(probe).catch(() => {});
   }
 }
 
@@ -83,17 +86,7 @@ async function removeProbes(own: string): Promise<undefined> {
  * @throws StoreUnfitError
  */
 export function mountOptions(mounts: string, directory: string): string | CheckWarning {
-  const above = mounts.split("\n").flatMap((line) => {
-    const [own = "", ofSystem = ""] = line.split(" - ");
-    const [type = "", , options = ""] = ofSystem.split(" ");
-    const point = own
-      .split(" ")[4]
-      ?.replace(/\\(\d{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
-    const holds = point !== undefined && `${directory}/`.startsWith(path.join(point, "/"));
-    return holds ? [{ point, type, options: options.split(",") }] : [];
-  });
-  // The deepest mount, and of two at one mount point the later.
-  const mount = above.sort((a, b) => a.point.length - b.point.length).at(-1);
+  const mount = mountAbove(parseMountInfo(mounts), directory);
   if (mount === undefined) return "not known here; NFS wants a sync export, lookupcache=positive";
   const { point, type, options } = mount;
   const isNfs = /^nfs4?$/.test(type);

@@ -63,7 +63,7 @@ export class FileCache {
     await slot.empty();
     await emptyUnusedSlots(path.dirname(this.#options.store));
     try {
-      return this.#use(await createCopy(slot.newCopy(), position, blocks), slot);
+      return this.#use(await createCopy(await slot.newCopy(), position, blocks), slot);
     } catch (error) {
       await slot.empty();
       throw storeFailureOf(error, slot.directory);
@@ -133,7 +133,7 @@ class CacheSlot {
 
   /** Undefined if another process holds it. */
   static async tryTake(directory: string): Promise<CacheSlot | undefined> {
-    makeDirectory(directory, 0o700);
+    await makeDirectory(directory, 0o700);
     let lock: ProcessLock | undefined;
     try {
       lock = OwnerLock.tryTake(directory);
@@ -164,9 +164,9 @@ class CacheSlot {
   }
 
   /** @throws file system errors */
-  newCopy(): string {
+  async newCopy(): Promise<string> {
     const copy = path.join(this.directory, `copy-${randomUUID()}`);
-    makeDirectory(copy, 0o700);
+    await makeDirectory(copy, 0o700);
     return copy;
   }
 
@@ -198,7 +198,7 @@ async function emptyUnusedSlots(root: string): Promise<void> {
  * Whoever can write a cache can change the store through the next checkpoint, so only its user may.
  */
 async function makePrivate(store: string): Promise<void> {
-  makeDirectory(store, 0o700);
+  await makeDirectory(store, 0o700);
   const found = lstatSync(store);
   if (!found.isDirectory() || found.uid !== (process.getuid?.() ?? found.uid)) {
     throw new StoreFailure("read_only", `${store} is not a directory of this user`);

@@ -1,0 +1,155 @@
+/**
+ * Limits on calls to a mount that may hang. While its file server is away, a hard mount blocks each
+ * call, and nothing can abort that. The call keeps its thread of Node's pool, which local files,
+ * DNS and compression need too. So one mount gets half of the pool, and all mounts together
+ * leave one thread.
+ */
+import path from "node:path";
+// Not the global ones: programs replace those in their tests.
+import { performance } from "node:perf_hooks";
+import { clearTimeout, setTimeout } from "node:timers";
+import { failure } from "../../api/errors.ts";
+import { StoreFailure } from "../../ports/store.ts";
+import { mountAbove, parseMountInfo, readMountInfo } from "./mount-table.ts";
+
+/** How long a caller waits for a mount. */
+export const mountMsMax = 30_000;
+
+/** The types of mounts that depend on a server or on another program. */
+const servedTypes =
+  /^(nfs4?|cifs|smb3|ceph|9p|virtiofs|afs|lustre|gpfs|beegfs|autofs|fuse(\..+)?)$/;
+
+interface MountQueue {
+  running: number;
+  /** When a call last ended, or began while none was running. */
+  progressMs: number;
+  readonly waiting: (() => void)[];
+}
+
+/** By mount point, or by the directory of a shared log whose mount is not known. */
+const queues = new Map<string, MountQueue>();
+/** The queues with waiting calls, in the order of their turns. */
+const blocked = new Set<MountQueue>();
+/** Like the pool, these counts belong to the process. */
+const running = { all: 0, limited: 0 };
+
+/** From now on, limits the calls in a directory if it holds a log, or if its mount has a server. */
+export function limitCallsIn(directory: string, { isLog }: { readonly isLog: boolean }): void {
+  if (queueOf(directory) !== undefined) return;
+  const { point = "/", type = "" } = mountAbove(parseMountInfo(readMountInfo()), directory) ?? {};
+  const isServed = servedTypes.test(type) && point !== "/";
+  if (!isServed && !isLog) return;
+  // An automounter's point may get the mounts of several servers below it.
+  const root = isServed && type !== "autofs" ? point : path.resolve(directory);
+  queues.set(root, { running: 0, progressMs: 0, waiting: [] });
+}
+
+/** True while a call has a thread. The process cannot exit before that call returns. */
+export function hasRunningCalls(): boolean {
+  return running.all > 0;
+}
+
+/** For how long the calls in a directory have all been hanging; 0 if there are none. */
+export function hungForMs(directory: string): number {
+  const queue = queueOf(directory);
+  return queue !== undefined && isBusy(queue) ? performance.now() - queue.progressMs : 0;
+}
+
+function isBusy(queue: MountQueue): boolean {
+  return queue.running > 0 || queue.waiting.length > 0;
+}
+
+/** Makes one file call, as soon as the mount of `file` may have a thread. */
+export async function callOnMount<T>(file: string, call: () => Promise<T>): Promise<T> {
+  const queue = queueOf(file);
+  if (queue !== undefined) {
+    if (!isBusy(queue)) queue.progressMs = performance.now();
+    await new Promise<void>((start) => {
+      queue.waiting.push(start);
+      blocked.add(queue);
+      startCalls();
+    });
+  }
+  running.all += 1;
+  try {
+    return await call();
+  } finally {
+    running.all -= 1;
+    if (queue !== undefined) {
+      queue.progressMs = performance.now();
+      queue.running -= 1;
+      running.limited -= 1;
+      startCalls();
+    }
+  }
+}
+
+function queueOf(file: string): MountQueue | undefined {
+  const parent = path.dirname(file);
+  return queues.get(file) ?? (parent === file ? undefined : queueOf(parent));
+}
+
+function startCalls(): void {
+  for (const queue of blocked) {
+    const threads = poolThreads();
+    if (running.limited >= Math.max(1, threads - 1)) return;
+    if (queue.running >= Math.max(1, Math.floor(threads / 2))) continue;
+    queue.running += 1;
+    running.limited += 1;
+    queue.waiting.shift()?.();
+    blocked.delete(queue);
+    if (queue.waiting.length > 0) blocked.add(queue);
+  }
+}
+
+/** A worker thread shares the pool without knowing the main thread's calls, so it uses only one. */
+function poolThreads(): number {
+  const { isMainThread } = process.getBuiltinModule("node:worker_threads");
+  return isMainThread ? Number(process.env.UV_THREADPOOL_SIZE) || 4 : 1;
+}
+
+interface TimeLimit {
+  /** Names the store in the error. */
+  readonly label: string;
+  readonly limitMs?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * Stops waiting for file calls, which keep running.
+ * @throws StoreFailure "unavailable" after the limit, the signal's reason, or what `run` throws
+ */
+export function withinLimit<T>(
+  { label, limitMs = mountMsMax, signal }: TimeLimit,
+  run: (ended: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const ending = new AbortController();
+  const abort = (): void => ending.abort(signal?.reason);
+  const timer = setTimeout(() => ending.abort(noResponseError(label, limitMs)), limitMs);
+  signal?.addEventListener("abort", abort);
+  return new Promise<T>((resolve, reject) => {
+    signal?.throwIfAborted();
+    ending.signal.addEventListener("abort", () => reject(ending.signal.reason));
+    run(ending.signal).then(resolve, reject);
+  }).finally(() => {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", abort);
+  });
+}
+
+export function noResponseError(label: string, limitMs: number): StoreFailure {
+  const fact = `${label} did not respond in ${limitMs / 1000} s`;
+  return new StoreFailure("unavailable", `${fact}; check its mount and file server`);
+}
+
+/** The time limit for a step of opening a store's directory. @throws store_unavailable */
+export function whileResponding<T>(
+  directory: string,
+  step: (ended: AbortSignal) => Promise<T>,
+  limitMs?: number,
+): Promise<T> {
+  return withinLimit({ label: `disk://${directory}`, limitMs }, step).catch((cause: unknown) => {
+    if (!(cause instanceof StoreFailure)) throw cause;
+    throw failure("store_unavailable", cause.message, { cause });
+  });
+}
