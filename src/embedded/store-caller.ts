@@ -1,5 +1,5 @@
 import assert from "node:assert";
-import { LockdError, LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
+import { failure, LockdError, LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
 import type { BodyIn, Lockd, LockdCall } from "../api/lockd.ts";
 import { inlinePayloadBytesMax } from "../api/message-batch.ts";
 import type { PlainCallSender } from "../api/operations/operation.ts";
@@ -20,7 +20,7 @@ import { OutgoingBody } from "../client/transports/outgoing-body.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import { SystemClock } from "../platform/clock.ts";
 import { withinGrace } from "../platform/pause.ts";
-import { LogOwned, storeFailureIn } from "../ports/store.ts";
+import { LogOwned, type StoreFailure, storeFailureIn } from "../ports/store.ts";
 import { unlessHung } from "./hung-mount.ts";
 import { openLink } from "./inline-engine.ts";
 import { InlineEngines } from "./inline-engines.ts";
@@ -315,7 +315,9 @@ export class StoreCaller {
 
   /** The same for the engine. A call that the store refused has changed nothing. */
   #inlineFailure(error: unknown, engine: InlineEngine | undefined, call: StoreCall): RouteFailure {
-    if (error instanceof RouteChanged) return { kind: "moved", error };
+    if (error instanceof RouteChanged) {
+      return { kind: "moved", error: unknownWriteError(engine, call) ?? error };
+    }
     if (engine !== undefined) this.#engines.discardIfEnded(engine, error);
     if (!(error instanceof LockdError) || error.outcomeUnknown) return { kind: "final", error };
     if (this.#isReplaced(engine, error)) return { kind: "engine-replaced", error };
@@ -366,6 +368,13 @@ export class StoreCaller {
     });
     return this.#linking;
   }
+}
+
+/** A log that has failed in a write may have landed it for the call that has just been moved. */
+function unknownWriteError(engine: InlineEngine | undefined, call: StoreCall): Error | undefined {
+  const cause = engine?.log?.ended.reason as StoreFailure | undefined;
+  if (cause?.kind !== "outdated" || !call.changes || !call.isRepeatable()) return undefined;
+  return failure("store_unavailable", cause.message, { cause, outcomeUnknown: true });
 }
 
 function isInline(route: Route): route is InlineEngine {
