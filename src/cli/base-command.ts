@@ -2,7 +2,9 @@
 import type { Interfaces } from "@oclif/core";
 import { parse } from "@oclif/core/parser";
 import { printJson } from "../api/json-text.ts";
+import { UsageError } from "../api/usage-error.ts";
 import { parseSwitch } from "../platform/values.ts";
+import { isWindows, notOnWindows } from "../platform/windows.ts";
 import { refuseBytes } from "../runner/process/raw-bytes.ts";
 import { interruption } from "../runner/process/signals.ts";
 import { noteEnvFile } from "./connection/config-file.ts";
@@ -158,6 +160,10 @@ export abstract class BaseCommand {
     try {
       // For `run` and `work`, the arguments after `--` belong to the child and reach it unchanged.
       const startsProgram = this.context.id === "run" || this.context.id === "work";
+      if (startsProgram && isWindows()) {
+        const reason = "lockd cannot stop a command that has lost its lease";
+        throw new UsageError(notOnWindows(`lockd ${this.context.id}`, reason));
+      }
       refuseBytes(startsProgram ? ownWords(this.argv) : this.argv);
       const { baseFlags, flags, args } = this.constructor as typeof BaseCommand;
       const hasSettings = "listen-proto" in flags;

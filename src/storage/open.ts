@@ -16,7 +16,7 @@ import { refuseUnreadable, type Store, StoreFailure, type WriteBatch } from "../
 import type { Cipher } from "../ports/store-encryption.ts";
 import { kindHeldIn } from "./disk/directory-layout.ts";
 import type { Standby } from "./standby.ts";
-import { locationOf, type StoreLocation, wantsLog } from "./store-location.ts";
+import { locationOf, type StoreLocation, wantsConversion } from "./store-location.ts";
 import { checkMarkers, openMarked } from "./store-markers.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
@@ -191,7 +191,7 @@ export async function prepareLocation(
 ): Promise<StoreLocation> {
   const location = await locationOf(url);
   const parsed = parseStoreUrl(url);
-  if (location.kind !== "sqlite" || parsed.kind !== "disk" || !(await wantsLog(parsed)))
+  if (location.kind !== "sqlite" || parsed.kind !== "disk" || !(await wantsConversion(parsed)))
     return location;
   // Below an absent mount, this database is not the store.
   await checkMarkers(location.directory);

@@ -3,6 +3,7 @@ import { failure } from "../api/errors.ts";
 import { KeyedMutex } from "../platform/bytes/keyed-mutex.ts";
 import { limitCallsIn, whileResponding } from "../platform/files/mount-calls.ts";
 import { exists } from "../platform/files/mount-files.ts";
+import { isWindows, notOnWindows } from "../platform/windows.ts";
 import { convertingDirectoryOf, kindHeldIn } from "./disk/directory-layout.ts";
 import { checkMarkers } from "./store-markers.ts";
 import { type DiskUrl, type LogUrl, parseStoreUrl, storeLabel } from "./store-url.ts";
@@ -33,6 +34,11 @@ export async function locationOf(text: string, limitMs?: number): Promise<StoreL
   }
   const kind = await inspect(directory, () => kindOf(text, url), limitMs);
   if (kind === "sqlite") return { kind, directory };
+  if (isWindows()) {
+    const what = `${directory}: a shared log in a directory`;
+    const detail = notOnWindows(what, "a directory cannot be synced");
+    throw failure("store_unusable", `${detail}, a local drive without ?shared=1, or a server`);
+  }
   limitCallsIn(directory, { isLog: true });
   return { kind, url };
 }
@@ -57,8 +63,17 @@ async function refuseMisreadPercent(text: string, directory: string): Promise<vo
   throw failure("invalid_store", detail);
 }
 
+/** True if a server should convert the directory's SQLite store to a log. */
+export async function wantsConversion(url: DiskUrl): Promise<boolean> {
+  if (isWindows()) return false;
+  if (url.isShared !== undefined) return url.isShared;
+  const { kindAt } = await import("../platform/files/file-systems.ts");
+  const system = await kindAt(url.directory).catch(() => undefined);
+  return system?.isTolerated !== true && (await wantsLog(url));
+}
+
 /** True if the directory's store should be a log, whatever it is now. */
-export async function wantsLog({ directory, isShared }: DiskUrl): Promise<boolean> {
+async function wantsLog({ directory, isShared }: DiskUrl): Promise<boolean> {
   if (isShared !== undefined) return isShared;
   const { suitsLog } = await import("../platform/files/file-systems.ts");
   return await suitsLog(directory).catch(() => false);

@@ -17,6 +17,7 @@ import {
 import { wrongOption } from "../features/sql/platform/options.ts";
 import { isPostgresUrl } from "../platform/postgres-url.ts";
 import { shellWord, withoutSecrets } from "../platform/text.ts";
+import { isWindows } from "../platform/windows.ts";
 import { decoded, flagOf, type LogUrl, type Refuse, type StoreUrl } from "./url-parts.ts";
 
 export type { AzureUrl, DiskUrl, LogUrl, PostgresUrl, S3Url, StoreUrl } from "./url-parts.ts";
@@ -30,6 +31,7 @@ const examples =
 
 /** What to write instead of a text that is no store URL: the URL that was probably meant. */
 function adviceFor(label: string): string {
+  if (isWindows() && /^[a-z]:[\\/]/i.test(label)) return `for a directory, write disk://${label}`;
   const [, scheme, host = "", path = ""] = /^(?:(\w+):\/\/)?([^/]*)(.*)$/s.exec(label) ?? [];
   if (/^(file|sqlite)?$/i.test(scheme ?? "") && host === "" && path.length > 1) {
     return `for a directory, write ${shellWord(`disk://${path}`)}`;
@@ -123,12 +125,20 @@ export function parseStoreUrl(text: string): StoreUrl {
 
 /** `disk://a/b` means `/a/b`; relative paths are impossible. */
 function diskDirectory(rest: string, refuse: Refuse): string {
-  const text = decoded(rest, refuse);
+  const written = decoded(rest, refuse);
+  const text = isWindows() ? written.replaceAll("\\", "/") : written;
   const path = `/${text.replace(/^\/+/, "").replace(/\/+$/, "")}`;
   if (path === "/" || text.includes("\0"))
     throw refuse("name a directory, for example disk:///var/lib/lockd");
   if (path.split("/").some((part) => part === "." || part === "..")) {
     throw refuse('the path must not contain . or ..; write it whole, such as "disk://$PWD/store"');
   }
-  return path;
+  return isWindows() ? onDrive(text, path, refuse) : path;
+}
+
+/** Without a letter the system's drive is meant, because the current one differs among programs. */
+function onDrive(text: string, path: string, refuse: Refuse): string {
+  if (/^\/[a-z]:\//i.test(path)) return path.slice(1);
+  if (/^\/(?!\/)[^:]*$/.test(text)) return (process.env.SystemDrive ?? "") + path;
+  throw refuse("on Windows, name a directory on a local drive, for example disk:///C:/data/lockd");
 }

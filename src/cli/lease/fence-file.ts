@@ -22,6 +22,7 @@ import { heldByText } from "../../platform/files/lock-holder.ts";
 import { openPrivateLock } from "../../platform/files/private-database.ts";
 import { syncDirectory } from "../../platform/files/replace-file.ts";
 import { codeOf } from "../../platform/files/sqlite-failure.ts";
+import { note } from "../output/output.ts";
 
 const lockWaitMsMax = 10_000;
 
@@ -89,8 +90,12 @@ export async function checkFence(check: FenceCheck, now: Date): Promise<FenceRes
   try {
     const file = resolvedFile(check.file);
     const directory = path.dirname(file);
-    const reason = whyUnreliableForSqlite(directory, await fileSystemOf(directory));
-    if (reason !== undefined) throw failure("fence_unusable", reason);
+    const system = await fileSystemOf(directory);
+    const reason = whyUnreliableForSqlite(directory, system);
+    if (reason !== undefined) {
+      if (system.isTolerated !== true) throw failure("fence_unusable", reason);
+      note(`warning: ${reason}; a former holder on another machine may pass`);
+    }
     const fenceFile = `${file}.fence`;
     const db = openPrivateLock(fenceFile, { timeout: lockWaitMsMax });
     try {

@@ -1,14 +1,16 @@
 /**
  * What a directory's file system means for locks and durability: by its `statfs` type on Linux, and
- * where that is FUSE, by the name of the program behind it.
+ * where that is FUSE, by the name of the program behind it. On macOS the list of mounts decides,
+ * and on Windows the path.
  */
 
 import { statfsSync } from "node:fs";
 import path from "node:path";
 import { StoreFailure } from "../../ports/store.ts";
 import { otherLocks } from "../text.ts";
-import { existingAbove, link, rm, stat, statfs, writeFile } from "./mount-files.ts";
-import { readMountInfo } from "./mount-table.ts";
+import { isWindows } from "../windows.ts";
+import { existingAbove, link, realpath, rm, stat, statfs, writeFile } from "./mount-files.ts";
+import { mountAbove, readMacMounts, readMountInfo } from "./mount-table.ts";
 import { codeOf } from "./sqlite-failure.ts";
 
 type FileSystemTrait =
@@ -27,12 +29,17 @@ export interface FileSystem {
   readonly trait: FileSystemTrait;
   /** What goes wrong with a database there; undefined unless the trait is `network`. */
   readonly fault?: string | undefined;
+  /**
+   * True for a network file system that lockd 0.4.0 took for a disk. What it has stored there stays
+   * in use as it is, with a warning.
+   */
+  readonly isTolerated?: boolean;
   readonly freeBytes: number;
   /** undefined where the file system does not count them. */
   readonly freeFiles: number | undefined;
 }
 
-type FileSystemKind = Pick<FileSystem, "name" | "trait" | "fault">;
+type FileSystemKind = Pick<FileSystem, "name" | "trait" | "fault" | "isTolerated">;
 
 const remoteFault = "locks may be lost with the connection, and machines share no memory";
 const clusterFault = "machines share no memory, which SQLite needs between its processes";
@@ -41,6 +48,7 @@ const objectStoreFault = "it has no locks between machines, and uploads files wh
 const localLocksFault = "its locks hold on one machine only";
 
 const fuseType = 0x65735546;
+const dockerDesktopType = 0x6a656a63;
 
 /** `statfs` type -> name, trait and what goes wrong. */
 const knownTypes: ReadonlyMap<number, readonly [string, FileSystemTrait, string?]> = new Map([
@@ -89,11 +97,35 @@ export async function fileSystemOf(directory: string): Promise<FileSystem> {
 }
 
 async function kindOf(directory: string, signed: number): Promise<FileSystemKind> {
+  if (process.platform === "darwin") return await kindOnMac(directory, signed);
+  if (isWindows()) return await kindOnWindows(directory);
   // The type is an unsigned 32-bit word that some systems report as signed.
   const type = signed >>> 0;
   if (type === fuseType) return classifyFuseMount(readMountInfo(), (await stat(directory)).dev);
+  if (type === dockerDesktopType) return tolerated("a share of Docker Desktop", hostShareFault);
   const [name, trait, fault] = knownTypes.get(type) ?? [`type 0x${type.toString(16)}`, "local"];
   return { name, trait, fault };
+}
+
+function tolerated(name: string, fault: string): FileSystemKind {
+  return { name, trait: "network", fault, isTolerated: true };
+}
+
+/** macOS numbers its types as it loads them, so only the root's is known without a process. */
+async function kindOnMac(directory: string, type: number): Promise<FileSystemKind> {
+  if (type === (await statfs("/")).type) return { name: "apfs", trait: "local" };
+  const mount = mountAbove(await readMacMounts().catch(() => []), await realpath(directory));
+  if (mount === undefined) return { name: "an unknown file system", trait: "fuse" };
+  const { type: name, options } = mount;
+  if (name.includes("fuse")) return { name, trait: "fuse" };
+  if (/virtio/i.test(name)) return tolerated(name, hostShareFault);
+  return options.includes("local") ? { name, trait: "local" } : tolerated(name, remoteFault);
+}
+
+/** The real path of a mapped drive names its server. */
+async function kindOnWindows(directory: string): Promise<FileSystemKind> {
+  const isShare = (await realpath(directory)).startsWith("\\\\");
+  return isShare ? tolerated("a network drive", remoteFault) : { name: "a drive", trait: "local" };
 }
 
 /** Classifies the FUSE mount of a device number in `mountinfo`; exported for its test. */
@@ -105,6 +137,7 @@ export function classifyFuseMount(mounts: string, device: number): FileSystemKin
   // in the source if the type is plain `fuse`.
   const [type = "", source = ""] = (line.split(" - ")[1] ?? "").split(" ");
   const program = type === "fuse" ? source : type.replace(/^fuse\./, "");
+  if (program === "virtiofs") return tolerated(program, hostShareFault);
   const found = fusePrograms.find(([pattern]) => pattern.test(program.toLowerCase()));
   const [, trait, fault] = found ?? [undefined, "fuse" as const];
   return { name: program === "" ? "FUSE" : `${program} (FUSE)`, trait, fault };
@@ -184,6 +217,12 @@ export function requireFreeSpace(file: string, bytes: number): void {
   if (hasFreeSpace(file, bytes)) return;
   const mebibytes = bytes / 1024 / 1024;
   throw new StoreFailure("full", `${path.dirname(file)}: less than ${mebibytes} MiB are free`);
+}
+
+/** How to get a SQLite store off a network file system. */
+export function conversionAdvice({ isTolerated }: FileSystemKind): string {
+  const option = isTolerated === true ? " with ?shared=1 in its URL" : "";
+  return `start lockd serve on it once${option}, which makes it a shared log`;
 }
 
 export const failingLocksReason = "file locks fail here, even on a new file";

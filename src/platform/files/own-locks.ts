@@ -7,6 +7,7 @@ import { closeSync, fstatSync, openSync, readdirSync, readSync, rmSync, statSync
 import path from "node:path";
 import Database from "better-sqlite3";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { isWindows } from "../windows.ts";
 
 /** A lock that SQLite keeps for a long time, and so never takes a second time. */
 export interface FileLock {
@@ -59,6 +60,8 @@ export function isListed(lock: FileLock): boolean {
 
 /** This process's descriptors of a file; undefined where they cannot be listed. */
 export function descriptorsOf(file: string): number[] | undefined {
+  // Windows has no such list, and its locks belong to a handle, which nothing else can close.
+  if (isWindows()) return undefined;
   const list = process.platform === "linux" ? "/proc/self/fd" : "/dev/fd";
   const wanted = orUndefined(() => statSync(file));
   const isWanted = (fd: number): boolean => {

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { isWindows } from "../windows.ts";
 import { knownConfigDirectory } from "./home-directory.ts";
 import { withFile } from "./mount-files.ts";
 
@@ -129,6 +130,8 @@ export async function writing<T>(file: string, step: () => T | Promise<T>): Prom
 
 /** Makes a rename or a new file in the directory durable. */
 export async function syncDirectory(directory: string): Promise<void> {
+  // Windows refuses. NTFS logs changes of names in order, and the commit's sync writes that log.
+  if (isWindows()) return;
   await withFile(directory, "r", (handle) => handle.sync());
 }
 

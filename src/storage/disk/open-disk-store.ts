@@ -20,6 +20,7 @@ import {
   retryWhileBusy,
   storeFailureOf,
 } from "../../platform/files/sqlite-failure.ts";
+import { isWindows, notOnWindows } from "../../platform/windows.ts";
 import type { PersistentStore, PersistentStoreOptions } from "../../ports/persistent-store.ts";
 import { StoreFailure } from "../../ports/store.ts";
 import { ContentFiles } from "./content-files.ts";
@@ -47,6 +48,10 @@ type OpenDiskOptions = PersistentStoreOptions & { readonly directory: string };
  */
 export async function openDiskStore(options: OpenDiskOptions): Promise<PersistentStore> {
   const { directory } = options;
+  if (options.accessMode === "exclusive" && isWindows()) {
+    const what = "the journal of a server, a restore or an encryption";
+    throw failure("store_unusable", notOnWindows(what, "its writes would not be synced"));
+  }
   try {
     const exists = existsSync(path.join(directory, createdFileName));
     const encryptionMetadata = exists ? undefined : await options.initialMetadata?.();

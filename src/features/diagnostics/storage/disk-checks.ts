@@ -9,6 +9,7 @@ import Database from "better-sqlite3";
 import { lockHolderAdvice } from "../../../api/lock-holder-advice.ts";
 import {
   brokenLocksAdvice,
+  conversionAdvice,
   failingLocksReason,
   fileSystemOf,
   freeBytesMin,
@@ -41,10 +42,6 @@ import {
 
 /** A larger difference between the file system's clock and ours is reported. */
 const clockSkewMs = 2_000;
-
-const advice =
-  "start lockd serve on it once, which makes it a shared log, or use a local disk; " +
-  `but ${otherLocks}`;
 
 /** If one of these fails, the checks that write are skipped. */
 const prerequisites = new Set(["RootExists", "RootWritable"]);
@@ -128,6 +125,7 @@ async function fsyncSupport(probe: string): Promise<undefined> {
 async function networkFileSystem(directory: string): Promise<string> {
   const system = await fileSystemOf(directory);
   const reason = whyUnreliableForSqlite(directory, system);
+  const advice = `${conversionAdvice(system)}, or use a local disk; but ${otherLocks}`;
   if (reason !== undefined) throw new Error(`${reason}; ${advice}`);
   return system.trait === "fuse"
     ? `${system.name} is not known here; the other checks tell whether its locks hold`

@@ -14,7 +14,11 @@ import { lostPayloadLines } from "../../../../cli/queue/queue-output.ts";
 import { clockAdvice, storeClockProblem } from "../../../../cli/store/store-clock.ts";
 import { checkedQueues } from "../../../../client/queue/bulk-calls.ts";
 import type { StoreTarget } from "../../../../embedded/existing-store.ts";
-import type { FileSystem } from "../../../../platform/files/file-systems.ts";
+import {
+  conversionAdvice,
+  type FileSystem,
+  fileSystemOf,
+} from "../../../../platform/files/file-systems.ts";
 import { whileResponding } from "../../../../platform/files/mount-calls.ts";
 import { otherLocks, shellWord, withoutSecrets } from "../../../../platform/text.ts";
 import type { EncryptionOptions } from "../../../../ports/encryption-options.ts";
@@ -65,7 +69,6 @@ export async function storeFindings(
     const fix = `correct the path, or name another --store; but ${otherLocks}`;
     return [failFinding("store", `${directory} is not a directory`, fix)];
   }
-  const { fileSystemOf } = await import("../../../../platform/files/file-systems.ts");
   const system = await fileSystemOf(directory);
   const ofDisk = [fileSystemFinding(directory, system), await measuredSpace(directory, system)];
   const denied = await deniedFinding(directory);
@@ -102,7 +105,6 @@ export async function vanishedFinding(storeUrl: string): Promise<Finding | undef
 
 /** Checks the directory that holds a shared log, but not the log itself. */
 export async function logDirectoryFindings(directory: string): Promise<Finding[]> {
-  const { fileSystemOf } = await import("../../../../platform/files/file-systems.ts");
   const system = await fileSystemOf(directory);
   return [
     system.trait === "network"
@@ -131,11 +133,12 @@ export async function missingDirectoryFinding(directory: string): Promise<Findin
   }
 }
 
-export function fileSystemFinding(directory: string, { name, trait }: FileSystem): Finding {
+export function fileSystemFinding(directory: string, system: FileSystem): Finding {
+  const { name, trait } = system;
   const what = "file system";
   if (trait === "network") {
     const text = `${directory} is on ${name}, whose locks cannot carry a database`;
-    return failFinding(what, text, "start lockd serve on it once, which makes it a shared log");
+    return failFinding(what, text, conversionAdvice(system));
   }
   if (trait === "memory") {
     const text = `${directory} is on ${name}: gone with the next restart, and tokens start anew`;
