@@ -1,0 +1,25 @@
+/** The workflows for GitHub, as far as they can be checked without GitHub. */
+import { execFileSync, spawnSync } from "node:child_process";
+import { globSync, readFileSync } from "node:fs";
+import path from "node:path";
+import { expect, test } from "vitest";
+import { serviceScript, servicesHome } from "../support/services.ts";
+
+const root = path.join(import.meta.dirname, "../..");
+const read = (file: string): string => readFileSync(path.join(root, file), "utf8");
+
+test("actionlint accepts the workflows, and refuses a broken one", () => {
+  execFileSync(serviceScript, ["install", "actionlint"]);
+  const actionlint = path.join(servicesHome, "actionlint/bin/actionlint");
+  const options = { cwd: root, encoding: "utf8" } as const;
+  const files = globSync(".github/workflows/*.yml", { cwd: root });
+  expect(files).toHaveLength(3);
+  expect(spawnSync(actionlint, files, options)).toMatchObject({ status: 0, stdout: "" });
+  const input = read(".github/workflows/test.yml").replace("needs: pack", "needs: nothing");
+  expect(spawnSync(actionlint, ["-"], { ...options, input })).toMatchObject({ status: 1 });
+});
+
+test("the workflow runs the README's test command", () => {
+  const [, command] = /<!-- test-command -->\n```sh\n(.+)\n/.exec(read("README.md")) ?? [];
+  expect(read(".github/workflows/test.yml")).toContain(`- run: ${command}\n`);
+});
