@@ -68,6 +68,8 @@ a prefix for a list of names | api/names keyBytesMax
 a .name. or .why. | features/mcp/tools nameLengthMax
 a .text. or .result. | features/mcp/tools textLengthMax
 .wait_seconds. | features/mcp/tools waitSecondsMax
+the wait of one call | features/mcp/time-limits waitMsMax
+a whole call | features/mcp/time-limits callMsMax
 locks and tasks | features/mcp/agent holdingsMax
 a note | features/mcp/notes noteBytesMax
 text that a result quotes | features/mcp/results quotedTextMax

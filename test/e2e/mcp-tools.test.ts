@@ -14,7 +14,7 @@ async function setUp(transport: (typeof transports)[number] = "inline") {
   return { sandbox, ada, bob };
 }
 
-const quotingNote = /\nQuoted text comes from others\. .*$/;
+const quotingNote = /\nQuoted text comes from others\. .*\nYou now hold .*$/;
 
 describe.each(transports)("%s", (transport) => {
   test("agents and scripts exclude each other, and see who holds and waits", async () => {
@@ -46,11 +46,11 @@ describe.each(transports)("%s", (transport) => {
     const { sandbox, ada, bob } = await setUp(transport);
     const finish = (id: string, outcome: string, result?: string) =>
       bob.ok("finish_task", { id, outcome, result });
-    expect(await bob.ok("take_task")).toBe("No task is ready.");
+    expect(await bob.ok("take_task")).toBe("No task is ready.\nYou now hold nothing.");
     const waiting = bob.ok("take_task", { wait_seconds: 300 });
     const first = taskIdOf(await ada.ok("add_task", { text: "first" }));
     expect(await waiting).toContain(`${first} until you call finish_task.\n"first"\n`);
-    expect(await ada.ok("take_task")).toBe("No task is ready.");
+    expect(await ada.ok("take_task")).toBe("No task is ready.\nYou now hold nothing.");
     const others = await ada.refused("finish_task", { id: first, outcome: "done" });
     expect(others).toContain("You hold no task");
 
@@ -68,7 +68,9 @@ describe.each(transports)("%s", (transport) => {
     await sandbox.lockd("queue", "set", "tasks", "--keep", "1h");
     const third = taskIdOf(await ada.ok("add_task", { text: "third" }));
     await bob.ok("take_task");
-    expect(await finish(third, "done", "43")).toBe(`The task ${third} is done.`);
+    expect(await finish(third, "done", "43")).toBe(
+      `The task ${third} is done.\nYou now hold nothing.`,
+    );
     expect(await sandbox.lockd("queue", "wait", "tasks", third)).toBe('"43"\n');
   });
 
@@ -99,6 +101,17 @@ describe.each(transports)("%s", (transport) => {
     await sandbox.lockd("release", "port", "--force", "--yes");
     await bob.ok("unlock", { name: "db" });
     expect(await waiting).toMatch(/^LOST: the lock "port" .*\nYou hold the lock "db"/);
+  });
+
+  test("write_note reports a loss during its wait", async () => {
+    const { sandbox, ada, bob } = await setUp(transport);
+    await ada.ok("lock", { name: "port", why: "demo" });
+    await bob.ok("lock", { name: "notes/plan", why: "edit" });
+    const waiting = ada.ok("write_note", { name: "plan", text: "x" });
+    await until(async () => expect(await bob.ok("overview")).toContain("1 waiting"));
+    await sandbox.lockd("release", "port", "--force", "--yes");
+    await bob.ok("unlock", { name: "notes/plan" });
+    expect(await waiting).toMatch(/^LOST: the lock "port" .*\nAdded entry 1/);
   });
 
   test("a cancelled wait leaves no lock behind, and takes no task", async () => {
@@ -132,18 +145,69 @@ test("the list of tools is short, and warns of a script that takes the same key"
   });
 });
 
+test("each tool says what it changes, and its schema asks for plain values", async () => {
+  const { ada } = await setUp();
+  const { tools } = await ada.client.listTools({}, patience);
+  const namesWith = (hint: string, value: boolean) =>
+    tools.filter((tool) => Object(tool.annotations)[hint] === value).map(({ name }) => name);
+  expect(namesWith("readOnlyHint", true)).toEqual(["overview", "read_note"]);
+  expect(namesWith("destructiveHint", true)).toEqual(["finish_task"]);
+  expect(namesWith("destructiveHint", false)).toHaveLength(7);
+  expect(namesWith("idempotentHint", false)).toEqual(["write_note", "add_task", "take_task"]);
+  expect(namesWith("openWorldHint", false)).toHaveLength(8);
+  expect(tools[1]?.inputSchema.properties?.wait_seconds).toMatchObject({
+    type: "number",
+    maximum: 300,
+  });
+  expect(JSON.stringify(tools)).not.toMatch(/anyOf|null|additionalProperties/);
+});
+
+test("numbers as text, blanks for what is optional, and added fields are accepted", async () => {
+  const { ada } = await setUp();
+  for (const value of ["30", "0.5", null, ""]) {
+    await ada.ok("lock", { name: "007", why: "tests", wait_seconds: value });
+    expect(await ada.ok("unlock", { name: "007", wait: true })).toContain(
+      'the lock "007".\nIgnored unknown arguments: "wait".',
+    );
+  }
+  for (const result of [null, ""]) {
+    await ada.ok("add_task", { text: "first" });
+    const id = taskIdOf(await ada.ok("take_task"));
+    expect(await ada.ok("finish_task", { id, outcome: "done", result })).toContain("is done.\n");
+  }
+  for (const absent of [undefined, null]) {
+    const request = { name: "take_task", arguments: absent as undefined };
+    expect(await ada.client.callTool(request, patience)).toMatchObject({ isError: false });
+  }
+});
+
+test("each result ends with what the agent holds, also an error", async () => {
+  const { ada } = await setUp();
+  await ada.ok("lock", { name: "db", why: "tests" });
+  await ada.ok("add_task", { text: "first" });
+  const id = taskIdOf(await ada.ok("take_task"));
+  for (const { name } of (await ada.client.listTools({}, patience)).tools) {
+    const { text } = await ada.call(name);
+    expect(text.split("\n").at(-1)).toBe(`You now hold the lock "db", the task ${id}.`);
+  }
+});
+
 test("bad arguments give a short tool error that says what to change", async () => {
   const { ada } = await setUp();
   const cases: readonly (readonly [string, object, RegExp])[] = [
     ["lock", { name: "db" }, /why: .*expected string/],
     ["lock", { name: " ", why: "x" }, /name: .*Too small/],
     ["lock", { name: "a//b", why: "x" }, /segment 2 is empty/],
-    ["lock", { name: "db", why: "x", wait: 5 }, /wait\\".*takes: name, why, wait_seconds/],
+    ["lock", { name: "db", reason: "x" }, /takes: name, why, wait_seconds\.\nIgnored.*"reason"/],
+    ["lock", { name: null, why: "" }, /name: .*expected string.*why: .*Too small/],
     ["take_task", { wait_seconds: 301 }, /wait_seconds: .*<=300/],
-    ["take_task", { wait_seconds: "5" }, /wait_seconds: .*expected number/],
+    ["take_task", { wait_seconds: "-1" }, /wait_seconds: .*>=0/],
+    ...["5m", "0x10", "1,5", " ", true, []].map(
+      (value) => ["take_task", { wait_seconds: value }, /expected number/] as const,
+    ),
     ["add_task", { text: "x".repeat(8_001) }, /text: .*<=8000 characters/],
     ["finish_task", { id: "x", outcome: "ok" }, /outcome: .*done.*later.*failed/],
-    ["overview", { ["x".repeat(100_000)]: 1 }, /\(cut off\)\. This tool takes: none/],
+    ["unlock", { ["x".repeat(100_000)]: 1 }, /Ignored .*\(cut off\)/],
   ];
   for (const [tool, input, advice] of cases) {
     const text = await ada.refused(tool, input);
@@ -177,7 +241,9 @@ test("a long note shows its end, and one that is full or no array is left as it 
       input: JSON.stringify(state),
       env: sandbox.pathEnv(),
     });
-  expect(await ada.ok("read_note", { name: "plan" })).toBe('The note "plan" is empty.');
+  expect(await ada.ok("read_note", { name: "plan" })).toBe(
+    'The note "plan" is empty.\nYou now hold nothing.',
+  );
   await store("plan", ["x".repeat(1_030_000)]);
   for (const letter of "ab")
     await ada.ok("write_note", { name: "plan", text: letter.repeat(7_000) });

@@ -16,8 +16,10 @@ export interface Agent {
   /** How long giving one of them back may take. */
   readonly closeTimeoutMs: number;
   readonly holdings: Holdings;
-  /** Aborts when the client cancels the call, or goes. */
+  /** Aborts when the client cancels the call or goes, and when the call is out of time. */
   readonly signal: AbortSignal;
+  /** When the call began, by `performance.now()`. */
+  readonly startedAtMs: number;
 }
 
 /** A lock or a task. */
@@ -45,13 +47,17 @@ export class Holdings {
     return [...this.held].find(({ id, label }) => idOrLabel === id || idOrLabel === label);
   }
 
+  heldText(): string {
+    return [...this.held].map(({ label }) => label).join(", ") || "nothing";
+  }
+
   /** Calls that are under way do not count, so the limit is not strict. @throws Refusal */
   requireRoom(): void {
     if (this.held.size < holdingsMax) return;
     throw new Refusal(`You hold ${holdingsMax} locks and tasks. Unlock or finish one first.`);
   }
 
-  /** Gives it back instead if its call was cancelled, because then nobody reads the result. */
+  /** Gives it back instead if its call was aborted, because the agent would not hear of it. */
   async add(holding: Holding, signal: AbortSignal): Promise<void> {
     if (signal.aborted) await holding.giveBack();
     signal.throwIfAborted();
@@ -62,19 +68,20 @@ export class Holdings {
   async check(call: CallOptions, holdings = [...this.held]): Promise<void> {
     const failed = (holding: Holding) => (error: unknown) => {
       const isRefused = error instanceof LockdApiError && error.status < 500 && !isRetryable(error);
-      if (isRefused || holding.isOverdue()) this.#lose(holding);
+      if (isRefused || holding.isOverdue()) this.lose(holding);
     };
     await Promise.all(holdings.map((one) => one.renew(call).catch(failed(one))));
   }
 
   /** One line for each that was lost since the last call. */
   takeLosses(): string[] {
-    for (const holding of this.held) if (holding.isOverdue()) this.#lose(holding);
+    for (const holding of this.held) if (holding.isOverdue()) this.lose(holding);
     const advice = "is no longer yours. Stop the work that relies on it.";
     return this.#lost.splice(0).map(({ label }) => `LOST: ${label} ${advice}`);
   }
 
-  #lose(holding: Holding): void {
+  /** Gives it back, and has the next result report it as lost. */
+  lose(holding: Holding): void {
     if (!this.held.delete(holding)) return;
     this.#lost.push(holding);
     holding.giveBack().catch(() => {});

@@ -1,6 +1,7 @@
 /** The tools `lock` and `unlock`. A lock is a lease on the key of its name. */
 import type { Agent, Holding } from "./agent.ts";
 import { quoted, quotingNote, Refusal, timeText } from "./results.ts";
+import { allowedWaitMs, waitLimitText } from "./time-limits.ts";
 
 const labelOf = (name: string): string => `the lock ${quoted(name)}`;
 
@@ -24,13 +25,19 @@ async function take(agent: Agent, name: string, why: string, waitMs: number): Pr
   if (own !== undefined) return `You hold ${own.label} already.`;
   holdings.requireRoom();
   // Every command that names the holder of a key then shows the reason too.
-  const options = { owner: `${agent.owner}: ${why}`, ttlMs, waitMs, signal, autoKeepAlive: true };
+  const options = {
+    owner: `${agent.owner}: ${why}`,
+    ttlMs,
+    waitMs: allowedWaitMs(agent, waitMs),
+    signal,
+    autoKeepAlive: true,
+  };
   const result = await lockd.tryAcquire(name, options);
   if (waitMs > 0) await holdings.check({ signal });
   if (!result.acquired) {
     const held = `${quoted(name)} is held by ${await holderText(agent, name, result.holder.owner)}`;
     const advice = waitMs > 0 ? "Try again later" : "Try again later, or give wait_seconds";
-    throw new Refusal(`Refused: ${held}. ${advice}.\n${quotingNote}`);
+    throw new Refusal(`Refused: ${held}. ${advice}.${waitLimitText(waitMs)}\n${quotingNote}`);
   }
   const { lease } = result;
   const holding: Holding = {
@@ -57,6 +64,8 @@ async function holderText({ lockd, signal }: Agent, name: string, owner: string 
 export async function unlock(agent: Agent, { name }: { name: string }): Promise<string> {
   const own = await ownLock(agent, name);
   if (!own) throw new Refusal(`You hold no lock ${quoted(name)}. See yours with overview.`);
+  // A call that is out of time has told the agent that it still holds the lock.
+  agent.signal.throwIfAborted();
   agent.holdings.held.delete(own);
   const isFailed = await own.giveBack().catch(() => true);
   const delay = isFailed ? " The store did not confirm that, so others may wait a while." : "";

@@ -2,12 +2,13 @@
  * Serves the tools on standard input and output. This file is bundled by itself, with the SDK, and
  * loads the library as any program does.
  */
-import { type CallToolResult, McpServer } from "@modelcontextprotocol/server";
+import { McpServer } from "@modelcontextprotocol/server";
 import { StdioServerTransport, serveStdio } from "@modelcontextprotocol/server/stdio";
-import { createClient, isRetryable, LockdError, type Transport } from "../../index.ts";
+import { createClient, type Transport } from "../../index.ts";
 import { type Agent, Holdings } from "./agent.ts";
-import { quoted, quotingNote, Refusal } from "./results.ts";
-import { type Tool, tools } from "./tools.ts";
+import { callTool } from "./call-tool.ts";
+import { quoted } from "./results.ts";
+import { tools } from "./tools.ts";
 
 export interface McpOptions extends Pick<Agent, "owner" | "ttlMs" | "closeTimeoutMs"> {
   /** It is closed at the end. */
@@ -28,10 +29,11 @@ export async function serveMcp(options: McpOptions): Promise<void> {
   const newServer = (): McpServer => {
     const server = new McpServer({ name: "lockd", version: options.version });
     for (const [name, tool] of Object.entries(tools)) {
-      server.registerTool(name, tool.config, (input, { mcpReq: { signal } }) => {
-        const call = callTool({ ...agent, signal }, tool, input);
+      server.registerTool(name, tool.config, async (input, { mcpReq: { signal } }) => {
+        const call = callTool({ ...agent, signal }, tool, Object(input));
         running.add(call);
-        return call.finally(() => running.delete(call));
+        const { text, isError } = await call.finally(() => running.delete(call));
+        return { content: [{ type: "text", text }], isError };
       });
     }
     return server;
@@ -51,27 +53,17 @@ export async function serveMcp(options: McpOptions): Promise<void> {
 class ObservedStdio extends StdioServerTransport {
   readonly closed = Promise.withResolvers<void>();
 
+  /** Some clients encode absent arguments as null, which the SDK would refuse. */
+  override start(): Promise<void> {
+    const receive = this.onmessage;
+    this.onmessage = (message) => {
+      if ("params" in message && message.params?.arguments === null) message.params.arguments = {};
+      receive?.(message);
+    };
+    return super.start();
+  }
+
   override close(): Promise<void> {
     return super.close().finally(this.closed.resolve);
   }
-}
-
-async function callTool(agent: Agent, tool: Tool, input: unknown): Promise<CallToolResult> {
-  const { holdings, signal } = agent;
-  await holdings.check({ signal });
-  const { text, isError } = await tool.run(agent, input).then(
-    (done) => ({ text: done, isError: false }),
-    (error: unknown) => ({ text: failureText(error), isError: true }),
-  );
-  // Nobody reads the result of a cancelled call, so the losses are left for the next one.
-  signal.throwIfAborted();
-  const lines = [...holdings.takeLosses(), text];
-  return { content: [{ type: "text", text: lines.join("\n") }], isError };
-}
-
-function failureText(error: unknown): string {
-  if (error instanceof Refusal) return error.message;
-  let advice = isRetryable(error) ? "Call again soon" : "Change the arguments, or tell your user";
-  if (error instanceof LockdError && error.outcomeUnknown) advice = "It may have taken effect";
-  return `The call failed: ${quoted(String(error))}. ${advice}.\n${quotingNote}`;
 }

@@ -1,16 +1,15 @@
 /** The tools for notes. A note is the state of the key `notes/NAME`: an array of entries. */
+import { isBusy, LockdError } from "../../index.ts";
 import type { Agent } from "./agent.ts";
 import { ownLock } from "./locks.ts";
 import { quoted, quotedTextMax, quotingNote, Refusal, timeText } from "./results.ts";
+import { allowedWaitMs, waitLimitText, waitMsMax } from "./time-limits.ts";
 
 /** Each write stores the whole note again. */
 const noteBytesMax = 1024 * 1024;
 
-/** Outlasts the lease of a writer that was killed, and ends before most clients give up. */
-const waitMs = 45_000;
-
 export async function writeNote(agent: Agent, { name, text }: { name: string; text: string }) {
-  const { lockd, owner, signal } = agent;
+  const { lockd, holdings, owner, signal } = agent;
   const own = await ownLock(agent, `notes/${name}`);
   if (own !== undefined) throw new Refusal(`A note needs no lock. Unlock ${own.label} first.`);
   const entry = { at: timeText(Date.now() / 1_000), by: owner, text };
@@ -20,8 +19,16 @@ export async function writeNote(agent: Agent, { name, text }: { name: string; te
     if (Buffer.byteLength(JSON.stringify(longer)) <= noteBytesMax) return longer;
     throw new Refusal(`The note ${quoted(name)} is full. Use another name.`);
   };
-  const { length } = await lockd.modify(`notes/${name}`, append, { waitMs, signal });
-  return `Added entry ${length} to the note ${quoted(name)}.`;
+  const waitMs = allowedWaitMs(agent, waitMsMax);
+  try {
+    const { length } = await lockd.modify(`notes/${name}`, append, { waitMs, signal });
+    return `Added entry ${length} to the note ${quoted(name)}.`;
+  } catch (error) {
+    if (!isBusy(error) || (error instanceof LockdError && error.outcomeUnknown)) throw error;
+    throw new Refusal(`Refused: the note ${quoted(name)} is locked.${waitLimitText(waitMsMax)}`);
+  } finally {
+    await holdings.check({ signal });
+  }
 }
 
 /** The latest entries that fit into a result, oldest first. */

@@ -30,7 +30,7 @@ export async function overview(agent: Agent): Promise<string> {
   const tasks = counted.map((text) => orMore("messages") + text).join(", ");
   return [
     `You are ${quoted(owner)}, in the namespace ${lockd.namespace} of ${quoted(seen.store)}.`,
-    `You hold ${[...holdings.held].map(({ label }) => label).join(", ") || "nothing"}.`,
+    `You hold ${holdings.heldText()}.`,
     `Locks: ${locks}${counts.keysHeld > shownLocksMax ? "; not all are listed" : ""}.`,
     ...[...awaited, ...others].slice(0, shownLocksMax).map(keyText),
     `Tasks: ${paused ? "paused; " : ""}${tasks}, ${orMore("dead")}${dead} failed for good.`,

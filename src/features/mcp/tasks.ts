@@ -2,6 +2,7 @@
 import type { QueueMessage, QueueSummary } from "../../index.ts";
 import type { Agent, Holding } from "./agent.ts";
 import { quoted, quotedTextMax, quotingNote, Refusal } from "./results.ts";
+import { allowedWaitMs, unlessAborted, waitLimitText } from "./time-limits.ts";
 
 const taskQueue = "tasks";
 
@@ -14,11 +15,19 @@ export async function addTask({ lockd, signal }: Agent, { text }: { text: string
 export async function takeTask(agent: Agent, waitMs: number): Promise<string> {
   const { lockd, holdings, owner, ttlMs: visibilityMs, signal } = agent;
   holdings.requireRoom();
-  const message = await lockd.dequeue(taskQueue, { owner, visibilityMs, waitMs, signal });
-  const text = message && quoted(await beginningOf(message), quotedTextMax);
+  const options = { owner, visibilityMs, waitMs: allowedWaitMs(agent, waitMs), signal };
+  const message = await lockd.dequeue(taskQueue, options);
   const task = message && renewedTask(message, agent);
-  if (waitMs > 0) await holdings.check({ signal });
-  if (task === null) return "No task is ready.";
+  let text: string | null;
+  try {
+    text = message && quoted(await unlessAborted(beginningOf(message), signal), quotedTextMax);
+  } catch (error) {
+    await task?.giveBack().catch(() => {});
+    throw error;
+  } finally {
+    if (waitMs > 0) await holdings.check({ signal });
+  }
+  if (task === null) return `No task is ready.${waitLimitText(waitMs)}`;
   await holdings.add(task, signal);
   const again = message?.attempts === 1 ? "" : " It was taken before, and may be partly done.";
   return `You hold ${task.label} until you call finish_task.${again}\n${text}\n${quotingNote}`;
@@ -69,6 +78,7 @@ export async function finishTask(agent: Agent, id: string, outcome: Outcome, res
   const isDropped = result !== undefined && outcome !== "failed" && keepMs === undefined;
   const task = agent.holdings.find(id);
   if (!task?.message) throw new Refusal(`You hold no task ${quoted(id)}. See yours with overview.`);
+  agent.signal.throwIfAborted();
   agent.holdings.held.delete(task);
   try {
     if (outcome === "done") await task.message.ack({ result });
@@ -76,6 +86,8 @@ export async function finishTask(agent: Agent, id: string, outcome: Outcome, res
   } catch (error) {
     // The agent can call again, unless the next check finds the task lost.
     agent.holdings.held.add(task);
+    // A call that is out of time has told the agent that it no longer holds the task.
+    if (agent.signal.aborted) agent.holdings.lose(task);
     throw error;
   }
   const dropped = isDropped ? " Its result was NOT stored: write it to a note instead." : "";

@@ -12,7 +12,7 @@ async function cancelledAfter(method: "tryAcquire" | "dequeue"): Promise<Agent> 
   const cancel = new AbortController();
   const original = lockd[method].bind(lockd) as (...args: unknown[]) => Promise<unknown>;
   const cancelling = (...args: unknown[]) => original(...args).finally(() => cancel.abort());
-  const times = { ttlMs: 600_000, closeTimeoutMs: 600_000 };
+  const times = { ttlMs: 600_000, closeTimeoutMs: 600_000, startedAtMs: performance.now() };
   const changed: Lockd = Object.assign(lockd, { [method]: cancelling });
   return {
     lockd: changed,

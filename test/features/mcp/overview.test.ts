@@ -17,7 +17,7 @@ test.for([
     vi.spyOn(lockd.queues, "list").mockImplementation(async function* () {
       for (const summary of listed) yield { ...summary, atLeast: [kind] };
     });
-    const times = { ttlMs: 600_000, closeTimeoutMs: 600_000 };
+    const times = { ttlMs: 600_000, closeTimeoutMs: 600_000, startedAtMs: performance.now() };
     const agent = { lockd, owner: "ada", holdings: new Holdings(), signal, ...times };
     expect(await overview(agent)).toContain(`Tasks: ${text}.`);
   },
