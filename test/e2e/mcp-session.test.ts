@@ -1,5 +1,6 @@
 /** How `lockd mcp` begins and ends, and what becomes of its agent's locks and tasks. */
 import { expect, onTestFinished, test } from "vitest";
+import { TcpProxy } from "../support/tcp-proxy.ts";
 import { until, withGrowingTime } from "../support/until.ts";
 import { startAgent, type TestAgent, taskIdOf } from "./mcp-agent.ts";
 import { Sandbox } from "./sandbox.ts";
@@ -117,6 +118,23 @@ test("while the server is away, calls fail, and leases count as lost when they e
   expect(await ada.refused("overview")).toMatch(/The call failed: .* Call again soon\./);
   ada.child.stdin?.end();
   expect(await ada.ended).toMatchObject({ code: 0 });
+});
+
+test("a large task whose download is cut goes back at once", async () => {
+  const sandbox = newSandbox();
+  const proxy = await TcpProxy.before((await serve(sandbox)).url);
+  onTestFinished(() => proxy.close());
+  const ada = await startAgent(sandbox, ["-s", proxy.url]);
+  await sandbox.run(["enqueue", "tasks", "-f", "-"], { input: "x".repeat(300_000) });
+  proxy.decide = (_, chunk, client) => {
+    const payloadAt = chunk.indexOf("x".repeat(200));
+    if (payloadAt < 0) return undefined;
+    client.end(chunk.subarray(0, payloadAt + 100));
+    return "stall";
+  };
+  expect(await ada.refused("take_task")).toMatch(/Call again soon.*You now hold nothing/s);
+  proxy.decide = () => undefined;
+  expect(await ada.ok("take_task")).toContain("It was taken before");
 });
 
 test("the namespace is that of the flag, the environment or the server", async () => {

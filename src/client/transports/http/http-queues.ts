@@ -187,7 +187,13 @@ class StreamedCalls {
     );
     if (!(taken instanceof PairReader)) return taken;
     const isSingle = (request.pageSize ?? 1) <= 1 || request.withState === true;
-    const pairs = isSingle ? [await onlyPair(taken)] : await allPairs(taken);
+    const reading = isSingle ? onlyPair(taken).then((pair) => [pair]) : allPairs(taken);
+    const pairs = await reading.catch(async (error: unknown) => {
+      const meta = taken.unfinishedMeta;
+      // The delivery counts, or a payload that always breaks off would block its queue.
+      if (meta && !request.txnId) await this.#deferAll([deliveryInfoOf(meta)], "defer");
+      throw error;
+    });
     return pairs.flatMap((pair) =>
       pair === undefined ? [] : [{ ...deliveryInfoOf(pair.meta), payload: pair.payload }],
     );
@@ -276,12 +282,15 @@ class StreamedCalls {
   }
 
   /** Best effort: a message that cannot be returned is redelivered when its lease expires. */
-  async #deferAll(unread: readonly UnreadDelivery[]): Promise<void> {
+  async #deferAll(
+    unread: readonly UnreadDelivery[],
+    intent: "unseen" | "defer" = "unseen",
+  ): Promise<void> {
     const deferring = unread.map(async (delivery) => {
       const { state, correlationId } = delivery;
       const stateLease = { stateLeaseId: state?.leaseId, stateFencingToken: state?.fencingToken };
       await this.#plain.nack(
-        { ...delivery, ...stateLease, intent: "unseen" },
+        { ...delivery, ...stateLease, intent },
         { timeoutMs: giveBackMsMax, correlationId: correlationId || undefined },
       );
     });

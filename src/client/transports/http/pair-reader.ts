@@ -47,6 +47,8 @@ class ResponseMultipartReader extends MultipartReader {
  * announced length, so that a complete message never waits for the bytes that follow it.
  */
 export class PairReader {
+  /** The metadata of the pair that `next` is reading, or in whose payload it has failed. */
+  unfinishedMeta: Uint8Array | undefined;
   readonly #body: BodyOut;
   readonly #decoder: MultipartDecoder;
   readonly #parts: ResponseMultipartReader;
@@ -81,8 +83,10 @@ export class PairReader {
       const message = `a delivery's metadata are longer than ${deliveryMetaBytesMax} bytes`;
       throw new LockdProtocolError("protocol", message);
     }
+    this.unfinishedMeta = meta;
     expectPart(await this.#parts.next(), "payload");
     const payload = await this.#parts.collect(collectedPayloadBytesMax);
+    this.unfinishedMeta = undefined;
     if (payload.whole) return { meta, payload: payload.bytes };
     this.#open = new PartStream(this.#longPayload(payload.bytes));
     return { meta, payload: this.#open };
