@@ -220,14 +220,19 @@ export class StoreCaller {
     return result;
   }
 
-  async #attempt<T>(call: StoreCall, attempt: Attempt<T>): Promise<T> {
-    if (this.#closed !== undefined) throw closedError();
-    this.#linked ??= await this.#link();
+  #attempt<T>(call: StoreCall, attempt: Attempt<T>): Promise<T> {
+    if (this.#closed !== undefined) return Promise.reject(closedError());
+    if (this.#linked === undefined) {
+      return this.#link().then((linked) => {
+        this.#linked = linked;
+        return this.#attempt(call, attempt);
+      });
+    }
     const directory = this.#linked.logDirectory;
     const waitSeconds = directory === undefined ? undefined : this.#waitLeft(call);
-    if (directory === undefined || !waitSeconds) return await this.#route(call, attempt);
+    if (directory === undefined || !waitSeconds) return this.#route(call, attempt);
     const afterMs = Math.max(0, waitSeconds) * 1_000;
-    return await unlessHung({ clock: this.clock, directory, afterMs }, (hung) => {
+    return unlessHung({ clock: this.clock, directory, afterMs }, (hung) => {
       const options = { ...call.options, signal: anySignal(call.options.signal, hung) };
       return this.#route({ ...call, options }, attempt);
     });

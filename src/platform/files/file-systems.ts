@@ -137,7 +137,7 @@ export function classifyFuseMount(mounts: string, device: number): FileSystemKin
   // in the source if the type is plain `fuse`.
   const [type = "", source = ""] = (line.split(" - ")[1] ?? "").split(" ");
   const program = type === "fuse" ? source : type.replace(/^fuse\./, "");
-  if (program === "virtiofs") return tolerated(program, hostShareFault);
+  if (program === "virtiofs") return tolerated("virtiofs (FUSE)", hostShareFault);
   const found = fusePrograms.find(([pattern]) => pattern.test(program.toLowerCase()));
   const [, trait, fault] = found ?? [undefined, "fuse" as const];
   return { name: program === "" ? "FUSE" : `${program} (FUSE)`, trait, fault };

@@ -31,7 +31,7 @@ test.each([
   [8, 17, "fuseblk (FUSE)", "local"],
   [0, 300, "fuse-overlayfs (FUSE)", "container"],
   [0, 50, "myfs (FUSE)", "fuse"],
-  [0, 51, "virtiofs (FUSE)", "fuse"],
+  [0, 51, "virtiofs (FUSE)", "network"],
   [0, 99, "FUSE", "fuse"],
 ])("device %i:%i is %s, %s", (major, minor, name, trait) => {
   const found = classifyFuseMount(mounts, device(major, minor));
