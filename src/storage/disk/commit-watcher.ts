@@ -18,7 +18,7 @@ export class CommitWatcher {
   readonly #readVersion: () => number | undefined;
   readonly #changed: () => void;
   readonly #file: string;
-  #files: FSWatcher | undefined;
+  #files: readonly FSWatcher[] = [];
   #version: number | undefined;
   #hasEvent = false;
   #timer: NodeJS.Timeout;
@@ -35,25 +35,36 @@ export class CommitWatcher {
 
   close(): void {
     clearTimeout(this.#timer);
-    this.#files?.close();
+    this.#unwatchFiles();
   }
 
+  /**
+   * The directory reports a WAL that appears or is replaced, but on macOS no write to an open one.
+   * Watching a file opens it there, and closing it drops this process's locks on it. So never watch
+   * the database or its shared memory; the WAL has no locks.
+   */
   #watchFiles(): void {
-    const wal = `${path.basename(this.#file)}-wal`;
-    // Without events, as when the user's inotify limit is reached, the checks alone find a commit.
-    const files = orUndefined(() =>
-      watch(path.dirname(this.#file), { persistent: false }, (_event, name) => {
-        if (name === wal) this.#onEvent();
-      }),
-    );
-    this.#files = files?.on("error", () => files.close());
+    const wal = `${this.#file}-wal`;
+    this.#files = [path.dirname(wal), wal].flatMap((target) => {
+      // Without events, as at the user's inotify limit, the checks alone find a commit.
+      const watcher = orUndefined(() =>
+        watch(target, { persistent: false }, (_event, name) => {
+          if (target === wal || name === path.basename(wal)) this.#onEvent();
+        }),
+      );
+      return watcher?.on("error", () => watcher.close()) ?? [];
+    });
+  }
+
+  #unwatchFiles(): void {
+    for (const watcher of this.#files) watcher.close();
+    this.#files = [];
   }
 
   #onEvent(): void {
     if (this.#hasEvent) return;
     this.#hasEvent = true;
-    this.#files?.close();
-    this.#files = undefined;
+    this.#unwatchFiles();
     clearTimeout(this.#timer);
     this.#timer = this.#schedule(pauseMsMin);
   }
@@ -67,9 +78,9 @@ export class CommitWatcher {
     const hasChanged = version === undefined ? this.#hasEvent : version !== this.#version;
     this.#version = version;
     this.#hasEvent = false;
-    const isBusy = hasChanged && version !== undefined && this.#files === undefined;
+    const isBusy = hasChanged && version !== undefined && this.#files.length === 0;
     this.#timer = this.#schedule(isBusy ? pauseMsMin : Math.min(2 * pausedMs, pauseMsMax));
-    if (!isBusy && this.#files === undefined) this.#watchFiles();
+    if (!isBusy && this.#files.length === 0) this.#watchFiles();
     if (hasChanged) this.#changed();
   }
 }

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, linkSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
@@ -68,5 +68,22 @@ test("events are followed again after one has been reported", async () => {
   for (const count of [1, 2]) {
     writeWal();
     await until(() => changed.mock.calls.length >= count);
+  }
+});
+
+test("a write that the directory does not report is noticed, also in a replaced WAL", async () => {
+  const directory = newDirectory();
+  const { changed } = watching(directory, () => undefined);
+  for (const name of ["first", "replacement"]) {
+    // Linux reports a write through another link only for the file, as macOS does with any write.
+    const link = path.join(newDirectory(), name);
+    writeFileSync(link, "");
+    linkSync(link, path.join(directory, name));
+    changed.mockClear();
+    renameSync(path.join(directory, name), path.join(directory, "lockd.db-wal"));
+    await until(() => changed.mock.calls.length > 0);
+    changed.mockClear();
+    appendFileSync(link, "frames");
+    await until(() => changed.mock.calls.length > 0);
   }
 });
