@@ -53,7 +53,19 @@ describe.for(["empty", "with a store"])("a directory, %s", (content) => {
     expect(code).toBe(11);
     const refused = await serve(sandbox, store);
     expectRefusal(refused, "read-only file system");
-    if (query === "") expect(refused.stderr).toMatch(/make it writable.*has other locks/);
+    if (query === "") expect(refused.stderr).toMatch(/make \S+ writable.*has other locks/);
+  });
+
+  test("as a read-only home gets the advice to make ~/.lockd writable", async (context) => {
+    const { sandbox, directory, url } = setUp(context);
+    const unmount = mountTmpfs(directory, "size=64m") ?? context.skip("needs the right to mount");
+    context.onTestFinished(unmount);
+    if (content !== "empty") await createStore(sandbox, `${url}/.lockd/store`);
+    remountReadOnly(directory);
+    const env = { HOME: directory, LOCKD_CONFIG_DIR: undefined };
+    const refused = await sandbox.run(["run", "k", "--", "true"], { env });
+    expectRefusal(refused, "make ~/.lockd writable");
+    expect(refused.stderr).not.toMatch(/name another|set HOME/);
   });
 
   test.for(["fail", "do nothing"] as const)("whose locks %s is refused", async (fault, context) => {

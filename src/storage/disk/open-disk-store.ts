@@ -109,7 +109,7 @@ function openRows(options: Parameters<typeof SqliteRows.open>[0]): Promise<Sqlit
 
 function unusableError(directory: string, error: unknown): unknown {
   if (!(error instanceof StoreFailure)) return error;
-  const reason = (error.kind === "read_only" && whyDenied(directory)) || error.message;
+  const reason = error.kind === "read_only" ? whyDenied(directory, error.message) : error.message;
   const isDiskFull = error.kind === "full" && !/^E[MN]FILE/.test(codeOf(error.cause));
   const advice = isDiskFull ? "; its disk is full, so free some space there" : "";
   const detail = `${directory} cannot be used: ${reason}${advice}`;

@@ -3,6 +3,7 @@
 import { accessSync, constants, readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { homeDirectory } from "../../platform/files/home-directory.ts";
 import { existingAboveSync, makeDirectory } from "../../platform/files/make-directory.ts";
 import { existingAbove, statIfAble } from "../../platform/files/mount-files.ts";
 import { codeOf, failureOfFile } from "../../platform/files/sqlite-failure.ts";
@@ -57,20 +58,30 @@ export function deniedPart(directory: string) {
 /** The files and directories of a store that commands must be able to change. */
 const partName = /^((lockd|owner)\.db(-\w+)?|lockd\.sock|content|journal|index|shared-log)$/;
 
-/** The reason and a next step; undefined if permissions are not in the way. */
-export function whyDenied(directory: string): string | undefined {
+/** Never suggests another store: an agent in a sandbox would take it, and lock nobody out. */
+export function writableAdvice(directory: string): string {
+  const above = path.dirname(directory);
+  const home = homeDirectory(process.env);
+  const isDefault = home !== undefined && above === path.join(home, ".lockd");
+  const name = isDefault ? "~/.lockd" : directory;
+  return `make ${name} writable (in a sandbox, allow writes there), because ${otherLocks}`;
+}
+
+/** The reason and a next step. `reported` is the error, for where permissions show no reason. */
+export function whyDenied(directory: string, reported: string): string {
+  const advice = writableAdvice(directory);
   const denied = deniedPart(directory);
-  if (denied === undefined) return undefined;
+  // A sandbox may refuse a write that `access` allows.
+  if (denied === undefined) return `${reported}; if writes are refused, ${advice}`;
   const { file, found, isReadOnly } = denied;
-  const other = `name another store, or set HOME or LOCKD_CONFIG_DIR; but ${otherLocks}`;
-  if (isReadOnly) return `${file} is on a read-only file system; make it writable, or ${other}`;
+  if (isReadOnly) return `${file} is on a read-only file system; ${advice}`;
   const mode = `mode ${(found.mode & 0o7777).toString(8).padStart(4, "0")}`;
   const uid = process.geteuid?.();
-  if (found.uid === uid) return `permission denied: ${file} has ${mode}; change that, or ${other}`;
+  if (found.uid === uid) return `permission denied: ${file} has ${mode}; ${advice}`;
   const whose = `belongs to user id ${found.uid} (${mode}), and you are ${uid}`;
   const fact = `permission denied: ${file} ${whose}`;
   if (file.startsWith(directory)) return `${fact}; ${toShare}, or see \`lockd doctor\``;
   const isTyped = file === "/" && !directory.endsWith("/.lockd/store");
   const relative = isTyped ? "a disk:// path always begins at /; " : "";
-  return `${fact}; ${relative}get the right to write there, or ${other}`;
+  return `${fact}; ${relative}${advice}`;
 }

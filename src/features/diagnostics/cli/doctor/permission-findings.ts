@@ -7,20 +7,22 @@ import {
   okFinding,
   warnFinding,
 } from "../../../../cli/output/finding.ts";
-import { otherLocks, shellWord } from "../../../../platform/text.ts";
+import { shellWord } from "../../../../platform/text.ts";
 import { modeText, statOf } from "./config-findings.ts";
 
 const what = "permissions";
 
 /** Undefined if this user may change every part of the store. */
 export async function deniedFinding(directory: string): Promise<Finding | undefined> {
-  const { deniedPart } = await import("../../../../storage/disk/store-directory.ts");
+  const { deniedPart, writableAdvice } = await import(
+    "../../../../storage/disk/store-directory.ts"
+  );
   const denied = deniedPart(directory);
   const top = statOf(directory);
   if (denied === undefined || top === undefined) return undefined;
   const { file, found, isReadOnly } = denied;
   if (isReadOnly) {
-    const fix = `make it writable, or name another --store; but ${otherLocks}`;
+    const fix = writableAdvice(directory);
     return failFinding(what, `${file} is on a read-only file system`, fix);
   }
   const uid = process.geteuid?.();
