@@ -11,6 +11,7 @@ import { constants, fstatSync, openSync, readlinkSync, write, writeSync } from "
 import { type Readable, Writable } from "node:stream";
 import { exitCodes } from "../../api/error-registry.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { RelayedInput } from "../input/relayed-input.ts";
 
 /**
  * The capacity that any empty pipe or socket has, and how much of it even the shortest write may
@@ -36,7 +37,7 @@ export function leavePipesBlocking(): void {
   const usual = Object.getOwnPropertyDescriptor(process, "stdin")?.get;
   let input: unknown;
   const get = (): unknown => {
-    input ??= ownInput() ?? usual?.call(process);
+    input ??= ownInput() ?? usableInput(usual?.call(process));
     return input;
   };
   Object.defineProperty(process, "stdin", { get, configurable: true, enumerable: true });
@@ -54,6 +55,12 @@ function ownInput(): Readable | undefined {
   // Like Node's own stdin, it reads nothing until it has a consumer.
   const options = { fd, readable: true, writable: false, manualStart: true };
   return new (process.getBuiltinModule("node:net").Socket)(options);
+}
+
+/** Replaces the empty stream that Node.js gives for a socket whose kind it cannot find out. */
+function usableInput(usual: unknown): unknown {
+  if (orUndefined(() => fstatSync(0))?.isSocket() !== true) return usual;
+  return usual instanceof process.getBuiltinModule("node:net").Socket ? usual : new RelayedInput();
 }
 
 class SharedPipe extends Writable {
