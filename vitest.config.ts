@@ -35,7 +35,8 @@ function projectOf(file: string): string {
 /** The files that mostly wait for real leases come early and the shortest last: no core idles. */
 class ShortestLast extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const waiting = /\/(work|work-transaction|run-survivors|blocked-loop|\w+-set-ups)\.test/;
+    const waiting =
+      /\/(work|work-transaction|run-survivors|run-without-proc|blocked-loop|\w+-set-ups)\.test/;
     const rank = ({ moduleId, project }: TestSpecification): number => {
       if (project.name === "fast-shared") return 2;
       return waiting.test(moduleId) ? 0 : 1;

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { processTable } from "../../src/runner/process/process-tree.ts";
+import { processTable } from "../../src/runner/process/process-table.ts";
 import { lockdProgram } from "./children.ts";
 
 /** Megabytes (10^6 bytes) for each run. */

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { describe, expect, type TestContext, test } from "vitest";
-import { procEntry } from "../../src/runner/process/process-tree.ts";
+import { procEntry } from "../../src/runner/process/process-table.ts";
 import { needsProgram } from "../support/needs.ts";
 import { until } from "../support/until.ts";
 import { Terminal } from "../tui/support/tmux.ts";

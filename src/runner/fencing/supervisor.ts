@@ -14,7 +14,8 @@ import { LockdError } from "../../api/errors.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import type { Hold, LeaseKeeper } from "../../client/leases/lease-keeper.ts";
 import type { CleanupOptions } from "../process/child-process.ts";
-import { daemonsText, type ProcessEntry, survivorText } from "../process/process-tree.ts";
+import type { ProcessEntry } from "../process/process-entry.ts";
+import { daemonsText, survivorText } from "../process/process-tree.ts";
 import {
   type FencedLease,
   keeperOf,

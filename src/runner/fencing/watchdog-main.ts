@@ -9,13 +9,16 @@
  * exits when its input has ended and no lease remains.
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import { createReadStream } from "node:fs";
+import { Socket } from "node:net";
+import type { Readable } from "node:stream";
 import { exitCodes } from "../../api/error-registry.ts";
 import { LeaseClock } from "../../platform/lease-clock.ts";
+import { startTimeOf } from "../process/process-table.ts";
 import {
   isForeign,
   killTree,
   type ProcessTree,
-  procEntry,
   processesOf,
   sendTo,
   terminateTree,
@@ -84,14 +87,14 @@ class WatchedLease {
 
   constructor(lease: SupervisedLease) {
     this.#lease = lease;
-    this.#tree = { leaseId: lease.leaseId, scope: lease.scope, pid: undefined, seen: new Map() };
+    const { leaseId, scope, sharedGroup } = lease;
+    this.#tree = { leaseId, scope, sharedGroup, pid: undefined, seen: new Map() };
   }
 
   receive(message: Partial<SupervisedLease>): void {
     this.#lease = { ...this.#lease, ...message };
     const { pid } = message;
-    if (pid !== undefined)
-      this.#tree = { ...this.#tree, pid, startTime: procEntry(pid)?.startTime };
+    if (pid !== undefined) this.#tree = { ...this.#tree, pid, startTime: startTimeOf(pid) };
     // Start over, even if killing was given up.
     this.#kills = 0;
     this.#poll();
@@ -106,6 +109,8 @@ class WatchedLease {
   orphan(): void {
     this.#isOrphan = true;
     if (processesOf(this.#tree).some(isForeign)) this.#renewLease();
+    // From now on, new orphans in that group may come from the next commands of lockd's caller.
+    this.#tree = { ...this.#tree, sharedGroup: undefined };
     const { pid, scope } = this.#tree;
     if (pid !== undefined && scope === "group") terminateTree(this.#tree);
     else {
@@ -174,15 +179,18 @@ function orphanAll(): void {
 }
 
 function listen(): void {
+  // In a sandbox that refuses calls on sockets, Node.js presents the input as empty.
+  const input: Readable =
+    process.stdin instanceof Socket ? process.stdin : createReadStream("", { fd: 0 });
   let unfinished = "";
-  process.stdin.setEncoding("utf8");
-  process.stdin.on("data", (text: string) => {
+  input.setEncoding("utf8");
+  input.on("data", (text: string) => {
     const lines = `${unfinished}${text}`.split("\n");
     unfinished = lines.pop() ?? "";
     for (const line of lines) receive(JSON.parse(line) as WatchdogMessage);
   });
-  process.stdin.on("end", orphanAll);
-  process.stdin.on("error", orphanAll);
+  input.on("end", orphanAll);
+  input.on("error", orphanAll);
 }
 
 listen();

@@ -6,6 +6,7 @@ import { LockdError } from "../../api/errors.ts";
 import type { LeaseAddress } from "../../api/keys.ts";
 import type { LeaseClock } from "../../platform/lease-clock.ts";
 import { type ChildScope, runLeasesVariable } from "../process/process-tree.ts";
+import type { SharedGroup } from "../process/shared-group.ts";
 import type { OnIsland } from "../txn/keys-file.ts";
 
 /** How often a watchdog that has exited is replaced. After that, the commands are stopped. */
@@ -15,6 +16,7 @@ const replacementsMax = 3;
 export interface SupervisedLease {
   readonly leaseId: string;
   readonly scope: ChildScope;
+  readonly sharedGroup?: SharedGroup | undefined;
   /** Milliseconds between SIGTERM and SIGKILL after the runner has died. */
   readonly graceMs: number;
   /** The id of the command's first process. */

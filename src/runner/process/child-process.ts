@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
 import { constants } from "node:os";
+import type { Writable } from "node:stream";
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { inheritedState, inheritedVariable } from "./inherited.ts";
 import {
@@ -13,22 +14,25 @@ import {
   lingeringText,
   overLingerText,
 } from "./linger.ts";
+import type { ProcessEntry } from "./process-entry.ts";
+import { hasProc, processTable, startTimeOf } from "./process-table.ts";
 import {
   type ChildScope,
   daemons,
   isForeign,
   killTree,
   leftovers,
-  type ProcessEntry,
   type ProcessTree,
-  procEntry,
   processesOf,
   runLeasesVariable,
   sendTo,
   signalLeftovers,
   signalTree,
+  strays,
+  straysText,
   terminateTree,
 } from "./process-tree.ts";
+import { type SharedGroup, sharedGroupIn } from "./shared-group.ts";
 import { duplicateMs, endingSignals } from "./signals.ts";
 import { spawnArgumentsOf, startError } from "./spawn-arguments.ts";
 
@@ -60,6 +64,7 @@ export interface ChildOptions {
   readonly env: NodeJS.ProcessEnv;
   readonly leaseId: string;
   readonly scope: ChildScope;
+  readonly sharedGroup?: SharedGroup | undefined;
   readonly linger: Linger;
   /** File descriptor for its standard input. Default: our own. */
   readonly stdin?: number | undefined;
@@ -69,15 +74,22 @@ export interface ChildOptions {
 
 /**
  * With a terminal, the child stays in our process group, so that it can use the terminal as if the
- * shell had started it. Otherwise it leads its own session and group.
+ * shell had started it. Otherwise it leads its own session and group. It also does where processes
+ * cannot be listed, because only a group can be stopped there.
  */
-export function childScope(): ChildScope {
+export function childScope(
+  say: (text: string) => void,
+): Pick<ChildOptions, "scope" | "sharedGroup"> {
   try {
     closeSync(openSync("/dev/tty", "r+"));
-    return "tree";
   } catch {
-    return "group";
+    return { scope: "group" };
   }
+  if (hasProc()) return { scope: "tree" };
+  const sharedGroup = sharedGroupIn(processTable());
+  if (sharedGroup !== undefined) return { scope: "tree", sharedGroup };
+  say("ps does not work here, so the command runs in its own session, without /dev/tty");
+  return { scope: "group" };
 }
 
 /** The environment for a child, marked with the lease ids by which its processes are found. */
@@ -145,9 +157,13 @@ export class RunningChild {
 
   /** @throws command_not_started, command_not_executable */
   static async start(options: ChildOptions): Promise<RunningChild> {
-    const { command, leaseId, scope, onPid, stdin = "inherit" } = options;
-    const { file, args, env } = spawnArgumentsOf(command, options.env, inheritedState());
-    const stdio = [stdin, "inherit", "inherit", ...openedDescriptors()] as const;
+    const { command, leaseId, scope, sharedGroup, onPid, stdin = "inherit" } = options;
+    const gate = gateDescriptor();
+    const { file, args, env } = spawnArgumentsOf(command, options.env, {
+      ...inheritedState(),
+      gate,
+    });
+    const stdio = [stdin, "inherit", "inherit", ...openedDescriptors(gate)] as const;
     let child: ChildProcess;
     try {
       child = spawn(file, args, { stdio: [...stdio], detached: scope === "group", env });
@@ -157,9 +173,18 @@ export class RunningChild {
     const { pid } = child;
     if (pid === undefined) throw startError(file, (await once(child, "error"))[0]);
     onPid(pid);
+    if (gate !== undefined) openGate(child.stdio[gate] as Writable);
     // Emitted when a signal cannot be delivered; only the exit matters here.
     child.on("error", () => {});
-    const tree = { leaseId, scope, pid, startTime: procEntry(pid)?.startTime, seen: new Map() };
+    const tree = {
+      leaseId,
+      scope,
+      sharedGroup,
+      pid,
+      startTime: startTimeOf(pid),
+      seen: new Map(),
+      groups: new Set<number>(),
+    };
     return new RunningChild(child, tree, options.linger);
   }
 
@@ -241,6 +266,20 @@ export class RunningChild {
       await sleep(isReported ? survivorPollMs : gonePollMs);
     }
     if (this.#killedDaemons.size > 0) cleanup.onDaemons([...this.#killedDaemons.values()]);
+    if (this.#tree.sharedGroup !== undefined) await this.#waitForStrays(cleanup);
+  }
+
+  /** Processes that may be somebody else's get time to finish, but no signal. */
+  async #waitForStrays({ waits, warn }: CleanupOptions): Promise<void> {
+    const until = performance.now() + this.#linger.graceMs;
+    for (;;) {
+      const table = processTable();
+      if (table.length === 0) warn("ps has failed, so processes of the command may still run");
+      const left = strays(this.#tree, table);
+      if (left.length === 0) return;
+      if (this.#isAbandoned || !waits() || performance.now() > until) return warn(straysText(left));
+      await sleep(leftoverPollMsMax);
+    }
   }
 
   /** After the command has exited, the first signal starts the grace, and another one ends it. */
@@ -331,10 +370,25 @@ export class RunningChild {
   }
 }
 
+/**
+ * Without /proc the watchdog may not find a command by its mark, so the command waits until the
+ * watchdog has been sent its id. A shell can name only descriptors up to 9.
+ */
+function gateDescriptor(): number | undefined {
+  if (hasProc()) return undefined;
+  return [3, 4, 5, 6, 7, 8, 9].find((fd) => !inheritedState().descriptors.includes(fd));
+}
+
+function openGate(gate: Writable): void {
+  gate.on("error", () => {});
+  gate.write("\n", () => gate.destroy());
+}
+
 /** `stdio` entries from 3 on that pass our caller's descriptors on under the same numbers. */
-function openedDescriptors(): (number | "ignore")[] {
+function openedDescriptors(gate: number | undefined): (number | "ignore" | "pipe")[] {
   const { descriptors } = inheritedState();
-  return Array.from({ length: Math.max(2, ...descriptors) - 2 }, (_, at) =>
-    descriptors.includes(at + 3) ? at + 3 : "ignore",
-  );
+  return Array.from({ length: Math.max(gate ?? 2, ...descriptors) - 2 }, (_, at) => {
+    if (at + 3 === gate) return "pipe";
+    return descriptors.includes(at + 3) ? at + 3 : "ignore";
+  });
 }

@@ -2,7 +2,8 @@
  * How long the *leftovers* of a command may run: the processes that are still there when its first
  * process has exited, such as the `xz` of `tee >(xz >backup.xz)`. Daemons are no leftovers.
  */
-import { type ProcessEntry, processNames } from "./process-tree.ts";
+import type { ProcessEntry } from "./process-entry.ts";
+import { processNames } from "./process-tree.ts";
 
 export interface Linger {
   /** Milliseconds that leftovers get after a normal end; may be Infinity. */

@@ -1,11 +1,19 @@
 /**
  * A command and everything it started. Its processes are found in three ways, as each one misses
- * some: by process group, by ancestry, and by an inherited environment variable, the "mark" (only
- * where there is a /proc).
+ * some: by process group, by ancestry, and by an inherited environment variable, the "mark".
  */
 
-import { readdirSync, readFileSync } from "node:fs";
-import { orUndefined } from "../../api/or-undefined.ts";
+import type { ProcessEntry } from "./process-entry.ts";
+import {
+  environmentsOf,
+  exists,
+  hasProc,
+  processTable,
+  startTimeOf,
+  variableIn,
+} from "./process-table.ts";
+import { unknownSession } from "./ps.ts";
+import { orphansIn, runsAlone, type SharedGroup } from "./shared-group.ts";
 
 /** Lease ids of the runs that a process works under, the outermost first, joined by colons. */
 export const runLeasesVariable = "LOCKD_RUN_LEASES";
@@ -22,18 +30,22 @@ export interface ProcessTree {
   /** undefined: not known (yet). */
   readonly pid: number | undefined;
   /** The `startTime` of that process. It shows when the id has been reused. */
-  readonly startTime?: string | undefined;
+  readonly startTime?: number | undefined;
   /**
    * Start times of the processes found so far, by id. We cannot read the mark of another user's
    * process, so it could not be found again once its parent is dead.
    */
-  readonly seen?: Map<number, string>;
+  readonly seen?: Map<number, number>;
+  /** The groups of the leftovers so far. `ps` hides a group's session once its leader is gone. */
+  readonly groups?: Set<number>;
+  /** Only in the scope `tree`, and without /proc. */
+  readonly sharedGroup?: SharedGroup | undefined;
 }
 
 /** The command's process id, or undefined if the id has been reused. */
 function ownPid({ pid, startTime }: ProcessTree): number | undefined {
   if (pid === undefined || startTime === undefined) return pid;
-  const now = procEntry(pid)?.startTime;
+  const now = startTimeOf(pid);
   return now === undefined || now === startTime ? pid : undefined;
 }
 
@@ -53,6 +65,8 @@ export function terminateTree(tree: ProcessTree): void {
 export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
   const pid = ownPid(tree);
   if (pid === undefined) return true;
+  // Records the processes as seen, before the signal ends their parents.
+  const found = processesOf(tree);
   if (tree.scope === "group") {
     const isSent = sendTo(-pid, signal);
     // Programs such as `timeout` begin a group of their own.
@@ -61,11 +75,9 @@ export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
     }
     return isSent;
   }
-  // Records the processes as seen, before the signal ends their parents.
-  processesOf(tree);
   // A process whose parent has exited is no longer found by ancestry.
   const orphans = leftovers(tree, new Set()).map((entry) => entry.pid);
-  const all = new Set([...familyOf(processTable(), pid), ...orphans]);
+  const all = new Set([...familyOf(found, [pid]), ...orphans]);
   const sent = [...all].reverse().map((relative) => sendTo(relative, signal));
   return sent.includes(true);
 }
@@ -85,39 +97,84 @@ export function signalLeftovers(
 
 /** Kills every process under the lease, including daemons. Returns those it found and killed. */
 export function killTree(tree: ProcessTree): readonly ProcessEntry[] {
+  // Where marks may be hidden, parents must live until their newest children have been seen.
+  if (!hasProc()) signalAll(tree, "SIGSTOP");
+  return signalAll(tree, "SIGKILL");
+}
+
+function signalAll(tree: ProcessTree, signal: NodeJS.Signals): readonly ProcessEntry[] {
   const sent = new Set<number>();
-  const killed: ProcessEntry[] = [];
+  const reached: ProcessEntry[] = [];
   const group = tree.scope === "group" ? ownPid(tree) : undefined;
   for (let round = 0; round < roundsMax; round += 1) {
-    if (group !== undefined) sendTo(-group, "SIGKILL");
+    if (group !== undefined) sendTo(-group, signal);
     const found = processesOf(tree).filter(({ pid }) => !sent.has(pid));
     for (const entry of found) {
-      if (sendTo(entry.pid, "SIGKILL")) killed.push(entry);
+      if (sendTo(entry.pid, signal)) reached.push(entry);
       sent.add(entry.pid);
     }
     if (found.length === 0) break;
   }
-  return killed;
+  return reached;
 }
 
 /** Everything that belongs to the tree and still runs, this process excepted. */
 export function processesOf(tree: ProcessTree): readonly ProcessEntry[] {
-  const pid = ownPid(tree);
-  const table = processTable().filter(isOther);
-  const family = pid === undefined ? undefined : familyOf(table, pid);
-  const found = table.filter(
-    (entry) =>
-      family?.has(entry.pid) === true ||
-      isInGroup({ ...tree, pid }, entry) ||
-      wasSeen(tree, entry) ||
-      isMarked(entry, tree.leaseId),
-  );
-  for (const entry of found) tree.seen?.set(entry.pid, entry.startTime);
+  const table = processTable();
+  return table.length === 0 ? unlisted(tree) : membersAmong(table, tree);
+}
+
+/** Also records them as seen. */
+function membersAmong(table: readonly ProcessEntry[], tree: ProcessTree): readonly ProcessEntry[] {
+  const { seen, sharedGroup, startTime = 0 } = tree;
+  const others = table.filter(isOther);
+  const known = others.filter((entry) => seen?.get(entry.pid) === entry.startTime);
+  const roots = known.map(({ pid }) => pid);
+  const first = ownPid(tree);
+  if (first !== undefined) roots.push(first);
+  // Reading an environment is slow, and what is older than the command cannot be part of it.
+  const related = familyOf(others, roots);
+  const unknown = others.filter((entry) => entry.startTime >= startTime && !related.has(entry.pid));
+  for (const [pid, environment] of environmentsOf(unknown)) {
+    const leaseIds = variableIn(environment, runLeasesVariable)?.split(":");
+    if (leaseIds?.includes(tree.leaseId)) roots.push(pid);
+  }
+  if (sharedGroup !== undefined && runsAlone(sharedGroup, table)) {
+    roots.push(...strays(tree, table).map(({ pid }) => pid));
+  }
+  const family = familyOf(others, roots);
+  const found = others.filter(({ pid }) => family.has(pid));
+  for (const pid of seen?.keys() ?? []) if (!exists(pid)) seen?.delete(pid);
+  for (const entry of found) seen?.set(entry.pid, entry.startTime);
   return found;
 }
 
-function wasSeen({ seen }: ProcessTree, { pid, startTime }: ProcessEntry): boolean {
-  return startTime !== "" && seen?.get(pid) === startTime;
+/** Orphans with a hidden environment that may be the command's; see `shared-group.ts`. */
+export function strays(tree: ProcessTree, table: readonly ProcessEntry[]): readonly ProcessEntry[] {
+  if (tree.sharedGroup === undefined) return [];
+  const orphans = orphansIn(tree.sharedGroup, table);
+  const unseen = orphans.filter(({ pid }) => !tree.seen?.has(pid));
+  const environments = environmentsOf(unseen);
+  return unseen.filter(({ pid }) => environments.get(pid)?.length === 0);
+}
+
+/**
+ * What is known to run when processes cannot be listed, as in a sandbox that refuses `ps`. The
+ * command's group stands for all its members.
+ */
+function unlisted({ pid: first, scope, seen }: ProcessTree): readonly ProcessEntry[] {
+  const pids = new Set([...(seen?.keys() ?? [])].filter(exists));
+  if (first !== undefined && exists(scope === "group" ? -first : first)) pids.add(first);
+  return [...pids].map((pid) => ({
+    pid,
+    parent: 0,
+    group: pid,
+    session: unknownSession,
+    name: "name unknown",
+    startTime: 0,
+    zombie: false,
+    blocked: false,
+  }));
 }
 
 /** True when we lack permission to signal the process. */
@@ -125,9 +182,17 @@ export function isForeign({ pid }: ProcessEntry): boolean {
   return !sendTo(pid, 0);
 }
 
-/** The group is the only way to find another user's process whose parent is gone. */
-function isInGroup({ scope, pid }: ProcessTree, { group }: ProcessEntry): boolean {
-  return scope === "group" && pid !== undefined && group === pid;
+/** Tells whether a process is in the session in which the command was started. */
+function sessionTest(tree: ProcessTree, table: readonly ProcessEntry[]) {
+  const home =
+    tree.scope === "group"
+      ? { group: tree.pid, session: tree.pid }
+      : table.find(({ pid }) => pid === process.pid);
+  return ({ group, session }: ProcessEntry): boolean => {
+    if (group === home?.group || session === home?.session || tree.groups?.has(group)) return true;
+    // At a terminal, every process of our session has a known one.
+    return session === unknownSession && tree.scope === "group";
+  };
 }
 
 /**
@@ -136,17 +201,12 @@ function isInGroup({ scope, pid }: ProcessTree, { group }: ProcessEntry): boolea
  * keep that set only for a moment.
  */
 export function leftovers(tree: ProcessTree, outsiders: Set<number>): readonly ProcessEntry[] {
-  const { leaseId, scope } = tree;
-  const pid = ownPid(tree);
   const table = processTable(outsiders);
-  const own = table.find((entry) => entry.pid === process.pid)?.session;
-  const session = scope === "group" ? pid : own;
-  for (const entry of table) if (entry.session !== session) outsiders.add(entry.pid);
-  const found = table.filter(isOther).filter((entry) => {
-    if (isInGroup({ ...tree, pid }, entry)) return true;
-    return entry.session === session && (wasSeen(tree, entry) || isMarked(entry, leaseId));
-  });
-  for (const entry of found) tree.seen?.set(entry.pid, entry.startTime);
+  if (table.length === 0) return unlisted(tree);
+  const isInSession = sessionTest(tree, table);
+  for (const entry of table) if (isOther(entry) && !isInSession(entry)) outsiders.add(entry.pid);
+  const found = membersAmong(table.filter(isInSession), tree);
+  for (const { group } of found) tree.groups?.add(group);
   return found;
 }
 
@@ -155,32 +215,25 @@ export function daemons(
   tree: ProcessTree,
   entries: readonly ProcessEntry[],
 ): readonly ProcessEntry[] {
-  const session = tree.scope === "group" ? tree.pid : procEntry(process.pid)?.session;
-  // Without /proc, sessions are unknown.
-  return entries.filter((entry) => entry.session !== 0 && entry.session !== session);
+  if (entries.length === 0) return entries;
+  const isInSession = sessionTest(tree, processTable());
+  return entries.filter((entry) => !isInSession(entry));
 }
 
 function isOther(entry: ProcessEntry): boolean {
   return entry.pid !== process.pid && !entry.zombie;
 }
 
-/** True when the process was started under the lease; always false without /proc. */
-function isMarked({ pid }: ProcessEntry, leaseId: string): boolean {
-  return startVariable(pid, runLeasesVariable)?.split(":").includes(leaseId) === true;
-}
-
-/** A variable of the environment a process was started with; undefined when it cannot be read. */
-export function startVariable(pid: number, name: string): string | undefined {
-  const entries = orUndefined(() => readFileSync(`/proc/${pid}/environ`, "utf8").split("\0"));
-  return entries?.find((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1);
-}
-
-/** A process and everything below it, parents first. */
-function familyOf(table: readonly ProcessEntry[], root: number): ReadonlySet<number> {
-  const found = new Set([root]);
+/**
+ * Processes with their descendants and the groups that they began, parents first. The group is the
+ * only way to find another user's process whose parent is gone.
+ */
+function familyOf(table: readonly ProcessEntry[], roots: readonly number[]): ReadonlySet<number> {
+  const found = new Set(roots);
   // The loop also visits the ids that it adds.
   for (const pid of found) {
-    for (const entry of table) if (entry.parent === pid) found.add(entry.pid);
+    for (const entry of table)
+      if (entry.parent === pid || entry.group === pid) found.add(entry.pid);
   }
   return found;
 }
@@ -205,6 +258,11 @@ export function daemonsText(killed: readonly ProcessEntry[]): string {
   return `also killed what the stopped command had started as a service: ${processNames(killed)}`;
 }
 
+export function straysText(left: readonly ProcessEntry[]): string {
+  const names = processNames(left);
+  return `not stopped, because the system hides whether the command started it: ${names}`;
+}
+
 /** Explains why processes survive SIGKILL, and what to do about it. */
 export function survivorText(survivors: readonly ProcessEntry[]): string {
   const others = survivors.filter(isForeign);
@@ -215,84 +273,4 @@ export function survivorText(survivors: readonly ProcessEntry[]): string {
   }
   const pids = others.map(({ pid }) => pid).join(" ");
   return `${who} belongs to another user and cannot be killed from here (sudo kill ${pids})`;
-}
-
-export interface ProcessEntry {
-  readonly pid: number;
-  readonly parent: number;
-  readonly group: number;
-  readonly session: number;
-  /** The program's name, truncated by the system. */
-  readonly name: string;
-  /** Start time, to distinguish processes with the same id; empty when unknown. */
-  readonly startTime: string;
-  /** Ended, and only waiting for its parent to notice. */
-  readonly zombie: boolean;
-  /** In an uninterruptible system call. */
-  readonly blocked: boolean;
-}
-
-/** Milliseconds; `ps` is only asked where there is no /proc. */
-const psMsMax = 2_000;
-
-/** All processes that can be seen, our own among them; `unwanted` ones may be left out. */
-export function processTable(unwanted?: ReadonlySet<number>): ProcessEntry[] {
-  const names = orUndefined(() => readdirSync("/proc").filter((name) => /^\d+$/.test(name)));
-  if (names === undefined) return psTable();
-  return names.map(Number).flatMap((pid) => (unwanted?.has(pid) ? [] : (procEntry(pid) ?? [])));
-}
-
-/** Index of the start time among the fields after the name in /proc/PID/stat. */
-const startTimeField = 19;
-
-/** One process; undefined when it is gone, or when there is no /proc. */
-export function procEntry(pid: number): ProcessEntry | undefined {
-  const stat = orUndefined(() => readFileSync(`/proc/${pid}/stat`, "utf8"));
-  if (stat === undefined) return undefined;
-  // The name in parentheses may hold anything; state, parent, group, session follow it.
-  const nameEnd = stat.lastIndexOf(")");
-  const fields = stat.slice(nameEnd + 2).split(" ");
-  const [state = "", parent, group, session] = fields;
-  return {
-    pid,
-    parent: Number(parent),
-    group: Number(group),
-    session: Number(session),
-    name: stat.slice(stat.indexOf("(") + 1, nameEnd),
-    startTime: fields[startTimeField] ?? "",
-    zombie: state === "Z" || state === "X",
-    blocked: state === "D",
-  };
-}
-
-/** The words of a start time from `ps`, such as `Mon Jan 5 09:30:00 2026`. */
-const startTimeWords = 5;
-
-/** The processes where there is no /proc. */
-export function psTable(): ProcessEntry[] {
-  try {
-    const { execFileSync } = process.getBuiltinModule("node:child_process");
-    const text = execFileSync("ps", ["-A", "-o", "pid=,ppid=,pgid=,stat=,lstart=,ucomm="], {
-      encoding: "utf8",
-      env: { ...process.env, LC_ALL: "C" },
-      timeout: psMsMax,
-      stdio: ["ignore", "pipe", "ignore"],
-    });
-    return text.split("\n").flatMap((line) => {
-      const [pid, parent, group, state = "", ...rest] = line.trim().split(/\s+/);
-      if (pid === undefined || parent === undefined) return [];
-      return {
-        pid: Number(pid),
-        parent: Number(parent),
-        group: Number(group),
-        session: 0,
-        name: rest.slice(startTimeWords).join(" "),
-        startTime: rest.slice(0, startTimeWords).join(" "),
-        zombie: state.startsWith("Z"),
-        blocked: state.startsWith("U"),
-      };
-    });
-  } catch {
-    return [];
-  }
 }

@@ -31,6 +31,11 @@ export interface SpawnArguments {
   readonly env: NodeJS.ProcessEnv;
 }
 
+interface StartState extends Omit<InheritedState, "descriptors"> {
+  /** A descriptor from which the shell must read a line before it starts the command. */
+  readonly gate?: number | undefined;
+}
+
 /** The one shell that passes on variables whose names are no identifiers, such as `db.url`. */
 const bashFile = "/bin/bash";
 const identifier = /^[A-Za-z_]\w*$/;
@@ -39,7 +44,7 @@ const identifier = /^[A-Za-z_]\w*$/;
 export function spawnArgumentsOf(
   command: readonly string[],
   env: NodeJS.ProcessEnv,
-  { ignored, openFilesMax }: Omit<InheritedState, "descriptors">,
+  { ignored, openFilesMax, gate }: StartState,
   hasBash = (): boolean => existsSync(bashFile),
 ): SpawnArguments {
   const [file = "", ...args] = command;
@@ -49,6 +54,7 @@ export function spawnArgumentsOf(
   const steps = [
     ...(ignored.length > 0 ? [`trap '' ${ignored.join(" ")}`] : []),
     ...(openFilesMax === undefined ? [] : [`ulimit -Sn ${openFilesMax}`]),
+    ...(gate === undefined ? [] : [`read -r lockd_gate <&${gate} || exit; exec ${gate}<&-`]),
     // In a variable, because every user of the machine can read a command line.
     ...(withBytes.size > 0 ? ['eval "export $(printf %b "$LOCKD_BYTES")"; unset LOCKD_BYTES'] : []),
   ];

@@ -173,7 +173,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     await renewForStart(leases, clock, relay.waiting);
     const { hold, timing } = leases;
     const { main, env } = commandSetup(run, leases);
-    const marked = { leaseId: main.leaseId, scope: childScope() };
+    const marked = { leaseId: main.leaseId, ...childScope(say) };
     watchdog = new Watchdog(clock);
     watch = watchdog.watch({ ...marked, graceMs: timing.termGraceMs, killAt: killAt(hold) }, () =>
       halt.abort("unwatched" satisfies HaltReason),

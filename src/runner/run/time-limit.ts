@@ -2,7 +2,8 @@
 
 import type { SupervisedChild } from "../fencing/supervisor.ts";
 import type { CleanupOptions } from "../process/child-process.ts";
-import { type ProcessEntry, survivorText } from "../process/process-tree.ts";
+import type { ProcessEntry } from "../process/process-entry.ts";
+import { survivorText } from "../process/process-tree.ts";
 
 export interface TimeLimit {
   readonly ms: number;

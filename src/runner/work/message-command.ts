@@ -7,7 +7,7 @@ import { type RunClock, termAt } from "../fencing/deadlines.ts";
 import type { SupervisedChild } from "../fencing/supervisor.ts";
 import { type CleanupOptions, markedEnvironment, RunningChild } from "../process/child-process.ts";
 import type { CutOff, Linger } from "../process/linger.ts";
-import type { ProcessEntry } from "../process/process-tree.ts";
+import type { ProcessEntry } from "../process/process-entry.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
 import {
   runTxnVariable,

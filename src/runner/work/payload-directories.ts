@@ -21,7 +21,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { ProcessLock } from "../../platform/files/process-lock.ts";
 import { writing } from "../../platform/files/replace-file.ts";
 import { ensurePrivateDirectory } from "../process/private-directory.ts";
-import { processTable, startVariable } from "../process/process-tree.ts";
+import { environmentsOf, processTable, variableIn } from "../process/process-table.ts";
 
 const lockName = ".lock";
 
@@ -80,7 +80,8 @@ export function abandonedDirectories(parent: string): string[] {
     })
     .filter(isUnlocked);
   if (dead.length === 0) return dead;
-  const payloads = processTable().map(({ pid }) => startVariable(pid, "LOCKD_QUEUE_PAYLOAD_PATH"));
+  const environments = [...environmentsOf(processTable()).values()];
+  const payloads = environments.map((entries) => variableIn(entries, "LOCKD_QUEUE_PAYLOAD_PATH"));
   return dead.filter((directory) => !payloads.some((file) => file?.startsWith(`${directory}/`)));
 }
 

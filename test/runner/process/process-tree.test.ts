@@ -1,14 +1,14 @@
 /** Finding a command's processes where their mark cannot be read, as on a system without /proc. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import {
   leftovers,
   type ProcessTree,
-  psTable,
   sendTo,
   signalTree,
 } from "../../../src/runner/process/process-tree.ts";
+import { psTable } from "../../../src/runner/process/ps.ts";
 import { needsProgram } from "../../support/needs.ts";
 import { until } from "../../support/until.ts";
 
@@ -32,6 +32,9 @@ test("ps gives the start time by which such a process is recognized", async (con
   const child = spawn("sleep", ["600"]);
   context.onTestFinished(() => void child.kill());
   const found = await until(() => psTable().find(({ pid }) => pid === child.pid) ?? false);
-  const startTime = expect.stringMatching(/\d\d:\d\d:\d\d \d{4}$/);
-  expect(found).toMatchObject({ parent: process.pid, name: "sleep", startTime });
+  expect(found).toMatchObject({ parent: process.pid, name: "sleep" });
+  expect(found.startTime).toBeGreaterThan(0);
+  vi.stubEnv("TZ", "America/St_Johns");
+  context.onTestFinished(() => void vi.unstubAllEnvs());
+  expect(psTable().find(({ pid }) => pid === child.pid)?.startTime).toBe(found.startTime);
 });

@@ -1,7 +1,7 @@
 /** `--limit`, by the order of what is done to a scripted command. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { CleanupOptions } from "../../../src/runner/process/child-process.ts";
-import type { ProcessEntry } from "../../../src/runner/process/process-tree.ts";
+import type { ProcessEntry } from "../../../src/runner/process/process-entry.ts";
 import { LimitedChild } from "../../../src/runner/run/time-limit.ts";
 
 beforeEach(() => void vi.useFakeTimers());
