@@ -252,7 +252,8 @@ export class Exchange implements LockdCall, ResponseReader {
       send((error) => {
         this.#writingSince = undefined;
         response.off("close", gone);
-        if (error) gone();
+        // Node.js 22 and 24.18 report no error for a last chunk whose connection has broken.
+        if (error || this.request.socket?.errored) gone();
         else resolve();
       });
     });
