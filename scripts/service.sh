@@ -10,7 +10,8 @@
 #   scripts/service.sh install postgres|pgbouncer  Debian's package as root, else conda-forge's
 #   scripts/service.sh install programs|ceph       Debian's packages, as root
 #   scripts/service.sh install wine                Debian's Wine, as root, and Node.js for Windows
-#   scripts/service.sh install drivers             Drizzle, Kysely, postgres.js and Prisma
+#   scripts/service.sh install drivers             the drivers and ORMs of the PostgreSQL guide
+#   scripts/service.sh install pnpm                from npm
 #   scripts/service.sh install schemas             validators of Kubernetes and CI files, from PyPI
 #   scripts/service.sh install generator           openapi-python-client, from PyPI
 #   scripts/service.sh run minio|azurite|ceph|postgres|pgbouncer PORT [--tied]
@@ -69,6 +70,15 @@ from_pypi() {
   "$prefix/bin/pip" install --quiet "${@:2}"
 }
 
+# PACKAGE@VERSION... Installs again whenever the list has changed.
+from_npm() {
+  local prefix=$home/$name
+  [ "$(cat "$prefix/.packages" 2>/dev/null)" != "$*" ] || return 0
+  npm install --prefix "$prefix" --save-exact --ignore-scripts --no-audit --no-fund \
+    --loglevel error "$@"
+  echo "$*" >"$prefix/.packages"
+}
+
 install_programs() {
   from_debian tmux zsh fish dash busybox curl jq python3 make cc:build-essential tini ps:procps \
     setpriv:util-linux systemd-analyze:systemd mkfs.btrfs:btrfs-progs faketime xz:xz-utils
@@ -103,9 +113,10 @@ install_pgbouncer() { from_debian pgbouncer || from_conda pgbouncer pgbouncer; }
 
 install_drivers() {
   local prefix=$home/drivers
-  [ ! -e "$prefix/client/index.js" ] || return 0
-  npm install --prefix "$prefix" --ignore-scripts --no-audit --no-fund --loglevel error pg@8.23.1 \
-    drizzle-orm@0.45.4 kysely@0.29.10 postgres@4.3.0 {prisma,@prisma/{client,adapter-pg}}@7.10.1
+  from_npm pg@8.23.1 drizzle-orm@0.45.4 kysely@0.29.10 postgres@4.3.0 knex@3.3.0 typeorm@1.1.4 \
+    sequelize@6.37.8 {prisma,@prisma/{client,adapter-pg}}@7.10.1 \
+    @prisma/orm-{postgres,framework,family-sql,target-postgres,toolchain}@8.0.1
+  [ ! "$prefix/client/index.js" -nt "$prefix/.packages" ] || return 0
   printf '%s\n' 'datasource db {' 'provider = "postgresql"' '}' 'generator client {' \
     'provider = "prisma-client-js"' 'output = "client"' '}' 'model orders {' 'id Int @id' '}' \
     >"$prefix/schema.prisma"
@@ -113,6 +124,8 @@ install_drivers() {
   (cd "$prefix" && CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=$(type -P false) \
     node_modules/.bin/prisma generate --no-hints)
 }
+
+install_pnpm() { from_npm pnpm@12.31.0; }
 
 # Both packages contain their schemas, and so work offline.
 install_schemas() {
@@ -334,7 +347,7 @@ case "$verb $name ${port:+port}" in
   "install minio " | "install azurite " | "install node-"[0-9][0-9]" " | "install postgres " | \
     "install pgbouncer " | "install drivers " | "install schemas " | "install programs " | \
     "install generator " | "install kubectl " | "install ceph " | "install actionlint " | \
-    "install wine " | "install release-"[0-9]*[0-9]" ")
+    "install wine " | "install pnpm " | "install release-"[0-9]*[0-9]" ")
     mkdir -p "$home"
     claim_installation
     trap 'rm -f "$home/$name.installing"' EXIT
