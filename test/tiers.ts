@@ -129,6 +129,7 @@ export const rotatedGroups = [
     minutes: 4,
   },
   { files: ["test/e2e/island-certificates.test.ts", "test/docs/backup.test.ts"], minutes: 2 },
+  { files: ["test/docs/bundlers.test.ts"], minutes: 3 },
 ];
 
 export const rotatedFiles = rotatedGroups.flatMap(({ files }) => files);

@@ -251,7 +251,7 @@ async function readEncryptionMetadata(
 /** better-sqlite3 has native code, which bundlers leave out. @throws store_unusable */
 function databaseMissing(cause: unknown): never {
   const reason = cause instanceof Error ? cause.message : String(cause);
-  const advice = "install it beside the program, and let a bundler leave it out (external)";
+  const advice = "install lockd beside the program, and let a bundler leave it out (external)";
   throw failure("store_unusable", `better-sqlite3 cannot be loaded: ${reason}; ${advice}`, {
     cause,
   });

@@ -366,7 +366,7 @@ describe.each(["esm", "cjs"] as const)("bundled into one file, as %s", (format) 
 
   test.runIf(format === "cjs")("with SQLite inside, it says to leave that out", async () => {
     const file = await bundle(path.join(directory, "database-inside"), {});
-    expect(run(file)).toContain("let a bundler leave it out");
+    expect(run(file)).toContain("install lockd beside the program, and let a bundler leave it out");
   });
 
   test("without SQLite it reaches servers, and explains why a disk store fails", async () => {

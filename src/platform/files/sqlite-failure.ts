@@ -69,7 +69,8 @@ export function unless(...codes: readonly string[]): (error: unknown) => undefin
 }
 
 const bundledAdvice =
-  "better-sqlite3 cannot be loaded; install it beside the program, and let a bundler leave it out";
+  "better-sqlite3 cannot be loaded; " +
+  "install lockd beside the program, and let a bundler leave it out";
 
 /** How long a call is retried while the database is busy. */
 export const busyMsMax = 10_000;
