@@ -3,6 +3,7 @@
  * far each transaction has come. It reports that to the test, and stops at a step when asked to.
  */
 import pg from "pg";
+import { unpacked } from "../../src/features/sql/client/postgres/packed-rows.ts";
 
 /**
  * What a transaction has just done. After `reported`, only its outcome row is left to delete. Rows
@@ -63,15 +64,16 @@ const watched: Query = async function (text, values) {
   const result = await query.call(other ?? this, text, values).finally(() => other?.release());
   if (isOrder) await reach("statement");
   const isClaim = text.includes("UPDATE lockd.outbox SET claimed_by");
-  const results = [result].flat() as pg.QueryResult[];
-  if (isClaim && results.some(({ rows }) => rows[0]?.id)) await reach("claimed");
+  const last = [result].flat().at(-1) as pg.QueryResult;
+  const [row] = unpacked(text, last.rows);
+  if (isClaim && row?.id) await reach("claimed");
   if (written !== undefined) {
     txnIds.set(this, written);
     await reach("row", written);
   }
   if (text === "COMMIT") await reach("committed", txnIds.get(this));
   if (lookedUp !== undefined) {
-    const state = results.at(-1)?.rows[0]?.state;
+    const state = String(row?.state);
     send({ kind: "lookup", txnId: lookedUp, state });
   }
   return result;

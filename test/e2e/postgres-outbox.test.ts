@@ -4,7 +4,7 @@ import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { freePort } from "../../examples/support/free-port.ts";
 import { createClient, openLockd } from "../../src/index.ts";
-import { drain, program, rowCount } from "../features/sql/client/outbox-set-up.ts";
+import { awkwardText, drain, program, rowCount } from "../features/sql/client/outbox-set-up.ts";
 import { checkoutOf, releases } from "../support/releases.ts";
 import { until } from "../support/until.ts";
 import { Shop } from "./shop.ts";
@@ -67,6 +67,23 @@ test("a row that a dump has restored is forwarded only after --take-over", async
   });
   expect(await settle("--take-over")).toMatchObject({ code: 0, stdout: "forwarded=1\n" });
   expect(await drain(copy.lockd, "mails")).toEqual(["left"]);
+});
+
+test.for(["writes", "forwards"])("a row stays the same if 0.4.0 %s it", async (role, context) => {
+  const shop = await Shop.open(context);
+  const released = await import(path.join(await checkoutOf("0.4.0"), "dist/index.js"));
+  const start = (isReleased: boolean) => {
+    const open: typeof openLockd = isReleased ? released.openLockd : openLockd;
+    return program(context, shop.db, () => open({ store: shop.storeUrl }));
+  };
+  const attributes = { text: awkwardText };
+  const dead = await start(role === "writes");
+  await dead.commitAndDie((t) => dead.shop.enqueue(t, "mails", awkwardText, { attributes }));
+  await dead.lockd.close();
+  const { lockd } = await start(role === "forwards");
+  await until(async () => (await rowCount(shop.db)) === 0);
+  const message = await lockd.dequeue("mails", { owner: "test", waitMs: 0 });
+  expect([await message?.payload.text(), message?.attributes]).toEqual([awkwardText, attributes]);
 });
 
 test.for(releases)("rows reach a server of %s once", async (release, context) => {

@@ -1,8 +1,15 @@
 /** Pieces of SQL that several parts of lockd write or must recognise. */
 
-/** Quotes text whatever `standard_conforming_strings` is. Drivers differ in their parameters. */
+/**
+ * Quotes text whatever `standard_conforming_strings` is. Drivers differ in their parameters, and
+ * some replace `?`, `$1` or `:name` even inside quotes, so punctuation is written in hexadecimal.
+ */
 export function literal(text: string): string {
-  return `E'${text.replace(/['\\]/g, "$&$&")}'`;
+  const escaped = text.replace(
+    /[^\w./\u0080-\uffff-]/g,
+    (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, "0")}`,
+  );
+  return `E'${escaped}'`;
 }
 
 export function textArray(texts: readonly string[]): string {

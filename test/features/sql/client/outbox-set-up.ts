@@ -6,6 +6,9 @@ import type { TestDatabase } from "../../../support/postgres.ts";
 
 type Connect = (logger: ClientLogger) => Lockd | Promise<Lockd>;
 
+/** Has what drivers take for placeholders, quotes and comments. */
+export const awkwardText = `a?b ?? \\? $1 $$ $& \${c} :d :e: @f %s {g} 'h' "i";  /* -- \\x3f é\\`;
+
 /** A program that has opened the database. By default it has a store of its own. */
 export async function program(
   context: TestContext,

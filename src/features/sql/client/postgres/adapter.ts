@@ -12,7 +12,6 @@ import {
   connectionsOf,
   notCommittedError,
   openMark,
-  type Row,
   responseMsMax,
 } from "./connections.ts";
 import {
@@ -24,6 +23,7 @@ import {
 } from "./driver.ts";
 import { lockWaitsOf, naming } from "./lock-waits.ts";
 import { PostgresOutbox } from "./outbox.ts";
+import type { Row } from "./packed-rows.ts";
 import {
   checkedColumns,
   constraintsTimeFactor,

@@ -7,11 +7,7 @@ import { isConnectionLost, sqlState } from "../../platform/failures.ts";
 import { literal, transactionControl } from "../../platform/statements.ts";
 import type { PostgresClient, PostgresDriver, PostgresPool, PostgresSource } from "./driver.ts";
 import { checkSource, has, isPool } from "./driver.ts";
-
-/**
- * Columns are text, with one-word names, so that no setting of a driver converts or renames them.
- */
-export type Row = Readonly<Record<string, string | null | undefined>>;
+import { packed, type Row, unpacked } from "./packed-rows.ts";
 
 /** An open transaction. It ends with `commit` or `rollback`. */
 export interface Connection {
@@ -171,7 +167,7 @@ export class PoolConnections implements Connections {
 
 interface Result {
   readonly command: string;
-  readonly rows: Row[];
+  readonly rows: unknown;
 }
 
 export class PooledConnection implements Connection {
@@ -233,10 +229,12 @@ export class PooledConnection implements Connection {
     }
   }
 
-  async run(statements: readonly string[], limitMs: number): Promise<Row[][]> {
+  async run(statements: readonly string[], limitMs = this.#limitMs): Promise<Row[][]> {
     this.#isOpenToProgram = false;
     if (this.#misuse !== undefined) throw this.#misuse;
-    return (await this.send(statements.join(";"), limitMs)).map(({ rows }) => rows);
+    const texts = statements.map(packed);
+    const results = await this.send(texts.join(";"), limitMs);
+    return texts.map((text, index) => unpacked(text, results[index]?.rows));
   }
 
   /** Ends the transaction with `COMMIT` or `PREPARE TRANSACTION`. */
@@ -342,14 +340,9 @@ async function openTransaction(
     db,
     async run(statements, runMsMax) {
       const results: Row[][] = [];
-      for (const text of statements) {
+      for (const text of statements.map(packed)) {
         const response = isOver ? over : Promise.race([driver.query(db, text), over]);
-        const rows = await within(runMsMax, response);
-        if (!Array.isArray(rows)) {
-          const message = "the driver's query(db, text) must return the rows as an array";
-          throw new LockdConfigError("invalid_option", message);
-        }
-        results.push(rows);
+        results.push(unpacked(text, await within(runMsMax, response)));
       }
       return results;
     },

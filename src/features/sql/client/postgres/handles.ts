@@ -1,7 +1,7 @@
 /** Runs a statement in a transaction that the application has begun with its own driver. */
 import { invalidOption } from "../../../../client/arguments/argument-checks.ts";
-import type { Row } from "./connections.ts";
 import { has, isPool, type PostgresSource } from "./driver.ts";
+import { packed, type Row, unpacked } from "./packed-rows.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: the library imports no driver, and none of its types
 type Handle = any;
@@ -67,8 +67,9 @@ export function queryIn(t: unknown, source: PostgresSource): Query {
         "open the database by lockd.postgres({ transaction, query })",
     );
   }
-  return async (text) => {
+  return async (statement) => {
+    const text = packed(statement);
     const result = await driver.query(t, text);
-    return Array.isArray(result) ? result : Object(result).rows;
+    return unpacked(text, Array.isArray(result) ? result : Object(result).rows);
   };
 }

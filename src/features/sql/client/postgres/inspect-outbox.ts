@@ -1,9 +1,10 @@
 /** What `lockd doctor --postgres` says about the outbox. */
 import { outboxAdvice } from "../outbox/outbox-advice.ts";
 import { isStranded } from "../outbox/stranded-rows.ts";
-import type { Connections, Row } from "./connections.ts";
+import type { Connections } from "./connections.ts";
 import type { PostgresSource } from "./driver.ts";
 import { outboxSetupSql, PostgresOutbox } from "./outbox.ts";
+import type { Row } from "./packed-rows.ts";
 import { Identity, idOf } from "./schema.ts";
 
 /** A running program forwards a row within seconds. */

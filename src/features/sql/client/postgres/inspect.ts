@@ -4,9 +4,10 @@ import { describeFailure, plural } from "../../../../platform/text.ts";
 import { randomXid } from "../../../../platform/xid.ts";
 import { databaseFailure } from "../../platform/failures.ts";
 import { replicationOf, replicationSql } from "../../platform/replication.ts";
-import { type Connections, connectionsOf, type Row, responseMsMax } from "./connections.ts";
+import { type Connections, connectionsOf, responseMsMax } from "./connections.ts";
 import type { PostgresSource } from "./driver.ts";
 import { outboxFindings } from "./inspect-outbox.ts";
+import type { Row } from "./packed-rows.ts";
 import { Identity, idOf, refusalOf, setupSql, surveyOf } from "./schema.ts";
 
 export interface PostgresFinding {

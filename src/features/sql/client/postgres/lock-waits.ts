@@ -20,8 +20,9 @@ export function naming({ application }: Identity, txnId: string | undefined): st
 }
 
 export function lockWaitsOf(connections: Connections, identity: Identity): LockWaits {
+  const pattern = literal(`${tag}([0-9a-v]{20})$`);
   const txnIdOf = (session: string): string =>
-    `substring(${session}.application_name FROM '${tag}([0-9a-v]{20})$')`;
+    `substring(${session}.application_name FROM ${pattern})`;
   const nameOf = (session: string): string =>
     `coalesce(${txnIdOf(session)}, '#' || ${session}.pid || ${literal(identity.name)})`;
   const waiting = `w.datname = current_database()

@@ -20,9 +20,10 @@ import {
   type OutboxTable,
   outboxBytesMax,
 } from "../outbox/outbox-table.ts";
-import type { Connections, Row } from "./connections.ts";
+import type { Connections } from "./connections.ts";
 import { isPool, type PostgresSource } from "./driver.ts";
 import { notInTransaction, type Query, queryIn } from "./handles.ts";
+import { packedWith, type Row } from "./packed-rows.ts";
 import { createOutbox, creationLock, type Identity } from "./schema.ts";
 
 function msSince(time: string): string {
@@ -258,7 +259,7 @@ function claimSql(request: ClaimRequest, fingerprint: string): string {
   const allStores = textArray([...stores, ...formerStores]);
   const isClaimed = `claimed_by <> ${forwarder} AND ${!ignoresClaims}
     AND abs(date_part('epoch', clock_timestamp() - claimed)) * 1000 < ${claimMs}`;
-  return `WITH page AS (
+  const queries = `page AS (
       SELECT one.* FROM unnest(${allStores}) AS known (name),
       LATERAL (
         SELECT store, position, namespace || '/' || queue AS target,
@@ -278,12 +279,13 @@ function claimSql(request: ClaimRequest, fingerprint: string): string {
       WHERE store = ANY (${allStores})
         AND position >= (SELECT min(position) FROM chosen)
         AND position <= (SELECT max(position) FROM chosen)
-        AND ((store, position) IN (TABLE chosen)) IS TRUE RETURNING outbox.*)
-    SELECT id, store, position::text AS place, namespace, queue, options, ${ageMs} AS age,
-      encode(payload, 'base64') AS payload, more::text
+        AND ((store, position) IN (TABLE chosen)) IS TRUE RETURNING outbox.*)`;
+  const select = `SELECT id, store, position::text AS place, namespace, queue, options,
+      ${ageMs} AS age, encode(payload, 'base64') AS payload, more::text
     FROM (SELECT count(*) = ${claimRowsMax} OR count(*) > (SELECT count(*) FROM taken) AS more
       FROM page) AS summary
     LEFT JOIN taken ON true ORDER BY position`;
+  return packedWith(queries, select);
 }
 
 function claimedRow(row: Row): ClaimedRow {

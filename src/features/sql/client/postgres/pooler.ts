@@ -3,8 +3,9 @@
  * program's pool, but cannot do so in a pooler, nor learn how many connections that has.
  */
 import type { StorePlace } from "../../../../client/calls/client-options.ts";
-import { connectionsOf, PoolConnections, type Row, responseMsMax } from "./connections.ts";
+import { connectionsOf, PoolConnections, responseMsMax } from "./connections.ts";
 import { isPool, type PostgresPool, type PostgresSource } from "./driver.ts";
+import type { Row } from "./packed-rows.ts";
 
 export const sharedPoolerWarning =
   "the store and the transactions seem to share one pool of a pooler such as PgBouncer; commits " +
@@ -31,7 +32,7 @@ async function poolBehind(source: PostgresSource): Promise<Row[string]> {
   if (!isPool(source))
     return (await connectionsOf(source, responseMsMax).alone([session]))[0]?.[0]?.pool;
   return await new PoolConnections(source, responseMsMax).borrow(async (connection) => {
-    const { pid, pool } = (await connection.send(session))[0]?.rows[0] ?? {};
+    const { pid, pool } = (await connection.run([session]))[0]?.[0] ?? {};
     // At the login a pooler announces a process id of its own making.
     const { processID = pid } = connection.db as { processID?: number };
     return `${processID}` === pid ? undefined : pool;

@@ -4,9 +4,10 @@ import { failure, LockdConfigError } from "../../../../api/errors.ts";
 import { databaseFailure, sqlState } from "../../platform/failures.ts";
 import { literal, synchronous } from "../../platform/statements.ts";
 import type { ResourceManager, ResourceTransaction } from "../ports.ts";
-import { PoolConnections, type PooledConnection, type Row, responseMsMax } from "./connections.ts";
+import { PoolConnections, type PooledConnection, responseMsMax } from "./connections.ts";
 import { type ClientOf, isPool, type PostgresPool } from "./driver.ts";
 import { lockWaitsOf, naming } from "./lock-waits.ts";
+import type { Row } from "./packed-rows.ts";
 import {
   constraintsTimeFactor,
   type Identity,
@@ -154,8 +155,8 @@ async function finish(
       }
       // It does not exist, or belongs to another database. Only the right one may call it absent.
       if (state !== "42704" && state !== "0A000") throw error;
-      const [found] = await connection.send(identity.select());
-      return identity.verifyFingerprint(found?.rows, fingerprint);
+      const [found] = await connection.run([identity.select()]);
+      return identity.verifyFingerprint(found, fingerprint);
     }
   }
   throw failure("database_unavailable", "another session is finishing the prepared transaction");

@@ -14,8 +14,8 @@ import {
   connectionErrors,
   endedByProgramError,
   openMark,
-  type Row,
 } from "./connections.ts";
+import type { Row } from "./packed-rows.ts";
 
 const createSchema = "CREATE SCHEMA IF NOT EXISTS lockd";
 const createTables = [
@@ -46,7 +46,7 @@ const survey = `SELECT current_database()::text AS name, quote_ident(current_use
   current_setting('server_version') AS version, current_setting('fsync') AS fsync,
   current_setting('transaction_read_only') AS frozen, pg_is_in_recovery()::text AS standby,
   current_setting('max_prepared_transactions') AS slots, to_regnamespace('lockd')::text AS schema,
-  current_setting('application_name') AS application,
+  current_setting('application_name') AS application, current_user::text AS username,
   coalesce(has_schema_privilege(to_regnamespace('lockd')::oid, 'CREATE'),
     has_database_privilege(current_database(), 'CREATE'))::text AS creates,
   (SELECT count(*) ${ourTables})::text AS tables,
@@ -162,11 +162,14 @@ export class Identity {
   /** The `application_name` of the program's sessions. */
   readonly application: string;
 
-  constructor({ name: database, role, cluster, application }: Row, id: string) {
+  constructor({ name: database, username, cluster, application }: Row, id: string) {
     this.application = application ?? "";
     this.fingerprint = `(SELECT concat_ws('/', ${cluster}, oid, 'lockd.identity'::regclass::oid)
       FROM pg_database WHERE datname = current_database())`;
-    this.afterProgram = ["SET CONSTRAINTS ALL IMMEDIATE", `SET LOCAL ROLE ${role}`];
+    this.afterProgram = [
+      "SET CONSTRAINTS ALL IMMEDIATE",
+      `SET LOCAL ROLE ${literal(username ?? "")}`,
+    ];
     this.name = `postgres:${encodeURIComponent(database ?? "").slice(0, 64)}:${id}`;
     const isSame = `id = ${literal(id)} AND current_database()::text = ${literal(database ?? "")}`;
     this.here = `lockd.identity WHERE ${isSame}`;
