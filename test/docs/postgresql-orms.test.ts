@@ -10,14 +10,10 @@ import { Sandbox } from "../e2e/sandbox.ts";
 import { drain } from "../features/sql/client/outbox-set-up.ts";
 import { freshDatabase } from "../support/postgres.ts";
 import { servicesHome } from "../support/services.ts";
-import { pages } from "./pages.ts";
+import { block, orms } from "./orms.ts";
 
 const root = path.join(import.meta.dirname, "../..");
 const home = path.join(servicesHome, "drivers");
-const page = pages().get("docs/guides/postgresql.md") ?? "";
-const blocks = [...page.matchAll(/```ts\n([\s\S]*?)```/g)].map(([, code = ""]) => code);
-const block = (words: string): string =>
-  blocks.find((code) => code.includes(words)) ?? expect.unreachable(`no recipe has ${words}`);
 
 const signup = block("drizzle(connectionString");
 const [signupStart = "", signupEnd = ""] = signup.split(/^await db\.transaction[\s\S]*?^}\);$/m);
@@ -30,7 +26,7 @@ const applications = {
     const db = new Kysely<{ orders: { id: number } }>({ dialect });`,
     "db.destroy()",
   ],
-  Prisma: [
+  "Prisma 7": [
     `import { PrismaPg } from "@prisma/adapter-pg";
     import { PrismaClient } from "../client/index.js";
     const db = new PrismaClient({ adapter: new PrismaPg({ connectionString }) });`,
@@ -42,22 +38,30 @@ const applications = {
     "db.end()",
   ],
   pg: ["const db = new pg.Pool({ connectionString });", "db.end()"],
+  ...Object.fromEntries(
+    Object.entries(orms).map(([name, orm]) => [name, [`${orm.imports}\n${orm.setUp}`, orm.end]]),
+  ),
 };
 
-/** Runs the recipe, then one that fails after its enqueue, and then passes `db` itself. */
+/** Runs the recipe, then one that fails after its enqueue, and then passes no transaction. */
 function programAround(name: string, [setUp, end]: readonly string[]): string {
-  const recipe = block(`// ${name}\n`);
+  const parts = block(`// ${name}\n`).split("\n\n");
+  const recipe = parts.pop() ?? "";
+  const [open = "const shop = await lockd.postgres(pool);"] = parts;
   const failing = recipe.replaceAll("7", "8").replace(/shop\.enqueue.*/, "$& throw new Error();");
+  // Without a transaction, Sequelize would commit the statement alone.
+  const wrong = name === "Sequelize" ? "undefined" : "db";
   return `import { openLockd } from "lockd";
     import pg from "pg";
     const connectionString = "postgres://app@localhost/shop";
     ${setUp}
     const lockd = await openLockd({ store: "disk:///tmp/my-app" });
     const pool = new pg.Pool({ connectionString });
-    const shop = await lockd.postgres(pool);
+    ${open}
     { ${recipe} }
     try { ${failing} } catch {}
-    await shop.enqueue(db as never, "receipts", "").catch((error) => console.log(error.message));
+    await shop.enqueue(${wrong} as never, "receipts", "")
+      .catch((error) => console.log(error.message));
     await lockd.close();
     await Promise.all([pool.end(), ${end}]);`;
 }

@@ -12,8 +12,9 @@ const root = path.join(import.meta.dirname, "../..");
 /** Cannot find name; no value in scope for a shorthand property. */
 const undefinedNameCodes = new Set([2304, 2552, 18004]);
 
-/** No ORM is installed here. `postgresql-orms.test.ts` compiles the recipes with the real ones. */
-const missingOrm = /Cannot find module 'drizzle-orm|Parameter 't' implicitly has an 'any' type/;
+/** No ORM is installed here. The tests that import `orms.ts` compile with the real ones. */
+const missingOrm =
+  /Cannot find (module 'drizzle-orm|namespace 'Knex')|Parameter '(t|work|text)' implicitly has/;
 
 /** A block as a module: its imports, a client unless it creates one, the rest in a function. */
 function asModule(block: string): string {

@@ -11,16 +11,21 @@ interface DriverError {
   readonly where?: string;
   readonly cause?: unknown;
   readonly errors?: readonly unknown[];
+  /** Sequelize's. */
+  readonly original?: unknown;
   /** Prisma's. */
   readonly meta?: { readonly code?: string; readonly driverAdapterError?: unknown };
   readonly originalCode?: string;
 }
 
-/** The error that the server or the socket raised, which Drizzle and Prisma wrap in their own. */
+/** The error that the server or the socket raised, which ORMs wrap in their own. */
 export function innermost(error: unknown, depthMax = 4): DriverError {
   const outer: DriverError = typeof error === "object" && error ? error : { message: `${error}` };
-  const inner = outer.meta?.driverAdapterError ?? outer.cause ?? outer.errors?.[0];
-  const isLast = inner === undefined || outer.severity !== undefined || depthMax === 0;
+  const inner =
+    outer.meta?.driverAdapterError ?? outer.original ?? outer.cause ?? outer.errors?.[0];
+  // The wrappers of Prisma 8 have a severity too, but in lower case.
+  const isOfServer = outer.severity !== undefined && outer.severity !== "error";
+  const isLast = inner === undefined || isOfServer || depthMax === 0;
   return isLast ? outer : innermost(inner, depthMax - 1);
 }
 
@@ -40,10 +45,13 @@ function signatureOf(error: unknown): string {
   return `${sqlState(error) ?? (code || "NO_CODE")} ${message.replace(/\s+/g, " ")}`;
 }
 
-/** How the server, `pg`, postgres.js and Prisma say that a connection is gone. */
+/** How the server and the drivers say that a connection is gone. */
 const lostConnection = [
-  /^(080..|57P0.|25P0[34]|CONNECTION_CLOSED|P1017) /,
-  /^NO_CODE (Connection terminated|.* not queryable)/,
+  /^(080..|57P0.|25P0[34]|CONNECTION_CLOSED|P1017|DRIVER\.NOT_CONNECTED) /,
+  // Knex puts the statement before the message of `pg`.
+  /^NO_CODE ((.* - )?Connection terminated|.* not queryable)/,
+  // TypeORM releases a connection as soon as it breaks.
+  /^NO_CODE .*query runner (was )?already released/i,
 ];
 
 export function isConnectionLost(error: unknown): boolean {

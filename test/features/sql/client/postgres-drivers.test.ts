@@ -5,18 +5,24 @@ import path from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeEach, describe, expect, type TestContext, test } from "vitest";
 import { type Database, type Lockd, openLockd } from "../../../../src/index.ts";
+import { block, orms } from "../../../docs/orms.ts";
 import { freshDatabase, type PostgresServer, sharedPostgres } from "../../../support/postgres.ts";
 import { servicesHome } from "../../../support/services.ts";
 import { until } from "../../../support/until.ts";
+import { awkwardText, drain } from "./outbox-set-up.ts";
 
-const withPool = `const pool = new pg.Pool({ connectionString: url, allowExitOnIdle: true });
+const withPool = `const pool = new pg.Pool({ connectionString, allowExitOnIdle: true });
   pool.on("error", () => {}).on("connect", (client) => client.on("error", () => {}));`;
+
+function openedInGuide(name: string): string {
+  return /lockd\.postgres<.*?^}\)/ms.exec(block(`// ${name}\n`))?.[0] ?? "";
+}
 
 /** As a program writes them. `insert` and `raw` use the transaction object `t`. */
 const recipes = {
   pg: {
     imports: `import pg from "pg";`,
-    setUp: "const pool = new pg.Pool({ connectionString: url });",
+    setUp: "const pool = new pg.Pool({ connectionString });",
     open: "lockd.postgres(pool)",
     insert: `t.query("INSERT INTO orders VALUES ($1)", [id])`,
     raw: "t.query(text)",
@@ -38,9 +44,11 @@ const recipes = {
   kysely: {
     imports: `import pg from "pg";
       import { CamelCasePlugin, Kysely, PostgresDialect, sql, type Transaction } from "kysely";
+      import { ParseJSONResultsPlugin } from "kysely";
       interface Tables { orders: { id: number } }`,
     setUp: `${withPool} const dialect = new PostgresDialect({ pool });
-      const db = new Kysely<Tables>({ dialect, plugins: [new CamelCasePlugin()] });`,
+      const plugins = [new CamelCasePlugin(), new ParseJSONResultsPlugin()];
+      const db = new Kysely<Tables>({ dialect, plugins });`,
     open: `lockd.postgres<Transaction<Tables>>({
       transaction: (work) => db.transaction().execute(work),
       query: async (t, text) => (await sql.raw(text).execute(t)).rows,
@@ -52,7 +60,8 @@ const recipes = {
   postgres: {
     imports: `import postgres from "postgres";`,
     // This PgBouncer does not keep named statements.
-    setUp: "const db = postgres(url, { prepare: false, onnotice() {} });",
+    setUp: `const transform = postgres.toPascal;
+      const db = postgres(connectionString, { prepare: false, transform, onnotice() {} });`,
     open: `lockd.postgres<postgres.TransactionSql>({
       transaction: (work) => db.begin(work),
       query: (t, text) => t.unsafe(text),
@@ -64,7 +73,7 @@ const recipes = {
   prisma: {
     imports: `import { PrismaPg } from "@prisma/adapter-pg";
       import { type Prisma, PrismaClient } from "../client/index.js";`,
-    setUp: "const db = new PrismaClient({ adapter: new PrismaPg({ connectionString: url }) });",
+    setUp: "const db = new PrismaClient({ adapter: new PrismaPg({ connectionString }) });",
     open: `lockd.postgres<Prisma.TransactionClient>({
       transaction: (work) => db.$transaction(work, { maxWait: 15_000, timeout: 60_000 }),
       query: (t, text) => t.$queryRawUnsafe(text),
@@ -72,6 +81,33 @@ const recipes = {
     insert: "t.orders.create({ data: { id } })",
     raw: "t.$executeRawUnsafe(text)",
     end: "db.$disconnect()",
+  },
+  prisma8: {
+    imports: `import pg from "pg"; ${orms["Prisma 8"].imports}`,
+    // This PgBouncer refuses the start-up options of the pool that Prisma makes from a URL.
+    setUp: `${withPool} ${orms["Prisma 8"].setUp.replace("url: connectionString", "pg: pool")}`,
+    open: openedInGuide("Prisma 8, as two functions"),
+    insert: "t.orm.public.Order.create({ id })",
+    raw: "t.execute(t.raw.sql(Object.assign([text], { raw: [text] })).affectedCount().build())",
+    end: "db.close().then(() => pool.end())",
+  },
+  knex: {
+    ...orms.Knex,
+    open: openedInGuide("Knex"),
+    insert: `t("orders").insert({ id })`,
+    raw: "t.raw(text)",
+  },
+  typeorm: {
+    ...orms.TypeORM,
+    open: openedInGuide("TypeORM"),
+    insert: "t.insert(Order, { id })",
+    raw: "t.query(text)",
+  },
+  sequelize: {
+    ...orms.Sequelize,
+    open: openedInGuide("Sequelize"),
+    insert: "Order.create({ id }, { transaction: t })",
+    raw: "db.query(text, { transaction: t })",
   },
 };
 
@@ -98,7 +134,7 @@ function moduleOf(name: Name): string {
   const file = path.join(folder, `${name}.mts`);
   const text = `import type { Database, Lockd } from "lockd";
     ${imports}
-    export async function open(lockd: Lockd, url: string) {
+    export async function open(lockd: Lockd, connectionString: string) {
       ${setUp}
       const shop = await ${open};
       type Handle = typeof shop extends Database<infer Db> ? Db : unknown;
@@ -131,6 +167,10 @@ async function start(context: TestContext, name: Name, route: string) {
   context.onTestFinished(async () => {
     await lockd.close();
     await program.end();
+    if (route === "direct") return;
+    // PgBouncer keeps its connections to each database, until the server has none left.
+    await database.admin(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+      WHERE datname = current_database() AND usename = 'app'`);
   });
   /** Inserts the order and counts it in a key; `more` runs in between. */
   const order = (id: number, more: (t: unknown) => unknown = () => {}, retries = 0) =>
@@ -172,6 +212,17 @@ describe.for(names.flatMap((name) => ["direct", "PgBouncer"].map((via) => [name,
       expect(await database.query("TABLE lockd.outcomes")).toEqual([]);
       if (name === "pg") return;
       await expect(lockd.postgres(program.main as never)).rejects.toThrow(/as two functions/);
+    });
+
+    test("a job arrives unchanged", async (context) => {
+      const { lockd, program, order } = await start(context, name, route);
+      const attributes = { [awkwardText]: awkwardText };
+      await order(1, (t) => program.shop.enqueue(t, "mails", awkwardText, { attributes }));
+      await program.shop.settle();
+      const message = await lockd.dequeue("mails", { owner: "test", waitMs: 0 });
+      expect(message?.attributes).toEqual(attributes);
+      expect(await message?.payload.text()).toBe(awkwardText);
+      expect(await lockd.dequeue("mails", { owner: "test", waitMs: 0 })).toBeNull();
     });
 
     test("a serialization failure and a lost connection are tried again", async (context) => {
@@ -243,6 +294,22 @@ describe.for(names.flatMap((name) => ["direct", "PgBouncer"].map((via) => [name,
       await Promise.all(Array.from({ length: 24 }, (_, id) => order(id, sell)));
       expect(await database.query("TABLE sold")).toEqual([{ count: 24 }]);
     });
+  },
+);
+
+test.for(["prisma8", "knex", "typeorm", "sequelize"] as const)(
+  "%s: a transaction that was rolled back takes no job",
+  async (name, context) => {
+    const { lockd, program, order } = await start(context, name, "direct");
+    let ended: unknown;
+    const failing = order(1, (t) => {
+      ended = t;
+      throw new Error("mine");
+    });
+    await expect(failing).rejects.toThrow("mine");
+    await expect(program.shop.enqueue(ended, "mails", "late")).rejects.toThrow();
+    await program.shop.settle();
+    expect(await drain(lockd, "mails")).toEqual([]);
   },
 );
 

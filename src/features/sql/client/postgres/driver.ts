@@ -55,14 +55,15 @@ export interface PostgresDriver<Handle> {
 
 /**
  * An open transaction that lockd recognises without help: a client of `pg` after `BEGIN`, or the
- * transaction object of Drizzle, Kysely, postgres.js or Prisma.
+ * transaction object of Drizzle, Kysely, postgres.js, or Prisma 7 or 8.
  */
 export type PostgresTransaction =
   | { readonly escapeLiteral: unknown }
   | { readonly rollback: unknown; readonly execute: unknown }
   | { readonly isTransaction: true }
   | { readonly savepoint: unknown }
-  | { readonly $queryRawUnsafe: unknown };
+  | { readonly $queryRawUnsafe: unknown }
+  | { readonly invalidated: boolean; readonly raw: unknown };
 
 /** A pool of `pg`, or the two functions of another driver. */
 export type PostgresSource = PostgresPool | PostgresDriver<unknown>;
@@ -91,6 +92,21 @@ const calls = [
     "db.$transaction(work, { timeout: 30_000 })",
     "t.$queryRawUnsafe(text)",
   ],
+  [
+    "Prisma 8",
+    "transaction toSql",
+    "db.transaction(work, { timeout: 60_000 })",
+    "t.query(t.raw.sql(Object.assign([text], { raw: [text] }))" +
+      '.returnsRow({ lockd: "pg/text@1" }).build())',
+  ],
+  ["Knex", "transaction queryBuilder", "db.transaction(work)", "(await t.raw(text)).rows"],
+  ["TypeORM", "transaction createQueryRunner", "db.transaction(work)", "t.query(text)"],
+  [
+    "Sequelize",
+    "transaction getQueryInterface",
+    "db.transaction(work)",
+    "(await db.query(text, { transaction: t, logging: false }))[0]",
+  ],
 ] as const;
 
 /** The message never quotes the argument, which may be a URL with a password. */
@@ -101,7 +117,7 @@ export function checkSource(source: unknown): void {
   let message = `lockd.postgres takes a pool, as in ${withPool}, or { transaction, query }`;
   if (typeof source === "string" || source instanceof URL) {
     message = `lockd.postgres takes a pool, not a URL: ${withPool}`;
-  } else if (has(source, "connect", "query")) {
+  } else if (call === undefined && has(source, "connect", "query")) {
     message = `lockd.postgres takes a pool, not one client: ${withPool}`;
   } else if (call !== undefined) {
     const functions = `transaction: (work) => ${call[2]}, query: async (t, text) => ${call[3]}`;

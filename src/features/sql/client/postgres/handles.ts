@@ -39,10 +39,18 @@ const drivers: Readonly<Record<string, Driver>> = {
     isTransaction: (t) => has(t, "savepoint"),
     query: (t, text) => t.unsafe(text),
   },
-  Prisma: {
+  "Prisma 7": {
     methods: ["$queryRawUnsafe"],
     isTransaction: (t) => !has(t, "$connect"),
     query: (t, text) => t.$queryRawUnsafe(text),
+  },
+  "Prisma 8": {
+    methods: ["query", "execute", "toSql"],
+    isTransaction: (t) => t.invalidated === false,
+    query: (t, text) => {
+      const statement = t.raw.sql(Object.assign([text], { raw: [text] }));
+      return t.query(statement.returnsRow({ lockd: "pg/text@1" }).build());
+    },
   },
 };
 
