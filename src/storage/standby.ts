@@ -5,7 +5,6 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { failure, LockdApiError } from "../api/errors.ts";
 import { reasonOf } from "../api/usage-error.ts";
-import { timerMsMax } from "../platform/pause.ts";
 import type { LogClaim, LogOwner, LogStatus } from "../ports/shared-log.ts";
 import { type Store, StoreFailure } from "../ports/store.ts";
 import type { OwnerClaim } from "./disk/ownership.ts";
@@ -98,8 +97,7 @@ export async function localStandby({ url, place, checkKeys, open }: LocalStore):
       await checkKeys();
     },
     async take({ cas, node }) {
-      // A standby that was suspended must not fail by a time limit.
-      if ((await locationOf(url, timerMsMax)).kind === "log") {
+      if ((await locationOf(url)).kind === "log") {
         const detail = `${storeLabel(url)} has become a shared log; start this server again`;
         throw failure("store_unusable", detail);
       }

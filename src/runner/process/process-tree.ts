@@ -13,7 +13,7 @@ import {
   variableIn,
 } from "./process-table.ts";
 import { unknownSession } from "./ps.ts";
-import { orphansIn, runsAlone, type SharedGroup } from "./shared-group.ts";
+import { isOwnStray, orphansIn, type SharedGroup } from "./shared-group.ts";
 
 /** Lease ids of the runs that a process works under, the outermost first, joined by colons. */
 export const runLeasesVariable = "LOCKD_RUN_LEASES";
@@ -139,8 +139,8 @@ function membersAmong(table: readonly ProcessEntry[], tree: ProcessTree): readon
     const leaseIds = variableIn(environment, runLeasesVariable)?.split(":");
     if (leaseIds?.includes(tree.leaseId)) roots.push(pid);
   }
-  if (sharedGroup !== undefined && runsAlone(sharedGroup, table)) {
-    roots.push(...strays(tree, table).map(({ pid }) => pid));
+  for (const stray of strays(tree, table)) {
+    if (sharedGroup !== undefined && isOwnStray(stray, sharedGroup, table)) roots.push(stray.pid);
   }
   const family = familyOf(others, roots);
   const found = others.filter(({ pid }) => family.has(pid));

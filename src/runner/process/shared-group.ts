@@ -8,7 +8,6 @@ import type { ProcessEntry } from "./process-entry.ts";
 /** lockd's process group, just before the command started. */
 export interface SharedGroup {
   readonly id: number;
-  readonly runner: number;
   readonly members: readonly number[];
   /** The members that the runner descends from, such as a script or `npm`. */
   readonly callers: readonly number[];
@@ -22,7 +21,7 @@ export function sharedGroupIn(table: readonly ProcessEntry[]): SharedGroup | und
   const parents = new Map(members.map(({ pid, parent }) => [pid, parent]));
   const callers: number[] = [];
   for (let pid = own.parent; parents.has(pid); pid = parents.get(pid) ?? -1) callers.push(pid);
-  return { id: own.group, runner: own.pid, members: [...parents.keys()], callers };
+  return { id: own.group, members: [...parents.keys()], callers };
 }
 
 /** The group's new processes whose parents have exited. */
@@ -32,13 +31,18 @@ export function orphansIn(shared: SharedGroup, table: readonly ProcessEntry[]): 
   return members.filter(({ pid, parent }) => !shared.members.includes(pid) && !pids.has(parent));
 }
 
-/** True if the callers ran nothing beside the runner when the command started, and do not now. */
-export function runsAlone(shared: SharedGroup, table: readonly ProcessEntry[]): boolean {
-  const { id, runner, members, callers } = shared;
+/** True unless another program of the callers is old enough to have started the stray. */
+export function isOwnStray(
+  stray: ProcessEntry,
+  { id, members, callers }: SharedGroup,
+  table: readonly ProcessEntry[],
+): boolean {
   if (members.length > callers.length + 1) return false;
-  // The callers of a runner that was just killed have gone on to their next command.
-  if (!table.some(({ pid }) => pid === runner)) return true;
-  return !table.some(
+  const siblings = table.filter(
     ({ pid, parent, group }) => group === id && callers.includes(parent) && !members.includes(pid),
+  );
+  // `ps` gives whole seconds, and within one the ids rise.
+  return siblings.every(
+    ({ pid, startTime }) => (startTime - stray.startTime || pid - stray.pid) > 0,
   );
 }
