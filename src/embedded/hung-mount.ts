@@ -4,10 +4,9 @@
  */
 import { failure } from "../api/errors.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
-import { hungForMs, noResponseError } from "../platform/files/mount-calls.ts";
+import { noResponseError, progressIn, tickMs } from "../platform/files/mount-calls.ts";
 
 const hungMsMin = 10_000;
-const checkEveryMs = 1_000;
 
 interface MountWatch {
   readonly clock: ClientClock;
@@ -21,15 +20,20 @@ export async function unlessHung<T>(
   work: (hung: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const hung = new AbortController();
+  let before: number | undefined;
+  let hungMs = 0;
   const check = (): void => {
-    if (hungForMs(directory) < hungMsMin) {
-      timer = clock.schedule(checkEveryMs, check);
+    const progress = progressIn(directory);
+    hungMs = progress !== undefined && progress === before ? hungMs + tickMs : 0;
+    before = progress;
+    if (hungMs < hungMsMin) {
+      timer = clock.schedule(tickMs, check);
       return;
     }
     const cause = noResponseError(`disk://${directory}`, hungMsMin);
     hung.abort(failure("store_unavailable", cause.message, { cause, outcomeUnknown: true }));
   };
-  let timer = clock.schedule(afterMs + checkEveryMs, check);
+  let timer = clock.schedule(Math.max(0, afterMs - hungMsMin) + tickMs, check);
   try {
     return await work(hung.signal);
   } finally {

@@ -6,8 +6,7 @@
  */
 import path from "node:path";
 // Not the global ones: programs replace those in their tests.
-import { performance } from "node:perf_hooks";
-import { clearTimeout, setTimeout } from "node:timers";
+import { clearInterval, setInterval } from "node:timers";
 import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../ports/store.ts";
 import { mountAbove, parseMountInfo, readMountInfo } from "./mount-table.ts";
@@ -15,14 +14,16 @@ import { mountAbove, parseMountInfo, readMountInfo } from "./mount-table.ts";
 /** How long a caller waits for a mount. */
 export const mountMsMax = 30_000;
 
+/** Waits are counted in ticks, so that a process that was stopped or busy blames no mount. */
+export const tickMs = 1_000;
+
 /** The types of mounts that depend on a server or on another program. */
 const servedTypes =
   /^(nfs4?|cifs|smb3|ceph|9p|virtiofs|afs|lustre|gpfs|beegfs|autofs|fuse(\..+)?)$/;
 
 interface MountQueue {
   running: number;
-  /** When a call last ended, or began while none was running. */
-  progressMs: number;
+  ended: number;
   readonly waiting: (() => void)[];
 }
 
@@ -41,7 +42,7 @@ export function limitCallsIn(directory: string, { isLog }: { readonly isLog: boo
   if (!isServed && !isLog) return;
   // An automounter's point may get the mounts of several servers below it.
   const root = isServed && type !== "autofs" ? point : path.resolve(directory);
-  queues.set(root, { running: 0, progressMs: 0, waiting: [] });
+  queues.set(root, { running: 0, ended: 0, waiting: [] });
 }
 
 /** True while a call has a thread. The process cannot exit before that call returns. */
@@ -49,21 +50,16 @@ export function hasRunningCalls(): boolean {
   return running.all > 0;
 }
 
-/** For how long the calls in a directory have all been hanging; 0 if there are none. */
-export function hungForMs(directory: string): number {
+/** A number that changes whenever a call in the directory ends; undefined if it has no calls. */
+export function progressIn(directory: string): number | undefined {
   const queue = queueOf(directory);
-  return queue !== undefined && isBusy(queue) ? performance.now() - queue.progressMs : 0;
-}
-
-function isBusy(queue: MountQueue): boolean {
-  return queue.running > 0 || queue.waiting.length > 0;
+  return queue && (queue.running > 0 || queue.waiting.length > 0) ? queue.ended : undefined;
 }
 
 /** Makes one file call, as soon as the mount of `file` may have a thread. */
 export async function callOnMount<T>(file: string, call: () => Promise<T>): Promise<T> {
   const queue = queueOf(file);
   if (queue !== undefined) {
-    if (!isBusy(queue)) queue.progressMs = performance.now();
     await new Promise<void>((start) => {
       queue.waiting.push(start);
       blocked.add(queue);
@@ -76,7 +72,7 @@ export async function callOnMount<T>(file: string, call: () => Promise<T>): Prom
   } finally {
     running.all -= 1;
     if (queue !== undefined) {
-      queue.progressMs = performance.now();
+      queue.ended += 1;
       queue.running -= 1;
       running.limited -= 1;
       startCalls();
@@ -91,9 +87,8 @@ function queueOf(file: string): MountQueue | undefined {
 
 function startCalls(): void {
   for (const queue of blocked) {
-    const threads = poolThreads();
-    if (running.limited >= Math.max(1, threads - 1)) return;
-    if (queue.running >= Math.max(1, Math.floor(threads / 2))) continue;
+    if (running.limited >= Math.max(1, poolThreads() - 1)) return;
+    if (queue.running >= threadsPerMount()) continue;
     queue.running += 1;
     running.limited += 1;
     queue.waiting.shift()?.();
@@ -102,10 +97,14 @@ function startCalls(): void {
   }
 }
 
-/** A worker thread shares the pool without knowing the main thread's calls, so it uses only one. */
 function poolThreads(): number {
+  return Number(process.env.UV_THREADPOOL_SIZE) || 4;
+}
+
+/** A worker thread shares the pool without knowing the main thread's calls, so it uses only one. */
+export function threadsPerMount(): number {
   const { isMainThread } = process.getBuiltinModule("node:worker_threads");
-  return isMainThread ? Number(process.env.UV_THREADPOOL_SIZE) || 4 : 1;
+  return isMainThread ? Math.max(1, Math.floor(poolThreads() / 2)) : 1;
 }
 
 interface TimeLimit {
@@ -125,14 +124,19 @@ export function withinLimit<T>(
 ): Promise<T> {
   const ending = new AbortController();
   const abort = (): void => ending.abort(signal?.reason);
-  const timer = setTimeout(() => ending.abort(noResponseError(label, limitMs)), limitMs);
+  let leftMs = limitMs;
+  const tick = (): void => {
+    leftMs -= tickMs;
+    if (leftMs <= 0) ending.abort(noResponseError(label, limitMs));
+  };
+  const timer = setInterval(tick, Math.min(tickMs, limitMs));
   signal?.addEventListener("abort", abort);
   return new Promise<T>((resolve, reject) => {
     signal?.throwIfAborted();
     ending.signal.addEventListener("abort", () => reject(ending.signal.reason));
     run(ending.signal).then(resolve, reject);
   }).finally(() => {
-    clearTimeout(timer);
+    clearInterval(timer);
     signal?.removeEventListener("abort", abort);
   });
 }

@@ -1,13 +1,17 @@
 /** How many threads the calls on hung mounts get. Only the list of mounts is made up. */
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { unlessHung } from "../../../src/embedded/hung-mount.ts";
+import { FileBlobs } from "../../../src/features/shared-log/storage/blobs/file-blobs.ts";
 import {
   callOnMount,
   hasRunningCalls,
-  hungForMs,
   limitCallsIn,
   whileResponding,
 } from "../../../src/platform/files/mount-calls.ts";
+import { storeDirectory } from "../../embedded/local-fixture.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+import { standsStill, until } from "../../support/until.ts";
 
 vi.mock("../../../src/platform/files/mount-table.ts", async (original) => ({
   ...(await original<object>()),
@@ -51,18 +55,60 @@ test("a larger pool gives a mount more threads", async () => {
   expect(await threadsOf("/nfs/a", true)).toBe(8);
 });
 
-test("a mount counts as hung since its last progress, and never while idle", async () => {
-  const now = vi.spyOn(performance, "now").mockReturnValue(1_000);
+test("a mount hangs after ten seconds without progress, and never while it is idle", async () => {
+  const clock = new ManualClock();
   limitCallsIn("/nfs/a", { isLog: true });
-  expect(hungForMs("/nfs/a")).toBe(0);
-  void callOnMount("/nfs/a/slow", () => outage.promise);
-  now.mockReturnValue(4_000);
-  const quick = callOnMount("/nfs/a/quick", async () => {});
-  expect(hungForMs("/nfs/a")).toBe(3_000);
-  await quick;
-  expect(hungForMs("/nfs/a")).toBe(0);
-  now.mockRestore();
+  await unlessHung({ clock, directory: "/nfs/a", afterMs: 0 }, async (hung) => {
+    await clock.advance(60_000);
+    void callOnMount("/nfs/a/slow", () => outage.promise);
+    await clock.advance(9_000);
+    await callOnMount("/nfs/a/quick", async () => {});
+    await clock.advance(9_000);
+    expect(hung.aborted).toBe(false);
+    await clock.advance(3_000);
+    expect(hung.reason).toMatchObject({ code: "store_unavailable", outcomeUnknown: true });
+  });
 });
+
+test("a wait lasts for its whole time, in case the mount comes back", async () => {
+  const clock = new ManualClock();
+  await threadsOf("/nfs/a", true);
+  await unlessHung({ clock, directory: "/nfs/a", afterMs: 60_000 }, async (hung) => {
+    await clock.advance(60_000);
+    expect(hung.aborted).toBe(false);
+    await clock.advance(1_000);
+    expect(hung.aborted).toBe(true);
+  });
+});
+
+test("the time for which the event loop is blocked does not count against a mount", async () => {
+  const step = async (): Promise<string> => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_200);
+    return await sleep(1, "done");
+  };
+  expect(await whileResponding("/nfs/a", step, 1_100)).toBe("done");
+});
+
+test.for([
+  [100_000, 2],
+  [5_000_000, 1],
+] as const)(
+  "of uploads of %i bytes, %i run at once, and a frame passes them",
+  async ([size, count]) => {
+    const root = await storeDirectory();
+    const blobs = new FileBlobs({ label: root, root, makeRoot: async () => {} });
+    const open = vi.fn(async function* () {
+      await outage.promise;
+      yield Buffer.from("body");
+    });
+    const uploads = ["a", "b", "c", "d"].map((name) => blobs.create(name, { size, open }));
+    expect(await blobs.create("frame", Buffer.from("frame"))).toMatchObject({ made: true });
+    await until(() => open.mock.calls.length >= count);
+    expect(await standsStill(() => open.mock.calls.length)).toBe(count);
+    outage.resolve();
+    for (const upload of uploads) expect(await upload).toMatchObject({ made: true });
+  },
+);
 
 test("a step that does not respond fails with the name of its store", async () => {
   const step = whileResponding("/nfs/a", () => outage.promise, 1);

@@ -17,6 +17,7 @@ import { makeOneDirectory } from "../../../../platform/files/make-directory.ts";
 import {
   mountMsMax,
   noResponseError,
+  threadsPerMount,
   withinLimit,
 } from "../../../../platform/files/mount-calls.ts";
 import {
@@ -46,7 +47,6 @@ const uploadMsMax = 10 * 60_000;
 
 /** Larger files are written one at a time, so that their long syncs leave a thread to frames. */
 const concurrentBytesMax = 4 * 1024 * 1024;
-const largeWrites = new KeyedMutex();
 
 /** A temporary file this old is removed. If its writer is still alive, its `link` fails. */
 const abandonedMs = 60 * 60_000;
@@ -81,6 +81,8 @@ export class FileBlobs implements Blobs {
   readonly #synced = new Set<string>();
   /** A root that disappears, as with its mount, is not made again. */
   #hadRoot = false;
+  readonly #uploads = new KeyedMutex();
+  #uploadCount = 0;
 
   constructor(options: FileBlobsOptions) {
     this.label = options.label;
@@ -92,7 +94,7 @@ export class FileBlobs implements Blobs {
   async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
     const limitMs = body instanceof Uint8Array ? mountMsMax : uploadMsMax;
     try {
-      return await this.#call((ended) => this.#create(name, body, ended), signal, limitMs);
+      return await this.#call((ended) => this.#createInTurn(name, body, ended), signal, limitMs);
     } catch (error) {
       if (signal?.aborted) return { made: false, why: "the call was aborted" };
       if (!(error instanceof StoreFailure) || error.kind !== "unavailable") throw error;
@@ -148,7 +150,16 @@ export class FileBlobs implements Blobs {
 
   async close(): Promise<void> {}
 
+  /** Each call of a frame would otherwise queue behind a call of every upload in a burst. */
+  #createInTurn(name: string, body: BlobBody, signal: AbortSignal): Promise<Created> {
+    if (body instanceof Uint8Array) return this.#create(name, body, signal);
+    this.#uploadCount += 1;
+    const lane = body.size > concurrentBytesMax ? 0 : this.#uploadCount % threadsPerMount();
+    return this.#uploads.run(String(lane), () => this.#create(name, body, signal));
+  }
+
   async #create(name: string, body: BlobBody, signal: AbortSignal): Promise<Created> {
+    signal.throwIfAborted();
     const target = this.#pathOf(name);
     const temporary = path.join(this.#temporaries, randomUUID());
     if (!this.#hadRoot) await this.#options.makeRoot();
@@ -156,9 +167,7 @@ export class FileBlobs implements Blobs {
     await this.#makeDirectory(this.#temporaries);
     try {
       const source = body instanceof Uint8Array ? body : body.open();
-      const write = (): Promise<void> => writeNewFile(temporary, source, signal);
-      const isLarge = !(body instanceof Uint8Array) && body.size > concurrentBytesMax;
-      await (isLarge ? largeWrites.run(this.#temporaries, write) : write());
+      await writeNewFile(temporary, source, signal);
       await this.#link(temporary, target);
     } catch (error) {
       // NFS repeats a request whose response was lost, and then finds the name taken by the first.
