@@ -39,6 +39,7 @@ import {
   retryStream,
   StreamEnded,
 } from "../client/retry/retry.ts";
+import { withinGrace } from "../platform/pause.ts";
 import { repeatCheckOf } from "./inline-engine.ts";
 import type { LocalLockdOptions } from "./local-options.ts";
 import { StoreCaller } from "./store-caller.ts";
@@ -184,7 +185,18 @@ function localObservation(caller: StoreCaller): Observation {
         ({ observation }, limited) => observation.changes(request, limited),
       );
       const events = caller.untilRouteChanges(stream);
-      return { close: () => stream.close(), [Symbol.asyncIterator]: () => events };
+      const signal = (await caller.isLog()) ? call?.signal : undefined;
+      // The stream notices its signal only between two reads, and a read of a log may hang.
+      const untilStopped = <T>(step: Promise<T>) =>
+        signal === undefined ? step : withinGrace(caller.clock, step, signal, 0);
+      const end = { done: true, value: undefined } as const;
+      return {
+        close: () => untilStopped(stream.close()),
+        [Symbol.asyncIterator]: () => ({
+          next: async () => (await untilStopped(events.next())) ?? end,
+          return: async () => (await untilStopped(events.return(undefined))) ?? end,
+        }),
+      };
     },
   };
 }

@@ -1,6 +1,7 @@
 /** Detects the terminal's capabilities from the environment, and restores it on exit. */
 
 import process from "node:process";
+import { exitNow } from "../cli/exit.ts";
 import { noteLines } from "../cli/output/output.ts";
 
 export interface TerminalCapabilities {
@@ -45,7 +46,7 @@ export function protectTerminal(onSignal: (name: (typeof ending)[number]) => voi
   const onCrash = (error: unknown): void => {
     restore();
     noteLines(`lockd: internal: ${error instanceof Error ? error.stack : error}\n`);
-    process.exit(1);
+    exitNow(1);
   };
   for (const name of ending) process.on(name, onSignal);
   process.on("exit", restore);

@@ -10,14 +10,15 @@ import { Sandbox } from "./sandbox.ts";
 const slow = { timeout: 300_000, concurrent: true };
 const library = path.join(import.meta.dirname, "../../dist/index.js");
 
+/** With these, a command that sits through its retries fails its test. */
+const endlessRetries = { LOCKD_STORAGE_RETRY_ATTEMPTS: "1000" };
+
 function setUp(context: TestContext) {
   const mount = hardMount(context);
   const sandbox = new Sandbox();
   context.onTestFinished(() => sandbox.remove());
   const store = `disk://${mount.directory}/store?shared=1`;
-  // Without an end to the retries, a command that sits through them fails its test.
-  const settings = { LOCKD_STORE: store, LOCKD_STORAGE_RETRY_ATTEMPTS: "1000" };
-  Object.assign(sandbox.env, mount.env, settings);
+  Object.assign(sandbox.env, sandbox.pathEnv(), mount.env, endlessRetries, { LOCKD_STORE: store });
   const start = (...words: readonly string[]) => {
     const started = sandbox.start(words);
     context.onTestFinished(() => void started.child.kill("SIGKILL"));
@@ -66,6 +67,19 @@ test(
     expect(mount.synchronousCalls()).toEqual([]);
   },
 );
+
+test("a watch ends at SIGTERM while its read hangs", slow, async (context) => {
+  const { mount, start } = setUp(context);
+  const watch = start("watch", "job");
+  await until(async () => {
+    await start("run", "job", "--", "lockd", "mutate", "/n++").ended;
+    return watch.stdout() !== "";
+  });
+  mount.hang();
+  expect(await start("get", "job", "--timeout", "5s").ended).toMatchObject({ code: 8 });
+  watch.child.kill("SIGTERM");
+  expect(await watch.ended).toMatchObject({ code: 143 });
+});
 
 test("a program keeps its thread pool and other stores, and goes on", slow, async (context) => {
   const { mount, runProgram } = setUp(context);
@@ -139,9 +153,12 @@ test("no call on a group's shared log is synchronous", slow, async (context) => 
   expect(mount.synchronousCalls()).toEqual([`access ${directory}`]);
 });
 
-test("islands commit while their witness hangs, also after a restart", slow, async (context) => {
+test("islands start, commit and stop while their witness hangs", slow, async (context) => {
   const mount = hardMount(context);
-  const { eu, us, pc } = await machinesOf(context, ["eu", "us", "pc"], mount.env);
+  const { eu, us, pc } = await machinesOf(context, ["eu", "us", "pc"], {
+    ...mount.env,
+    ...endlessRetries,
+  });
   await eu.setUp("init", "eu", "--witness", `disk://${mount.directory}/witness?shared=1`);
   await us.setUp("join", await eu.token("us"));
   await pc.output("connect", await eu.token("--client", "pc"));
@@ -150,5 +167,6 @@ test("islands commit while their witness hangs, also after a restart", slow, asy
   await us.serve();
   await until(() => pc.output("run", "a", "--also", "b@us", "--", "lockd", "mutate", "/n=1"));
   expect(JSON.parse(await pc.output("get", "a"))).toEqual({ n: 1 });
+  for (const island of [us, eu]) expect(await island.kill("SIGTERM")).toMatchObject({ code: 0 });
   expect(mount.synchronousCalls()).toEqual([]);
 });

@@ -58,8 +58,8 @@ export class Machine {
   }
 
   /** Kills the server, and returns what it has printed. */
-  async kill(): Promise<ProcessResult | undefined> {
-    this.#server?.child.kill("SIGKILL");
+  async kill(signal: NodeJS.Signals = "SIGKILL"): Promise<ProcessResult | undefined> {
+    this.#server?.child.kill(signal);
     return await this.#server?.ended;
   }
 

@@ -1,4 +1,4 @@
-/** Stores on the mounts of macOS, Windows and containers. Only what the system reports is made up. */
+/** Stores on the mounts of macOS, Windows and containers. What the system reports is made up. */
 import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";

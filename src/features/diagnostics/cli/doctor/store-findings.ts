@@ -99,7 +99,8 @@ export async function vanishedFinding(storeUrl: string): Promise<Finding | undef
     const { warning } = await whileResponding(url.directory, () => checkMarkers(url.directory));
     return warning === undefined ? undefined : warnFinding("store", warning, fix);
   } catch (error) {
-    return failFinding("store", reasonOf(error), fix);
+    const isHung = (error as { code?: string }).code === "store_unavailable";
+    return failFinding("store", reasonOf(error), isHung ? "bring its file server back" : fix);
   }
 }
 

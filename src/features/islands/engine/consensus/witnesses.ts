@@ -99,6 +99,10 @@ export class Witnesses {
   async #close(url: string, opening: Promise<OpenWitness>): Promise<void> {
     if (this.#open.get(url) !== opening) return;
     this.#open.delete(url);
-    await opening.then(({ store }) => store.close()).catch(() => {});
+    const { clock, fanOut } = this.#deps;
+    const closing = opening.then(({ store }) => store.close()).catch(() => {});
+    // A witness that is away must hold up neither a change of the voters nor the island's stop.
+    await within(clock, fanOut.timeoutMs, closing);
+    opening.then(({ store }) => store.log?.abandon()).catch(() => {});
   }
 }
