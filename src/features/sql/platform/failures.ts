@@ -113,6 +113,9 @@ export function diagnose(error: unknown): Diagnosis {
   const cause = withoutSecrets(message.trim().replace(/\s+/g, " ") || code);
   const [, fix] = fixes.find(([pattern]) => pattern.test(signatureOf(error))) ?? [];
   if (fix !== undefined) return { kind: "unusable", text: `PostgreSQL: ${cause}; ${fix}` };
+  if (state === undefined && /^Cannot read properties|is not a function/.test(cause)) {
+    return { kind: "unavailable", text: `the driver has failed: ${cause}; check how it is called` };
+  }
   if (state === undefined) {
     const text = `PostgreSQL cannot be reached: ${cause}; check that it runs, and its address`;
     return { kind: "unavailable", text };

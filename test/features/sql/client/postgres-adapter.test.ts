@@ -329,7 +329,11 @@ describe("opening", () => {
     const pool = database.pool();
     const good = twoFunctions(pool);
     const mistakes: [Partial<typeof good>, RegExp][] = [
-      [{ query: async (_, text) => (await pool.query(text)).rows }, /must run the statement on db/],
+      [{ query: async (_, text) => (await pool.query(text)).rows }, /must run the statement on t/],
+      [
+        { transaction: (work) => Object(work).pool.begin() },
+        /the driver has failed.*how it is called/,
+      ],
       [{ query: (db, text) => db.query(text) }, /as an array/],
       [{ transaction: (work) => good.transaction((db) => work(db).catch(() => {})) }, /roll back/],
       [{ transaction: async () => {} }, /must call work/],

@@ -208,6 +208,7 @@ describe.for(names.flatMap((name) => ["direct", "PgBouncer"].map((via) => [name,
       }
       await order(3);
       await expectOrders(1, 3);
+      await expect(program.shop.enqueue(program.main, "mails", "x")).rejects.toThrow(/transaction/);
       await program.shop.close();
       expect(await database.query("TABLE lockd.outcomes")).toEqual([]);
       if (name === "pg") return;

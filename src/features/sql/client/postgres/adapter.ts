@@ -186,7 +186,7 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
     await this.forget([txnId]);
     const message = isInside
       ? "the driver's transaction(work) must roll back when work throws"
-      : "the driver's query(db, text) must run the statement on db, the transaction it is given";
+      : "the driver's query(t, text) must run the statement on t, the transaction it is given";
     throw new LockdConfigError("invalid_option", message);
   }
 

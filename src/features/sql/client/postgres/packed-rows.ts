@@ -39,6 +39,6 @@ function isPacked(value: unknown): value is string {
 }
 
 function wrongResult(expected: string): LockdConfigError {
-  const message = `the driver's query(db, text) must return ${expected}`;
+  const message = `the driver's query(t, text) must return ${expected}`;
   return new LockdConfigError("invalid_option", message);
 }

@@ -58,7 +58,7 @@ const survey = `SELECT current_database()::text AS name, quote_ident(current_use
 export async function surveyOf(connections: Connections): Promise<Row> {
   const [[found] = []] = await connections.alone([survey]);
   if (found?.version !== undefined) return { ...found, cluster: await clusterSql(connections) };
-  const message = "the driver's query(db, text) must return each row as an object";
+  const message = "the driver's query(t, text) must return each row as an object";
   throw new LockdConfigError("invalid_option", message);
 }
 
