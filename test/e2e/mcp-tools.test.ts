@@ -175,7 +175,7 @@ test("numbers as text, blanks for what is optional, and added fields are accepte
     const id = taskIdOf(await ada.ok("take_task"));
     expect(await ada.ok("finish_task", { id, outcome: "done", result })).toContain("is done.\n");
   }
-  for (const absent of [undefined, null]) {
+  for (const absent of [undefined, null, ""]) {
     const request = { name: "take_task", arguments: absent as undefined };
     expect(await ada.client.callTool(request, patience)).toMatchObject({ isError: false });
   }

@@ -53,11 +53,12 @@ export async function serveMcp(options: McpOptions): Promise<void> {
 class ObservedStdio extends StdioServerTransport {
   readonly closed = Promise.withResolvers<void>();
 
-  /** Some clients encode absent arguments as null, which the SDK would refuse. */
+  /** Some clients encode absent arguments as null or "", which the SDK would refuse. */
   override start(): Promise<void> {
     const receive = this.onmessage;
     this.onmessage = (message) => {
-      if ("params" in message && message.params?.arguments === null) message.params.arguments = {};
+      const params = "params" in message ? message.params : undefined;
+      if (params?.arguments === null || params?.arguments === "") params.arguments = {};
       receive?.(message);
     };
     return super.start();
