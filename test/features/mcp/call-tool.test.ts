@@ -133,3 +133,16 @@ test.for([
   expect(await after(ms, call("take_task"))).toMatch(/\nYou now hold nothing\.$/);
   expect(await takeAsBob()).toMatchObject({ attempts: 2, failureAttempts: 0 });
 });
+
+test("a finish that ran out of time does not end the task that it has named as held", async () => {
+  const { lockd, holdings, call } = await setUp();
+  const { messageId: id } = await lockd.enqueue("tasks", "first");
+  await call("take_task");
+  vi.spyOn(lockd.queues, "list").mockImplementationOnce(async function* () {
+    yield* await new Promise<never[]>((end) => setTimeout(end, 70_000, []));
+  });
+  const finishing = call("finish_task", { id, outcome: "done", result: "passed" });
+  expect(await after(48_000, finishing)).toContain("now hold the task");
+  await after(30_000);
+  expect(holdings.find(id)).toBeDefined();
+});

@@ -1,5 +1,13 @@
 /** Creating a directory with its parents, and failing promptly where that is impossible. */
-import { mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
@@ -35,4 +43,11 @@ test("fails instead of looping where nothing can be created", async ({ skip }) =
   skip(process.platform !== "linux", "needs Linux");
   // Node's own recursive mkdir loops forever here.
   await expect(makeDirectory("/proc/lockd/store", 0o700)).rejects.toThrow(/ENOENT|EACCES/);
+});
+
+test("leaves no temporary directory if a group's directory cannot get its name", async () => {
+  chmodSync(root, 0o2770);
+  symlinkSync("nothing", path.join(root, "taken"));
+  await expect(makeDirectory(path.join(root, "taken"), 0o700, "access")).rejects.toThrow("ENOTDIR");
+  expect(readdirSync(root)).toEqual(["taken"]);
 });

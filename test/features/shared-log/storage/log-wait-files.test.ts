@@ -1,13 +1,16 @@
 /** Who waits for a key of a shared directory, as other processes see it. */
 import { randomUUID } from "node:crypto";
 import { chmodSync, existsSync, readdirSync, statSync } from "node:fs";
-import { expect, onTestFinished, test } from "vitest";
+import { setInterval } from "node:timers";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { LocalLockd } from "../../../../src/embedded/local-lockd.ts";
 import { LogWaitFiles } from "../../../../src/features/shared-log/storage/log-wait-files.ts";
 import type { Instant } from "../../../../src/ports/clock.ts";
 import { WaitFiles } from "../../../../src/storage/disk/wait-files.ts";
 import { request, storeDirectory } from "../../../embedded/local-fixture.ts";
 import { standsStill, until } from "../../../support/until.ts";
+
+vi.mock("node:timers", { spy: true });
 
 const anna = { name: "k/default/a", owner: "anna", sinceUnixMs: 0 };
 
@@ -80,4 +83,17 @@ test("an entry is open to the store's group, and does not recreate a deleted sto
   expect(statSync(`${root}/waiting/${entry}`).mode & 0o777).toBe(0o660);
   expect(statSync(`${root}/waiting`).mode & 0o777).toBe(0o770);
   expect(existsSync(`${root}/deleted`)).toBe(false);
+});
+
+test("a wake that no poll has seen survives the rewriting of the entry", async () => {
+  const root = await storeDirectory();
+  vi.mocked(setInterval).mockImplementation(() => setTimeout(() => {}));
+  onTestFinished(() => void vi.mocked(setInterval).mockReset());
+  const woken = vi.fn();
+  const own = publish(root, woken);
+  const reader = new WaitFiles(optionsOf(root), () => {});
+  reader.wake(await until(() => reader.others()?.get(anna.name)?.[0] ?? false));
+  own.publish([{ ...anna, name: "k/default/b" }]);
+  await until(() => reader.others()?.has("k/default/b") ?? false);
+  expect(woken).toHaveBeenCalledOnce();
 });
