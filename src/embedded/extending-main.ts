@@ -19,6 +19,7 @@ import {
 } from "../client/queue/message-fields.ts";
 import { HttpLockd } from "../client/transports/http/http-lockd.ts";
 import { SystemClock } from "../platform/clock.ts";
+import { usePermits } from "../platform/files/thread-permits.ts";
 import { LocalLockd } from "./local-lockd.ts";
 
 function lockdOf(data: ExtendingTransport): Lockd {
@@ -28,7 +29,8 @@ function lockdOf(data: ExtendingTransport): Lockd {
   return new LocalLockd({ ...data, log: { settings, onCrowded() {} } });
 }
 
-const { transport, offers } = workerData as ExtendingData;
+const { transport, offers, permits } = workerData as ExtendingData;
+usePermits(permits);
 const lockd = lockdOf(transport);
 const clock = new SystemClock();
 const keepers = new Map<number, LeaseKeeper>();

@@ -106,23 +106,39 @@ test("a program keeps its thread pool and other stores, and goes on", slow, asyn
   expect(mount.synchronousCalls()).toEqual([]);
 });
 
-test("a consumer hears of its loss, and its client closes", slow, async (context) => {
+test("the consumers of several clients hear of their losses, and close", slow, async (context) => {
   const { runProgram } = setUp(context);
   const printed = await runProgram(`
-    const lockd = await openLockd({ store, blobs: { retry: { attempts: 1000 } } });
-    await lockd.enqueue("jobs", {});
-    const lost = Promise.withResolvers();
-    async function handler({ signal }) {
-      hang();
-      await once(signal, "abort");
-      lost.resolve();
+    async function consume(queue, visibilityMs, work) {
+      const lockd = await openLockd({ store, blobs: { retry: { attempts: 1000 } } });
+      await lockd.enqueue(queue, {});
+      const begun = Promise.withResolvers();
+      async function handler(job) {
+        const done = work(job);
+        begun.resolve({ lockd, done });
+        await done;
+      }
+      startConsumers(lockd, [{ queue, options: { visibilityMs }, handler }]);
+      return await begun.promise;
     }
-    startConsumers(lockd, [{ queue: "jobs", options: { visibilityMs: 6_000 }, handler }]);
-    await lost.promise;
-    await lockd.close();
-    console.log("closed");
-    recover();`);
-  expect(printed).toBe("closed\n");
+    const untilLost = ({ signal }) => once(signal, "abort");
+    const queues = ["a", "b", "c", "d"];
+    const clients = await Promise.all(queues.map((queue) => consume(queue, 15_000, untilLost)));
+    hang();
+    for (const { done } of clients) await done;
+    await fs.promises.readFile("program.mjs");
+    await Promise.all(clients.map(({ lockd }) => lockd.close()));
+    recover();
+
+    // The thread that was ended in its call must not keep the next one from extending.
+    const { lockd, done } = await consume("later", 15_000, async ({ message, signal }) => {
+      const first = Number(message.leaseExpiresAt);
+      while (Number(message.leaseExpiresAt) === first) await sleep(100, undefined, { signal });
+      return first > 0;
+    });
+    console.log(await done);
+    await lockd.close();`);
+  expect(printed).toBe("true\n");
 });
 
 test("no call on a group's shared log is synchronous", slow, async (context) => {

@@ -1,8 +1,8 @@
 /**
  * Limits on calls to a mount that may hang. While its file server is away, a hard mount blocks each
  * call, and nothing can abort that. The call keeps its thread of Node's pool, which local files,
- * DNS and compression need too. So one mount gets half of the pool, and all mounts together
- * leave one thread.
+ * DNS and compression need too. So one mount gets two threads, or a quarter of a larger pool, and
+ * all mounts together leave one thread.
  */
 import path from "node:path";
 // Not the global ones: programs replace those in their tests.
@@ -10,6 +10,7 @@ import { clearInterval, setInterval } from "node:timers";
 import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../ports/store.ts";
 import { mountAbove, parseMountInfo, readMountInfo } from "./mount-table.ts";
+import { offerPermit, withPermit } from "./thread-permits.ts";
 
 /** How long a caller waits for a mount. */
 export const mountMsMax = 30_000;
@@ -22,6 +23,7 @@ const servedTypes =
   /^(nfs4?|cifs|smb3|ceph|9p|virtiofs|afs|lustre|gpfs|beegfs|autofs|fuse(\..+)?)$/;
 
 interface MountQueue {
+  readonly root: string;
   running: number;
   ended: number;
   readonly waiting: (() => void)[];
@@ -41,8 +43,9 @@ export function limitCallsIn(directory: string, { isLog }: { readonly isLog: boo
   const isServed = servedTypes.test(type) && point !== "/";
   if (!isServed && !isLog) return;
   // An automounter's point may get the mounts of several servers below it.
-  const root = isServed && type !== "autofs" ? point : path.resolve(directory);
-  queues.set(root, { running: 0, ended: 0, waiting: [] });
+  const root = isServed && type !== "autofs" ? point : path.normalize(directory);
+  queues.set(root, { root, running: 0, ended: 0, waiting: [] });
+  offerPermit(root);
 }
 
 /** True while a call has a thread. The process cannot exit before that call returns. */
@@ -68,7 +71,7 @@ export async function callOnMount<T>(file: string, call: () => Promise<T>): Prom
   }
   running.all += 1;
   try {
-    return await call();
+    return await (queue === undefined ? call() : withPermit(queue.root, call));
   } finally {
     running.all -= 1;
     if (queue !== undefined) {
@@ -81,8 +84,9 @@ export async function callOnMount<T>(file: string, call: () => Promise<T>): Prom
 }
 
 function queueOf(file: string): MountQueue | undefined {
-  const parent = path.dirname(file);
-  return queues.get(file) ?? (parent === file ? undefined : queueOf(parent));
+  for (let at = path.normalize(file); ; at = path.dirname(at)) {
+    if (queues.has(at) || at === path.dirname(at)) return queues.get(at);
+  }
 }
 
 function startCalls(): void {
@@ -104,7 +108,7 @@ function poolThreads(): number {
 /** A worker thread shares the pool without knowing the main thread's calls, so it uses only one. */
 export function threadsPerMount(): number {
   const { isMainThread } = process.getBuiltinModule("node:worker_threads");
-  return isMainThread ? Math.max(1, Math.floor(poolThreads() / 2)) : 1;
+  return isMainThread && poolThreads() >= 4 ? Math.max(2, Math.floor(poolThreads() / 4)) : 1;
 }
 
 interface TimeLimit {
