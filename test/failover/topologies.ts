@@ -3,7 +3,8 @@ import type { TopologyName } from "../rotation/steps.ts";
 import type { ClusterOptions } from "./harness/cluster.ts";
 import type { StoreKind } from "./harness/stores.ts";
 
-export interface Topology extends Pick<ClusterOptions, "islands" | "witness"> {
+export interface Topology
+  extends Pick<ClusterOptions, "islands" | "witness" | "mount" | "launcherOf" | "env"> {
   /** For the scenario of concurrent transactions: how many rounds, and how many in each. */
   readonly load?: { readonly rounds: number; readonly width: number };
 }

@@ -41,6 +41,10 @@ export interface ClusterOptions {
   readonly hasDefaultTimings?: boolean | undefined;
   /** The `bin/lockd.js` that all servers run at first; default: this checkout's. */
   readonly program?: string | undefined;
+  /** Where the stores of the kind "shared directory" go. They are not deleted there. */
+  readonly mount?: string | undefined;
+  /** A command that executes the server of this name in its own process, such as `nsenter`. */
+  readonly launcherOf?: ((server: string) => readonly string[]) | undefined;
   /** Added for every server. */
   readonly nodeOptions?: readonly string[] | undefined;
   readonly flags?: readonly string[] | undefined;
@@ -190,8 +194,11 @@ export class Cluster {
   }
 
   async #start(options: ClusterOptions): Promise<void> {
-    const open = (kind: StoreKind, name: string) =>
-      storeKinds[kind](path.join(this.directory, `store-${name}`));
+    const shared = path.join(options.mount ?? tmpdir(), path.basename(this.directory));
+    const open = (kind: StoreKind, name: string) => {
+      const parent = kind === "shared directory" ? shared : this.directory;
+      return storeKinds[kind](path.join(parent, `store-${name}`));
+    };
     const witness = options.witness && (await open(options.witness, "witness"));
     const planned = [];
     const taken = new Set<number>();
@@ -244,6 +251,7 @@ export class Cluster {
       directory,
       lockd: this.client(url),
       program: options.program ?? currentProgram,
+      launcher: options.launcherOf?.(name) ?? [],
       // The first option is the one that the start script gives.
       nodeOptions: [
         "--max-semi-space-size=16",

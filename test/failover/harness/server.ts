@@ -21,6 +21,7 @@ export interface ServerLaunch {
   /** Its own home, config and cache directory, as if it ran on a machine of its own. */
   readonly directory: string;
   readonly program: string;
+  readonly launcher: readonly string[];
   readonly nodeOptions: readonly string[];
   readonly flags: readonly string[];
   readonly env: Readonly<Record<string, string>>;
@@ -90,12 +91,13 @@ export class Server {
   /** Returns at once, with all gates open; `Cluster.restore` waits until the server has joined. */
   start(moreFlags: readonly string[] = []): void {
     if (this.#child !== undefined) throw new Error(`${this.name} is running already`);
-    const { directory, nodeOptions, flags, env } = this.#launch;
+    const { directory, launcher, nodeOptions, flags, env } = this.#launch;
     rmSync(this.#gate, { recursive: true });
     mkdirSync(this.#gate);
     const log = openSync(this.logFile, "a");
     const words = [...nodeOptions, this.program, "serve", ...flags, ...moreFlags];
-    const child = spawn(process.execPath, words, {
+    const [command = "", ...before] = [...launcher, process.execPath];
+    const child = spawn(command, [...before, ...words], {
       env: { HOME: directory, LOCKD_CONFIG_DIR: directory, ...env },
       stdio: ["ignore", log, log],
     });
