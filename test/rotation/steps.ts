@@ -27,9 +27,23 @@ const chaosMinutes = {
 
 const installationMinutes = { packed: 2, "git project": 5, "git global": 5 };
 
-// The tables of topologies and chaos tests must have these keys, so none can be without a step.
+/** Each includes building the guest. */
+const systemsMinutes = {
+  nfs: 5,
+  "nfs-requests": 3,
+  "nfs-suites": 9,
+  "nfs-failover": 6,
+  "nfs-outage": 9,
+  power: 5,
+  "power-control": 4,
+  compose: 8,
+  systemd: 4,
+};
+
+// The tables of these tests must have the same keys, so none can be without a step.
 export type TopologyName = keyof typeof topologyMinutes;
 export type ChaosTest = keyof typeof chaosMinutes;
+export type SystemsPart = keyof typeof systemsMinutes;
 
 function stepsFor(minutesOf: Record<string, number>, commandOf: (name: string) => string): Step[] {
   return Object.entries(minutesOf).map(([name, minutes]) => ({
@@ -41,6 +55,7 @@ function stepsFor(minutesOf: Record<string, number>, commandOf: (name: string) =
 export function stepsOf(seed: number): Step[] {
   return interleave([
     stepsFor(topologyMinutes, (name) => `npm run failover -- --topology ${name}`),
+    stepsFor(systemsMinutes, (name) => `npm run test:systems -- ${name}`),
     npmMajors.flatMap((npm) =>
       stepsFor(installationMinutes, (from) => `npm run installations -- ${from} "npm ${npm}"`),
     ),
