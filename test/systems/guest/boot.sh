@@ -9,6 +9,7 @@ read -ra words </exchange/program
 code=0
 node "test/systems/guest/${words[0]}" "${words[@]:1}" || code=$?
 if [ $code != 0 ]; then
+  ps -eL -o pid,tid,stat,wchan:32,comm >/exchange/threads || true
   journalctl --no-pager >/exchange/journal || true
   find /tmp -name log -type f -exec tail --verbose --lines 300 {} + >/exchange/servers || true
 fi

@@ -13,11 +13,14 @@ import { Writers } from "./writers.ts";
 const outageMsMin = 240_000;
 const grantPauseMs = 3_000;
 
-const store = "--store disk:///mnt/v4.2/jobs";
+const store = "--store disk:///mnt/v4.2/jobs/store";
 const local = { store: "disk", servers: 1 } as const;
 const topology = { islands: [local, local], witness: "shared directory" } as const;
 
 await startNfs();
+// A blocked change keeps the kernel's lock on its directory, and a process that waits for that lock
+// cannot end, even by kill -9. So the stores have separate parents, and `locked` is for that case.
+await sh("cd /mnt/v4.2 && mkdir jobs writers locked", on("b"));
 const cluster = await check("two islands on local disks have their witness on NFS", async () => {
   const started = await Cluster.start({
     ...topology,
@@ -48,8 +51,11 @@ async function commitOnBoth(): Promise<void> {
 
 /** Nothing ends the outage meanwhile, so the exit cannot be owed to the file server's return. */
 async function exitOf(script: Script): Promise<void> {
-  await until("lockd run to exit", () => script.status !== null);
-  console.log(`          exit code ${script.status}: ${script.stderr.trim()}`);
+  try {
+    await until("lockd run to exit", () => script.status !== null);
+  } finally {
+    console.log(`          exit code ${script.status}: ${script.stderr.trim()}`);
+  }
 }
 
 const [holder, writers] = await check(
@@ -60,7 +66,7 @@ const [holder, writers] = await check(
     const job = "lockd update -d [] >/dev/null; echo $$ $LOCKD_CLIENT_FENCING_TOKEN; exec sleep 1h";
     const run = new Script(`exec lockd run job --ttl 1m ${store} -- sh -ec '${job}'`, on("a"));
     await run.until("the job to start", () => run.lines.length > 0);
-    const both = new Writers("disk:///mnt/v4.2/list", "any failure");
+    const both = new Writers("disk:///mnt/v4.2/writers/store", "any failure");
     await both.commit(5);
     assert.equal(run.status, null, run.stderr);
     return [run, both] as const;
@@ -75,7 +81,11 @@ await check("the file server crashes, and loses what it has not synced", () =>
     umount /srv/export`),
 );
 const outageStartMs = performance.now();
-const blocked = new Script("mkdir /mnt/v4.2/blocked", on("b"));
+const blocked = new Script("mkdir /mnt/v4.2/locked/blocked", on("b"));
+const runOn = (flag: string): Script =>
+  new Script(`exec lockd run other --wait 5s --timeout 5s ${flag} -- echo started`, on("b"));
+const behindLock = runOn("--store disk:///mnt/v4.2/locked/store");
+const unavailable = /^lockd: store_unavailable: /m;
 
 await Promise.all([
   check("the holder stops its job, and exits with 6", async () => {
@@ -84,13 +94,14 @@ await Promise.all([
     await new Script(`ps --pid ${jobPid} -o state= | grep -v Z`).ends(1);
   }),
   check("a new lockd run fails with a message, and starts nothing", async () => {
-    const words = `run other --wait 5s --timeout 5s ${store} -- echo started`;
-    const late = new Script(`exec lockd ${words}`, on("b"));
+    const late = runOn(store);
     await exitOf(late);
-    // The store's time limit or the caller's may pass first.
-    assert.equal(await late.ends(late.status === 10 ? 10 : 8), "");
-    assert.match(late.stderr, /^lockd: \w+: /m);
+    assert.equal(await late.ends(8), "");
+    assert.match(late.stderr, unavailable);
   }),
+  check("the message also comes while another process blocks the store's parent", () =>
+    until("the message", () => unavailable.test(behindLock.stderr)),
+  ),
   check("both islands grant keys for four minutes", async () => {
     while (performance.now() - outageStartMs < outageMsMin) {
       await Promise.all([grant(steady), grant(restarted), sleep(grantPauseMs)]);
@@ -114,6 +125,7 @@ await check("the mount was blocked until the file server's return", async () => 
   assert.equal(blocked.status, null, blocked.stderr);
   await sh("mount /dev/ubdc /srv/export; systemctl start nfs-server; ip link set switch up");
   await blocked.ends();
+  assert.equal(await behindLock.ends(8), "");
 });
 
 await check("the writers go on; no commit is lost, and tokens rise", async () => {
