@@ -31,10 +31,10 @@ const installationMinutes = { packed: 2, "git project": 5, "git global": 5 };
 const systemsMinutes = {
   nfs: 5,
   "nfs-requests": 3,
-  "nfs-suites": 9,
-  "nfs-failover": 6,
+  "nfs-suites": 6,
+  "nfs-failover": 5,
   "nfs-outage": 9,
-  power: 5,
+  power: 6,
   "power-control": 4,
   compose: 8,
   systemd: 4,
