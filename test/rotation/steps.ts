@@ -77,6 +77,7 @@ export function stepsOf(seed: number): Step[] {
         minutes: 3,
       },
       { command: "npm run test:ceph", minutes: 2 },
+      { command: "npm run test:wine", minutes: 3 },
       // Every other test runs on a pinned release of this line.
       { command: "npm run node-versions -- 24", minutes: 1 },
     ],
