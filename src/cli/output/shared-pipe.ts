@@ -28,7 +28,8 @@ type Done = (error?: Error | null) => void;
 /** Call this before anything touches one of the streams. */
 export function leavePipesBlocking(): void {
   for (const [at, name] of ["stdout", "stderr"].entries()) {
-    const stats = orUndefined(() => fstatSync(at + 1));
+    // After a plain `fstatSync` of a pipe, Node.js 24.18 fails to follow the links to packages.
+    const stats = orUndefined(() => fstatSync(at + 1, { bigint: true }));
     if (stats === undefined || !(stats.isFIFO() || stats.isSocket())) continue;
     const value = new SharedPipe(at + 1, stats.isFIFO());
     Object.defineProperty(process, name, { value, configurable: true, enumerable: true });
@@ -59,7 +60,7 @@ function ownInput(): Readable | undefined {
 
 /** Replaces the empty stream that Node.js gives for a socket whose kind it cannot find out. */
 function usableInput(usual: unknown): unknown {
-  if (orUndefined(() => fstatSync(0))?.isSocket() !== true) return usual;
+  if (orUndefined(() => fstatSync(0, { bigint: true }))?.isSocket() !== true) return usual;
   return usual instanceof process.getBuiltinModule("node:net").Socket ? usual : new RelayedInput();
 }
 
