@@ -1,6 +1,6 @@
 /** Who waits for a key of a shared directory, as other processes see it. */
 import { randomUUID } from "node:crypto";
-import { chmodSync, existsSync, readdirSync, statSync } from "node:fs";
+import { chmodSync, existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { setInterval } from "node:timers";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { LocalLockd } from "../../../../src/embedded/local-lockd.ts";
@@ -26,6 +26,13 @@ function publish(root: string, woken = () => {}) {
   return registry;
 }
 
+/** On the tests' clock, a reader would take an empty draft for an old leftover, and remove it. */
+function untilEntry(root: string, key = anna.name): Promise<string> {
+  const hasKey = (name: string): boolean =>
+    name.endsWith(".json") && readFileSync(`${root}/waiting/${name}`, "utf8").includes(key);
+  return until(() => readdirSync(`${root}/waiting`).find(hasKey) ?? false);
+}
+
 test("the first call of a new engine sees the waiters of others", async () => {
   const store = `disk://${await storeDirectory()}?shared=1`;
   const lockd = new LocalLockd({ store });
@@ -49,6 +56,7 @@ test.for([LogWaitFiles, WaitFiles])(
     const own = publish(root, () => {
       wakes += 1;
     });
+    await untilEntry(root);
     const reader = new Reader(optionsOf(root), () => {});
     const waiter = await until(() => reader.others()?.get(anna.name)?.[0] ?? false);
     expect([waiter, await standsStill(() => wakes)]).toEqual([anna, 0]);
@@ -78,8 +86,7 @@ test("an entry is open to the store's group, and does not recreate a deleted sto
   chmodSync(root, 0o2770);
   publish(`${root}/deleted`);
   publish(root);
-  const isEntry = (name: string): boolean => name.endsWith(".json");
-  const entry = await until(() => readdirSync(`${root}/waiting`).find(isEntry) ?? false);
+  const entry = await untilEntry(root);
   expect(statSync(`${root}/waiting/${entry}`).mode & 0o777).toBe(0o660);
   expect(statSync(`${root}/waiting`).mode & 0o777).toBe(0o770);
   expect(existsSync(`${root}/deleted`)).toBe(false);
@@ -91,9 +98,10 @@ test("a wake that no poll has seen survives the rewriting of the entry", async (
   onTestFinished(() => void vi.mocked(setInterval).mockReset());
   const woken = vi.fn();
   const own = publish(root, woken);
+  await untilEntry(root);
   const reader = new WaitFiles(optionsOf(root), () => {});
   reader.wake(await until(() => reader.others()?.get(anna.name)?.[0] ?? false));
   own.publish([{ ...anna, name: "k/default/b" }]);
-  await until(() => reader.others()?.has("k/default/b") ?? false);
+  await untilEntry(root, "k/default/b");
   expect(woken).toHaveBeenCalledOnce();
 });
