@@ -51,11 +51,21 @@ export function lastErrorOf(value: unknown): unknown {
 export function reasonText(value: unknown): string {
   const error = plainJson(value);
   if (typeof error !== "object" || error === null) return oneLine(error);
-  const { reason, previous, detail, message } = error as Readonly<Record<string, unknown>>;
+  const { reason, previous, detail, message, causes } = error as Readonly<Record<string, unknown>>;
   const inner = previous ?? detail ?? message;
   if (inner === undefined) return oneLine(reason ?? error);
-  const text = reasonText(inner);
+  const text = withCauses(reasonText(inner), causes);
   return reason === undefined ? text : `${oneLine(reason)}: ${text}`;
+}
+
+/** Appends the causes that the text does not quote already, as many wrapping errors do. */
+function withCauses(text: string, causes: unknown): string {
+  if (!Array.isArray(causes)) return text;
+  let added = "";
+  for (const cause of causes.map(oneLine)) {
+    if (!text.includes(cause) && !added.includes(cause)) added += added ? `; ${cause}` : cause;
+  }
+  return text && added ? `${text}: ${added}` : text + added;
 }
 
 function oneLine(value: unknown): string {
@@ -64,7 +74,10 @@ function oneLine(value: unknown): string {
   return text.replace(/\s+/g, " ").trim();
 }
 
-/** Why a message failed: its consumer's error, or else why lockd made it a dead letter. */
+/**
+ * Why a message failed: its consumer's error, or else why lockd made it a dead letter.
+ * @example causeText(lastError) // fetch failed: certificate has expired
+ */
 export function causeText(value: unknown): string {
   const error = plainJson(value) as { readonly previous?: unknown } | null | undefined;
   return reasonText(error?.previous ?? error);
