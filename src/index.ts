@@ -46,6 +46,7 @@ export { runConsumers, startConsumers } from "./client/consumers/consumer-group.
 export type * from "./client/consumers/consumer-types.ts";
 export * from "./client/free-functions.ts";
 export { PermanentError } from "./client/queue/permanent-error.ts";
+export type * from "./client/queue/queue-client-types.ts";
 export type * from "./client/queue/queue-types.ts";
 export type * from "./client/queue/schedule-types.ts";
 export {

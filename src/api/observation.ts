@@ -295,6 +295,8 @@ export interface QueuedMessage extends Omit<DeadLetter, "diedAtUnix"> {
   readonly notVisibleUntilUnix: number;
   /** In flight: when this delivery began. Servers before 0.4.0 omit it. */
   readonly startedAtUnix?: number | undefined;
+  /** In flight: the progress that its consumer has last reported, as any JSON value. */
+  readonly progress?: unknown;
   /** With `payloadStarts`: the first 256 bytes of the payload, unless that is lost or damaged. */
   readonly payloadStartBase64?: string | undefined;
   /** With `messageId`: the first 256 KiB of the payload. */

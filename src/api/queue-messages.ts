@@ -150,10 +150,16 @@ export interface MessageAddress extends QueueAddress {
   readonly stateFencingToken?: Decimal | undefined;
 }
 
-export interface AckRequest extends MessageAddress {
-  readonly stateEtag?: string | undefined;
+/** What a consumer says about the result of its job. */
+export interface GivenResult {
   /** Up to 64 KiB of JSON, kept if the queue keeps outcomes. Servers of 0.3.0 refuse the field. */
   readonly result?: unknown;
+  /** In place of `result`: why the consumer could not send it. The outcome keeps this reason. */
+  readonly droppedResult?: string | undefined;
+}
+
+export interface AckRequest extends MessageAddress, GivenResult {
+  readonly stateEtag?: string | undefined;
 }
 
 export interface AckResult {
@@ -170,7 +176,7 @@ export interface AckManyResult {
   readonly resultsDropped?: true | undefined;
 }
 
-export interface NackRequest extends Omit<AckRequest, "result">, Exact {
+export interface NackRequest extends Omit<AckRequest, keyof GivenResult>, Exact {
   readonly delaySeconds?: number | undefined;
   /**
    * `failure` (default) counts towards `maxAttempts`, `defer` does not. `permanent` is a failure
@@ -188,11 +194,12 @@ export interface NackResult {
   readonly correlationId: string;
 }
 
-export interface ExtendRequest extends MessageAddress, Exact {
+/** A result is for a delivery that the commit of its transaction will ack. */
+export interface ExtendRequest extends MessageAddress, GivenResult, Exact {
   /** Seconds from now; <= 0 or absent: the delivery's visibility timeout. */
   readonly extendBySeconds?: number | undefined;
-  /** As in an ack, for a delivery that the commit of its transaction will ack. */
-  readonly result?: unknown;
+  /** Up to 1 KiB of JSON, which is shown with the message until this delivery ends. */
+  readonly progress?: unknown;
 }
 
 export interface ExtendResult extends ExactVisibility {
@@ -202,5 +209,7 @@ export interface ExtendResult extends ExactVisibility {
   readonly stateLeaseExpiresAtUnix: number | undefined;
   /** The store had no room for the result. The lease is extended without one. */
   readonly resultDropped?: true | undefined;
+  /** Why the progress was not stored. The lease is extended all the same. */
+  readonly droppedProgress?: string | undefined;
   readonly correlationId: string;
 }

@@ -85,6 +85,7 @@ export const queuedMessage: is.Fields<api.QueuedMessage> = {
   owner: is.optionalText,
   notVisibleUntilUnix: is.count,
   startedAtUnix: is.optionalInteger,
+  progress: { ...is.anything, nullable: true, optional: true },
   payloadStartBase64: is.optionalText,
   payloadBase64: is.optionalText,
 };

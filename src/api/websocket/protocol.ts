@@ -50,7 +50,7 @@ export interface Notice {
 export type Packet = readonly [id: number, ...rest: unknown[]];
 
 /** Fields whose values lockd only passes through. */
-export const passThroughFields = ["attributes", "last_error", "result"];
+export const passThroughFields = ["attributes", "last_error", "result", "progress"];
 
 /** The packets of a WebSocket message; undefined if it is malformed. */
 export function packetsIn(text: string): readonly Packet[] | undefined {

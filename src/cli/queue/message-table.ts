@@ -1,10 +1,13 @@
 /** The table of `queue peek`. Scripts may cut it by position, so new columns go last. */
+import { printJson } from "../../api/json-text.ts";
 import { isHeldUntilDecided, type QueuedMessage } from "../../api/observation.ts";
 import { isoTime } from "../../platform/text.ts";
+import { cut } from "../output/cells.ts";
 import { table } from "../output/plain-text.ts";
 import { payloadStartText } from "./payload-start.ts";
 
 const payloadWidth = 100;
+const progressWidth = 60;
 
 function untilText(message: QueuedMessage): string {
   if (message.state === "ready") return "-";
@@ -16,9 +19,14 @@ function startedText({ state, startedAtUnix }: QueuedMessage): string {
   return startedAtUnix === undefined ? "?" : isoTime(startedAtUnix);
 }
 
+function progressText({ progress }: QueuedMessage): string {
+  return progress === undefined ? "-" : cut(printJson(progress), progressWidth);
+}
+
 export function messageTable(messages: readonly QueuedMessage[]): string {
   const head = ["MESSAGE", "STATE", "SENT", "UNTIL", "ATTEMPTS", "BYTES", "GROUP", "OWNER"];
   const hasUnique = messages.some(({ unique }) => unique !== undefined);
+  const hasProgress = messages.some(({ progress }) => progress !== undefined);
   const rows = messages.map((one) => [
     one.messageId,
     one.state,
@@ -31,6 +39,10 @@ export function messageTable(messages: readonly QueuedMessage[]): string {
     ...(hasUnique ? [one.unique ?? "-"] : []),
     startedText(one),
     payloadStartText(one, payloadWidth),
+    ...(hasProgress ? [progressText(one)] : []),
   ]);
-  return table([...head, ...(hasUnique ? ["UNIQUE"] : []), "STARTED", "PAYLOAD"], rows);
+  if (hasUnique) head.push("UNIQUE");
+  head.push("STARTED", "PAYLOAD");
+  if (hasProgress) head.push("PROGRESS");
+  return table(head, rows);
 }

@@ -26,6 +26,11 @@ export interface ConsumerContext {
   readonly signal: AbortSignal;
   /** Deliveries of this message so far. */
   readonly attempt: number;
+  /**
+   * Reports how far the job is, as up to 1 KiB of JSON. The latest value is sent at most once a
+   * second, and is shown with the message until this delivery ends. Never throws.
+   */
+  readonly progress: (value: unknown) => void;
 }
 
 /** What a handler also receives if its consumer has a database. */

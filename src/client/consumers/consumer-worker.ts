@@ -5,6 +5,7 @@ import { invalidOption } from "../arguments/argument-checks.ts";
 import { BodyUsed } from "../calls/once-body.ts";
 import type { InternalClient } from "../client.ts";
 import { Consumer } from "../queue/consumer.ts";
+import { ProgressReporter } from "../queue/job-progress.ts";
 import type { Message } from "../queue/message.ts";
 import type { SubscribeOptions } from "../queue/queue-types.ts";
 import { receivedMessage } from "../queue/received-message.ts";
@@ -164,7 +165,7 @@ export class ConsumerWorker {
   async #ack(message: Message): Promise<Message | undefined> {
     const { request, onCloseDelayMs } = this.#options;
     const { ending, stopped, drainOver } = this.#signals;
-    const isAlone = request.withState || message.result?.isLarge;
+    const isAlone = request.withState || message.result?.needsOwnAck;
     if (!ending.aborted && !isAlone && this.#acks.isAvailable) {
       try {
         const sentAt = this.#client.options.clock.monotonicMs();
@@ -182,7 +183,11 @@ export class ConsumerWorker {
   }
 
   /** Calls the program's handler. */
-  async #run(message: Message, signal: () => AbortSignal): Promise<void> {
+  async #run(
+    message: Message,
+    signal: () => AbortSignal,
+    reporter: ProgressReporter,
+  ): Promise<void> {
     const client = this.#client;
     const { handler, settle } = this.#config;
     const { stopped, drainOver } = this.#signals;
@@ -199,6 +204,7 @@ export class ConsumerWorker {
       logger: client.options.logger,
       name: this.name,
       attempt: message.attempts,
+      progress: (value) => reporter.report(value),
       ...(state && { state }),
       ...(tx && { tx }),
     });
@@ -228,9 +234,12 @@ export class ConsumerWorker {
       txSignal: tx?.signal,
     };
     const retryDelay = useRetryDelay(message, this.#config);
+    const reporter = new ProgressReporter(client, message);
     const handled = await handleMessage(client, message, limits, (signal) =>
-      this.#run(message, signal),
+      this.#run(message, signal, reporter),
     );
+    // An extension must not arrive after a commit.
+    if (reporter.end()) await message.idle();
     let failure = handled.kind === "done" ? undefined : { error: handled.error };
     const failed = handled.kind !== "stopped" && !stopped.aborted;
     let next: Message | undefined;

@@ -1,4 +1,5 @@
 /** Looking up finished jobs and waiting for them, for the library and the commands. */
+import { escapeControls } from "../../api/control-characters.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { FinishedJob, OutcomeRequest } from "../../api/job-outcomes.ts";
 import { plainJson } from "../../api/json-text.ts";
@@ -63,6 +64,15 @@ export async function waitForJob(
   } finally {
     done();
   }
+}
+
+/** What to tell a waiter, who would otherwise take the job for one without a result. */
+export function droppedResultText({ queue }: OutcomeRequest, job: FinishedJob): string | undefined {
+  const { messageId, droppedResult: why } = job;
+  return (
+    why &&
+    `job ${messageId} of ${queue} is done, but its result was dropped: ${escapeControls(why)}`
+  );
 }
 
 /** @throws job_dead, job_cancelled */

@@ -1,7 +1,13 @@
 /** The result of one delivery, on its way from a handler or command to the ack. */
-import { batchedResultBytesMax, noRoomReason, storableResult } from "../../api/job-outcomes.ts";
+import {
+  batchedResultBytesMax,
+  noRoomReason,
+  oldServerReason,
+  resultBytesMax,
+  storableJson,
+} from "../../api/job-outcomes.ts";
 import type { JsonText } from "../../api/json-text.ts";
-import type { AckResult, Delivery } from "../../api/queues.ts";
+import type { AckResult, Delivery, GivenResult } from "../../api/queues.ts";
 import { type ClientLogger, warnProgram } from "../calls/client-options.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
 
@@ -12,6 +18,8 @@ export function resultWarning(logger: ClientLogger): (text: string) => void {
 
 export class JobResult {
   json: JsonText | undefined;
+  /** Why there is no `json`, although the job had a result. */
+  #dropped: string | undefined;
   readonly #job: Pick<Delivery, "queue" | "messageId">;
   readonly #warn: (text: string) => void;
 
@@ -20,20 +28,34 @@ export class JobResult {
     this.#warn = warn;
   }
 
-  /** True if the ack must be sent alone. */
-  get isLarge(): boolean {
-    return Buffer.byteLength(this.json?.text ?? "") > batchedResultBytesMax;
+  /** The fields for an ack or an extension. */
+  get given(): GivenResult {
+    return { result: this.json, droppedResult: this.#dropped };
+  }
+
+  /** True if the job has had no result, not even one that was dropped. */
+  get isAbsent(): boolean {
+    return this.json === undefined && this.#dropped === undefined;
+  }
+
+  /** A batch carries only small results. */
+  get needsOwnAck(): boolean {
+    const bytes = Buffer.byteLength(this.json?.text ?? "");
+    return bytes > batchedResultBytesMax || this.#dropped !== undefined;
   }
 
   /** Takes the value as it is now. One that cannot be stored is dropped with a warning. */
   set(value: unknown): this {
-    if (value !== undefined) this.json = storableResult(value, (why) => this.drop(why));
+    if (value === undefined) return this;
+    this.#dropped = undefined;
+    this.json = storableJson(value, resultBytesMax, (why) => this.drop(why));
     return this;
   }
 
   drop(why: string): void {
     const { queue, messageId } = this.#job;
     this.json = undefined;
+    this.#dropped = why;
     this.#warn(`the result of job ${messageId} of ${queue} is dropped: ${why}`);
   }
 
@@ -43,18 +65,18 @@ export class JobResult {
   }
 
   /** As `send`, for an ack. */
-  async ack(call: (result: JsonText | undefined) => Promise<AckResult>): Promise<void> {
+  async ack(call: (given: GivenResult) => Promise<AckResult>): Promise<void> {
     this.confirm((await this.send(call)).resultDropped);
   }
 
   /** Makes a call with the result, or without it after a failover to an older server. */
-  async send<T>(call: (result: JsonText | undefined) => Promise<T>): Promise<T> {
+  async send<T>(call: (given: GivenResult) => Promise<T>): Promise<T> {
     try {
-      return await call(this.json);
+      return await call(this.given);
     } catch (error) {
       if (this.json === undefined || !isServerTooOld(error)) throw error;
-      this.drop("the server is too old to keep it");
-      return await call(undefined);
+      this.drop(oldServerReason);
+      return await call({});
     }
   }
 }

@@ -1,6 +1,12 @@
 import { LockdApiError, LockdConfigError, MessageSettledError } from "../../api/errors.ts";
 import { errorInfo } from "../../api/last-error.ts";
-import type { ExtendResult, MessageAddress, NackRequest } from "../../api/queues.ts";
+import type {
+  ExtendRequest,
+  ExtendResult,
+  GivenResult,
+  MessageAddress,
+  NackRequest,
+} from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
@@ -20,6 +26,7 @@ import { CallLimit } from "../retry/call-limit.ts";
 import { isProxyResponse } from "../retry/failures.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
+import { checkedProgress, warnOfDroppedProgress } from "./job-progress.ts";
 import { JobResult, resultWarning } from "./job-result.ts";
 import {
   addressOf,
@@ -35,8 +42,10 @@ import type { Extender, MessageHost, MessageInfo } from "./message-parts.ts";
 import { type Failure, isPermanent } from "./permanent-error.ts";
 import { messageSignatures } from "./queue-signatures.ts";
 import type { QueueState } from "./queue-state.ts";
-import type { QueueMessage } from "./queue-types.ts";
+import type { ExtendOptions, QueueMessage } from "./queue-types.ts";
 import { redeliveryPauseMs } from "./retry-pauses.ts";
+
+type StoredWithLease = Pick<ExtendRequest, "progress" | keyof GivenResult>;
 
 type Settlement = "ack" | "nack" | "defer";
 
@@ -153,7 +162,7 @@ export class Message implements QueueMessage {
       const request = { ...this.address(), stateEtag };
       const limit = new CallLimit(this.#host.options.clock, call);
       const ack = (fields: MessageAddress, how: TransportCall) =>
-        this.result?.ack((result) => queues.ack({ ...fields, result }, how)) ??
+        this.result?.ack((given) => queues.ack({ ...fields, ...given }, how)) ??
         queues.ack(fields, how);
       try {
         await ack(request, call).catch(async (error: unknown) => {
@@ -169,9 +178,9 @@ export class Message implements QueueMessage {
 
   /** Stores the result with the delivery, for a commit that acks it. @throws as extend */
   async stageResult(): Promise<void> {
-    if (this.result?.json === undefined || this.settled) return;
+    if (this.result === undefined || this.result.isAbsent || this.settled) return;
     const { closeTimeoutMs: timeoutMs } = this.#host.options;
-    await this.result.send((result) => this.extendNow({ timeoutMs, result }));
+    await this.result.send((given) => this.extendNow({ timeoutMs }, given));
   }
 
   /** As `ack` once the extender has stopped, but `send` makes the call. */
@@ -258,20 +267,21 @@ export class Message implements QueueMessage {
     });
   }
 
-  async extend(o?: Call<{ byMs?: number | undefined }>): Promise<Date> {
-    return await this.#withoutExtender(() => this.extendNow(o));
+  async extend(o?: Call<ExtendOptions>): Promise<Date> {
+    const progress = checkedProgress(this.#host, this, callOptions(o).progress);
+    return await this.#withoutExtender(() => this.extendNow(o, { progress }));
   }
 
   /** As `extend`, without stopping the extender: for the extender's own use. */
-  extendNow(o?: Call<{ byMs?: number | undefined; result?: unknown }>): Promise<Date> {
-    const { byMs, signal, result } = callOptions(o);
+  extendNow(o?: Call<ExtendOptions>, stored?: StoredWithLease): Promise<Date> {
+    const { byMs, signal } = callOptions(o);
     return this.#calls.run(async () => {
       this.#assertUnsettled("extend");
       const { queues } = this.#host.lockd;
       // The server remembers a lease time in whole seconds only.
       const ownMs = this.#info.delivery.visibilityMs === undefined ? 0 : this.visibilityMs;
       const extendBySeconds = secondsOf("byMs", byMs) ?? secondsOf("visibilityMs", ownMs);
-      const fields = { ...this.address(), extendBySeconds, exact: true, result };
+      const fields = { ...this.address(), extendBySeconds, exact: true, ...stored };
       const sentAt = this.#host.options.clock.monotonicMs();
       const limit = new CallLimit(this.#host.options.clock, this.#transportOptions(o));
       this.adopt(await withCurrentEtag(fields, (one) => queues.extend(one, limit.left)), sentAt);
@@ -287,6 +297,7 @@ export class Message implements QueueMessage {
   /** Adopts the result of an extension, ignoring fields that the server left empty. */
   adopt(result: ExtendResult, sentAt: number): void {
     this.result?.confirm(result.resultDropped);
+    if (result.droppedProgress) warnOfDroppedProgress(this.#host, this, result.droppedProgress);
     if (result.metaEtag !== "") this.metaEtag = result.metaEtag;
     const { visibilityMs, leaseExpiresAt } = visibilityOf(result);
     if (visibilityMs > 0) this.visibilityMs = visibilityMs;

@@ -14,11 +14,13 @@ import type { ClientBase } from "../calls/client-base.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { deadLetterSteps, purgePage, shownMessage } from "./bulk-calls.ts";
-import { shownJob, waitForJob } from "./job-outcomes.ts";
+import { droppedResultText, shownJob, waitForJob } from "./job-outcomes.ts";
+import { checkedProgress, warnOfDroppedProgress } from "./job-progress.ts";
 import { JobResult, resultWarning } from "./job-result.ts";
 import { copyOfLastError, damagedLetters, visibilityOf } from "./message-fields.ts";
+import type { QueueAdmin } from "./queue-client-types.ts";
 import * as results from "./queue-results.ts";
-import type { MessageIds, QueueAdmin } from "./queue-types.ts";
+import type { MessageIds } from "./queue-types.ts";
 import { withSkippedLetters } from "./skipped-letters.ts";
 
 /** Whole queues, dead letters, and deliveries known only by their ids. */
@@ -59,11 +61,11 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
 
     async ack(ids, o) {
       const { stateEtag, result } = callOptions(o);
-      const given = new JobResult(ids, resultWarning(client.options.logger)).set(result);
-      const request = { ...messageOf(client, ids), stateEtag, result: given.json };
+      const jobResult = new JobResult(ids, resultWarning(client.options.logger)).set(result);
+      const request = { ...messageOf(client, ids), stateEtag, ...jobResult.given };
       const call = transportOptions(client, o);
       const acked = await unknownIfAborted(call, (noted) => queues().ack(request, noted));
-      given.confirm(acked.resultDropped);
+      jobResult.confirm(acked.resultDropped);
     },
 
     async nack(ids, o) {
@@ -77,8 +79,10 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
 
     async extend(ids, o) {
       const extendBySeconds = secondsOf("byMs", callOptions(o).byMs);
-      const request = { ...messageOf(client, ids), extendBySeconds, exact: true };
+      const progress = checkedProgress(client, ids, callOptions(o).progress);
+      const request = { ...messageOf(client, ids), extendBySeconds, exact: true, progress };
       const result = await queues().extend(request, transportOptions(client, o));
+      if (result.droppedProgress) warnOfDroppedProgress(client, ids, result.droppedProgress);
       return { ...visibilityOf(result), metaEtag: result.metaEtag };
     },
   };
@@ -158,6 +162,8 @@ function jobCalls(client: ClientBase): Pick<QueueAdmin, "show" | "wait"> {
       const job = await waitForJob(lockd.queues, client.options.clock, request, call).finally(
         forget,
       );
+      const warning = droppedResultText(request, job);
+      if (warning !== undefined) resultWarning(client.options.logger)(warning);
       return plainJson(job.result) as Result;
     },
   };

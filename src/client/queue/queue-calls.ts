@@ -33,6 +33,7 @@ import { confirmDelivery } from "./late-deliveries.ts";
 import type { Message } from "./message.ts";
 import { consumerFields, maxDeliveriesDefault } from "./message-fields.ts";
 import { queueAdmin } from "./queue-admin.ts";
+import type { QueueClient } from "./queue-client-types.ts";
 import * as results from "./queue-results.ts";
 import type { QueueShared } from "./queue-shared.ts";
 import { newMessage } from "./queue-signatures.ts";
@@ -41,7 +42,6 @@ import type {
   EnqueueOptions,
   NewMessage,
   Payload,
-  QueueClient,
   QueueMessage,
   QueueWatchEvent,
   StatefulMessage,

@@ -91,17 +91,18 @@ export function queuedMessage(message: ProtocolMessage): QueuedMessage {
   const { state, owner, group, priority = 0 } = message;
   const notVisibleUntil = dateOf(message.notVisibleUntilUnix);
   const rest = { state, priority, notVisibleUntil, ...withoutEmpty({ owner, group }) };
-  return { ...storedMessage(message), ...rest };
+  const progress = plainJson(message.progress);
+  return { ...storedMessage(message), ...rest, ...(progress !== undefined && { progress }) };
 }
 
 export function finishedJob(job: protocol.FinishedJob): FinishedJob {
-  const { enqueuedAtUnix, finishedAtUnix, result, lastError, ...rest } = job;
+  const { enqueuedAtUnix, finishedAtUnix, result, droppedResult, lastError, ...rest } = job;
   return {
     ...rest,
     enqueuedAt: dateOf(enqueuedAtUnix),
     finishedAt: dateOf(finishedAtUnix),
     ...(result !== undefined && { result: plainJson(result) }),
-    ...withoutEmpty({ lastError: plainJson(lastError) }),
+    ...withoutEmpty({ droppedResult, lastError: plainJson(lastError) }),
   };
 }
 

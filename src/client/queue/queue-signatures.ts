@@ -7,12 +7,11 @@ import {
   type OptionKinds,
   type Signatures,
 } from "../calls/signatures.ts";
+import type { QueueAdmin, QueueClient } from "./queue-client-types.ts";
 import type {
   DequeueOptions,
   EnqueueOptions,
   HandlerOptions,
-  QueueAdmin,
-  QueueClient,
   QueueMessage,
   SubscribeOptions,
 } from "./queue-types.ts";
@@ -78,7 +77,7 @@ export const queueSignatures = {
 } as const satisfies Signatures<QueueClient>;
 
 const nack = ["options?", { delayMs: "ms", error: "any", intent: "text", ...call }] as const;
-const extend = ["options?", { byMs: "ms", ...call }] as const;
+const extend = ["options?", { byMs: "ms", progress: "any", ...call }] as const;
 
 export const messageSignatures = {
   ack: [["options?", { result: "any", ...call }]],

@@ -2,7 +2,7 @@
 
 import type { QueueActivity } from "../../api/queue-workers.ts";
 import type * as protocol from "../../api/queues.ts";
-import type { BodyInput, Call, CallOptions, InNamespace, OnceBody } from "../calls/call-types.ts";
+import type { BodyInput, Call, OnceBody } from "../calls/call-types.ts";
 import type { StateAccess } from "../leases/lease-types.ts";
 
 /**
@@ -179,9 +179,20 @@ export interface QueueMessage
   /** Puts the message back without counting a failure; redelivered at once by default. */
   defer(o?: Call<{ delayMs?: number | undefined }>): Promise<void>;
   /** Extends the lease. @returns its new expiry */
-  extend(o?: Call<{ byMs?: number | undefined }>): Promise<Date>;
+  extend(o?: Call<ExtendOptions>): Promise<Date>;
   /** Discards the rest of the payload; an unsettled message is nacked. */
   close(): Promise<void>;
+}
+
+/** The options of the extension of a message's lease. */
+export interface ExtendOptions {
+  /** The new lease time, counted from now. Default: the delivery's visibility timeout. */
+  byMs?: number | undefined;
+  /**
+   * Up to 1 KiB of JSON, which is shown with the message until this delivery ends. If it cannot be
+   * stored, the lease is extended without it, and the program gets a warning.
+   */
+  progress?: unknown;
 }
 
 /** A message's own document. Staged changes are saved by a nack or defer; an ack deletes it. */
@@ -261,6 +272,8 @@ export interface QueuedMessage extends Omit<DeadLetter, "diedAt"> {
   readonly group?: string;
   /** The consumer that holds it. */
   readonly owner?: string;
+  /** The progress that this consumer has last reported. */
+  readonly progress?: unknown;
 }
 
 /** A job that is done, cancelled or dead. */
@@ -281,119 +294,4 @@ export interface NackOptions {
   error?: unknown;
   /** "failure" (default) counts against `maxAttempts`, "defer" does not. */
   intent?: "failure" | "defer" | undefined;
-}
-
-/** Whole queues, dead letters, and deliveries by their ids. Not every server supports all of it. */
-export interface QueueAdmin {
-  /** All queues with their counts, of one namespace or of all. */
-  list(o?: InNamespace): AsyncIterable<QueueSummary>;
-  /** The messages of a queue, oldest first, without taking them. */
-  peek(queue: string, o?: InNamespace): AsyncIterable<QueuedMessage>;
-  /**
-   * One message with the first 256 KiB of its payload, without taking it.
-   * @throws LockdApiError with code message_not_found
-   */
-  show(
-    queue: string,
-    messageId: string,
-    o?: InNamespace,
-  ): Promise<QueuedMessage & { readonly payload: Uint8Array }>;
-  /** With `finished`, also finds a dead letter or a kept outcome; `state` tells them apart. */
-  show(
-    queue: string,
-    messageId: string,
-    o: Call<{ namespace?: string | undefined; finished: boolean }>,
-  ): Promise<(QueuedMessage & { readonly payload: Uint8Array }) | FinishedJob>;
-  /**
-   * Waits until a job has finished, for ever unless `timeoutMs` or `signal` is given. The queue
-   * must keep outcomes (`setKeep`). @returns the job's result; undefined if it has none
-   * @throws LockdApiError with code job_dead, job_cancelled or outcome_not_found; LockdTimeoutError
-   */
-  wait<Result = unknown>(queue: string, messageId: string, o?: InNamespace): Promise<Result>;
-  /**
-   * Deletes a message. The signal of a handler that works on it aborts at the next renewal, and its
-   * transaction is rolled back. @returns what the message was
-   * @throws LockdApiError with code message_not_found, txn_conflict or txn_prepared
-   */
-  cancel(queue: string, messageId: string, o?: InNamespace): Promise<protocol.MessageState>;
-  /**
-   * Deletes the ready and delayed messages for good. With `finished`, it deletes the outcomes that
-   * the queue keeps instead, and no message. @returns how many @throws as redrive
-   */
-  purgeMessages(
-    queue: string,
-    o?: Call<{
-      namespace?: string | undefined;
-      dryRun?: boolean | undefined;
-      finished?: boolean | undefined;
-    }>,
-  ): Promise<number>;
-  /** Stops deliveries until `resume`. Producers can still send. */
-  pause(queue: string, o?: InNamespace): Promise<void>;
-  resume(queue: string, o?: InNamespace): Promise<void>;
-  /** Limits the deliveries to all consumers together: `"100/m"`, `"5/10s"` or `"none"`. */
-  setRate(queue: string, rate: string, o?: InNamespace): Promise<void>;
-  /** Keeps the outcome of each job that finishes from now on: 1 s to 365 days, or "none". */
-  setKeep(queue: string, keepMs: number | "none", o?: InNamespace): Promise<void>;
-  /**
-   * Oldest first.
-   * @throws LockdApiError with code store_corrupt after the last one, if any were damaged
-   */
-  deadLetters(queue: string, o?: InNamespace): AsyncIterable<DeadLetter>;
-  /** @throws LockdApiError with code message_not_found */
-  deadLetter(
-    queue: string,
-    messageId: string,
-    o?: InNamespace,
-  ): Promise<DeadLetter & { readonly payload: OnceBody }>;
-  /**
-   * Moves dead letters back into the queue with fresh counters. @returns how many
-   * @throws LockdApiError at the end, with code store_corrupt if any were damaged, or
-   * unique_key_taken if any were skipped because their unique keys are taken
-   */
-  redrive(queue: string, choice: DeadLetterChoice, o?: InNamespace): Promise<number>;
-  /** Deletes dead letters for good. @returns how many @throws as redrive */
-  purge(queue: string, choice: DeadLetterChoice, o?: InNamespace): Promise<number>;
-  /** Settles a delivery by its ids. */
-  ack(
-    ids: MessageIds,
-    o?: Call<{ stateEtag?: string | undefined; result?: unknown }>,
-  ): Promise<void>;
-  nack(ids: MessageIds, o?: Call<NackOptions>): Promise<{ metaEtag: string }>;
-  extend(
-    ids: MessageIds,
-    o?: Call<{ byMs?: number | undefined }>,
-  ): Promise<{ leaseExpiresAt: Date; visibilityMs: number; metaEtag: string }>;
-}
-
-/** The client's methods for queues. */
-export interface QueueClient {
-  readonly queues: QueueAdmin;
-  /** Durable when it resolves. */
-  enqueue(queue: string, payload: Payload, o?: Call<EnqueueOptions>): Promise<EnqueueResult>;
-  /**
-   * Enqueues any number of messages in their order, up to 250 in one write. If it fails, the first
-   * `error.enqueued` messages are stored, and no others unless `error.outcomeUnknown` is true.
-   * @example await lockd.enqueueMany("mails", users.map((user) => ({ payload: user })));
-   */
-  enqueueMany(
-    queue: string,
-    messages: readonly NewMessage[],
-    o?: Call<EnqueueOptions>,
-  ): Promise<EnqueueResult[]>;
-  /** null when no message arrived in time. */
-  dequeue(queue: string, o: DequeueOptions & CallOptions): Promise<QueueMessage | null>;
-  dequeueWithState(queue: string, o: DequeueOptions & CallOptions): Promise<StatefulMessage | null>;
-  dequeueBatch(queue: string, o: DequeueOptions & CallOptions): Promise<QueueMessage[]>;
-  /** Messages as they come; settle each one. Ends when the server ends the stream cleanly. */
-  subscribe(queue: string, o: SubscribeOptions & CallOptions): AsyncIterable<QueueMessage>;
-  /** Handles one message at a time, extending its lease; a message left unsettled is nacked. */
-  subscribe(
-    queue: string,
-    o: SubscribeOptions & HandlerOptions & CallOptions,
-    handler: (m: QueueMessage, signal: AbortSignal) => Promise<void>,
-  ): Promise<void>;
-  /** The current state, then every change; reconnects until you leave the loop or abort. */
-  watch(queue: string, o?: InNamespace): AsyncIterable<QueueWatchEvent>;
-  queueStats(queue: string, o?: InNamespace): Promise<QueueStats>;
 }

@@ -3,17 +3,18 @@ import { printJson } from "../../api/json-text.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { finishedJob } from "../../api/operations/queues.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { writeResult } from "../../cli/output/output.ts";
+import { noteOnce, writeResult } from "../../cli/output/output.ts";
 import { messageArgs, namedMessage, operateFlags } from "../../cli/queue/operate.ts";
 import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
-import { doneJob, waitForJob } from "../../client/queue/job-outcomes.ts";
+import { doneJob, droppedResultText, waitForJob } from "../../client/queue/job-outcomes.ts";
 import { SystemClock } from "../../platform/clock.ts";
 
 export default class QueueWait extends BaseCommand {
   static override summary = "Wait until a job has finished, and print its result";
   static override description =
     "Prints the result as one line of JSON, or nothing if the job has none; --json prints the " +
-    "whole outcome. The queue must keep outcomes: lockd queue set QUEUE --keep 24h. A typed " +
+    "whole outcome. If the result was dropped, a warning on stderr says why. " +
+    "The queue must keep outcomes: lockd queue set QUEUE --keep 24h. A typed " +
     "--timeout also limits the wait, unless --wait is given.";
   static override usage = "queue wait QUEUE MESSAGE [FLAGS]";
   static override hiddenAliases = ["q:wait"];
@@ -40,6 +41,8 @@ export default class QueueWait extends BaseCommand {
       throw failure("timeout", `job ${request.messageId} has not finished`, { operation: "wait" });
     }
     const { result } = doneJob(request, finished);
+    const warning = droppedResultText(request, finished);
+    if (warning !== undefined) noteOnce(warning, true);
     const text = result === undefined ? "" : `${printJson(result)}\n`;
     await writeResult(flags, writeFields(finishedJob, finished), text);
   }

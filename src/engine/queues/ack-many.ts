@@ -20,7 +20,7 @@ import { deliverAlong } from "./deliver.ts";
 import { deliveryOf } from "./delivery-fields.ts";
 import { type DeliveryWindow, endMsOf } from "./delivery-window.ts";
 import { type ConsumerDependencies, tryCandidate, untouched } from "./dequeue.ts";
-import { withResult } from "./kept-outcomes.ts";
+import { type CheckedResult, withResult } from "./kept-outcomes.ts";
 import type { LiveQueue } from "./live-queue.ts";
 import { describeMessage, type MessageLocator, type QueueId } from "./message.ts";
 import type { MessageRead } from "./message-records.ts";
@@ -37,8 +37,7 @@ interface Recipient {
   delivery: Delivery | undefined;
 }
 
-/** `result` is JSON text. */
-type Claim = DeliveryClaim & { readonly result?: string | undefined };
+type Claim = DeliveryClaim & { readonly result?: CheckedResult | undefined };
 
 /** The steps of a batch that are no ack or lease: the preconditions on the queue's settings. */
 const preconditionsMax = 2;
@@ -115,7 +114,7 @@ function checkClaims(
       }
       const claim = checkBatchAck(target, one);
       if (one.result === undefined) return claim;
-      return { ...claim, result: records.outcomes.resultText(claim, one.result) };
+      return { ...claim, result: records.outcomes.checkResult(claim, one) };
     }),
   );
 }

@@ -90,7 +90,9 @@ function readJob(deps: ConsumerDependencies, at: MessageLocator): Promise<Finish
         const { value } = outcomeCodec.decode(names[2], kept.bytes);
         if (afterClockSteps(outcomeCodec, value, clock).kept.endsMs <= clock.wallMs()) break;
         const result = value.result === undefined ? undefined : parsePassThrough(value.result);
-        return { ...jobFields(at, value, value.finishedAtMs), state: value.state, result };
+        const { state, droppedResult } = value;
+        const job = { ...jobFields(at, value, value.finishedAtMs), state, result };
+        return droppedResult === undefined ? job : { ...job, droppedResult };
       }
       if (queued && mayFinish(currentMessage(names[0], queued.bytes, clock), clock.wallMs())) {
         return undefined;

@@ -7,7 +7,9 @@
  * Either way a new setting holds at once, and a queue without one costs no read.
  */
 import { failure } from "../../api/errors.ts";
-import { noRoomReason, storableResult } from "../../api/job-outcomes.ts";
+import { noRoomReason, resultBytesMax, storableJson } from "../../api/job-outcomes.ts";
+import { beginningOf } from "../../api/last-error.ts";
+import type { GivenResult } from "../../api/queues.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { overwrite, type View, type Write, whileAbsent } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
@@ -17,6 +19,7 @@ import { isDamage, unlessDamaged } from "../store-failure.ts";
 import {
   isPinned,
   type Message,
+  type MessageLease,
   type MessageLocator,
   nameOf,
   type QueueId,
@@ -29,6 +32,15 @@ export const outcomePrefix = "qo/";
 
 const keepSecondsMax = 365 * 86_400;
 
+/** Characters that are kept of the reason why a result was dropped. */
+const reasonLengthMax = 200;
+
+/** Short, because on a full disk an outcome must not be larger than its message. */
+const noRoom = { result: undefined, droppedResult: "disk full" };
+
+/** A job's result as JSON text, or the reason why it was dropped. */
+export type CheckedResult = Pick<MessageLease, "result" | "droppedResult">;
+
 /** Room for the settings of about 16,000 queues. */
 const cachedBytesMax = 16 * 1024 * 1024;
 
@@ -38,13 +50,11 @@ interface KeepRecord {
 }
 
 /** The field names are part of the stored format. */
-export interface OutcomeRecord extends Pick<Message, "attempts" | "enqueuedAtMs"> {
+export interface OutcomeRecord extends Pick<Message, "attempts" | "enqueuedAtMs">, CheckedResult {
   readonly state: "done" | "cancelled";
   readonly finishedAtMs: number;
   /** The time for which it is kept. Unlike the other times, it follows the clock's steps. */
   readonly kept: { readonly writtenMs: number; readonly endsMs: number };
-  /** JSON text. */
-  readonly result?: string | undefined;
 }
 
 export const keepCodec = jsonCodec<KeepRecord>({ letter: "E", noun: "queue setting" });
@@ -128,9 +138,9 @@ export class KeptOutcomes {
     const { nowMs } = view;
     const { attempts, enqueuedAtMs } = message;
     const kept = { writtenMs: nowMs, endsMs: nowMs + keepSeconds * 1000 };
-    const result = state === "done" ? message.lease?.result : undefined;
-    const outcome = { state, attempts, enqueuedAtMs, finishedAtMs: nowMs, kept, result };
-    return [overwrite(this.ref(at), outcome)];
+    const { result, droppedResult } = (state === "done" && message.lease) || {};
+    const outcome = { state, attempts, enqueuedAtMs, finishedAtMs: nowMs, kept };
+    return [overwrite(this.ref(at), { ...outcome, result, droppedResult })];
   }
 
   /** `writes` together with `preconditions`. */
@@ -138,15 +148,21 @@ export class KeptOutcomes {
     return [...this.writes(view, at, message, state), ...this.preconditions(at)];
   }
 
-  /** The JSON text of a request's result. One that cannot be stored is logged and dropped. */
-  resultText(at: MessageLocator, value: unknown): string | undefined {
-    if (value === undefined) return undefined;
-    return storableResult(value, (reason) => this.#logDropped(at, reason))?.text;
+  /** Undefined if the request has no result. One that cannot be stored is logged and dropped. */
+  checkResult(at: MessageLocator, given: GivenResult): CheckedResult | undefined {
+    let reason = given.droppedResult;
+    const json = storableJson(given.result, resultBytesMax, (why) => {
+      this.#logDropped(at, why);
+      reason = why;
+    });
+    if (json !== undefined) return { result: json.text, droppedResult: undefined };
+    if (!reason) return undefined;
+    return { result: undefined, droppedResult: beginningOf(reason, reasonLengthMax) };
   }
 
   /** After a write: whether `withResult` has left the result out of the lease. Logs that. */
-  reportDropped(at: MessageLocator, result: string | undefined, { lease }: Message): boolean {
-    if (result === undefined || lease?.result === result) return false;
+  reportDropped(at: MessageLocator, given: CheckedResult | undefined, { lease }: Message): boolean {
+    if (given?.result === undefined || lease?.result === given.result) return false;
     this.#logDropped(at, noRoomReason);
     return true;
   }
@@ -171,13 +187,13 @@ export class KeptOutcomes {
  */
 export function withResult(
   current: StoredMessage | undefined,
-  result: string | undefined,
+  given: CheckedResult | undefined,
   view: View,
 ): StoredMessage | undefined {
   const lease = current?.message.lease;
-  if (result === undefined || !current || !lease || isPinned(current.message)) return current;
-  if (result === lease.result) return current;
-  const next = { ...lease, result: view.claimRoom() ? result : undefined };
+  if (given === undefined || !current || !lease || isPinned(current.message)) return current;
+  if (given.result === lease.result && given.droppedResult === lease.droppedResult) return current;
+  const next = { ...lease, ...(view.claimRoom() ? given : noRoom) };
   return { ...current, message: { ...current.message, lease: next } };
 }
 
@@ -185,7 +201,7 @@ export function withResult(
 export function ackWithResult(
   current: StoredMessage | undefined,
   request: Parameters<typeof ack>[1],
-  result: string | undefined,
+  result: CheckedResult | undefined,
   view: View,
 ): MessageDecision<HeldMessage> {
   const next = withResult(current, result, view);

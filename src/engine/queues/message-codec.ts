@@ -83,6 +83,10 @@ interface Header {
   u?: [uniqueKey: string, replace: 0 | 1, chain: string | 0, follows: string | 0];
   /** the lease's result; releases up to 0.3.0 ignore it */
   v?: string;
+  /** why the lease has no result; releases up to 0.4.0 ignore it */
+  x?: string;
+  /** the lease's progress; releases up to 0.4.0 ignore it */
+  z?: string;
 }
 
 /**
@@ -135,7 +139,10 @@ function rareText(message: Message): string {
     const { key, replace, chain = 0, follows = 0 } = message.unique;
     text += `,"u":${JSON.stringify([key, replace ? 1 : 0, chain, follows])}`;
   }
-  if (message.lease?.result !== undefined) text += `,"v":${JSON.stringify(message.lease.result)}`;
+  const { lease } = message;
+  if (lease?.result !== undefined) text += `,"v":${JSON.stringify(lease.result)}`;
+  if (lease?.droppedResult !== undefined) text += `,"x":${JSON.stringify(lease.droppedResult)}`;
+  if (lease?.progress !== undefined) text += `,"z":${JSON.stringify(lease.progress)}`;
   return text;
 }
 
@@ -274,12 +281,19 @@ function payloadOf([size, contentType, object]: Header["p"], inline: Buffer): Pa
   return { size, contentType, location: { kind: "inline", bytes } };
 }
 
-function leaseOf(fields: NonNullable<Header["l"]>, { b, v: result }: Header): MessageLease {
+function leaseOf(fields: NonNullable<Header["l"]>, header: Header): MessageLease {
+  const { b, v: result, x: droppedResult, z: progress } = header;
   const [id, owner, txnId, explicit, fencingToken] = fields;
   const before = b && { dueMs: b.t, lastError: lastErrorIn(b.e) };
   const lease = { id, owner, txnId, explicit: explicit === 1, fencingToken };
-  if (before === undefined && result === undefined) return lease;
-  return { ...lease, ...(before && { before }), ...(result && { result }) };
+  if ((before ?? result ?? droppedResult ?? progress) === undefined) return lease;
+  return {
+    ...lease,
+    ...(before && { before }),
+    ...(result && { result }),
+    ...(droppedResult && { droppedResult }),
+    ...(progress && { progress }),
+  };
 }
 
 function uniqueOf([key, replace, chain, follows]: NonNullable<Header["u"]>): UniqueKey {

@@ -46,6 +46,10 @@ export interface MessageLease extends Omit<Lease, "acquiredAtMs" | keyof LeaseEn
   readonly before?: { readonly dueMs: number; readonly lastError: unknown };
   /** The JSON text of the job's result, until the ack or the commit. */
   readonly result?: string | undefined;
+  /** In place of `result`: why it was not stored. */
+  readonly droppedResult?: string | undefined;
+  /** The JSON text of the progress that the consumer has last reported. */
+  readonly progress?: string | undefined;
 }
 
 /**

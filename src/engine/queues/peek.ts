@@ -2,6 +2,7 @@
 import { beginningOfBody } from "../../api/bodies.ts";
 import { LockdError } from "../../api/errors.ts";
 import { neverUnix } from "../../api/exact-seconds.ts";
+import { parsePassThrough } from "../../api/json-text.ts";
 import * as observation from "../../api/observation.ts";
 import type { MessageState } from "../../api/queues.ts";
 import type { SteppedClock } from "../../ports/clock.ts";
@@ -91,6 +92,7 @@ function describeQueued(
     priority: message.priority || undefined,
     owner: lease?.owner,
     ...(lease && { startedAtUnix: toSeconds(startMsOf(lease.id, clock)) }),
+    ...(lease?.progress && { progress: parsePassThrough(lease.progress) }),
     notVisibleUntilUnix: Math.min(toSeconds(message.notVisibleUntilMs), neverUnix),
   };
 }

@@ -4,6 +4,7 @@
  */
 
 import { failure } from "../../api/errors.ts";
+import { noRoomReason, progressBytesMax, storableJson } from "../../api/job-outcomes.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
@@ -11,7 +12,7 @@ import { exists } from "../keys/key-record.ts";
 import { claimError, endingAt, type LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { committed } from "../keys/leases/release.ts";
 import { keep, refuse, type Transition, write } from "../keys/transition.ts";
-import type { Write } from "../records/decision.ts";
+import type { View, Write } from "../records/decision.ts";
 import { floorToSecond, toSeconds } from "../time/seconds.ts";
 import { type RemovalDependencies, remove } from "./deliver.ts";
 import { ackWithResult, withResult } from "./kept-outcomes.ts";
@@ -21,6 +22,7 @@ import {
   isPastTtl,
   type Message,
   type MessageLocator,
+  type StoredMessage,
   stateLeaseEnd,
 } from "./message.ts";
 import { nack, nackAfterRollback } from "./nack.ts";
@@ -41,7 +43,7 @@ export async function ackMessage(
 ): Promise<api.AckResult> {
   const checked = checkAck(request, deps.defaultNamespace);
   const { outcomes } = deps.records;
-  const result = outcomes.resultText(checked.claim, request.result);
+  const result = outcomes.checkResult(checked.claim, request);
   const held = await deps.records.transact(
     checked.claim,
     (current, view) => ackWithResult(current, checked, result, view),
@@ -50,7 +52,7 @@ export async function ackMessage(
   );
   if (held.lease.explicit) await decideTransaction(deps, { ...checked, caller }, held, "commit");
   const isDropped =
-    (request.result !== undefined && result === undefined) ||
+    (request.result !== undefined && result?.result === undefined) ||
     outcomes.reportDropped(checked.claim, result, held.message);
   const { correlationId } = held.message;
   return { acked: true, correlationId, ...(isDropped && { resultDropped: true }) };
@@ -96,10 +98,15 @@ export async function extendDelivery(
   const { records, transactions } = deps;
   const checked = checkExtend(request, deps.defaultNamespace);
   const { claim, state } = checked;
-  const result = records.outcomes.resultText(claim, request.result);
+  const result = records.outcomes.checkResult(claim, request);
+  let droppedProgress: string | undefined;
+  const progress = storableJson(request.progress, progressBytesMax, (why) => {
+    droppedProgress = why;
+  })?.text;
   const { message, lease, etag } = await records.transact(
     claim,
-    (current, view) => extend(withResult(current, result, view), checked, view),
+    (current, view) =>
+      extend(withProgress(withResult(current, result, view), progress, view), checked, view),
     (view, extended) =>
       state === undefined
         ? nothing
@@ -116,6 +123,7 @@ export async function extendDelivery(
   }
   const endUnix = toSeconds(expiresAtMs);
   const isDropped = records.outcomes.reportDropped(claim, result, message);
+  if (progress !== undefined && lease.progress !== progress) droppedProgress = noRoomReason;
   return {
     leaseExpiresAtUnix: endUnix,
     ...visibilityFields(message, checked.visibility),
@@ -123,7 +131,20 @@ export async function extendDelivery(
     stateLeaseExpiresAtUnix: state === undefined ? undefined : endUnix,
     correlationId: message.correlationId,
     ...(isDropped && { resultDropped: true }),
+    ...(droppedProgress && { droppedProgress }),
   };
+}
+
+/** Adds progress to a message's lease, with which it ends. Without room, the lease has none. */
+function withProgress(
+  current: StoredMessage | undefined,
+  progress: string | undefined,
+  view: View,
+): StoredMessage | undefined {
+  const lease = current?.message.lease;
+  if (progress === undefined || !current || !lease || progress === lease.progress) return current;
+  const next = { ...lease, progress: view.claimRoom() ? progress : undefined };
+  return { ...current, message: { ...current.message, lease: next } };
 }
 
 /** Decides the delivery's whole transaction; the message is settled like any participant. */

@@ -46,7 +46,12 @@ import type { PacketStream } from "../websocket/packet-stream.ts";
 import type { CallScope } from "./endpoint-sender.ts";
 import { enqueueForm, usesUnique } from "./enqueue-form.ts";
 import { EventDecoder } from "./event-decoder.ts";
-import { nackOnAnyServer, rethrowForOldServer } from "./old-servers.ts";
+import {
+  ackOnAnyServer,
+  extendOnAnyServer,
+  nackOnAnyServer,
+  rethrowForOldServer,
+} from "./old-servers.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
 import { type Json, jsonObject, readFields, readResponse, smallBody } from "./read-response.ts";
 import type { SendOptions } from "./remote-call.ts";
@@ -77,7 +82,12 @@ export function httpQueues(caller: RemoteCaller): HttpQueues {
     held.extended(request.queue ?? "", result);
     return result;
   };
-  const own = { enqueueMany, extend, nack: nackOnAnyServer(plain.nack) };
+  const own = {
+    enqueueMany,
+    extend: extendOnAnyServer(extend),
+    ack: ackOnAnyServer(plain.ack),
+    nack: nackOnAnyServer(plain.nack),
+  };
   return Object.assign(new StreamedCalls(caller, own, held), plain, own);
 }
 

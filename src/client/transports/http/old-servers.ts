@@ -1,6 +1,8 @@
-/** How servers of 0.3.0 and earlier refuse what they do not know, and what the client does. */
+/** How older servers refuse what they do not know, and what the client does. */
 import { failure, LockdApiError, LockdError } from "../../../api/errors.ts";
+import { oldServerReason } from "../../../api/job-outcomes.ts";
 import type { Queues } from "../../../api/queues.ts";
+import { asUnknown } from "../../calls/outcome.ts";
 
 function tooOld(cause: LockdApiError, what: string): Error {
   const { endpoint, outcomeUnknown } = cause;
@@ -29,6 +31,35 @@ export function nackOnAnyServer(nack: Queues["nack"]): Queues["nack"] {
       if (!(error instanceof LockdApiError) || error.code !== "invalid_nack_intent") throw error;
       if (request.intent === "unseen") return await nack({ ...request, intent: "defer" }, call);
       throw request.intent === "permanent" ? tooOld(error, "permanent failures") : error;
+    }
+  };
+}
+
+/** An old server is not told why a result was dropped. */
+export function ackOnAnyServer(ack: Queues["ack"]): Queues["ack"] {
+  return (request, call) => {
+    if (request.droppedResult === undefined) return ack(request, call);
+    return ack(request, call).catch((error: unknown) => {
+      if (!isServerTooOld(error)) throw error;
+      // Before a failover, a newer server may have applied the ack.
+      return ack({ ...request, droppedResult: undefined }, call).catch((second: unknown) => {
+        throw error.outcomeUnknown ? asUnknown(second) : second;
+      });
+    });
+  };
+}
+
+/** An old server extends the lease without the progress, and without a dropped result's reason. */
+export function extendOnAnyServer(extend: Queues["extend"]): Queues["extend"] {
+  return async (request, call) => {
+    try {
+      return await extend(request, call);
+    } catch (error) {
+      const { progress, droppedResult, ...known } = request;
+      const isNew = progress !== undefined || droppedResult !== undefined;
+      if (!isNew || !isServerTooOld(error)) throw error;
+      const result = await extend(known, call);
+      return progress === undefined ? result : { ...result, droppedProgress: oldServerReason };
     }
   };
 }
