@@ -30,7 +30,7 @@ export const purposes: readonly Purpose[] = [
     pages: ["enqueue", "work", "subscribe", "dequeue", "ack", "nack", "extend", "stats", "queue"],
   },
   { title: "Repeat work", pages: ["schedule"] },
-  { title: "Find documents", pages: ["query", "index", "namespace"] },
+  { title: "Find documents", pages: ["ls", "query", "index", "namespace"] },
   { title: "See what happens", pages: ["tui", "top", "watch", "dev"] },
   {
     title: "Run a server",
@@ -63,6 +63,7 @@ export const guides: Readonly<Record<string, readonly string[]>> = {
   sql: ["guides/postgresql.md"],
   txn: ["guides/transactions.md"],
   attachments: ["guides/attachments.md"],
+  ls: ["guides/keys.md"],
   query: ["guides/queries.md", "reference/lql.md"],
   index: ["guides/queries.md"],
   namespace: ["guides/queries.md", "guides/keys.md", "operations/retention.md"],

@@ -30,6 +30,7 @@ const session: readonly (readonly [id: string, line: string])[] = [
   ["txn:explain", "lockd txn explain --json"],
   ["release", "lockd release --json"],
   ["describe", "lockd describe bills --json"],
+  ["ls", "lockd ls --json"],
   ["query", "lockd query '/n>=1' --json --refresh wait_for"],
   ["", 'eval "$(lockd acquire bills --ttl 10m)"'],
   ["remove", "lockd remove --json"],

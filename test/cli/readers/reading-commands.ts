@@ -88,6 +88,7 @@ export const readers: Readonly<Record<string, Reader>> = {
       ]),
     isRaw: true,
   },
+  ls: eachNamespace([], ["a"]),
   query: {
     ...eachNamespace(["", "-o", "text"], ["", "--documents"], ["", "--documents", "--rows"]),
     hasLines: true,

@@ -108,6 +108,10 @@ export function noteEnd(
     return;
   }
   if (wantsAll && cursor !== undefined) note("there are more; see --all, --limit and --cursor");
+  noteOfDamage(metadata);
+}
+
+export function noteOfDamage(metadata: QueryEnd["metadata"]): void {
   if (metadata.query_documents_unreadable !== undefined) {
     note("damaged documents were left out; see lockd verify store");
   }

@@ -1,9 +1,12 @@
-/** One page of the keys that begin with a prefix and whose documents match a query. */
+/** The keys that have a state and begin with a prefix, for the dashboard and `lockd ls`. */
 
+import { pagesOf } from "../../../api/call.ts";
+import { ForbiddenError } from "../../../api/errors.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
 import { foldKey, hasCapitals } from "../../../api/names.ts";
 import type { Queries, QueryKeys, QueryRequest } from "../../../api/queries.ts";
 import { byBytes } from "../../../platform/bytes/buffers.ts";
+import { pageRowsMax } from "../client/query-pages.ts";
 import { parseSelector } from "../lql/selector/parse-selector.ts";
 
 interface StoredKeysRequest extends Pick<QueryRequest, "namespace" | "cursor" | "limit"> {
@@ -12,8 +15,44 @@ interface StoredKeysRequest extends Pick<QueryRequest, "namespace" | "cursor" | 
   readonly query: string;
 }
 
-/** @throws invalid_lql, and what a query throws */
+/**
+ * One page for a search, which tries the prefix in lower case if it finds nothing as it is spelled.
+ * @throws invalid_lql, and what a query throws
+ */
 export async function storedKeys(
+  queries: Queries,
+  request: StoredKeysRequest,
+  call: LockdCall,
+): Promise<QueryKeys> {
+  const page = await pageOfKeys(queries, request, call);
+  if (page.keys.length > 0 || !hasCapitals(request.prefix)) return page;
+  return await pageOfKeys(queries, { ...request, prefix: foldKey(request.prefix) }, call);
+}
+
+/** Every page. The prefix is read like a key: without a leading slash, and folded unless exact. */
+export async function* allStoredKeys(
+  queries: Queries,
+  given: Pick<StoredKeysRequest, "namespace" | "prefix">,
+  call: LockdCall,
+): AsyncGenerator<QueryKeys> {
+  const spelled = given.prefix.replace(/^\//, "");
+  const request = { ...given, prefix: spelled, query: "", limit: pageRowsMax };
+  const keepsCase = !hasCapitals(spelled) || (await isExact(queries, request, call));
+  const prefix = keepsCase ? spelled : foldKey(spelled);
+  yield* pagesOf((cursor) => pageOfKeys(queries, { ...request, prefix, cursor }, call));
+}
+
+async function isExact(queries: Queries, request: StoredKeysRequest, call: LockdCall) {
+  try {
+    return (await queries.namespaceConfig({ namespace: request.namespace }, call)).keys === "exact";
+  } catch (error) {
+    if (!(error instanceof ForbiddenError)) throw error;
+    // The settings need the right to write. But only an exact namespace has keys with capitals.
+    return (await pageOfKeys(queries, request, call)).keys.length > 0;
+  }
+}
+
+async function pageOfKeys(
   queries: Queries,
   { prefix, query, ...request }: StoredKeysRequest,
   call: LockdCall,
@@ -28,10 +67,6 @@ export async function storedKeys(
     page = await queries.keys({ ...request, selector, cursor: page.cursor }, call);
   }
   const keys = page.keys.filter((key) => key.startsWith(prefix));
-  // Only an exact namespace has keys with capitals.
-  if (keys.length === 0 && hasCapitals(prefix)) {
-    return storedKeys(queries, { ...request, query, prefix: foldKey(prefix) }, call);
-  }
   return { ...page, keys, cursor: page.keys.at(-1)?.startsWith(prefix) ? page.cursor : undefined };
 }
 

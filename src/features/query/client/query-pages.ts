@@ -2,7 +2,7 @@ import type { LockdCall } from "../../../api/lockd.ts";
 import type { DocumentRow, Queries, QueryEnd, QueryRequest } from "../../../api/queries.ts";
 
 /** The largest page that a server gives. */
-const pageRowsMax = 1_000;
+export const pageRowsMax = 1_000;
 
 /** The result of a query, page after page, up to `rowsMax` rows. Can be read once. */
 export class QueryPages {
