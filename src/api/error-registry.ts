@@ -747,8 +747,9 @@ export const errorRegistry = {
   ),
   tc_forbidden: denied(
     "the server does not trust this certificate to coordinate transactions",
-    "get one with `lockd tc invite --client NAME --coordinator`; in a cluster that is set up by " +
-      "hand, trust its CA with `lockd tc trust add`, or serve with --tc-allow-default-ca",
+    "get one with `lockd tc invite --client NAME --coordinator --rw-all` (`--rw-all` is " +
+      "needed to change the cluster or force an outcome); in a cluster that is set up by hand, " +
+      "trust its CA with `lockd tc trust add`, or serve with --tc-allow-default-ca",
   ),
   invitation_invalid: denied(
     "the token has expired, is unknown to the server, or is for another island",

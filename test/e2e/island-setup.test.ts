@@ -110,10 +110,11 @@ test(
     const { stdout: txnId } = await pc.run(["txn", "begin", "--islands", "--json"]);
     for (const words of [
       ["tc", "vote", "eu"],
+      ["tc", "leave", "us", "--yes"],
       ["txn", "commit", JSON.parse(txnId).txn_id],
     ]) {
       const refused = await pc.run(words);
-      expect(refused.stderr).toMatch(/tc_forbidden.*invite --client NAME --coordinator/s);
+      expect(refused.stderr).toMatch(/tc_forbidden.*invite --client NAME --coordinator --rw-all/s);
       expect(refused.code).toBe(7);
     }
     const islands = { eu, us, ap };

@@ -107,6 +107,9 @@ function nextStep(error: LockdError, detail: string): string | undefined {
   if (code === "self_fenced" && detail.includes("no room to renew")) {
     return "see the server's log and its max-ttl, and compare the clocks";
   }
+  if (code === "not_one_cluster" && detail.includes("has left the cluster")) {
+    return "run `lockd tc join` on that server's machine, and repeat this command";
+  }
   if (code === "store_corrupt" && detail.includes(repairCommand)) return undefined;
   if (code === "namespace_forbidden" && detail.includes("lacks read access to all namespaces")) {
     const reader = "a bundle of `lockd auth new client --read-all`";

@@ -23,7 +23,8 @@ export default class TcLeave extends ClusterCommand {
     "Without ISLAND: send it to the server that leaves (--endpoint, --server or --island, which " +
     "always name the server to ask), with that server's own bundle. It no " +
     "longer leads or elects, and stays out until lockd tc join or a restart. Its island and the " +
-    "voters stay as they are. Prints the members that remain.";
+    "voters stay as they are, but if it owns its store, transactions with that island fail " +
+    "meanwhile. Prints the members that remain.";
   static override examples = [
     "lockd tc leave us",
     "lockd tc leave us --finish",

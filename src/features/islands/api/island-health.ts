@@ -299,6 +299,11 @@ export function problemsOf(
     const fix = "two clusters never merge: take it off --join, and run lockd tc leave for it";
     return problem("foreign", "belongs to another cluster", fix);
   }
+  if (isNoMember(island, status)) {
+    const text = "responds, but its server has left the cluster, or cannot reach this one";
+    const fix = "if it has left, transactions with it fail until lockd tc join there, or a restart";
+    return problem("away", text, fix);
+  }
   if (island.role === "voter" || island.role === "member") {
     if (island.open === 0) return [];
     const text = "holds transactions that are older than --tc-decision-retention";
@@ -306,6 +311,12 @@ export function problemsOf(
   }
   const fix = "that takes seconds; if it lasts, see tc.*.waiting in the servers' logs";
   return problem("joining", `is still ${island.role}`, fix);
+}
+
+/** True if the island's server responds to polls and does not announce itself, as after a leave. */
+export function isNoMember(island: IslandPeerStatus, { members }: IslandsStatus): boolean {
+  const { endpoint, reachable, role } = island;
+  return reachable && role !== "joining" && endpoint !== undefined && !members.includes(endpoint);
 }
 
 /** Why an island is unreachable, and the fix. One that fails in the TLS handshake is running. */

@@ -14,7 +14,7 @@ import { withoutSecrets } from "../../../../platform/text.ts";
 import { pause } from "../../../../ports/clock.ts";
 import { readBlocks } from "../../../../security/bundle-file.ts";
 import { isStorageBlock } from "../../../../security/storage-keys.ts";
-import { islandProblems, quorumOf } from "../../api/island-health.ts";
+import { islandProblems, isNoMember, quorumOf } from "../../api/island-health.ts";
 import { statusOf } from "../../client/cluster.ts";
 import { enrolServer } from "../../client/enrol.ts";
 import { isPinnedCa, type Token } from "../../security/token.ts";
@@ -159,7 +159,8 @@ async function admission(read: () => Promise<IslandsStatus>, join: Joining): Pro
       ({ role, reachable }) => reachable && (role === "joining" || role === "catching up"),
     );
     const hasSeenWitness = status.witnesses.every(({ reachable }) => reachable);
-    return (named === true || !isDue) && !isStarting && hasSeenWitness;
+    const hasMetAll = !status.islands.some((island) => isNoMember(island, status));
+    return (named === true || !isDue) && !isStarting && hasSeenWitness && hasMetAll;
   };
   const settled = await statusWhen(read, isSettled, { ...join, waitMs: votersWaitMs });
   return joinedReport(settled ?? (await read()));

@@ -139,3 +139,16 @@ test("a server that has left says so, and how it comes back", async () => {
   await fixture.run(fixture.node("c1").stop());
   await admit();
 });
+
+test("the other islands name a server that has left, until it is back", async () => {
+  const fixture = await Islands.bootstrapped({ servers: three });
+  await fixture.run(fixture.node("c1").leave({}, asServer("c1")));
+  await fixture.clock.advance(30_000);
+  const problem = /c1.* responds, but its server has left the cluster.*lockd tc join/;
+  for (const other of ["a1", "b1"]) {
+    expect(await problems(fixture, other)).toEqual([expect.stringMatching(problem)]);
+  }
+  const { self } = fixture.node("c1");
+  await fixture.run(fixture.node("c1").announce({ selfEndpoint: self }, asServer("c1")));
+  await fixture.until(async () => (await problems(fixture, "a1")).length === 0, 15_000);
+});
