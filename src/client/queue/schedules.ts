@@ -11,9 +11,11 @@ import { jsonBody } from "../calls/body-input.ts";
 import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { InNamespace } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
+import { warnProgram } from "../calls/client-options.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { inNamespace, type Signatures } from "../calls/signatures.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
+import { cronWarning } from "./cron-warning.ts";
 import { maxDeliveriesDefault } from "./message-fields.ts";
 import type { ScheduleApi, ScheduleOptions } from "./schedule-types.ts";
 
@@ -63,7 +65,10 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
         ttlMs: msOf("ttlMs", o.ttlMs),
         noOverlap: Boolean(o.noOverlap),
       };
-      return infoOf(await client.lockd.schedules.add(request, transportOptions(client, o)));
+      const added = await client.lockd.schedules.add(request, transportOptions(client, o));
+      const warning = cronWarning(added.cron);
+      if (warning) warnProgram(client.options.logger, "client.schedule.unlike_cron", warning);
+      return infoOf(added);
     },
 
     async *list(o) {

@@ -4,11 +4,12 @@ import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputFlag, requiredArg } from "../../cli/flags.ts";
 import { fileText } from "../../cli/input/input-text.ts";
-import { writeResult } from "../../cli/output/output.ts";
+import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { enqueueFlags, payloadInput, scheduleOptionsOf } from "../../cli/queue/enqueue-input.ts";
 import { queueFlags, queueNamespace } from "../../cli/queue/queue-input.ts";
 import { warnOfStoreClock } from "../../cli/store/store-clock.ts";
+import { cronWarning } from "../../client/queue/cron-warning.ts";
 import { readAll } from "../../platform/bytes/chunks.ts";
 import { isoTime } from "../../platform/text.ts";
 
@@ -65,6 +66,8 @@ export default class ScheduleAdd extends BaseCommand {
     const { name, outcome, nextAtUnix } = added;
     const text = `schedule=${name} outcome=${outcome} next=${isoTime(nextAtUnix)}`;
     await writeResult(flags, writeFields(scheduleCalls.add.response, added), asLines(text));
+    const warning = cronWarning(added.cron);
+    if (warning !== undefined) note(`warning: ${warning}`);
     await warnOfStoreClock(lockd, namespace, this.call);
   }
 }
