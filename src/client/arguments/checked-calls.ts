@@ -4,7 +4,7 @@
  */
 import { LockdError } from "../../api/errors.ts";
 import { checkArguments, type Signature } from "./argument-checks.ts";
-import { copyOfOptions } from "./copies.ts";
+import { copyOfOptions, withoutNulls } from "./copies.ts";
 
 type Method = (this: unknown, ...args: unknown[]) => unknown;
 
@@ -53,6 +53,9 @@ function copyOptions(parameters: Signature, args: unknown[]): void {
   for (let at = 0; at < args.length; at += 1) {
     const kind = parameters[at]?.[1];
     if (kind !== "any" && kind !== "payload") args[at] = copyOfOptions(args[at]);
+    if (typeof kind === "object") args[at] = withoutNulls(args[at], kind);
+    if (kind === "object") args[at] = withoutNulls(args[at]);
+    if (args[at] === null && parameters[at]?.[0].endsWith("?")) args[at] = undefined;
   }
 }
 

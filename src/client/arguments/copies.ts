@@ -4,11 +4,37 @@
  */
 import { JsonText } from "../../api/json-text.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { isJsonPayload, isObject } from "./argument-checks.ts";
+import { isJsonPayload, isObject, type Options } from "./argument-checks.ts";
 
 /** A shallow copy of a plain object. An instance may have getters, and stays as it is. */
 export function copyOfOptions<Value>(value: Value): Value {
   return isObject(value) && isJsonPayload(value) ? { ...value } : value;
+}
+
+/** The options for which `null` is a value: data, or the removal of a default condition. */
+const nullable: ReadonlySet<string> = new Set(["body", "result", "error", "ifEtag", "ifVersion"]);
+
+/**
+ * Makes `null` mean what `undefined` means in the other options, as it comes from JSON and from
+ * databases. Returns `values` itself if that changes nothing.
+ * @param kinds tells the nested options from data
+ */
+export function withoutNulls<Values>(values: Values, kinds: Options = {}): Values {
+  if (!isObject(values)) return values;
+  let copy: Record<string, unknown> | undefined;
+  for (const name of Object.keys(values)) {
+    const kind = kinds[name];
+    const value = values[name];
+    let meant = typeof kind === "object" ? withoutNulls(value, kind) : value;
+    if (value === null && !nullable.has(name)) meant = undefined;
+    if (Object.is(meant, value)) continue;
+    copy ??= Object.assign(
+      Object.create(Object.getPrototypeOf(values)) as Record<string, unknown>,
+      values,
+    );
+    copy[name] = meant;
+  }
+  return (copy ?? values) as Values;
 }
 
 /** A deep copy of arrays and plain objects, with the same leaves. A circular value stays. */

@@ -1,5 +1,6 @@
 import { checkArguments, checkOptions, invalidOption } from "../arguments/argument-checks.ts";
 import { atCaller } from "../arguments/checked-calls.ts";
+import { withoutNulls } from "../arguments/copies.ts";
 import { callOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import { backoffOptions, call, type OptionKinds } from "../calls/signatures.ts";
@@ -51,7 +52,8 @@ export function startConsumers<Handle = never>(
     const inside = internalsOf(client, "startConsumers");
     const signature = { client: "any", consumers: "list", "options?": call } as const;
     checkArguments("startConsumers", Object.entries(signature), [client, configs, o]);
-    return startGroup(inside, configs as unknown as ConsumerConfig[], o);
+    const all = configs.map((config) => withoutNulls(config, consumerOptions));
+    return startGroup(inside, all as unknown as ConsumerConfig[], withoutNulls(o ?? undefined));
   } catch (error) {
     throw atCaller(error, startConsumers);
   }

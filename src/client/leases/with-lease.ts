@@ -7,6 +7,7 @@ import { acquiredKey, normalizeKey } from "../../api/names.ts";
 import { closedError } from "../../api/transport-call.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import { checkOptions, invalidOption, isObject, mismatch } from "../arguments/argument-checks.ts";
+import { withoutNulls } from "../arguments/copies.ts";
 import {
   callOptions,
   defaultOwner,
@@ -74,8 +75,9 @@ export function leaseCall<Work>(
     throw invalidOption(`${usage()} runs no function; withLease does`);
   }
   if (last !== undefined && !isObject(last)) throw mismatch(usage(), "options", {}, last);
-  const own: LeaseArguments = callOptions(last);
-  const named: LeaseArguments = typeof first === "string" ? { key: first } : first;
+  const own: LeaseArguments = withoutNulls(callOptions(last), leaseOptions);
+  const named: LeaseArguments =
+    typeof first === "string" ? { key: first } : withoutNulls(first, leaseOptions);
   const all = last === undefined ? named : mergeOptions(own, named);
   const isRequest = named.owner !== undefined && named.ttlMs !== undefined;
   checkOptions(method, leaseOptions, all as Record<string, unknown>, {
@@ -87,7 +89,7 @@ export function leaseCall<Work>(
   const { signal = all.signal, timeoutMs = all.timeoutMs, correlationId = all.correlationId } = own;
   const options = { signal, timeoutMs, correlationId, retryHandler: all.retryHandler };
   // The request of an acquire is complete by contract, and without a key it gets a new one.
-  if (named === first && method.startsWith("acquire")) {
+  if (typeof first !== "string" && method.startsWith("acquire")) {
     return { request: all as AcquireRequest, options, work };
   }
   if (!key?.trim() && ("key" in all || !isRequest)) {

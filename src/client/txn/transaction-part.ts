@@ -13,6 +13,7 @@ import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { checkOptions } from "../arguments/argument-checks.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
+import { withoutNulls } from "../arguments/copies.ts";
 import { anySignal, callOptions, transportOptions, type WaitMs } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
 import type { Signatures } from "../calls/signatures.ts";
@@ -185,7 +186,8 @@ export class TransactionPart implements TransactionCalls {
     const named = typeof key === "string" ? { key } : key;
     checkOptions("acquire", leaseOptions, { ...o, ...named });
     const { namespace, owner, ttlMs, waitMs, ifNotExists, backoff } = callOptions(o);
-    const request: TransactionAcquire = { owner, ttlMs, waitMs, ifNotExists, backoff, ...named };
+    const given: TransactionAcquire = { owner, ttlMs, waitMs, ifNotExists, backoff, ...named };
+    const request = withoutNulls(given, leaseOptions);
     if (request.namespace === undefined)
       checkNamespace("acquire", this.client.namespace, namespace);
     if (typeof request.key !== "string" || request.key.trim() === "") {

@@ -5,7 +5,7 @@ import type {
   TxnParticipantStatus,
   TxnSummary,
 } from "../../api/transactions.ts";
-import { copyOfTree } from "../arguments/copies.ts";
+import { copyOfTree, withoutNulls } from "../arguments/copies.ts";
 import { transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
@@ -81,7 +81,8 @@ function checkedId(txnId: string): string {
 
 function requestOf({ txnId, expiresAt, ...same }: TxnApplied): ApplyRequest {
   const { tcTerm, targetBackendHash } = same;
-  const participants = copyOfTree(same.participants);
+  const copies = copyOfTree(same.participants);
+  const participants = Array.isArray(copies) ? copies.map((one) => withoutNulls(one)) : copies;
   const expiresAtUnix = expiresAt && Math.ceil(expiresAt.getTime() / 1_000);
   return { txnId: checkedId(txnId), participants, expiresAtUnix, tcTerm, targetBackendHash };
 }

@@ -1,6 +1,7 @@
 /** `client.tc`: the calls on the cluster of islands. */
 import type * as cluster from "../../../api/cluster.ts";
 import type * as islands from "../../../api/islands.ts";
+import { withoutNulls } from "../../../client/arguments/copies.ts";
 import { transportOptions } from "../../../client/calls/call-options.ts";
 import type { Call } from "../../../client/calls/call-types.ts";
 import type { ClientBase } from "../../../client/calls/client-base.ts";
@@ -34,7 +35,7 @@ interface ResourceManager {
 
 export function tcCalls(client: ClientBase): TcApi {
   const { lockd } = client;
-  const call = (o: Call | undefined) => transportOptions(client, o);
+  const call = (o: Call | undefined) => transportOptions(client, withoutNulls(o ?? undefined));
   return {
     islands: async (o) => await lockd.islands.status({}, call(o)),
     vote: async (r, o) => await lockd.islands.nameVoters(r, call(o)),

@@ -105,6 +105,14 @@ test("a transaction is recognised if its clock has not moved since BEGIN", async
   expect(await drain(lockd, "mails")).toEqual(["x"]);
 });
 
+test("an option that is null is left out of the row", async (context) => {
+  const { lockd, shop, inTransaction } = await program(context, await freshDatabase(context));
+  const options = { unique: null, group: null, dedupeKey: null, namespace: null, ttlMs: null };
+  await inTransaction((t) => shop.enqueue(t, "mails", "x", options as never));
+  await shop.settle();
+  expect(await drain(lockd, "mails")).toEqual(["x"]);
+});
+
 test("a row that is forwarded twice adds one message, beside the user's key", async (context) => {
   const database = await freshDatabase(context);
   const { lockd, shop, inTransaction } = await program(context, database);
