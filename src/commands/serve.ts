@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
-import { retiredFlags } from "../cli/serve/retired-settings.ts";
-import { flagSettings, serveFlags } from "../cli/serve/settings.ts";
+import { retiredFlags, serveFlags } from "../cli/serve/setting-flags.ts";
+import { flagSettings } from "../cli/serve/settings.ts";
 
 export default class Serve extends BaseCommand {
   static override summary = "Serve a store over HTTP, with mTLS if there is a server bundle";

@@ -2,11 +2,12 @@
 
 import { parseDuration, parseSize, parseSwitch, parseWhole } from "../../platform/values.ts";
 import { type LoadedConfig, serverValue, variableOf } from "../connection/config-file.ts";
-import { Flags } from "../flags.ts";
 
 const parseCount = (text: string, what: string) => parseWhole(text, what, Number.MIN_SAFE_INTEGER);
 
-const parsers: Readonly<Record<string, (text: string, what: string) => unknown>> = {
+type Parser = (text: string, what: string) => unknown;
+
+export const retiredSettings: Readonly<Record<string, Parser>> = {
   "pprof-listen": (text) => text,
   "state-cache-bytes": parseSize,
   "query-doc-prefetch": parseCount,
@@ -30,20 +31,13 @@ const parsers: Readonly<Record<string, (text: string, what: string) => unknown>>
 /** These promise a feature, not just tuning, so ignoring them deserves a warning. */
 const warnedSettings = ["pprof-listen", "disk-retention"];
 
-export const retiredFlags = Object.fromEntries(
-  Object.entries(parsers).map(([name, parse]) => {
-    const common = { description: "has no effect", hidden: true };
-    return [name, parse === parseSwitch ? Flags.boolean(common) : Flags.string(common)];
-  }),
-);
-
 /** The retired settings that are set and deserve a warning. @throws UsageError for a bad flag */
 export function ignoredSettings(
   flags: Readonly<Record<string, unknown>>,
   env: NodeJS.ProcessEnv,
   config: LoadedConfig,
 ): string[] {
-  for (const [name, parse] of Object.entries(parsers)) {
+  for (const [name, parse] of Object.entries(retiredSettings)) {
     if (flags[name]) parse(String(flags[name]), name);
   }
   return warnedSettings.filter((name) => {

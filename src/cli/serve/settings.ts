@@ -2,7 +2,6 @@
  * All server settings, by flag name without the leading dashes, which is also the key in the config
  * file. `serve`, `config gen` and `config show` are derived from this table.
  */
-import type { Interfaces } from "@oclif/core";
 import { UsageError } from "../../api/usage-error.ts";
 import { expandStoreUrl } from "../../platform/files/home-directory.ts";
 import { withoutSecrets } from "../../platform/text.ts";
@@ -13,12 +12,11 @@ import {
   serverValue,
   variableOf,
 } from "../connection/config-file.ts";
-import { Flags, globalFlags } from "../flags.ts";
 import { asLines } from "../output/plain-text.ts";
-import { retiredFlags } from "./retired-settings.ts";
+import { retiredSettings } from "./retired-settings.ts";
 
 /** The default (which also gives the type), the help text, and optionally the allowed values. */
-type ServerSetting = readonly [
+export type ServerSetting = readonly [
   value: string | number | boolean,
   help: string,
   options?: readonly string[],
@@ -225,9 +223,9 @@ export function defaultOf(name: SettingName): string {
 }
 
 /** The one setting whose flag has another name; its variable may have either. */
-const joinFlag = { setting: "tc-join", flag: "join" } as const;
+export const joinFlag = { setting: "tc-join", flag: "join" } as const;
 
-function flagNameOf(name: SettingName): string {
+export function flagNameOf(name: SettingName): string {
   return name === joinFlag.setting ? joinFlag.flag : name;
 }
 
@@ -306,27 +304,9 @@ const otherKeys = /^(client|mcp|mtls|ha|tc|s3|aws|azure|storage|disk|logstore|qu
 /** Top-level keys that no lockd version knows. */
 export function unknownKeys(config: LoadedConfig): string[] {
   const keys = Object.keys(config.values);
-  const isKnown = (key: string) => Object.hasOwn(settings, key) || Object.hasOwn(retiredFlags, key);
+  const isKnown = (key: string) =>
+    Object.hasOwn(settings, key) || Object.hasOwn(retiredSettings, key);
   return keys.filter((key) => !isKnown(key) && !otherKeys.test(key));
-}
-
-const shortFlags: Readonly<Partial<Record<SettingName, "b" | "n">>> = {
-  bundle: "b",
-  "default-namespace": "n",
-};
-
-/** Flags have no default: `readSettings` applies it, to track each value's source. */
-function flagOf(name: SettingName, [value, help, options]: ServerSetting) {
-  const shown = value === "" ? "" : `; default ${value}`;
-  const description = `${help}${shown} [env: ${variableOf(name)}]`;
-  const hidden = help.startsWith("accepted for existing");
-  if (typeof value === "boolean") return Flags.boolean({ description, hidden, allowNo: true });
-  if (name === joinFlag.setting) {
-    return Flags.string({ description, multiple: true, multipleNonGreedy: true, aliases: [name] });
-  }
-  const short = shortFlags[name];
-  const char = short === undefined ? {} : { char: short };
-  return Flags.string({ ...char, ...(options && { options: [...options] }), description, hidden });
 }
 
 /** The settings that hold secrets; their values are never shown. */
@@ -341,20 +321,6 @@ export function maskedSettings(provided: SettingValues): SettingValues {
   });
   return Object.fromEntries(shown) as SettingValues;
 }
-
-export const serveFlags = Object.fromEntries(
-  serverSettings.map(([name, setting]) => [flagNameOf(name), flagOf(name, setting)]),
-) as Record<Exclude<SettingName, "tc-join"> | "join", Interfaces.Flag<unknown>>;
-
-/** All flags of `serve`; help shows only those that say how to reach a shared store. */
-export const storeFlags = Object.fromEntries(
-  Object.entries({ ...serveFlags, ...retiredFlags })
-    .filter(([name]) => !Object.hasOwn(globalFlags, name))
-    .map(([name, flag]) => {
-      const hidden = !/^(s3-(sse|kms)|aws-|azure-|ha-lease)/.test(name);
-      return [name, { ...flag, hidden }];
-    }),
-) as Interfaces.FlagInput;
 
 /** The settings given on the command line, as strings. */
 export function flagSettings(

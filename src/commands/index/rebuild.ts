@@ -2,7 +2,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, Flags, progressFlag } from "../../cli/flags.ts";
 import { progressMode } from "../../cli/output/progress.ts";
-import { storeFlags } from "../../cli/serve/settings.ts";
+import { storeFlags } from "../../cli/serve/setting-flags.ts";
 import { serverStoreTarget } from "../../cli/store/store-options.ts";
 import { printRebuilds } from "../../features/query/cli/rebuild-index.ts";
 import { parseTimeLimit } from "../../platform/values.ts";

@@ -3,7 +3,7 @@ import type { Interfaces } from "@oclif/core";
 import { UsageError } from "../../../../api/usage-error.ts";
 import type { ConnectInput } from "../../../../cli/connection/mode.ts";
 import { Flags } from "../../../../cli/flags.ts";
-import { storeFlags } from "../../../../cli/serve/settings.ts";
+import { storeFlags } from "../../../../cli/serve/setting-flags.ts";
 
 /** An island listens on TCP. */
 const { "listen-proto": _proto, ...settingFlags } = storeFlags;
