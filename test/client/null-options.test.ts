@@ -101,14 +101,14 @@ test("null is no member of a request", async () => {
   const lockd = await open();
   expect(await lockd.txn.list(nulls("inDoubt limit cursor state"))).toBeDefined();
   const held = await lockd.acquire("k");
-  const participants = [nulls("namespace backendHash", { key: "k" })];
+  const participants = [nulls("backendHash", { namespace: "default", key: "k" })];
   await held.attachments.attach(nulls("contentType maxBytes", { name: "empty", body: "" }));
   await lockd.txn.commit(nulls("expiresAt tcTerm clusterId", { txnId: held.txnId, participants }));
   expect(await lockd.publicAttachments("k").list()).toMatchObject([{ name: "empty", size: 0 }]);
   await lockd.tc.islands(nulls("signal timeoutMs correlationId"));
   await lockd.queues.redrive("q", nulls("messageId", { all: true }));
   const neither = lockd.queues.purge("q", nulls("messageId all"));
-  await expect(neither).rejects.toMatchObject({ code: expect.stringMatching(/^invalid_/) });
+  await expect(neither).rejects.toMatchObject({ code: "missing_fields" });
 });
 
 test("an option that is needed is still missed, by its name", async () => {
