@@ -286,6 +286,8 @@ export const messageStates = ["ready", "delayed", "in_flight"] as const;
 /** A message in its queue. `lastError` is that of its last nack, until the next delivery. */
 export interface QueuedMessage extends Omit<DeadLetter, "diedAtUnix"> {
   readonly state: (typeof messageStates)[number];
+  /** It is delayed because its last delivery failed. Servers before 0.5.0 omit it. */
+  readonly retrying?: true | undefined;
   readonly group?: string | undefined;
   /** Absent: 0. */
   readonly priority?: number | undefined;

@@ -16,6 +16,7 @@ import { permanentCases, unseenCases } from "./queue-failure-cases.ts";
 import { handlerCases } from "./queue-handler-cases.ts";
 import { cancelCases, pauseCases } from "./queue-operator-cases.ts";
 import { outcomeCases } from "./queue-outcome-cases.ts";
+import { retryCases } from "./queue-retry-cases.ts";
 import { deadLetterCases, settleCases } from "./queue-settle-cases.ts";
 import { extensionCases, stateCases, subscribeCases } from "./queue-state-cases.ts";
 import { workerCases } from "./queue-worker-cases.ts";
@@ -65,6 +66,7 @@ export const suites = {
     ackBatchCases,
     sourceIdCases,
     uniqueKeyCases,
+    retryCases,
     dequeueCases,
     unseenCases,
     permanentCases,

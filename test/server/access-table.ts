@@ -54,6 +54,7 @@ export const rules: readonly [route: string, needs: string, asking?: Call & { se
     ["POST /v1/x/queue/list", "read in n"],
     ["POST /v1/x/queue/configure", "read and write in n"],
     ["POST /v1/x/queue/cancel", "read and write in n"],
+    ["POST /v1/x/queue/retry", "read and write in n"],
     ["POST /v1/x/queue/purge", "read and write in n"],
     ["POST /v1/x/queue/outcomes/purge", "read and write in n"],
     ["POST /v1/x/queue/outcome", "read in n"],

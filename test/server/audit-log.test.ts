@@ -61,6 +61,18 @@ test("a purge of outcomes has a line of its own, and its dry run none", async ()
   expect(audited(lines)).toMatchObject([{ ...line, ...invoices }]);
 });
 
+test("a retry is logged with its count, and a cancel by key with the id it has found", async () => {
+  const { server, lines, http2 } = await tlsFixture();
+  const request = { ...invoices, unique: "k" };
+  const { messageId } = await server.lockd.queues.enqueue(request, Buffer.from("x"));
+  await http2().ask("/v1/x/queue/retry", { ...invoices, all: true });
+  await http2().ask("/v1/x/queue/cancel", request);
+  expect(audited(lines)).toMatchObject([
+    { operation: "queue.retry", ...invoices, all: true, result_retried: 0 },
+    { operation: "queue.cancel", ...request, result_message_id: messageId },
+  ]);
+});
+
 test("the owner logs a forwarded call, under the identity of its caller", async (context) => {
   const bundle = path.join(temporaryDirectory(), "server.pem");
   writeFileSync(bundle, serverBundle.pem, { mode: 0o600 });

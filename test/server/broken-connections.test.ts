@@ -137,7 +137,7 @@ const respondingAtOnce = [
   ...["/v1/queue/enqueue", "/v1/queue/ack", "/v1/queue/nack", "/v1/queue/extend"],
   ...["/v1/x/queue/ack-many", "/v1/queue/stats", "/v1/x/queue/list", "/v1/x/queue/dlq/list"],
   ...["/v1/x/queue/cancel", "/v1/x/queue/configure", "/v1/x/queue/purge", "/v1/x/queue/outcome"],
-  "/v1/x/queue/outcomes/purge",
+  ...["/v1/x/queue/outcomes/purge", "/v1/x/queue/retry"],
   ...["/v1/x/schedule/run", "/v1/x/replace"],
   ...["/v1/x/schedule/add", "/v1/x/schedule/list", "/v1/x/schedule/remove", "/v1/x/store-id"],
   ...["/v1/x/queue/dlq/redrive", "/v1/x/queue/dlq/purge", "/v1/x/queue/enqueue-many"],

@@ -20,6 +20,7 @@ export const disabledQueues: ServedQueues = {
   list: disabled,
   configure: disabled,
   cancel: disabled,
+  retry: disabled,
   outcome: disabled,
   purgeMessages: disabled,
   purgeOutcomes: disabled,

@@ -80,6 +80,7 @@ const { diedAtUnix: _, ...storedMessage } = deadLetter;
 export const queuedMessage: is.Fields<api.QueuedMessage> = {
   ...storedMessage,
   state: is.oneOf(messageStates, "ready"),
+  retrying: is.optionalYes,
   group: is.optionalText,
   priority: is.optionalInteger,
   owner: is.optionalText,

@@ -8,39 +8,27 @@
  * A delivery in a transaction is never taken from under a commit. A cancel rolls the transaction
  * back first, and fails if a commit was faster.
  */
-import { failure, LockdError } from "../../api/errors.ts";
+import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
-import { listLimitMax } from "../../ports/store.ts";
 import { lowSpace } from "../../ports/store-space.ts";
 import { present } from "../keys/checked-requests.ts";
-import {
-  also,
-  BatchBuilder,
-  BatchTooLarge,
-  type Decision,
-  type View,
-  writesOf,
-} from "../records/decision.ts";
-import { callStore, isDamage, unlessDamaged } from "../store-failure.ts";
+import { also, BatchBuilder, type Decision, type View, writesOf } from "../records/decision.ts";
+import { isDamage } from "../store-failure.ts";
 import { changeWithLookups, type RemovalDependencies } from "./deliver.ts";
 import {
   cancelledExpiryMs,
   describeMessage,
   isLeased,
-  isMessageId,
   isPinned,
   isQueued,
   type Message,
   type MessageIds,
   type MessageLocator,
-  messagePrefix,
-  nameOf,
   predecessorsOf,
-  timeOfMessageId,
 } from "./message.ts";
-import { decodeMessage } from "./message-codec.ts";
+import { isBatchFailure, messagePage } from "./message-pages.ts";
 import type { MessageRead } from "./message-records.ts";
 import { stateOf } from "./peek.ts";
 import { checkMessageId, checkQueue } from "./requests.ts";
@@ -149,8 +137,7 @@ async function rollBack(
 }
 
 /**
- * Purges one page. The cursor also carries an id and the time of the first call: messages that were
- * sent after it stay, so a purge ends however fast the producers are. Once the disk was full, the
+ * Purges one page of the messages that were there at the first call. Once the disk was full, the
  * cursor says so, or outcomes would take all the space that the later pages free.
  */
 export async function purgeMessages(
@@ -158,30 +145,11 @@ export async function purgeMessages(
   request: api.PurgeRequest,
 ): Promise<api.PurgeResult> {
   const target = checkQueue(request, deps.defaultNamespace);
-  const [lastId = "", endId = "", beganAt = deps.clock.wallMs(), wasFull] = request.cursor
-    ? request.cursor.split("/")
-    : ["", deps.ids.next()];
-  if (!isMessageId(endId)) throw invalidCursor();
   const { spaceLeftBytes = fullDiskBytes } = lowSpace(deps.store);
-  const skipsOutcomes = wasFull !== undefined || spaceLeftBytes < fullDiskBytes;
-  const prefix = nameOf(messagePrefix, target);
-  const options = { limit: listLimitMax, after: prefix + lastId };
-  const { objects, more } = await callStore(() => deps.store.scan(prefix, options));
-  // A commit adds a message later than its id says. A restore from a store whose clock was ahead
-  // brings old messages with ids of the future.
-  const isOld = (id: string, { enqueuedAtMs }: Message): boolean =>
-    id < endId ? enqueuedAtMs <= timeOfMessageId(endId) : enqueuedAtMs < Number(beganAt);
-  const waiting: MessageLocator[] = [];
-  const damaged: api.DamagedLetter[] = [];
-  let inFlight = 0;
-  for (const { name, bytes } of objects) {
-    const messageId = name.slice(prefix.length);
-    const read = unlessDamaged(() => decodeMessage(name, bytes).message);
-    if ("damage" in read) damaged.push({ messageId, detail: read.damage });
-    else if (!isQueued(read.value) || !isOld(messageId, read.value)) continue;
-    else if (isLeased(read.value, deps.clock.wallMs())) inFlight += 1;
-    else waiting.push({ ...target, messageId });
-  }
+  const skipsOutcomes = request.cursor?.endsWith("/full") || spaceLeftBytes < fullDiskBytes;
+  const { messages, damaged, cursor } = await messagePage(deps, target, request.cursor);
+  const nowMs = deps.clock.wallMs();
+  const waiting = messages.flatMap(({ at, message }) => (isLeased(message, nowMs) ? [] : at));
   const outcomes: Purged[] = request.dryRun === true ? waiting.map(() => "removed") : [];
   const batchMax = (await deps.records.outcomes.read(target)) ? keptPurgeBatchMax : purgeBatchMax;
   while (outcomes.length < waiting.length) {
@@ -189,16 +157,12 @@ export async function purgeMessages(
     outcomes.push(...(await purgeBatch({ ...deps, skipsOutcomes }, batch, damaged)));
   }
   const count = (kind: Purged): number => outcomes.filter((one) => one === kind).length;
-  let last = more ? objects.at(-1)?.name.slice(prefix.length) : undefined;
-  // Skips what was sent since the purge began.
-  if (last !== undefined && last > endId) last = [last, deps.ids.next()].sort()[1];
-  const cursor = last && `${last}/${endId}/${beganAt}${skipsOutcomes ? "/full" : ""}`;
-  return { purged: count("removed"), inFlight: inFlight + count("held"), damaged, cursor };
-}
-
-export function invalidCursor(): Error {
-  const detail = "cursor: pass it exactly as the previous page returned it";
-  return failure("invalid_queue_option", detail);
+  return {
+    purged: count("removed"),
+    inFlight: messages.length - waiting.length + count("held"),
+    damaged,
+    cursor: cursor && skipsOutcomes ? `${cursor}/full` : cursor,
+  };
 }
 
 /** `held`: by a consumer or a transaction. `gone`: no longer waiting, or damaged. */
@@ -233,9 +197,7 @@ async function purgeBatch(
       return { kind: "write", writes: batch.writes, result };
     })
     .catch((error: unknown) => {
-      // Consumers in other processes can defeat a large batch again and again.
-      const isDefeated = error instanceof LockdError && error.code === "cas_mismatch";
-      if (isDefeated || isDamage(error) || error instanceof BatchTooLarge) return [];
+      if (isBatchFailure(error)) return [];
       throw error;
     });
   const alone = async (at: MessageLocator): Promise<Purged> => {

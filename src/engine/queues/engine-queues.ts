@@ -13,6 +13,7 @@
  *     ack-many.ts       ends many deliveries and begins the next ones, in one write
  *     dead-letters.ts   keeps messages that failed too often, until redrive or purge
  *     cancel.ts         removes messages at an operator's request
+ *     retry.ts          ends their delays at an operator's request
  *     queue-config.ts   holds deliveries back: pause and rate
  *     kept-outcomes.ts  keeps what became of a job, which find-outcome.ts looks up and
  *                       purge-outcomes.ts deletes
@@ -31,6 +32,7 @@ import type { ScanScheduler } from "../../ports/scan-scheduler.ts";
 import type { Orphans } from "../sweep/orphans.ts";
 import { ackMany } from "./ack-many.ts";
 import { cancelMessage, purgeMessages } from "./cancel.ts";
+import { cancelByKey } from "./cancel-unique.ts";
 import { listLetters, purgeLetters, redriveLetters, showLetter } from "./dead-letters.ts";
 import { remove } from "./deliver.ts";
 import { type ConsumerDependencies, dequeue } from "./dequeue.ts";
@@ -45,6 +47,7 @@ import { QueueDirectory } from "./queue-directory.ts";
 import { QueueRecords } from "./queue-records.ts";
 import { type QueueSettings, queueSettings } from "./queue-settings.ts";
 import { checkQueue } from "./requests.ts";
+import { retryMessages } from "./retry.ts";
 import { EngineSchedules } from "./schedules.ts";
 import { ackMessage, extendDelivery, nackMessage } from "./settle.ts";
 import { subscribe } from "./subscription.ts";
@@ -166,7 +169,12 @@ export class EngineQueues implements api.ServedQueues {
   }
 
   cancel(request: api.CancelRequest, call = noCall): Promise<api.CancelResult> {
-    return cancelMessage(this.#deps, request, call);
+    const cancel = request.unique === undefined ? cancelMessage : cancelByKey;
+    return cancel(this.#deps, request, call);
+  }
+
+  retry(request: api.RetryRequest): Promise<api.RetryResult> {
+    return retryMessages(this.#deps, request);
   }
 
   purgeMessages(request: api.PurgeRequest): Promise<api.PurgeResult> {

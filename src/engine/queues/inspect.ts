@@ -286,8 +286,13 @@ function ageOf({ enqueuedAtMs }: Message, nowMs: number): number {
 }
 
 interface CountedMessages extends ReadyCounts {
+  readonly retrying: number;
   readonly running: readonly RunningJob[];
   readonly isAll: boolean;
+}
+
+function countsOf(set: ReadySet, isAll: boolean): CountedMessages {
+  return { ...set.counts(), retrying: set.retrying(), running: set.running(), isAll };
 }
 
 /** Counts for one call. All queues share one scan budget, but each gets at least one page. */
@@ -303,9 +308,9 @@ class QueueCounter {
 
   /** Call `queue.scan()` first. @throws store errors */
   async messages(queue: LiveQueue): Promise<CountedMessages> {
-    if (queue.knowsAll) return { ...queue.counts(), running: queue.known.running(), isAll: true };
-    const found = new ReadySet();
+    const found = queue.knowsAll ? queue.known : new ReadySet();
     found.advance(this.#ports.clock.wallMs());
+    if (queue.knowsAll) return countsOf(found, true);
     const prefix = nameOf(messagePrefix, queue.target);
     const isAll = await this.#pages(async (options) => {
       const { objects, more } = await this.#ports.store.scan(prefix, options);
@@ -318,7 +323,7 @@ class QueueCounter {
       }
       return { names: objects.map(({ name }) => name), more };
     });
-    return { ...found.counts(), running: found.running(), isAll };
+    return countsOf(found, isAll);
   }
 
   async dead(target: QueueId): Promise<{ readonly count: number; readonly isAll: boolean }> {

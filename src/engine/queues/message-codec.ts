@@ -23,6 +23,7 @@ import { checkEnvelope, newRecord, writeEnvelope } from "../records/envelope.ts"
 import { afterClockSteps, type Codec } from "../records/record-kind.ts";
 import { toSeconds, toSecondsUp } from "../time/seconds.ts";
 import {
+  awaitsRetry,
   chainGroup,
   isExhausted,
   leaseEndMsMax,
@@ -47,6 +48,8 @@ const leasedFlag = 1;
 const exhaustedFlag = 2;
 const groupFlag = 4;
 const stagedFlag = 8;
+/** See `awaitsRetry`. Releases up to 0.4.0 ignore it, and never set it. */
+const retryFlag = 16;
 
 /**
  * One-letter names and tuples keep records small: a store may hold millions. Times whose names do
@@ -151,7 +154,8 @@ function flagsOf(message: Message): number {
     (message.lease === undefined ? 0 : leasedFlag) |
     (isExhausted(message) ? exhaustedFlag : 0) |
     (message.group === undefined && message.unique === undefined ? 0 : groupFlag) |
-    (message.staged === undefined ? 0 : stagedFlag)
+    (message.staged === undefined ? 0 : stagedFlag) |
+    (message.hasFailed && awaitsRetry(message) ? retryFlag : 0)
   );
 }
 
@@ -211,10 +215,23 @@ export function readSchedule(name: string, stored: Uint8Array): ScheduleInfo {
       visibilityMs: visibilityMsOf(header.c[3]),
     },
     exhausted: (flags & exhaustedFlag) !== 0,
+    awaitsRetry: storedAwaitsRetry(name, bytes),
     staged: (flags & stagedFlag) !== 0,
     group: header?.g?.[0] ?? chainGroup(header?.u?.[2] || undefined),
     payloadBytes: header?.p[0] ?? inlineBytes,
   };
+}
+
+/** What precedes the count of deliveries. In a string of the header, quotes would be escaped. */
+const beforeAttempts = Buffer.from('],"c":[');
+const zeroDigit = 0x30;
+
+/** Decodes only a message that has been delivered, waits again, and lacks the flag. */
+function storedAwaitsRetry(name: string, bytes: Buffer): boolean {
+  const flags = bytes[flagsAt] ?? 0;
+  if ((flags & (retryFlag | leasedFlag)) !== 0) return (flags & retryFlag) !== 0;
+  const attemptsAt = bytes.indexOf(beforeAttempts, headerAt) + beforeAttempts.length;
+  return bytes[attemptsAt] !== zeroDigit && awaitsRetry(decodeMessage(name, bytes).message);
 }
 
 /** `name` is used only in error messages. @throws StoreFailure "corrupt" */
@@ -241,6 +258,7 @@ export function decodeMessage(name: string, stored: Uint8Array): StoredMessage {
     unique,
     attempts,
     failureAttempts,
+    hasFailed: ((bytes[flagsAt] ?? 0) & retryFlag) !== 0 || undefined,
     fencingToken,
     notVisibleUntilMs: bytes.readDoubleLE(dueAt),
     visibilityMs: visibilityMsOf(visibilitySeconds),

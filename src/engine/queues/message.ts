@@ -102,6 +102,8 @@ export interface Message {
   readonly attempts: number;
   /** The failures so far; see `maxAttempts`. */
   readonly failureAttempts: number;
+  /** Whether the nack that gave it its due time was a failure; see `awaitsRetry`. */
+  readonly hasFailed?: boolean | undefined;
   /** Last token handed out; 0 before the first delivery. */
   readonly fencingToken: number;
   /** The end of its delay or, during a delivery, of its lease. */
@@ -150,6 +152,20 @@ export function isCancelled({ expiresAtMs }: Message): boolean {
 /** To users, a staged message does not exist yet, and a cancelled one no longer. */
 export function isQueued(message: Message | undefined): message is Message {
   return message !== undefined && message.staged === undefined && !isCancelled(message);
+}
+
+/** True if its last delivery has failed, and another follows when it is due. */
+export function awaitsRetry(message: Message): boolean {
+  const { attempts, failureAttempts, lastError, lease } = message;
+  if (attempts === 0 || lease !== undefined || isCancelled(message)) return false;
+  // Releases up to 0.4.0 store no `hasFailed`, but a defer keeps no error and counts no failure.
+  const hasFailed = message.hasFailed || lastError !== undefined || failureAttempts === attempts;
+  return hasFailed && !isExhausted(message);
+}
+
+/** True during the pause before a retry, but not during a planned delay or after a defer. */
+export function isRetrying(message: Message, nowMs: number): boolean {
+  return awaitsRetry(message) && message.notVisibleUntilMs > nowMs;
 }
 
 /** The ids of the messages that must be gone before this one is delivered or removed. */
@@ -216,6 +232,7 @@ export interface ScheduleInfo {
   readonly leased: boolean;
   readonly delivery?: DeliveryInfo | undefined;
   readonly exhausted: boolean;
+  readonly awaitsRetry?: boolean | undefined;
   /** Enqueued in an undecided transaction, so not visible yet. */
   readonly staged: boolean;
   /** Its group, else its `chainGroup`. */
@@ -237,6 +254,7 @@ export function scheduleOf(message: Message): ScheduleInfo {
     leased: lease !== undefined,
     delivery: lease && { leaseId: lease.id, owner: lease.owner, visibilityMs },
     exhausted: isExhausted(message),
+    awaitsRetry: awaitsRetry(message),
     staged: message.staged !== undefined,
     group: message.group ?? chainGroup(message.unique?.chain),
     payloadBytes: message.payload.size,

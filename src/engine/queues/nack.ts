@@ -54,11 +54,12 @@ export function applyNack(
 ): MessageDecision<Message> {
   const { nowMs } = view;
   const lastError = given === undefined || view.claimRoom() ? given : { message: droppedErrorText };
-  const failureAttempts = message.failureAttempts + (intent === "defer" ? 0 : 1);
+  const hasFailed = intent !== "defer";
+  const failureAttempts = message.failureAttempts + (hasFailed ? 1 : 0);
   const next =
     intent === "unseen"
       ? undelivered(message, nowMs)
-      : { ...requeued(message, dueMs), failureAttempts, lastError };
+      : { ...requeued(message, dueMs), failureAttempts, hasFailed, lastError };
   // As after its last attempt, a message whose TTL is over expires instead.
   if (intent !== "permanent" || isPastTtl(next, nowMs)) return { kind: "put", next, result: next };
   return { ...toDeadLetter(next, "permanent_failure", nowMs), result: next };

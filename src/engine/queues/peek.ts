@@ -10,7 +10,7 @@ import type { EnginePorts } from "../../ports/engine-ports.ts";
 import type { Store } from "../../ports/store.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
-import { isLeased, isQueued, type Message, messagePrefix, nameOf } from "./message.ts";
+import { isLeased, isQueued, isRetrying, type Message, messagePrefix, nameOf } from "./message.ts";
 import { currentMessage } from "./message-codec.ts";
 import { startMsOf } from "./queue-activity.ts";
 import { checkMessageId, checkQueue, rowLimit } from "./requests.ts";
@@ -83,11 +83,13 @@ function describeQueued(
   message: Message,
   clock: SteppedClock,
 ): observation.QueuedMessage {
-  const state = stateOf(message, clock.wallMs());
+  const nowMs = clock.wallMs();
+  const state = stateOf(message, nowMs);
   const lease = state === "in_flight" ? message.lease : undefined;
   return {
     ...inspectedFields(messageId, message),
     state,
+    ...(isRetrying(message, nowMs) && { retrying: true }),
     group: message.group,
     priority: message.priority || undefined,
     owner: lease?.owner,

@@ -3,9 +3,10 @@ import type { OutcomePurgeResult, PurgeRequest } from "../../api/queues.ts";
 import { batchStepsMax, type NamedObject } from "../../ports/store.ts";
 import type { Write } from "../records/decision.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
-import { type CancelDependencies, invalidCursor } from "./cancel.ts";
+import type { CancelDependencies } from "./cancel.ts";
 import { outcomeCodec, outcomePrefix } from "./kept-outcomes.ts";
 import { isMessageId, nameOf, ownerOf } from "./message.ts";
+import { invalidCursor } from "./message-pages.ts";
 import { checkQueue } from "./requests.ts";
 
 /**

@@ -46,6 +46,8 @@ export class ReadySet {
   readonly #groupOf = new Map<number, Group>();
   /** Rows of cancelled messages that keep their place in a group; they are not counted. */
   readonly #cancelled = new Set<number>();
+  /** Rows that wait for a retry until they are due. */
+  readonly #failed = new Set<number>();
   /** By row; only rows with a lease, which may have expired. */
   readonly #deliveries = new BusyMap<number, DeliveryInfo>();
   #nowMs = 0;
@@ -123,6 +125,8 @@ export class ReadySet {
     rows.leased[row] = schedule.leased ? 1 : 0;
     if (schedule.delivery) this.#deliveries.set(row, schedule.delivery);
     else if (known !== -1) this.#deliveries.delete(row);
+    if (schedule.awaitsRetry) this.#failed.add(row);
+    else this.#failed.delete(row);
     rows.held[row] = 0;
     rows.seen[row] = seen;
     if (schedule.expiresMs === cancelledExpiryMs) this.#cancelled.add(row);
@@ -278,6 +282,13 @@ export class ReadySet {
     return { ready, delayed, inFlight };
   }
 
+  /** The part of `delayed` that waits for a retry. Takes time for each message that has failed. */
+  retrying(): number {
+    let count = 0;
+    for (const row of this.#failed) if ((this.#rows.due[row] ?? 0) > this.#nowMs) count += 1;
+    return count;
+  }
+
   /** Removes a row from its heap or from the taken count. */
   #unschedule(row: number): void {
     const { at, leased } = this.#rows;
@@ -321,6 +332,7 @@ export class ReadySet {
       this.#regroup(group);
     }
     this.#cancelled.delete(row);
+    this.#failed.delete(row);
     this.#deliveries.delete(row);
     this.#rows.remove(row);
   }

@@ -367,7 +367,7 @@ function checkDedupe(request: Enqueue) {
   return { key, windowMs: windowMs || dedupeWindowMsDefault };
 }
 
-function checkUnique({ unique, replace = false }: Enqueue) {
+export function checkUnique({ unique, replace = false }: Pick<Enqueue, "unique" | "replace">) {
   const key = checkName(unique, dedupeKeyBytesMax, "unique");
   if (key !== undefined) return { key, replace };
   if (unique !== undefined) throw option("unique", "must not be empty");

@@ -127,6 +127,13 @@ function findHolder(records: Records, view: View, at: QueueId, newestId: string 
   return { seen: undefined, writes };
 }
 
+/** The ids of the messages that hold the key: a successor first, and then the one it follows. */
+export function holderIds(records: Records, view: View, at: QueueId, key: string): string[] {
+  const newest = findHolder(records, view, at, view.read(records.uniqueKey(at, key))?.tail).seen;
+  const followed = findHolder(records, view, at, newest?.current?.message.unique?.follows).seen;
+  return [newest, followed].flatMap((seen) => seen?.at.messageId ?? []);
+}
+
 /** True for the replace of a commit that a later replace has reached the queue before. */
 function isOvertaken(
   { replace, committedAtMs }: UniqueKey,
