@@ -155,6 +155,7 @@ const notesByCommand: Readonly<Record<string, Notes>> = {
     3: "there is no such message",
     4: "the message's transaction is committed, prepared or in doubt",
   },
+  "queue:retry": { 3: "there is no such message, or it is a dead letter" },
   "queue:dlq:show": { 3: "there is no such dead letter" },
   "queue:dlq:redrive": { 4: "a dead letter was skipped, because its unique key is taken" },
   "txn:commit": { 4: "the transaction was already decided the other way" },

@@ -71,7 +71,7 @@ const otherSubcommands: Readonly<Record<string, string>> = {
   connect: "tc:connect",
   enqueue: "queue:add queue:push queue:send",
   "queue dlq ls": "queue:dead queue:failed",
-  "queue dlq redrive": "queue:redrive queue:requeue queue:retry",
+  "queue dlq redrive": "queue:redrive queue:requeue",
   "schedule run": "schedule:now schedule:start schedule:trigger",
 };
 

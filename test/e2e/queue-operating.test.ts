@@ -43,7 +43,7 @@ async function incident(interrupt = async () => {}): Promise<void> {
   expect(await json(`queue show jobs ${id}`)).toMatchObject({ payload: "job 0", attempts: 0 });
   expect(await lockd(`queue cancel jobs ${id}`)).toBe("cancelled, was ready\n");
   await interrupt();
-  expect(await lockd("queue ls")).toMatch(/jobs +4 .* paused, 1\/h +\S+ +-\n/);
+  expect(await lockd("queue ls")).toMatch(/jobs +4 .* paused, 1\/h +\S+ +- +0\n/);
   const work = () => lockd("work jobs --no-wait -- cat");
   expect(await work()).toBe("");
   await lockd("queue resume jobs");

@@ -20,6 +20,7 @@ export type NameSource =
   | "txn"
   | "attachment"
   | "letter"
+  | "message"
   | "context"
   | "island";
 
@@ -62,6 +63,7 @@ const flagSources: Readonly<Record<string, NameSource>> = {
 const argSources: Readonly<Record<string, NameSource>> = {
   key: "key",
   queue: "queue",
+  message: "message",
   txn: "txn",
   name: "context",
   member: "island",

@@ -87,7 +87,7 @@ async function fetchNames(
     const { attachments } = await lockd.attachments.list(request, call);
     return attachments.map(({ name }) => name);
   }
-  const isQueue = source === "queue" || source === "letter";
+  const isQueue = source === "queue" || source === "letter" || source === "message";
   const namespace = firstGiven(
     flags.get("namespace"),
     isQueue ? env.LOCKD_QUEUE_NAMESPACE : undefined,
@@ -97,6 +97,11 @@ async function fetchNames(
     const request = { queue: args[0], namespace, limit };
     const { letters } = await lockd.queues.deadLetters(request, call);
     return letters.map(({ messageId }) => messageId);
+  }
+  if (source === "message") {
+    const request = { queue: args[0], namespace, limit };
+    const { messages } = await lockd.observation.messages(request, call);
+    return messages.map(({ messageId }) => messageId);
   }
   const { names } = await lockd.observation.names({ kind: source, namespace, prefix, limit }, call);
   return names;

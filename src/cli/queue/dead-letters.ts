@@ -36,7 +36,7 @@ const batchSize = 100;
 const graceMs = 3_000;
 
 /** Name of the count in each command's output. */
-const countFields = { redrive: "redriven", purge: "purged" } as const;
+const countFields = { redrive: "redriven", purge: "purged", retry: "retried" } as const;
 
 /** Redrive or purge: all dead letters of a queue, or those that are named. */
 export abstract class DeadLettersCommand extends BaseCommand {
@@ -111,7 +111,8 @@ export function changeLetters(queues: Queues, work: LetterWork): Promise<number>
   );
 }
 
-interface SteppedWork extends LetterWork {
+interface SteppedWork extends Omit<LetterWork, "kind"> {
+  readonly kind: keyof typeof countFields;
   readonly counted: "letters" | "messages" | "outcomes";
   /** Name of the count, if it is not that of `kind`. */
   readonly field?: string | undefined;
@@ -179,7 +180,7 @@ async function* steps(
 /** The total for the progress display; undefined when progress is off or the count is partial. */
 async function totalOf(
   queues: Queues,
-  { address: { namespace, queue }, progress: mode, counted }: SteppedWork,
+  { kind, address: { namespace, queue }, progress: mode, counted }: SteppedWork,
   call: LockdCall,
 ): Promise<number | undefined> {
   if (mode === "off" || counted === "outcomes") return undefined;
@@ -187,6 +188,7 @@ async function totalOf(
   const page = await queues.list({ namespace, queue }, call).catch(() => undefined);
   const found = page?.queues.find((one) => one.queue === queue);
   if (found?.atLeast?.includes(counted === "letters" ? "dead" : counted)) return undefined;
+  if (kind === "retry") return found?.retrying;
   return found && (counted === "letters" ? found.dead : found.ready + found.delayed);
 }
 

@@ -2,7 +2,7 @@
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queueConfig } from "../../api/operations/queues.ts";
-import type { ConfigureRequest } from "../../api/queues.ts";
+import type { ConfigureRequest, QueueAddress } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../base-command.ts";
 import { optionalArg, outputFlag, type ParsedFlags } from "../flags.ts";
@@ -25,6 +25,20 @@ export function namedMessage(
   const [messageId] = rest;
   if (messageId !== undefined && rest.length === 1) return { ...address, messageId };
   throw new UsageError(`name one MESSAGE; ${listing} shows them`);
+}
+
+/** The same for a command with a flag that takes the place of the message. @throws UsageError */
+export function messageOrFlag(
+  flags: ParsedFlags<typeof namedQueueFlags>,
+  words: readonly string[],
+  flag: string,
+  hasFlag: boolean,
+): QueueAddress & { readonly messageId?: string } {
+  const { address, rest } = queueAndRest(flags, words, process.env);
+  if (hasFlag !== (rest.length === 0)) {
+    throw new UsageError(`name one MESSAGE or give ${flag}; lockd queue peek shows the messages`);
+  }
+  return hasFlag ? address : namedMessage(flags, words);
 }
 
 /** The queue of a command that has no other argument. @throws UsageError */

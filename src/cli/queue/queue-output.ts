@@ -100,11 +100,12 @@ export function lostPayloadLines(queues: readonly QueueSummary[]): readonly stri
   });
 }
 
-/** A count, followed by `+` when it is only a lower bound. */
+/** A count, followed by `+` when it is only a lower bound; `?` if an old server omits it. */
 export function countText(
   queue: QueueSummary,
-  name: "ready" | "delayed" | "inFlight" | "dead",
+  name: "ready" | "delayed" | "retrying" | "inFlight" | "dead",
 ): string {
+  if (queue[name] === undefined) return "?";
   const kind = name === "dead" ? "dead" : "messages";
   return `${queue[name]}${queue.atLeast?.includes(kind) === true ? "+" : ""}`;
 }

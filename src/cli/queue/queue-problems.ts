@@ -11,13 +11,15 @@ import { plural, spanText } from "../../platform/text.ts";
 import { countText } from "./queue-output.ts";
 
 export interface QueueProblem {
-  readonly kind: "no_worker" | "overdue" | "long_job";
+  /** `retrying` is a warning: such jobs go on by themselves, and do not count as stuck. */
+  readonly kind: "no_worker" | "overdue" | "long_job" | "retrying";
   readonly namespace: string;
   readonly queue: string;
   /** The job that runs long, or the overdue occurrence. */
   readonly messageId?: string | undefined;
+  /** 0 for `retrying`, whose beginning is not known. */
   readonly sinceSeconds: number;
-  /** Neither text changes from one second to the next. */
+  /** Neither text has a time in it. */
   readonly text: string;
   readonly next: string;
 }
@@ -47,7 +49,8 @@ export function queueProblems(
     const overdue = own.flatMap((schedule) => overdueProblem(schedule, one, nowUnixMs) ?? []);
     // An overdue schedule says already that its message has no worker.
     const hasOthers = isUnserved(one) && one.ready > overdue.length;
-    return [...(hasOthers ? [unservedProblem(one)] : []), ...overdue, ...longJobProblems(one)];
+    const unserved = hasOthers ? [unservedProblem(one)] : [];
+    return [...unserved, ...overdue, ...longJobProblems(one), ...retryProblems(one)];
   });
 }
 
@@ -98,6 +101,15 @@ function longJobProblems({ namespace, queue, longJobs }: QueueSummary): readonly
   const cancel = `lockd queue cancel ${queue} ${messageId} -n ${namespace}`;
   const next = `restart that worker, or delete the job: ${cancel}`;
   return [{ kind: "long_job", namespace, queue, messageId, sinceSeconds, text, next }];
+}
+
+function retryProblems(of: QueueSummary): readonly QueueProblem[] {
+  const { namespace, queue, retrying = 0 } = of;
+  if (retrying === 0) return [];
+  const what = retrying === 1 ? "job has failed and waits" : "jobs have failed and wait";
+  const text = `${countText(of, "retrying")} ${what} for a retry`;
+  const next = `repair the cause, then: lockd queue retry ${addressText(of)} --all`;
+  return [{ kind: "retrying", namespace, queue, sinceSeconds: 0, text, next }];
 }
 
 export interface QueueSchedules {
@@ -174,8 +186,15 @@ export async function findProblems(
   return { problems: queueProblems(queues, schedules, nowUnixMs), moreSchedules };
 }
 
-export function problemText({ text, sinceSeconds }: QueueProblem): string {
-  return `${text} (for ${spanText(sinceSeconds * 1000)})`;
+export function isStuck({ kind }: QueueProblem): boolean {
+  return kind !== "retrying";
+}
+
+/** Such as `stuck: 3 ready, and no worker takes them (for 2m)`; `place` follows the first word. */
+export function problemText(problem: QueueProblem, place = ""): string {
+  const { text, sinceSeconds } = problem;
+  if (!isStuck(problem)) return `failing: ${place}${text}`;
+  return `stuck: ${place}${text} (for ${spanText(sinceSeconds * 1000)})`;
 }
 
 /** For stderr, after a listing that has succeeded: a failure here only leaves the lines out. */
@@ -189,7 +208,7 @@ export async function problemLines(
     const queues = listed ?? (await listedQueues(lockd.queues, request, call));
     const { problems } = await findProblems(lockd, request, queues, call);
     return problems.flatMap((one) => [
-      `stuck: ${one.namespace}/${one.queue}: ${problemText(one)}`,
+      problemText(one, `${one.namespace}/${one.queue}: `),
       `next: ${one.next}`,
     ]);
   } catch (error) {

@@ -1,6 +1,7 @@
 import { pagesOf } from "../../api/call.ts";
 import { plainJson } from "../../api/json-text.ts";
 import type {
+  CancelRequest,
   ConfigureRequest,
   DamagedLetter,
   MessageAddress,
@@ -13,6 +14,7 @@ import type { Call, InNamespace } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
+import { withoutEmpty } from "../calls/results.ts";
 import { deadLetterSteps, purgePage, shownMessage } from "./bulk-calls.ts";
 import { droppedResultText, shownJob, waitForJob } from "./job-outcomes.ts";
 import { checkedProgress, warnOfDroppedProgress } from "./job-progress.ts";
@@ -93,6 +95,10 @@ function operatorCalls(client: ClientBase) {
     const request = { ...addressOf(client, queue, o), ...change };
     await client.lockd.queues.configure(request, transportOptions(client, o));
   };
+  const cancel = (queue: string, o: InNamespace | undefined, choice: CancelRequest) =>
+    unknownIfAborted(transportOptions(client, o), (noted) =>
+      client.lockd.queues.cancel({ ...addressOf(client, queue, o), ...choice }, noted),
+    );
   return {
     pause: (queue, o) => configure(queue, o, { paused: true }),
     resume: (queue, o) => configure(queue, o, { paused: false }),
@@ -107,11 +113,23 @@ function operatorCalls(client: ClientBase) {
       for await (const page of pagesOf(read)) yield* page.messages.map(results.queuedMessage);
     },
 
-    async cancel(queue, messageId, o) {
-      const request = { ...addressOf(client, queue, o), messageId };
-      const call = transportOptions(client, o);
-      const { queues } = client.lockd;
-      return (await unknownIfAborted(call, (noted) => queues.cancel(request, noted))).state;
+    cancel: async (queue, messageId, o) => (await cancel(queue, o, { messageId })).state,
+
+    async cancelUnique(queue, unique, o) {
+      const { messageId = "", state, successorId } = await cancel(queue, o, { unique });
+      return { messageId, state, ...withoutEmpty({ successorId }) };
+    },
+
+    async retry(queue, choice, o) {
+      const request = { ...addressOf(client, queue, o), ...choice };
+      const read = (cursor?: string) =>
+        unknownIfAborted(transportOptions(client, o), (noted) =>
+          client.lockd.queues.retry({ ...request, cursor }, noted),
+        );
+      const pages = await Array.fromAsync(pagesOf(read));
+      const damaged = pages.flatMap((page) => page.damaged);
+      throwIfAny(queue, damaged, "messages");
+      return pages.reduce((sum, { retried }) => sum + retried, 0);
     },
 
     async purgeMessages(queue, o) {

@@ -58,6 +58,25 @@ export interface QueueAdmin {
    */
   cancel(queue: string, messageId: string, o?: InNamespace): Promise<protocol.MessageState>;
   /**
+   * Cancels the message that has this unique key, and its successor if it has one.
+   * @returns their ids, and what the message was @throws as cancel, and server_too_old
+   */
+  cancelUnique(
+    queue: string,
+    unique: string,
+    o?: InNamespace,
+  ): Promise<{ messageId: string; state: protocol.MessageState; successorId?: string }>;
+  /**
+   * Makes one delayed message due now, or all that wait for a retry. Their counts stay.
+   * @returns how many; 0 for a message that is ready or in flight
+   * @throws LockdApiError with code message_not_found, server_too_old, or at the end store_corrupt
+   */
+  retry(
+    queue: string,
+    choice: { messageId: string } | { all: true },
+    o?: InNamespace,
+  ): Promise<number>;
+  /**
    * Deletes the ready and delayed messages for good. With `finished`, it deletes the outcomes that
    * the queue keeps instead, and no message. @returns how many @throws as redrive
    */

@@ -79,7 +79,7 @@ export function queueSummary(result: protocol.QueueSummary): QueueSummary {
     inFlight,
     dead,
     ...withoutEmpty({ oldestAgeMs, atLeast, paused: result.paused, rate: result.rate }),
-    ...withoutEmpty({ keepMs: msOf(result.keepSeconds) }),
+    ...withoutEmpty({ retrying: result.retrying, keepMs: msOf(result.keepSeconds) }),
   };
 }
 
@@ -88,9 +88,9 @@ export function deadLetter(letter: protocol.DeadLetter): DeadLetter {
 }
 
 export function queuedMessage(message: ProtocolMessage): QueuedMessage {
-  const { state, owner, group, priority = 0 } = message;
+  const { state, owner, group, retrying, priority = 0 } = message;
   const notVisibleUntil = dateOf(message.notVisibleUntilUnix);
-  const rest = { state, priority, notVisibleUntil, ...withoutEmpty({ owner, group }) };
+  const rest = { state, priority, notVisibleUntil, ...withoutEmpty({ retrying, owner, group }) };
   const progress = plainJson(message.progress);
   return { ...storedMessage(message), ...rest, ...(progress !== undefined && { progress }) };
 }

@@ -96,6 +96,8 @@ export const queueAdminSignatures = {
   wait: [queue, ["messageId", "text"], namespaceParameter],
   setKeep: [queue, ["keepMs", "any"], namespaceParameter],
   cancel: [queue, ["messageId", "text"], namespaceParameter],
+  cancelUnique: [queue, ["unique", "text"], namespaceParameter],
+  retry: [queue, ["choice", "object"], namespaceParameter],
   purgeMessages: [queue, ["options?", { dryRun: "flag", finished: "flag", ...inNamespace }]],
   pause: [queue, namespaceParameter],
   resume: [queue, namespaceParameter],

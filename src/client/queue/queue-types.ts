@@ -266,6 +266,8 @@ export interface DeadLetter
 /** A message in its queue, as seen without taking it. */
 export interface QueuedMessage extends Omit<DeadLetter, "diedAt"> {
   readonly state: protocol.MessageState;
+  /** It is delayed because its last delivery failed. Servers before 0.5.0 omit it. */
+  readonly retrying?: true;
   readonly priority: number;
   /** The end of its delay or delivery; the end of 9999 if a prepared transaction holds it. */
   readonly notVisibleUntil: Date;

@@ -11,12 +11,14 @@ export default class CheckQueue extends CheckCommand {
     "One line with performance data; exit code 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. Metrics: " +
     "ready, age (seconds since the oldest ready message was enqueued), in-flight, delayed, dead, " +
     "paused (0 or 1), workers, running (seconds since the oldest delivery began), stuck " +
-    "(problems that the dashboard would list). A range without a name applies to ready. " +
+    "(problems that the dashboard would list, except retries), retrying (the part of delayed " +
+    "that waits after a failure). A range without a name applies to ready. " +
     "An unused queue counts as empty.";
   static override examples = [
     "lockd check queue jobs --warning 100 --critical 1000",
     "lockd check queue jobs --warning age=60 --critical age=600 --critical dead=0",
     "lockd check queue jobs --critical stuck=0 --warning running=600",
+    "lockd check queue jobs --warning retrying=10",
     "lockd check queue jobs -n orders -w in-flight=1: --json",
   ];
   static override args = queueArgs;

@@ -111,7 +111,7 @@ const changing = `
   ack acquire attachments:delete attachments:delete-all attachments:put bench dequeue encrypt
   enqueue extend index:flush index:rebuild keepalive mcp mutate nack namespace:set:keys
   namespace:set:query namespace:set:retention queue:cancel queue:pause queue:resume queue:set
-  remove restore run schedule:add schedule:rm schedule:run
+  queue:retry remove restore run schedule:add schedule:rm schedule:run
   serve set subscribe tc:announce tc:init tc:invite tc:join tc:leave
   tc:recover tc:remove tc:vote txn:begin txn:prepare txn:replay txn:resolve txn:settle update work`;
 

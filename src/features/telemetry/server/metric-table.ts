@@ -59,6 +59,8 @@ export const metricTable = {
   "lockd.queue.dequeue.duration_ms": ms(dequeue, "time of a dequeue, its wait included"),
   "lockd.queue.waiters": gauge(queue, "consumers that wait for a message"),
   "lockd.queue.pending": gauge(queue, "messages ready for delivery"),
+  "lockd.queue.delayed": gauge(queue, "messages that are not due yet, or wait in their group"),
+  "lockd.queue.retrying": gauge(queue, "the part of the delayed messages that waits for a retry"),
   "lockd.queue.dead_letters": gauge(queue, "dead letters"),
   "lockd.queue.oldest_age_seconds": gauge(queue, "age of the message that is next to be delivered"),
   "lockd.queue.paused": gauge(queue, "1 while the queue is paused"),

@@ -63,6 +63,8 @@ const gaugedQueuesMax = 1_000;
 
 const queueGauges = [
   ["lockd.queue.pending", "ready"],
+  ["lockd.queue.delayed", "delayed"],
+  ["lockd.queue.retrying", "retrying"],
   ["lockd.queue.dead_letters", "dead"],
   ["lockd.queue.oldest_age_seconds", "oldestAgeSeconds"],
   ["lockd.queue.paused", "paused"],

@@ -159,6 +159,13 @@ const queueColumns: readonly Column<Overview["queues"][number]>[] = [
     spare: 3,
   },
   {
+    title: "RETRYING",
+    align: "right",
+    widthMax: 9,
+    cell: (one) => countText(one, "retrying"),
+    spare: 1,
+  },
+  {
     title: "IN FLIGHT",
     align: "right",
     widthMax: 9,

@@ -30,6 +30,8 @@ lockd_queue_dequeue_duration_ms_milliseconds histogram namespace queue queue_sta
 lockd_queue_waiters gauge namespace queue
 lockd_queue_paused gauge namespace queue
 lockd_queue_pending gauge namespace queue
+lockd_queue_delayed gauge namespace queue
+lockd_queue_retrying gauge namespace queue
 lockd_queue_dead_letters gauge namespace queue
 lockd_queue_oldest_age_seconds gauge namespace queue
 lockd_queue_truncated gauge

@@ -285,6 +285,18 @@ test("dead letters and the oldest message's age, also beyond the first 100 queue
   expect(await value("lockd_queue_truncated")).toBe(0);
 });
 
+test("retries are a part of the delayed messages, and not of the pending ones", async () => {
+  const at = { namespace: "hooks", queue: "q" };
+  const labels = { lockd_namespace: "hooks", lockd_queue: "q" };
+  await engine.queues.enqueue({ ...at, delaySeconds: 600 }, Buffer.from("planned"));
+  await engine.queues.enqueue(at, Buffer.from("fails"));
+  const [message] = await engine.queues.dequeue({ ...at, owner: "me", waitSeconds: -1 });
+  await engine.queues.nack({ ...message, delaySeconds: 600 });
+  expect(await value("lockd_queue_delayed", labels)).toBe(2);
+  expect(await value("lockd_queue_retrying", labels)).toBe(1);
+  expect(await value("lockd_queue_pending", labels)).toBe(0);
+});
+
 test("a thousand queues of one namespace leave the others their gauges and counters", async () => {
   for (let n = 0; n < 1_010; n += 1) {
     await lockd.queues.enqueue({ namespace: "team-a", queue: `reply-${n}` }, Buffer.from("one"));

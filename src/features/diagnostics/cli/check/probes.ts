@@ -18,7 +18,7 @@ import {
   runningText,
   workersPhrase,
 } from "../../../../cli/queue/queue-output.ts";
-import { findProblems, problemText } from "../../../../cli/queue/queue-problems.ts";
+import { findProblems, isStuck, problemText } from "../../../../cli/queue/queue-problems.ts";
 import { listedQueues } from "../../../../client/queue/bulk-calls.ts";
 import { spanText } from "../../../../platform/text.ts";
 import { islandProblems, islandsSummary, quorumOf } from "../../../islands/entry.ts";
@@ -100,6 +100,7 @@ export const queueMetrics = [
   "workers",
   "running",
   "stuck",
+  "retrying",
 ] as const;
 
 /** A queue without messages is not listed; all its metrics are 0. */
@@ -112,16 +113,17 @@ export async function probeQueue(
   const stats = await lockd.queues.stats({ ...probe, withWorkers: true }, call);
   const { namespace, queue, workers, workersAtLeast } = stats;
   const listed = await listedQueues(lockd.queues, { namespace, queue }, call);
-  const none = { ready: 0, delayed: 0, inFlight: 0, dead: 0, oldestAgeSeconds: undefined };
+  const none = { ready: 0, delayed: 0, retrying: 0, inFlight: 0, dead: 0 };
   const found: QueueSummary = listed.find((one) => one.queue === queue) ?? {
     namespace,
     queue,
     ...none,
+    oldestAgeSeconds: undefined,
   };
   const { ready, delayed, inFlight, dead, oldestAgeSeconds = 0, atLeast = [] } = found;
   const isPaused = listed.some((one) => one.queue === queue && one.paused);
   const oldest = ready === 0 ? "" : ` (oldest ${spanText(oldestAgeSeconds * 1000)})`;
-  const { runningSeconds } = found;
+  const { runningSeconds, retrying } = found;
   const longest = runningSeconds === undefined ? "" : `, longest job ${runningText(found)}`;
   const { problems, moreSchedules } = await findProblems(
     lockd,
@@ -146,16 +148,22 @@ export async function probeQueue(
         ? []
         : [
             metric("running", runningSeconds ?? 0, "s"),
-            count("stuck", problems.length, moreSchedules),
+            count("stuck", problems.filter(isStuck).length, moreSchedules),
           ]),
+      ...(retrying === undefined
+        ? []
+        : [count("retrying", retrying, atLeast.includes("messages"))]),
     ],
-    unknown: isOld ? ["workers", "running", "stuck"] : workers === undefined ? ["workers"] : [],
+    unknown: [
+      ...(isOld ? ["workers", "running", "stuck"] : workers === undefined ? ["workers"] : []),
+      ...(retrying === undefined ? ["retrying"] : []),
+    ],
     findings: [],
     text:
       `${countText(found, "ready")} ready${oldest}, ${countText(found, "inFlight")} in flight, ` +
       `${countText(found, "delayed")} delayed, ${countText(found, "dead")} dead` +
       `${isPaused ? ", paused" : ""}, ${workersPhrase(stats)}${longest}` +
-      problems.map((one) => `; stuck: ${problemText(one)}; ${one.next}`).join(""),
+      problems.map((one) => `; ${problemText(one)}; ${one.next}`).join(""),
   };
 }
 
