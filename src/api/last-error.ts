@@ -13,13 +13,12 @@ const summaryLength = 2_048;
 
 /** The message of any thrown value, and its code if it is a `LockdError`. */
 export function errorInfo(error: unknown): { readonly message: string; readonly code?: string } {
-  let message: string;
   try {
-    message = String(error instanceof Error ? error.message : error);
+    const message = String(error instanceof Error ? error.message : error);
+    return error instanceof LockdError ? { message, code: error.code } : { message };
   } catch {
-    message = "an error that cannot be written as text";
+    return { message: "an error that cannot be written as text" };
   }
-  return error instanceof LockdError ? { message, code: error.code } : { message };
 }
 
 /**
@@ -28,9 +27,10 @@ export function errorInfo(error: unknown): { readonly message: string; readonly 
  */
 export function lastErrorOf(value: unknown): unknown {
   if (value === undefined || value === null) return undefined;
-  let error = value instanceof Error ? errorInfo(value) : value;
+  let error: unknown;
   let text: string | undefined;
   try {
+    error = value instanceof Error ? errorInfo(value) : value;
     text = printJson(error);
   } catch {
     // The value is circular, is nested too deeply, or throws when serialized.
@@ -59,7 +59,7 @@ export function reasonText(value: unknown): string {
 }
 
 /** Appends the causes that the text does not quote already, as many wrapping errors do. */
-function withCauses(text: string, causes: unknown): string {
+export function withCauses(text: string, causes: unknown): string {
   if (!Array.isArray(causes)) return text;
   let added = "";
   for (const cause of causes.map(oneLine)) {
@@ -95,6 +95,7 @@ export function beginningOf(text: string, length: number): string {
   return text.slice(0, last >= 0xd800 && last < 0xdc00 ? length - 1 : length);
 }
 
-function isShort(text: string): boolean {
+/** True if a last error with this JSON is stored as it is. */
+export function isShort(text: string): boolean {
   return Buffer.byteLength(text) <= lastErrorBytesMax;
 }

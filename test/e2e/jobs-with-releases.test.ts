@@ -75,3 +75,15 @@ test.each(releases.slice(tooOldReleases.length))("a server of %s has them", asyn
     expect(queues.find(({ namespace }) => namespace === wire)).toMatchObject({ dead: 1 });
   }
 });
+
+test.each(releases)("a server of %s stores the details of an error uncut", async (release) => {
+  await using lockd = createClient({ endpoints: await serve(release) });
+  const { messageId } = await lockd.enqueue("q", "x", { maxAttempts: 1 });
+  const message = "m".repeat(15_500);
+  const job = await lockd.dequeue("q", { owner: "w" });
+  await job?.nack({ error: new Error(message, { cause: "why" }), delayMs: 0 });
+  await lockd.dequeue("q", { owner: "w", waitMs: 0 });
+  const { lastError } = await lockd.queues.deadLetter("q", messageId);
+  const previous = { message, causes: ["why"], stack: expect.stringContaining(" at ") };
+  expect(lastError).toMatchObject({ previous });
+});

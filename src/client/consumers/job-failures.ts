@@ -1,9 +1,10 @@
 /** What a consumer does about a failed job: when it is tried again, and who hears of it. */
 import { escapeControls } from "../../api/control-characters.ts";
 import { LockdConfigError } from "../../api/errors.ts";
-import { beginningOf, errorInfo } from "../../api/last-error.ts";
+import { beginningOf, errorInfo, withCauses } from "../../api/last-error.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { warnProgram } from "../calls/client-options.ts";
+import { causeMessages, thrownInfo } from "../queue/error-details.ts";
 import type { Message } from "../queue/message.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
 import type { ConsumerConfig } from "./consumer-types.ts";
@@ -63,7 +64,8 @@ export function warnOfFailure(client: ClientBase, message: Message, error: unkno
   const { warned } = client.shared;
   if (warned.has(key)) return;
   warned.add(key);
-  const reason = escapeControls(beginningOf(errorInfo(error).message, warnedLengthMax));
+  const whole = withCauses(thrownInfo(error).message, causeMessages(error));
+  const reason = escapeControls(beginningOf(whole, warnedLengthMax));
   const text = `message ${message.messageId} of queue ${queue} failed: ${reason}`;
   const detail = "Further failures on this queue are not printed. Pass onError to see them all.";
   process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_JOB_FAILED", detail });

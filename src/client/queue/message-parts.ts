@@ -14,7 +14,10 @@ export interface Extender {
 /** The parts of a client that a message uses; `lockd work` provides its own. */
 export interface MessageHost extends CallingClient {
   readonly lockd: { readonly queues: Pick<Queues, "ack" | "nack" | "extend"> };
-  readonly options: Pick<ResolvedSessionOptions, "clock" | "random" | "closeTimeoutMs" | "logger">;
+  readonly options: Pick<
+    ResolvedSessionOptions,
+    "clock" | "random" | "closeTimeoutMs" | "logger"
+  > & { readonly errorDetails?: boolean | undefined };
 }
 
 export interface MessageInfo {

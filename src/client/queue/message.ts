@@ -1,5 +1,4 @@
 import { LockdApiError, LockdConfigError, MessageSettledError } from "../../api/errors.ts";
-import { errorInfo } from "../../api/last-error.ts";
 import type {
   ExtendRequest,
   ExtendResult,
@@ -25,13 +24,12 @@ import { updatePauseMs } from "../retry/backoff.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { isProxyResponse } from "../retry/failures.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
-import { isServerTooOld } from "../transports/http/old-servers.ts";
+import { nackAsFailed } from "./failure-sender.ts";
 import { checkedProgress, warnOfDroppedProgress } from "./job-progress.ts";
 import { JobResult, resultWarning } from "./job-result.ts";
 import {
   addressOf,
   attributesOf,
-  copyOfLastError,
   isStaleEtag,
   meansMessageLost,
   visibilityMsUnknown,
@@ -43,7 +41,6 @@ import { type Failure, isPermanent } from "./permanent-error.ts";
 import { messageSignatures } from "./queue-signatures.ts";
 import type { QueueState } from "./queue-state.ts";
 import type { ExtendOptions, QueueMessage } from "./queue-types.ts";
-import { redeliveryPauseMs } from "./retry-pauses.ts";
 
 type StoredWithLease = Pick<ExtendRequest, "progress" | keyof GivenResult>;
 
@@ -83,6 +80,8 @@ export class Message implements QueueMessage {
   isSeen = false;
   /** Its consumer's pause after so many failures; undefined for the default. */
   retryDelayMs: ((failures: number) => number | undefined) | undefined;
+  /** Set for a handler: an error whose stack says where its consumer was started. */
+  consumerStart: Error | undefined;
   /** Set for a handler. Once it has aborted, the message must come again, uncounted. */
   drainOver: AbortSignal | undefined;
   readonly #host: MessageHost;
@@ -229,18 +228,9 @@ export class Message implements QueueMessage {
   /** @throws server_too_old if a permanent failure has only counted as an ordinary one */
   async fail(failure: Failure, o?: Call<object>): Promise<void> {
     if (this.drainOver?.aborted === true) return await this.putBack(o);
-    const lastError = copyOfLastError(failure.error);
-    const count = (): Promise<void> => {
-      const failures = this.failureAttempts + 1;
-      const chosenMs = failure.delayMs ?? this.retryDelayMs?.(failures) ?? failure.defaultDelayMs;
-      const pauseMs = chosenMs ?? redeliveryPauseMs(failures, this.#host.options.random);
-      return this.#requeue("nack", o, pauseMs, { lastError });
-    };
-    if (!failure.isPermanent) return await count();
-    await this.#requeue("nack", o, 0, { lastError, intent: "permanent" }).catch(async (error) => {
-      if (isServerTooOld(error)) await count();
-      throw error;
-    });
+    await nackAsFailed(this, failure, this.#host.options, (delayMs, why) =>
+      this.#requeue("nack", o, delayMs, why),
+    );
   }
 
   defer(o?: Call<{ delayMs?: number | undefined }>): Promise<void> {
@@ -320,8 +310,8 @@ export class Message implements QueueMessage {
     const { closeTimeoutMs: timeoutMs } = this.#host.options;
     try {
       if (!why.failed) return await this.putBack({ timeoutMs });
-      const error = "error" in why ? errorInfo(why.error) : undefined;
-      const failure = { error, isPermanent: isPermanent(why.error) };
+      const { error } = why;
+      const failure = { error, isThrown: "error" in why, isPermanent: isPermanent(error) };
       await this.fail({ ...failure, defaultDelayMs: this.#info.onCloseDelayMs }, { timeoutMs });
     } catch (error) {
       if (!(error instanceof MessageSettledError) && !meansMessageLost(error)) throw error;

@@ -1,6 +1,7 @@
 /** Failures that no further attempt can mend. */
 import { LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import type { QueueAddress, Queues } from "../../api/queues.ts";
 
 /** Marks the errors of every copy of lockd in a process, whatever a subclass calls itself. */
@@ -23,13 +24,18 @@ export class PermanentError extends Error {
 /** A nack that counts. `delayMs` overrides the consumer's pause, and that `defaultDelayMs`. */
 export interface Failure {
   readonly error: unknown;
+  /** True if a handler has thrown `error`. Otherwise only an `Error` is stored as one. */
+  readonly isThrown?: boolean | undefined;
+  /** The end of a command's stderr. */
+  readonly stderr?: string | undefined;
   readonly isPermanent: boolean;
   readonly delayMs?: number | undefined;
   readonly defaultDelayMs?: number | undefined;
 }
 
 export function isPermanent(error: unknown): boolean {
-  return typeof error === "object" && error !== null && mark in error;
+  // A proxy may throw.
+  return typeof error === "object" && error !== null && orUndefined(() => mark in error) === true;
 }
 
 /**

@@ -12,6 +12,7 @@ import { isLate, surelyRuns } from "../leases/late-grants.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
 import { Consumer, idlePauseMs } from "./consumer.ts";
+import { inspectable } from "./error-details.ts";
 import { loopExtender } from "./extending-thread.ts";
 import { afterExtension, confirmDelivery, DeliveryTimes } from "./late-deliveries.ts";
 import type { Message } from "./message.ts";
@@ -112,6 +113,8 @@ export async function handleAll(
   terms: SubscriptionConfig,
   handler: (m: QueueMessage, signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
+  const start = new Error("the subscription was started");
+  Error.captureStackTrace(start, handleAll);
   const ended = new AbortController();
   const closing = new AbortController();
   const stopped = anySignal(terms.call.signal, closing.signal);
@@ -124,6 +127,7 @@ export async function handleAll(
       ended.abort();
     },
     work: async (message) => {
+      message.consumerStart = start;
       const limits = { ending: stopped, stopped, limitMs: terms.limitMs, abandonsAtStop: false };
       const handled = await handleMessage(client, message, limits, async (signal) =>
         handler(message, signal()),
@@ -230,7 +234,7 @@ async function runHandler(
       throw new Error(`the handler did not end within ${closeTimeoutMs} ms`);
     }
   } catch (error) {
-    outcome = { kind: stopped.aborted ? "stopped" : "failed", error };
+    outcome = { kind: stopped.aborted ? "stopped" : "failed", error: inspectable(error) };
   }
   done();
   work.end();

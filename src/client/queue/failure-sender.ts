@@ -1,0 +1,95 @@
+/** The nack of a failure. Its last error has what was given, and the details that fit. */
+import { types } from "node:util";
+import { LockdError } from "../../api/errors.ts";
+import { isJsonObject, printJson } from "../../api/json-text.ts";
+import { isShort } from "../../api/last-error.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import type { NackRequest } from "../../api/queues.ts";
+import { isServerTooOld } from "../transports/http/old-servers.ts";
+import { causeMessages, masked, stackLines, thrownInfo } from "./error-details.ts";
+import { copyOfLastError } from "./message-fields.ts";
+import type { MessageHost } from "./message-parts.ts";
+import type { Failure } from "./permanent-error.ts";
+import { redeliveryPauseMs } from "./retry-pauses.ts";
+
+/** Characters of the end of a command's stderr. */
+const stderrLengthMax = 4_096;
+
+interface StoredFailure extends Pick<Failure, "error" | "isThrown" | "stderr"> {
+  /** An error whose stack says where the handler's consumer was started. */
+  readonly start?: Error | undefined;
+}
+
+/** Makes a nack with a failure's last error. */
+type FailureSender = <Result>(nack: (lastError: unknown) => Promise<Result>) => Promise<Result>;
+
+interface FailedMessage {
+  readonly failureAttempts: number;
+  readonly consumerStart: Error | undefined;
+  readonly retryDelayMs: ((failures: number) => number | undefined) | undefined;
+}
+
+/** @throws server_too_old if a permanent failure has only counted as an ordinary one */
+export async function nackAsFailed(
+  message: FailedMessage,
+  failure: Failure,
+  { errorDetails, random }: MessageHost["options"],
+  nack: (delayMs: number, why: Pick<NackRequest, "lastError" | "intent">) => Promise<void>,
+): Promise<void> {
+  const send = failureSender({ ...failure, start: message.consumerStart }, errorDetails);
+  const count = (): Promise<void> => {
+    const failures = message.failureAttempts + 1;
+    const chosenMs = failure.delayMs ?? message.retryDelayMs?.(failures) ?? failure.defaultDelayMs;
+    const pauseMs = chosenMs ?? redeliveryPauseMs(failures, random);
+    return send((lastError) => nack(pauseMs, { lastError }));
+  };
+  if (!failure.isPermanent) return await count();
+  await send((lastError) => nack(0, { lastError, intent: "permanent" })).catch(async (error) => {
+    if (isServerTooOld(error)) await count();
+    throw error;
+  });
+}
+
+/** Reads the error at once, so that later changes to it are not stored. */
+export function failureSender(failure: StoredFailure, keepsDetails = true): FailureSender {
+  const { error, start, stderr } = failure;
+  const isError =
+    failure.isThrown || types.isNativeError(error) || orUndefined(() => error instanceof Error);
+  const bare = copyOfLastError(isError ? thrownInfo(error) : error);
+  let full = bare;
+  if (keepsDetails && isError) {
+    const causes = causeMessages(error);
+    const stack = stackLines(error, start);
+    full = withField(full, "causes", causes.length, (count) => causes.slice(0, count));
+    full = withField(full, "stack", stack.length, (count) => stack.slice(0, count).join("\n"));
+  }
+  if (stderr !== undefined) {
+    const end = [...masked(stderr)].slice(-stderrLengthMax);
+    full = withField(full, "stderr", end.length, (count) => end.slice(-count).join(""));
+  }
+  return (nack) =>
+    nack(full).catch((refusal: unknown) => {
+      // A server before 0.5.0 does not leave a last error out when its disk is full.
+      const isFull = refusal instanceof LockdError && refusal.code === "store_full";
+      if (!isFull || full === bare) throw refusal;
+      return nack(bare);
+    });
+}
+
+/**
+ * Adds a field with as many of its parts as fit. A server would cut every text of an error that is
+ * too long, also its message.
+ */
+function withField(
+  error: unknown,
+  name: string,
+  partCount: number,
+  valueWith: (count: number) => unknown,
+): unknown {
+  if (!isJsonObject(error)) return error;
+  for (let count = partCount; count > 0; count = Math.floor(count * 0.9)) {
+    const text = printJson({ ...error, [name]: valueWith(count) });
+    if (isShort(text)) return JSON.parse(text);
+  }
+  return error;
+}
