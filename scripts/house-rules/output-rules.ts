@@ -7,10 +7,11 @@ import ts from "typescript";
 import { asInCore } from "./import-rules.ts";
 import { type Finding, lineOf, type SourceModule } from "./source-tree.ts";
 
-/** The writers themselves, and the dashboard's reset of the terminal. */
+/** The writers themselves, a command's own stderr, and the dashboard's reset of the terminal. */
 const writingFiles = new Set([
   "src/cli/output/output.ts",
   "src/platform/telemetry.ts",
+  "src/runner/work/stderr-pipe.ts",
   "src/tui/terminal.ts",
 ]);
 

@@ -37,3 +37,8 @@ test("work: a command that hangs becomes a dead letter", async () => {
   const { code, stdout } = await sandbox.runScript(recipe("guides/work.md", "Commands that hang"));
   expect([code, stdout]).toEqual([0, expect.stringContaining("longer than its limit of 1s")]);
 });
+
+test("work: a dead letter shows what its command wrote to stderr", async () => {
+  const { stderr } = await sandbox.runScript(recipe("guides/work.md", "Why a command failed"));
+  expect(stderr).toMatch(/last error:\n {2}detail: exit status 1\n {2}stderr: cat: .*missing\.csv/);
+});

@@ -34,6 +34,9 @@ export const workFlags = {
     description: "the exit code with which the command makes its message a dead letter at once",
     helpValue: "CODE",
   }),
+  "keep-stderr": Flags.boolean({
+    description: "store the end of a failed command's stderr, for all who may read the queue",
+  }),
   "term-grace": Flags.string({
     description: "time between SIGTERM and SIGKILL; both come before the lease ends; default 5s",
   }),
@@ -78,8 +81,9 @@ export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: Ru
   if (limit !== undefined && command === undefined) {
     throw new UsageError("--limit needs a command; add --exec");
   }
-  if (flags.linger !== undefined && command === undefined) {
-    throw new UsageError("--linger needs a command; add --exec");
+  for (const name of ["linger", "keep-stderr"] as const) {
+    if (flags[name] === undefined || flags[name] === false || command !== undefined) continue;
+    throw new UsageError(`--${name} needs a command; add --exec`);
   }
   if (!inTransaction && flags.islands === true) {
     throw new UsageError("--islands is about the transaction of a message; add --transaction");
@@ -115,6 +119,7 @@ export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: Ru
     maxDeliveries: wholeInput(flags["max-deliveries"], "--max-deliveries", 1) ?? Infinity,
     nackDelayMs: nackDelay === undefined ? undefined : parseDuration(nackDelay, "--nack-delay"),
     permanentExit: permanentExitOf(flags["permanent-exit"], command),
+    keepsStderr: flags["keep-stderr"],
     termGraceMs,
     payloadDirectory: flags["payload-dir"],
   };

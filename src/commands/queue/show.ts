@@ -4,6 +4,7 @@ import { finishedJob } from "../../api/operations/queues.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
+import { noteFailureDetails } from "../../cli/queue/failure-details.ts";
 import { messageArgs, namedMessage } from "../../cli/queue/operate.ts";
 import { namedQueueFlags } from "../../cli/queue/queue-input.ts";
 import { payloadFields } from "../../cli/queue/receive.ts";
@@ -15,7 +16,8 @@ export default class QueueShow extends BaseCommand {
   static override description =
     "Text of up to 64 KiB is printed as payload, anything else as payload_base64. Of a payload " +
     "above 256 KiB only the beginning is printed, with payload_truncated. A finished job is " +
-    "shown without its payload.";
+    "shown without its payload. The stack, causes or stderr of a last error follow as text on " +
+    "stderr, unless --json is given.";
   static override usage = "queue show QUEUE MESSAGE [FLAGS]";
   static override hiddenAliases = ["q:show"];
   static override examples = [
@@ -36,10 +38,14 @@ export default class QueueShow extends BaseCommand {
     const shown = flags.finished
       ? await shownJob(lockd, request, this.call)
       : await shownMessage(lockd.observation, request, this.call);
-    if ("state" in shown) return await writeOut(jsonText(writeFields(finishedJob, shown)));
+    if ("state" in shown) {
+      await writeOut(jsonText(writeFields(finishedJob, shown)));
+      return noteFailureDetails(shown.lastError, flags);
+    }
     const { message, payload } = shown;
     const cut = payload.length < message.payloadBytes ? { payload_truncated: true } : {};
     const fields = writeFields(queuedMessage, message);
     await writeOut(jsonText({ ...fields, ...payloadFields(payload), ...cut }));
+    noteFailureDetails(message.lastError, flags);
   }
 }

@@ -68,6 +68,8 @@ export interface ChildOptions {
   readonly linger: Linger;
   /** File descriptor for its standard input. Default: our own. */
   readonly stdin?: number | undefined;
+  /** The same for its standard error. */
+  readonly stderr?: number | undefined;
   /** Called synchronously as soon as the process exists. */
   readonly onPid: (pid: number) => void;
 }
@@ -157,13 +159,14 @@ export class RunningChild {
 
   /** @throws command_not_started, command_not_executable */
   static async start(options: ChildOptions): Promise<RunningChild> {
-    const { command, leaseId, scope, sharedGroup, onPid, stdin = "inherit" } = options;
+    const { command, leaseId, scope, sharedGroup, onPid } = options;
+    const { stdin = "inherit", stderr = "inherit" } = options;
     const gate = gateDescriptor();
     const { file, args, env } = spawnArgumentsOf(command, options.env, {
       ...inheritedState(),
       gate,
     });
-    const stdio = [stdin, "inherit", "inherit", ...openedDescriptors(gate)] as const;
+    const stdio = [stdin, "inherit", stderr, ...openedDescriptors(gate)] as const;
     let child: ChildProcess;
     try {
       child = spawn(file, args, { stdio: [...stdio], detached: scope === "group", env });

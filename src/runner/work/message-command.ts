@@ -3,6 +3,7 @@ import { open, rm, writeFile } from "node:fs/promises";
 import path from "node:path";
 import type { Delivery } from "../../api/queues.ts";
 import { closePayload, savePayload } from "../../client/queue/deliveries.ts";
+import { untilAborted } from "../../platform/pause.ts";
 import { type RunClock, termAt } from "../fencing/deadlines.ts";
 import type { SupervisedChild } from "../fencing/supervisor.ts";
 import { type CleanupOptions, markedEnvironment, RunningChild } from "../process/child-process.ts";
@@ -18,11 +19,14 @@ import {
 } from "../txn/nested-commands.ts";
 import type { FencedMessage } from "./fenced-message.ts";
 import { readResultFile, resultFileVariable, type WrittenResult } from "./result-file.ts";
+import { StderrPipe } from "./stderr-pipe.ts";
 
 export interface MessageCommandDependencies {
   readonly command: readonly string[];
   readonly clock: RunClock;
   readonly linger: Linger;
+  /** Whether the end of the command's stderr is stored with a failure. */
+  readonly keepsStderr?: boolean | undefined;
   /** Where payloads go. */
   readonly directory: string;
   /** The environment in which nested `lockd` commands find the store and this delivery. */
@@ -44,10 +48,14 @@ export class MessageCommand implements SupervisedChild {
   readonly ended: Promise<number>;
   /** Known after `cleanUp`, if the queue keeps outcomes. */
   result: WrittenResult | undefined;
+  /** The end of its stderr. Known after `cleanUp`, with `keepsStderr`. */
+  stderr: string | undefined;
   readonly #held: FencedMessage;
   readonly #file: string;
   readonly #resultFile: string;
+  readonly #abandoned = new AbortController();
   #child: RunningChild | undefined;
+  #stderrPipe: StderrPipe | undefined;
   #isCancelled = false;
   #failure: { readonly error: unknown } | undefined;
 
@@ -93,11 +101,19 @@ export class MessageCommand implements SupervisedChild {
   /** For a worker that is exiting: do not wait for processes that cannot be killed. */
   abandon(): void {
     this.#child?.abandon();
+    this.#abandoned.abort();
+  }
+
+  /** Without this wait, the output of one command after another would pile up in memory. */
+  async stderrWritten(): Promise<void> {
+    if (this.#stderrPipe === undefined) return;
+    await untilAborted(this.#stderrPipe.written, this.#abandoned.signal).catch(() => {});
   }
 
   /** The files stay until then, because leftovers may still read the payload or write a result. */
   async cleanUp(cleanup: CleanupOptions): Promise<void> {
     await this.#child?.cleanUp(cleanup);
+    this.stderr = await this.#stderrPipe?.end();
     if (this.#held.delivery.keepsResult) this.result = await readResultFile(this.#resultFile);
     const files = [this.#file, this.#resultFile];
     await Promise.all(files.map((file) => rm(file, { force: true, recursive: true })));
@@ -138,6 +154,7 @@ export class MessageCommand implements SupervisedChild {
     try {
       await savePayload(delivery.payload, this.#file);
       if (delivery.keepsResult) await writeFile(this.#resultFile, "", { mode: 0o600 });
+      if (deps.keepsStderr) this.#stderrPipe = await StderrPipe.open(`${this.#file}.stderr`);
       const input = await open(this.#file, "r");
       try {
         // This process may have been paused since the message arrived.
@@ -151,6 +168,7 @@ export class MessageCommand implements SupervisedChild {
           scope: "group",
           linger: deps.linger,
           stdin: input.fd,
+          stderr: this.#stderrPipe?.fd,
           onPid,
         });
       } finally {

@@ -100,6 +100,8 @@ export class MessageWork {
       // For example, the watchdog cannot be started: that would hit every message.
       await this.#settle({ kind: "give_back" });
       return error;
+    } finally {
+      await this.#command?.stderrWritten();
     }
   }
 
@@ -244,7 +246,8 @@ export class MessageWork {
     const isPermanent = end.isPermanent === true;
     this.#say(`${end.reason} (attempt ${message.attempts}${isPermanent ? ", permanent" : ""})`);
     try {
-      await message.fail({ delayMs, error: { detail: end.reason }, isPermanent });
+      const stderr = this.#command?.stderr;
+      await message.fail({ delayMs, error: { detail: end.reason }, stderr, isPermanent });
     } catch (error) {
       if (!isServerTooOld(error)) throw error;
       // An older server has taken over since the start, and has counted an ordinary failure.
