@@ -1,5 +1,6 @@
 /** What an error of PostgreSQL or of a driver means, and what the user can do about it. */
 import { failure, LockdError } from "../../../api/errors.ts";
+import { orUndefined } from "../../../api/or-undefined.ts";
 import { withoutSecrets } from "../../../platform/text.ts";
 
 /** The fields that drivers add to their errors. */
@@ -19,14 +20,19 @@ interface DriverError {
 }
 
 /** The error that the server or the socket raised, which ORMs wrap in their own. */
-export function innermost(error: unknown, depthMax = 4): DriverError {
+export function innermost(error: unknown): DriverError {
+  // A handler may have thrown anything, also a value whose fields throw.
+  return orUndefined(() => unwrapped(error, 4)) ?? {};
+}
+
+function unwrapped(error: unknown, depthMax: number): DriverError {
   const outer: DriverError = typeof error === "object" && error ? error : { message: `${error}` };
   const inner =
     outer.meta?.driverAdapterError ?? outer.original ?? outer.cause ?? outer.errors?.[0];
   // The wrappers of Prisma 8 have a severity too, but in lower case.
   const isOfServer = outer.severity !== undefined && outer.severity !== "error";
   const isLast = inner === undefined || isOfServer || depthMax === 0;
-  return isLast ? outer : innermost(inner, depthMax - 1);
+  return isLast ? outer : unwrapped(inner, depthMax - 1);
 }
 
 /** The five characters by which the server names an error; undefined if it sent none. */
@@ -41,8 +47,9 @@ export function sqlState(error: unknown): string | undefined {
  * none. The message is needed because poolers and drivers often send no precise code.
  */
 function signatureOf(error: unknown): string {
-  const { code, message = "" } = innermost(error);
-  return `${sqlState(error) ?? (code || "NO_CODE")} ${message.replace(/\s+/g, " ")}`;
+  const { code, message } = innermost(error);
+  const text = typeof message === "string" ? message.replace(/\s+/g, " ") : "";
+  return `${sqlState(error) ?? (code || "NO_CODE")} ${text}`;
 }
 
 /** How the server and the drivers say that a connection is gone. */

@@ -14,3 +14,10 @@ test("a failed commit of Prisma 8 has the state of its cause", () => {
   const error = { severity: "error", code: "RUNTIME.TRANSACTION_COMMIT_FAILED", cause };
   expect(sqlState(error)).toBe("40001");
 });
+
+test("whatever a handler throws can be examined", () => {
+  const angry = Object.defineProperty(new Error("a"), "cause", { get: () => JSON.parse("{") });
+  for (const error of [Symbol("s"), { message: null }, { message: 5 }, angry]) {
+    expect(isConnectionLost(error)).toBe(false);
+  }
+});
