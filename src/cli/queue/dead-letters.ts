@@ -193,7 +193,7 @@ async function totalOf(
 }
 
 /** Reasons are truncated to this in the table; JSON output and `dlq show` have the full text. */
-const reasonLengthMax = 60;
+const reasonLengthMax = 100;
 
 export function letterTable(letters: readonly DeadLetter[]): string {
   const rows = letters.map((letter) => [

@@ -16,10 +16,11 @@ import { ReadOnceBody } from "../calls/once-body.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { withoutEmpty } from "../calls/results.ts";
 import { deadLetterSteps, purgePage, shownMessage } from "./bulk-calls.ts";
+import { failureSender } from "./failure-sender.ts";
 import { droppedResultText, shownJob, waitForJob } from "./job-outcomes.ts";
 import { checkedProgress, warnOfDroppedProgress } from "./job-progress.ts";
 import { JobResult, resultWarning } from "./job-result.ts";
-import { copyOfLastError, damagedLetters, visibilityOf } from "./message-fields.ts";
+import { damagedLetters, visibilityOf } from "./message-fields.ts";
 import type { QueueAdmin } from "./queue-client-types.ts";
 import * as results from "./queue-results.ts";
 import type { MessageIds } from "./queue-types.ts";
@@ -72,10 +73,13 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
 
     async nack(ids, o) {
       const { delayMs, error, intent } = callOptions(o);
-      const lastError = copyOfLastError(error);
+      const send = failureSender({ error });
       const delaySeconds = secondsOf("delayMs", delayMs);
-      const request = { ...messageOf(client, ids), delaySeconds, exact: true, lastError, intent };
-      const { metaEtag } = await queues().nack(request, transportOptions(client, o));
+      const request = { ...messageOf(client, ids), delaySeconds, exact: true, intent };
+      const call = transportOptions(client, o);
+      const { metaEtag } = await send((lastError) =>
+        queues().nack({ ...request, lastError }, call),
+      );
       return { metaEtag };
     },
 

@@ -173,7 +173,8 @@ export interface QueueMessage
    * Reports a failure, which counts against `maxAttempts`; `error` is any JSON value. The message
    * is redelivered after `delayMs` (0: at once). Default: 10 s after the first failure, then four
    * times longer each time up to 15 minutes, with jitter, so that an outage does not use up its
-   * attempts. If `error` is a `PermanentError`, the message becomes a dead letter at once.
+   * attempts. An `Error` is stored with its stack and causes. If it is a `PermanentError`, the
+   * message becomes a dead letter at once.
    */
   nack(o?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void>;
   /** Puts the message back without counting a failure; redelivered at once by default. */

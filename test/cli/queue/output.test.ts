@@ -2,8 +2,9 @@
 import { describe, expect, test } from "vitest";
 import { apiErrorOf, failure, LockdTransportError } from "../../../src/api/errors.ts";
 import { reasonText } from "../../../src/api/last-error.ts";
-import type { Delivery } from "../../../src/api/queues.ts";
+import type { DeadLetter, Delivery } from "../../../src/api/queues.ts";
 import { columns } from "../../../src/cli/output/plain-text.ts";
+import { letterTable } from "../../../src/cli/queue/dead-letters.ts";
 import { deliveryJson, deliveryLines, settledLines } from "../../../src/cli/queue/queue-output.ts";
 import { mayRetry } from "../../../src/client/queue/reconnect.ts";
 
@@ -65,6 +66,13 @@ test("the reason of a dead letter is extracted from its last error", () => {
   expect(reasonText({ message: "boom\n  at x" })).toBe("boom at x");
   expect(reasonText({ odd: 1 })).toBe('{"odd":1}');
   expect(reasonText(undefined)).toBe("-");
+});
+
+test("the table of dead letters has room for a cause", () => {
+  const previous = { message: "fetch failed", causes: ["connect ECONNREFUSED 10.20.30.40:8443"] };
+  const lastError = { reason: "max_attempts_exceeded", previous };
+  const letter: DeadLetter = { ...delivery, enqueuedAtUnix: 1, diedAtUnix: 2, lastError };
+  expect(letterTable([letter])).toContain("fetch failed: connect ECONNREFUSED 10.20.30.40:8443\n");
 });
 
 test("columns are as wide as their widest cell", () => {
