@@ -117,6 +117,7 @@ describe.concurrent("usage", () => {
     [["acqire"], /did you mean "lockd acquire"/],
     [["queue", "dlq", "redriv", "q"], /did you mean "lockd queue dlq redrive"/],
     [["lock", "k"], /did you mean "lockd acquire"/],
+    [["list"], /did you mean "lockd ls"/],
     [["ps"], /did you mean "lockd top --once"/],
     [["status", "k", "--jsn"], /did you mean --json/],
     [["completion"], /usage: SHELL is missing: bash, zsh or fish \(see/],
