@@ -300,7 +300,7 @@ export function problemsOf(
     return problem("foreign", "belongs to another cluster", fix);
   }
   if (isNoMember(island, status)) {
-    const text = "responds, but its server has left the cluster, or cannot reach this one";
+    const text = "takes no part: its server has left the cluster, or cannot reach this one";
     const fix = "if it has left, transactions with it fail until lockd tc join there, or a restart";
     return problem("away", text, fix);
   }

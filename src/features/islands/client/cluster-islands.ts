@@ -16,7 +16,7 @@ import { CallLimit } from "../../../client/retry/call-limit.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { describeFailure, plainText } from "../../../platform/text.ts";
 import { statusOf } from "./cluster.ts";
-import { OneCluster } from "./one-cluster.ts";
+import { hasLeftText, OneCluster } from "./one-cluster.ts";
 
 export interface ClusterIsland {
   readonly name: string | undefined;
@@ -194,7 +194,10 @@ export class ClusterIslands<Client extends IslandClient> {
     // A transaction that follows gets the same status from the cache of `OneCluster`.
     const admitting = new OneCluster(this.#deps.clock).admit(client.lockd, call);
     const found = await admitting.catch((error: unknown) => {
-      if (describeFailure(error).code !== "not_one_cluster") throw error;
+      const { code, detail } = describeFailure(error);
+      if (code !== "not_one_cluster") throw error;
+      if (!detail.endsWith(hasLeftText)) return undefined;
+      throw new LockdConfigError(code, `the server of island ${name} ${hasLeftText}`);
     });
     const isOurs = found?.clusterId === cluster.clusterId;
     if (isOurs && found.backendHash === island.backendHash) return client;

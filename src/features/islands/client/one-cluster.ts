@@ -12,6 +12,9 @@ import type { ClientClock } from "../../../platform/client-ports.ts";
 /** Milliseconds for which a status is cached: less than it takes to replace a server. */
 const statusMsMax = 1_000;
 
+/** The end of the error about a server after `lockd tc leave`. */
+export const hasLeftText = "has left the cluster; `lockd tc join` or a restart brings it back";
+
 type IslandClient = Pick<Lockd, "islands">;
 
 /** An island as its own server describes it. */
@@ -87,10 +90,7 @@ function memberOf(status: IslandsStatus, name: string): ClusterMember {
       `${name} is no island; serve it with --self and --join, and connect to that`,
     );
   }
-  if (status.left === "server") {
-    const fix = "`lockd tc join` or a restart brings it back";
-    throw notOneClusterError(`${endpoint} has left the cluster; ${fix}`);
-  }
+  if (status.left === "server") throw notOneClusterError(`${endpoint} ${hasLeftText}`);
   if (config?.islands.includes(backendHash) !== true) {
     const when = "a new or restored store is admitted within seconds";
     const reason = `${endpoint} belongs to no cluster at present; ${when}`;

@@ -106,6 +106,7 @@ test("heals a list in which two islands have swapped addresses, or one has moved
 test.each([
   ["serves another store", statusAt("b", { ...first, b: ["us", "9"] })],
   ["belongs to no cluster", statusAt("b", first, { islands: [] })],
+  ["has left the cluster; `lockd tc join`", { ...statusAt("b", first), left: "server" as const }],
   ["belongs to another cluster", statusAt("b", first, { clusterId: "other" })],
 ])("refuses a listed server that %s", async (reason, status) => {
   const { reach, up } = servers();

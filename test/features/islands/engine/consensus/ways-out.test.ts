@@ -144,7 +144,7 @@ test("the other islands name a server that has left, until it is back", async ()
   const fixture = await Islands.bootstrapped({ servers: three });
   await fixture.run(fixture.node("c1").leave({}, asServer("c1")));
   await fixture.clock.advance(30_000);
-  const problem = /c1.* responds, but its server has left the cluster.*lockd tc join/;
+  const problem = /c1.* takes no part: its server has left the cluster.*lockd tc join/;
   for (const other of ["a1", "b1"]) {
     expect(await problems(fixture, other)).toEqual([expect.stringMatching(problem)]);
   }
