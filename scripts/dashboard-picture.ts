@@ -66,7 +66,8 @@ function queue(name: string, counts: readonly [number, number, number, number], 
   const [ready, delayed, inFlight, dead] = counts;
   const address = { namespace: "default", queue: name };
   const work = { workers: inFlight, runningSeconds: inFlight };
-  return { ...address, ready, delayed, inFlight, dead, oldestAgeSeconds: age, ...work };
+  const messages = { ready, delayed, retrying: 0, inFlight, dead };
+  return { ...address, ...messages, oldestAgeSeconds: age, ...work };
 }
 
 const snapshot: Snapshot = {

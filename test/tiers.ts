@@ -30,6 +30,8 @@ export const slowFiles = [
   "test/features/telemetry/server/metrics.test.ts",
   "test/features/telemetry/server/otel-variables.test.ts",
   "test/server/retention-rights.test.ts",
+  "test/tui/failures.test.ts",
+  "test/tui/filters.test.ts",
   "test/tui/incident.test.ts",
   "test/cli/connection/retries.test.ts",
   "test/features/diagnostics/cli/doctor/credentials.test.ts",

@@ -9,7 +9,7 @@ import { withTimeout } from "./watching.ts";
 /** Terminals limit OSC 52; all that support it accept this much (75,000 base64 characters). */
 const clipboardBytesMax = 56_000;
 
-/** A query may have to read every document of a namespace. */
+/** A query may have to read every document of a namespace, and a filter thousands of messages. */
 const searchTimeoutMs = 60_000;
 
 export interface EffectPorts {
@@ -73,7 +73,7 @@ async function resultOf(
       const detail = await withTimeout(
         (limited) => sourceAt(server).detail(subject, limited),
         signal,
-        subject.kind === "stored" ? searchTimeoutMs : undefined,
+        subject.kind === "stored" || subject.kind === "queue" ? searchTimeoutMs : undefined,
       );
       return { kind: "detailLoaded", subject, detail };
     }

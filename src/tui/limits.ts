@@ -9,6 +9,9 @@ export const leasesPerPoll = 200;
 /** Stored keys that are loaded at once. */
 export const storedKeysPerPage = 500;
 
+/** Messages, dead letters, queues or transactions that one call reads. */
+export const rowsPerPage = 100;
+
 /** Characters in the filter and command lines. */
 export const inputCharactersMax = 200;
 

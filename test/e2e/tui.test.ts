@@ -185,6 +185,31 @@ describe("in a terminal", () => {
     expect(JSON.parse(status.stdout)).toMatchObject({ held: false, version: 1 });
   });
 
+  test("a failing job is found by its error, and retried", async () => {
+    const { url } = await served();
+    for (const reason of ["no address", "card declined"]) {
+      await sandbox.run(["enqueue", "invoices", "-d", "1", "-s", url]);
+      const job = await sandbox.run(["dequeue", "invoices", "-s", url]);
+      const env = Object.fromEntries(
+        [...job.stdout.matchAll(/^export (\w+)="(.*)"$/gm)].map(([, name, value]) => [name, value]),
+      );
+      await sandbox.run(["nack", "--reason", reason, "--delay", "10m", "-s", url], { env });
+    }
+    const once = await sandbox.run(["tui", "--once", "--json", "-s", url]);
+    expect(JSON.parse(once.stdout)).toMatchObject({ queues: [{ delayed: 2, retrying: 2 }] });
+    const one = terminal(`tui -s ${url} --refresh 250ms --write`);
+    await one.shows("Failing: 2 failed jobs retrying");
+    one.press("Enter");
+    await one.shows("failures by error", "no address", "card declined");
+    one.press(..."/card", "Enter");
+    expect(await one.shows("1 fit", "Esc clears it")).not.toContain("no address");
+    one.press("t");
+    await one.shows("Retry message");
+    one.type("yes");
+    one.press("Enter");
+    await one.shows("1 ready, 1 delayed (1 retrying)");
+  });
+
   test("dev shows its server, which others reach, and ends with the dashboard", async () => {
     const one = terminal("dev --listen 127.0.0.1:0");
     const screen = await one.shows("anna@laptop", "mailbox of bo", "export LOCKD_CLIENT_SERVER=");

@@ -1,12 +1,8 @@
 /** The actions on a queue: key presses, the reducer, its effects and a real engine. */
 import { expect, onTestFinished, test } from "vitest";
-import { runEffect } from "../../src/tui/effects.ts";
-import { lockdSource } from "../../src/tui/source/lockd-source.ts";
-import { pollRequest } from "../../src/tui/view-model/polls.ts";
 import { testEngine } from "../support/test-engine.ts";
-import { DashboardDriver } from "./support/driver.ts";
+import { liveDashboard } from "./support/live-dashboard.ts";
 
-const { signal } = new AbortController();
 const queue = "jobs";
 
 /** The queues screen, with one queue that has these messages. */
@@ -18,31 +14,7 @@ async function dashboardWith(payloads: readonly string[], writable = true) {
   for (const text of payloads) {
     ids.push((await queues.enqueue({ queue }, Buffer.from(text))).messageId);
   }
-  const source = lockdSource(engine, { mode: "inline", store: "mem://", version: undefined });
-  const driver = new DashboardDriver({ writable });
-  const notices: (string | undefined)[] = [];
-  const [quit, wake, watchIsland, writeTerminal] = Array(4).fill(() => {});
-  const ports = { sources: [source], quit, wake, watchIsland, writeTerminal, signal };
-  const runEffects = async () => {
-    while (driver.effects.length > 0) {
-      for (const effect of driver.asked()) {
-        await runEffect(ports, effect, (event) => {
-          driver.dispatch(event);
-          if (event.kind.startsWith("action")) notices.push(driver.state.notice?.text);
-        });
-      }
-    }
-  };
-  /** Types each text, runs the effects, polls, and returns the screen. */
-  const type = async (...texts: readonly string[]) => {
-    for (const text of texts) {
-      driver.type(text);
-      await runEffects();
-      driver.poll(await source.poll(pollRequest(driver.state, 0), signal));
-      await runEffects();
-    }
-    return driver.screen;
-  };
+  const { driver, notices, type } = liveDashboard(engine, writable);
   const left = async () =>
     (await engine.observation.messages({ queue })).messages.map((one) => one.messageId);
   await type("3");

@@ -4,7 +4,10 @@ import { cut } from "../output/cells.ts";
 
 /** At most `width` cells; `?` if the payload is lost, or an old server has not sent it. */
 export function payloadStartText(
-  { payloadStartBase64 = "", payloadBytes }: QueuedMessage,
+  {
+    payloadStartBase64 = "",
+    payloadBytes,
+  }: Pick<QueuedMessage, "payloadStartBase64" | "payloadBytes">,
   width: number,
 ): string {
   const bytes = Buffer.from(payloadStartBase64, "base64");

@@ -4,7 +4,6 @@
 import type { StatusResult } from "../../api/lockd.ts";
 import type {
   ChangeEvent,
-  MessagesResult,
   NamesResult,
   Overview,
   OverviewCounts,
@@ -12,11 +11,12 @@ import type {
   QueuedMessage,
 } from "../../api/observation.ts";
 import type { QueryKeys } from "../../api/queries.ts";
-import type { DeadLetter, DeadLetterList, QueueStats, QueueSummary } from "../../api/queues.ts";
+import type { DamagedLetter, DeadLetter, QueueStats, QueueSummary } from "../../api/queues.ts";
 import type { Schedule } from "../../api/schedules.ts";
-import type { TxnExplanation } from "../../api/transactions.ts";
+import type { TxnExplanation, TxnSummary } from "../../api/transactions.ts";
 import type { ShownLease } from "../../cli/lease/forcible-lease.ts";
 import type { StoreServer } from "../../features/shared-log/client/owner-probes.ts";
+import type { ListPage, Scan } from "./scan.ts";
 
 export interface PollRequest {
   /** Empty: all. */
@@ -29,7 +29,20 @@ export interface PollRequest {
   readonly order: OverviewOrder;
   /** Part of `namespace/key` or of the owner; empty: no filter. */
   readonly filter: string;
+  readonly list?: ListRequest | undefined;
 }
+
+/** A page of a list that is too long for an overview. */
+export interface ListRequest {
+  readonly screen: "queues" | "transactions" | "schedules";
+  readonly after: string | undefined;
+  readonly filter: string;
+}
+
+export type ListRow =
+  | { readonly kind: "queue"; readonly item: QueueSummary }
+  | { readonly kind: "transaction"; readonly item: TxnSummary }
+  | { readonly kind: "schedule"; readonly item: Schedule };
 
 /** An error as shown to the user. */
 export interface Failure {
@@ -43,6 +56,9 @@ export type Snapshot = Omit<Overview, "uptimeMs" | "counts"> & {
   readonly counts: OverviewCounts | undefined;
   /** The oldest few dead letters of the queues that have some. */
   readonly letters?: readonly (DeadLetter & QueueName)[] | undefined;
+  /** The error of one retry in each queue that has some, if it is among the oldest messages. */
+  readonly retryErrors?: readonly ({ readonly text: string } & QueueName)[] | undefined;
+  readonly list?: (Scan<ListRow> & Pick<ListRequest, "screen">) | undefined;
   /** The schedules of the queues. */
   readonly schedules?: readonly Schedule[] | undefined;
   /** True if some schedules were not read. */
@@ -71,11 +87,40 @@ export interface KeySearch {
   readonly cursors: readonly string[];
 }
 
+/** A page of the dead letters and the messages of a queue. */
+export interface QueueSearch extends QueueName {
+  readonly kind: "queue";
+  readonly filter?: string | undefined;
+  /** Only the failures of this group. */
+  readonly cause?: string | undefined;
+  /** Those of the pages after the first, up to this one. A list that has ended has no `after`. */
+  readonly cursors?: readonly Readonly<Record<"dead" | "live", ListPage>>[] | undefined;
+  /** A sample that is recent enough to be shown again. */
+  readonly sample?: FailureSample | undefined;
+}
+
+export type ListedMessage = (DeadLetter | QueuedMessage) &
+  Pick<QueuedMessage, "payloadStartBase64">;
+
+/** Failures with the same error. */
+export interface FailureGroup {
+  readonly cause: string;
+  readonly retrying: number;
+  readonly dead: number;
+}
+
+/** The failures among so many of the oldest dead letters and messages of a queue. */
+export interface FailureSample {
+  readonly groups: readonly FailureGroup[];
+  readonly letters: number;
+  readonly messages: number;
+}
+
 /** An object that has a detail page. */
 export type Subject =
   | KeySearch
   | { readonly kind: "key"; readonly namespace: string; readonly key: string }
-  | ({ readonly kind: "queue" } & QueueName)
+  | QueueSearch
   | ({ readonly kind: "message"; readonly messageId: string } & QueueName)
   | { readonly kind: "transaction"; readonly txnId: string };
 
@@ -96,9 +141,12 @@ export type Detail =
       readonly kind: "queue";
       readonly summary: QueueSummary;
       readonly stats: QueueStats;
-      readonly dead: DeadLetterList;
+      readonly dead: Scan<DeadLetter>;
+      readonly damaged: readonly DamagedLetter[];
       /** Undefined from a Go or 0.1.0 server. */
-      readonly live: MessagesResult | undefined;
+      readonly live: Scan<QueuedMessage> | undefined;
+      /** Only on the first page, without a filter. */
+      readonly failures?: FailureSample | undefined;
     }
   | {
       readonly kind: "message";
@@ -130,7 +178,9 @@ export type Action =
       readonly diedByUnix?: number | undefined;
     } & QueueName)
   | ({ readonly kind: "pause" | "resume" } & QueueName)
-  | ({ readonly kind: "cancel"; readonly messageId: string } & QueueName)
+  | ({ readonly kind: "cancel" | "retry"; readonly messageId: string } & QueueName)
+  /** Takes the messages that wait for a retry; `waiting` is their last known number, if any. */
+  | ({ readonly kind: "retryAll"; readonly waiting: string | undefined } & QueueName)
   /** Takes the messages that wait at the confirmation; `waiting` is their last known number. */
   | ({ readonly kind: "purgeMessages"; readonly waiting: string } & QueueName);
 

@@ -6,21 +6,19 @@ import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { literalKey } from "../../api/names.ts";
 import { namesMax, shownBytesMax } from "../../api/observation.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import type { QueueSummary } from "../../api/queues.ts";
 import { prettyJson } from "../../cli/output/output.ts";
 import { storedKeys } from "../../features/query/cli/stored-keys.ts";
 import { describeFailure } from "../../platform/text.ts";
 import { storedKeysPerPage } from "../limits.ts";
-import type { Content, Detail, KeySearch, QueueName, Subject } from "./dashboard-source.ts";
+import type { Content, Detail, KeySearch, Subject } from "./dashboard-source.ts";
+import { queueDetail, summaryOf } from "./queue-detail.ts";
+import { isUnknownRoute, unlessUnknownRoute } from "./unknown-routes.ts";
 
 /** Limits contents that consist of very many small values. */
 const contentLinesMax = 20_000;
 
 /** How much of a binary body is shown, as a hex dump. */
 const dumpedBytesMax = 1_024;
-
-/** Dead letters, and other messages, on the page of a queue. */
-const messagesMax = 100;
 
 export async function detailOf(lockd: Lockd, subject: Subject, signal: AbortSignal) {
   switch (subject.kind) {
@@ -37,12 +35,6 @@ export async function detailOf(lockd: Lockd, subject: Subject, signal: AbortSign
       return { kind: "transaction", txn } as const;
     }
   }
-}
-
-/** Servers of 0.1.0 and other implementations lack some routes. */
-export function isUnknownRoute(error: unknown): boolean {
-  const codes = ["not_found", "http_404", "http_405", "http_501"];
-  return codes.includes(describeFailure(error).code);
 }
 
 /** A page of keys or, if nothing narrows the search yet, the namespaces to choose from. */
@@ -80,27 +72,6 @@ async function keyDetail(
   return { kind: "key", status, state: exists ? contentOf(beginning, size) : undefined };
 }
 
-async function queueDetail(lockd: Lockd, name: QueueName, call: LockdCall): Promise<Detail> {
-  const { namespace, queue } = name;
-  const page = { namespace, queue, limit: messagesMax };
-  const [summary, stats, dead, live] = await Promise.all([
-    summaryOf(lockd, name, call),
-    lockd.queues.stats({ namespace, queue, withWorkers: true }, call),
-    lockd.queues.deadLetters(page, call),
-    lockd.observation.messages({ ...page, payloadStarts: true }, call).catch((error: unknown) => {
-      if (isUnknownRoute(error)) return undefined;
-      throw error;
-    }),
-  ]);
-  return { kind: "queue", summary, stats, dead, live };
-}
-
-async function summaryOf(lockd: Lockd, { namespace, queue }: QueueName, call: LockdCall) {
-  const { queues } = await lockd.queues.list({ namespace, queue }, call);
-  const none = { ready: 0, delayed: 0, inFlight: 0, dead: 0, oldestAgeSeconds: undefined };
-  return queues[0] ?? ({ namespace, queue, ...none } satisfies QueueSummary);
-}
-
 /** Looks for a message in its queue, then among the dead letters. */
 async function messageDetail(
   lockd: Lockd,
@@ -109,9 +80,7 @@ async function messageDetail(
 ): Promise<Detail> {
   const address = { namespace, queue, messageId };
   const about = { kind: "message", summary: await summaryOf(lockd, address, call) } as const;
-  const live = await lockd.observation.messages(address, call).catch((error: unknown) => {
-    if (!isUnknownRoute(error)) throw error;
-  });
+  const live = await lockd.observation.messages(address, call).catch(unlessUnknownRoute);
   const [message] = live?.messages ?? [];
   if (message !== undefined) {
     const { payloadBase64: text, payloadBytes } = message;

@@ -1,33 +1,27 @@
 /** Adapts a `Lockd` to a `DashboardSource`. */
-import { pagesOf } from "../../api/call.ts";
-import { ForbiddenError, failure } from "../../api/errors.ts";
+import { ForbiddenError } from "../../api/errors.ts";
 import type { DescribeResult, Lockd } from "../../api/lockd.ts";
 import type { OverviewLease, OverviewOrder, OverviewTrouble } from "../../api/observation.ts";
-import type { DamagedLetter, DeadLetterSelection, SkippedLetter } from "../../api/queues.ts";
 import { needsSecondLook, schedulesOf } from "../../cli/queue/queue-problems.ts";
-import { damagedLetters } from "../../client/queue/message-fields.ts";
-import { withSkippedLetters } from "../../client/queue/skipped-letters.ts";
 import type { OwnerProbes } from "../../features/shared-log/client/owner-probes.ts";
-import { describeFailure, plural } from "../../platform/text.ts";
+import { describeFailure } from "../../platform/text.ts";
 import { leasesPerPoll } from "../limits.ts";
-import type {
-  Action,
-  DashboardSource,
-  PollRequest,
-  QueueName,
-  Snapshot,
-} from "./dashboard-source.ts";
-import { detailOf, isUnknownRoute } from "./details.ts";
+import { act } from "./act.ts";
+import type { DashboardSource, PollRequest, Snapshot } from "./dashboard-source.ts";
+import { detailOf } from "./details.ts";
+import { failureText, hasFailed } from "./failures.ts";
+import { longList } from "./long-lists.ts";
+import { isUnknownRoute } from "./unknown-routes.ts";
 
 /** Concurrent describe calls, for servers without the overview route. */
 const describedAtOnce = 8;
 
-/** Dead letters that a redrive or purge reads, and then changes at once. */
-const deadLettersPerPage = 50;
-
 /** Each poll reads this many dead letters of this many queues; a queue's page has more. */
 const lettersPerQueue = 3;
 const letterQueuesMax = 20;
+
+/** Each poll looks for the error of a retry among this many messages, of as many queues. */
+const retriesPerQueue = 10;
 
 /** Details that the caller supplies, because a server may not report them. */
 export interface SourceInfo {
@@ -72,17 +66,23 @@ export function lockdSource(
           };
         },
       );
-      const [letters, inDoubt, { schedules, moreSchedules }] = await Promise.all([
-        oldestLetters(lockd, snapshot, request, signal),
-        withInDoubt(lockd, snapshot, signal),
-        schedulesOf(lockd, snapshot.queues, { signal }),
-      ]);
+      const [letters, retryErrors, list, inDoubt, { schedules, moreSchedules }] = await Promise.all(
+        [
+          oldestLetters(lockd, snapshot, request, signal),
+          errorsOfRetries(lockd, snapshot, signal),
+          withList(lockd, snapshot, request, signal),
+          withInDoubt(lockd, snapshot, signal),
+          schedulesOf(lockd, snapshot.queues, { signal }),
+        ],
+      );
       return {
         ...snapshot,
+        ...list,
         ...inDoubt,
         schedules,
         moreSchedules,
         ...(letters.length > 0 && { letters }),
+        ...(retryErrors.length > 0 && { retryErrors }),
       };
     },
     async owners(isLive, signal) {
@@ -122,6 +122,37 @@ async function oldestLetters(
   return (await Promise.all(pages)).flat();
 }
 
+async function errorsOfRetries(lockd: Lockd, { queues }: Snapshot, signal: AbortSignal) {
+  const errors = queues
+    .filter(({ retrying }) => retrying)
+    .slice(0, letterQueuesMax)
+    .map(async ({ namespace, queue }) => {
+      const query = { namespace, queue, limit: retriesPerQueue };
+      const page = await lockd.observation.messages(query, { signal }).catch(() => undefined);
+      const failed = page?.messages.find(hasFailed);
+      return failed ? [{ namespace, queue, text: failureText(failed) }] : [];
+    });
+  return (await Promise.all(errors)).flat();
+}
+
+/** If the caller may not read a long list, the screen keeps the overview's part of it. */
+async function withList(
+  lockd: Lockd,
+  { trouble }: Snapshot,
+  request: PollRequest,
+  signal: AbortSignal,
+): Promise<Partial<Snapshot>> {
+  if (request.list === undefined) return {};
+  const { screen } = request.list;
+  try {
+    return { list: { screen, ...(await longList(lockd, request, request.list, { signal })) } };
+  } catch (error) {
+    if (signal.aborted) throw error;
+    const part = screen === "transactions" ? screen : "queues";
+    return { trouble: [...trouble, { part, ...describeFailure(error) }] };
+  }
+}
+
 /**
  * Adds the transactions in doubt from beyond the overview's first page, if the caller may list
  * them.
@@ -133,118 +164,6 @@ async function withInDoubt(lockd: Lockd, snapshot: Snapshot, signal: AbortSignal
   const others = (page?.transactions ?? []).filter((one) => !known.has(one.txnId));
   const moreInDoubt = page === undefined || page.cursor !== undefined;
   return { transactions: [...snapshot.transactions, ...others], moreInDoubt };
-}
-
-type Release = Action & { readonly kind: "release" };
-type LetterChange = Action & { readonly kind: "redrive" | "purge" };
-
-async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: AbortSignal) {
-  const { namespace, key, leaseId, txnId, fencingToken } = lease;
-  // The release rolls back the whole transaction, which may have more participants than the user
-  // confirmed.
-  const txn = await lockd.transactions.explain({ txnId }, { signal }).catch(() => undefined);
-  const all = txn?.state === "pending" ? txn.participants : [];
-  const participants =
-    1 + all.filter((one) => one.namespace !== namespace || one.key !== key).length;
-  if (participants > count) {
-    const detail = `nothing was changed: its transaction has ${participants} keys or messages`;
-    throw failure("txn_conflict", `${detail}; lockd txn rollback ${txnId} ends them all`);
-  }
-  const address = { namespace, key, leaseId, txnId, fencingToken, forced: "1" };
-  const { released } = await lockd.release({ ...address, rollback: true }, { signal });
-  const name = `${namespace}/${key}`;
-  if (!released) return `nothing was changed: that lease of ${name} had ended`;
-  return `released ${name}${count > 1 ? " and the rest of its transaction" : ""}`;
-}
-
-/** Redrives or purges, page by page, the dead letters that the user confirmed. */
-async function changeLetters(lockd: Lockd, action: LetterChange, signal: AbortSignal) {
-  const { namespace, queue, kind, messageId, count, isAtLeast, diedByUnix = Infinity } = action;
-  const skipped: SkippedLetter[] = [];
-  const change = async (which: DeadLetterSelection): Promise<number> => {
-    const step = await lockd.queues[kind]({ namespace, queue, ...which }, { signal });
-    skipped.push(...(step.skipped ?? []));
-    return step.changed;
-  };
-  const unlessSkipped = (changed: number): number => {
-    const error = withSkippedLetters(undefined, queue, skipped);
-    if (error !== undefined) throw error;
-    return changed;
-  };
-  if (messageId !== undefined) return unlessSkipped(await change({ messageId }));
-  let changed = 0;
-  let left = isAtLeast ? Infinity : count;
-  let cursor: string | undefined;
-  do {
-    const query = { namespace, queue, cursor, limit: deadLettersPerPage };
-    const page = await lockd.queues.deadLetters(query, { signal });
-    const counted = page.letters
-      .filter(({ diedAtUnix }) => diedAtUnix <= diedByUnix)
-      .slice(0, left);
-    // Name each by its id: a call for the whole queue would include newer dead letters.
-    const changes = counted.map(({ messageId }) => change({ messageId }).catch(unlessGone));
-    for (const one of await Promise.all(changes)) changed += one;
-    left -= counted.length;
-    cursor = page.cursor;
-  } while (cursor !== undefined && left > 0);
-  return unlessSkipped(changed);
-}
-
-function unlessGone(error: unknown): number {
-  if (describeFailure(error).code === "message_not_found") return 0;
-  throw error;
-}
-
-async function purgeMessages(
-  lockd: Lockd,
-  { namespace, queue }: QueueName,
-  signal: AbortSignal,
-  onProgress: (text: string) => void,
-): Promise<string> {
-  const read = (cursor?: string) =>
-    lockd.queues.purgeMessages({ namespace, queue, cursor }, { signal });
-  const damaged: DamagedLetter[] = [];
-  let [purged, inFlight] = [0, 0];
-  const done = () => `deleted ${plural(purged, "message")} of ${namespace}/${queue}`;
-  for await (const page of pagesOf(read)) {
-    purged += page.purged;
-    inFlight += page.inFlight;
-    damaged.push(...page.damaged);
-    onProgress(`${done()} so far`);
-  }
-  const error = damagedLetters(queue, damaged, "messages");
-  if (error !== undefined) throw error;
-  return inFlight === 0 ? done() : `${done()}; left ${inFlight} in flight`;
-}
-
-async function act(
-  lockd: Lockd,
-  action: Action,
-  signal: AbortSignal,
-  onProgress: (text: string) => void,
-): Promise<string> {
-  if (action.kind === "release") return await release(lockd, action, signal);
-  const { namespace, queue } = action;
-  const name = `${namespace}/${queue}`;
-  switch (action.kind) {
-    case "pause":
-    case "resume": {
-      const paused = action.kind === "pause";
-      await lockd.queues.configure({ namespace, queue, paused }, { signal });
-      return `${action.kind}d ${name}`;
-    }
-    case "cancel": {
-      const { messageId } = action;
-      const { state } = await lockd.queues.cancel({ namespace, queue, messageId }, { signal });
-      return `cancelled a message of ${name} that was ${state.replace("_", " ")}`;
-    }
-    case "purgeMessages":
-      return await purgeMessages(lockd, action, signal, onProgress);
-    default: {
-      const changed = plural(await changeLetters(lockd, action, signal), "dead letter");
-      return `${action.kind === "redrive" ? "put back" : "deleted"} ${changed} of ${name}`;
-    }
-  }
 }
 
 /** Builds a snapshot from other routes when there is no overview; failed parts go in `trouble`. */

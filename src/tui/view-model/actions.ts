@@ -9,6 +9,7 @@ import { queueId } from "./polls.ts";
 import { type ContendedKey, keyId } from "./row.ts";
 import { selectedRow } from "./rows.ts";
 import {
+  type Confirmation,
   type DashboardState,
   focused,
   type KeyPress,
@@ -28,6 +29,7 @@ export interface Target {
   readonly queue?: QueueSummary;
   readonly letterId?: string | undefined;
   readonly message?: QueueName & { readonly messageId: string };
+  readonly isDelayed?: boolean;
 }
 
 export function targetOf(state: DashboardState): Target {
@@ -35,7 +37,8 @@ export function targetOf(state: DashboardState): Target {
   if (overlay === undefined) {
     const row = selectedRow(state);
     if (row?.kind === "lease" || row?.kind === "contended") return { key: row.item };
-    if (row?.kind === "queue" || row?.kind === "letters") return { queue: row.item };
+    if (row?.kind === "queue" || row?.kind === "retries" || row?.kind === "letters")
+      return { queue: row.item };
     return row?.kind === "letter" ? { queue: row.of, letterId: row.item.messageId } : {};
   }
   if (overlay.kind !== "detail") return {};
@@ -46,14 +49,16 @@ export function targetOf(state: DashboardState): Target {
     if (message === undefined) return {};
     const { messageId } = message;
     if ("diedAtUnix" in message) return { queue, letterId: messageId };
-    return { message: { namespace: queue.namespace, queue: queue.queue, messageId } };
+    const address = { namespace: queue.namespace, queue: queue.queue, messageId };
+    return { queue, message: address, isDelayed: message.state === "delayed" };
   }
   if (detail?.kind !== "queue") return {};
   const link = selectedLink(state, overlay);
-  const { summary: queue, dead } = detail;
+  const { summary: queue, live } = detail;
   if (link?.kind !== "message") return { queue };
-  const isDead = dead.letters.some(({ messageId }) => messageId === link.messageId);
-  return isDead ? { queue, letterId: link.messageId } : { queue, message: link };
+  const message = live?.items.find(({ messageId }) => messageId === link.messageId);
+  if (message === undefined) return { queue, letterId: link.messageId };
+  return { queue, message: link, isDelayed: message.state === "delayed" };
 }
 
 /** The action on a target, or why there is none. */
@@ -65,7 +70,11 @@ export function actionOn(target: Target, kind: Action["kind"], isOne = false): A
     const lease = forcibleLease(key);
     return typeof lease === "string" ? lease : { kind, lease };
   }
-  if (kind === "cancel") {
+  if (kind === "retry" && !target.isDelayed) {
+    if (target.letterId) return "this is a dead letter; d puts it back";
+    return "select a delayed message; T retries all that wait for a retry";
+  }
+  if (kind === "cancel" || kind === "retry") {
     const { message } = target;
     return message ? { ...message, kind } : "select a message on the page of its queue";
   }
@@ -73,8 +82,19 @@ export function actionOn(target: Target, kind: Action["kind"], isOne = false): A
   if (kind !== "redrive" && kind !== "purge") {
     if (summary === undefined) return "select a queue";
     const { namespace, queue, ready, delayed } = summary;
-    if (kind !== "purgeMessages") return { kind, namespace, queue };
+    if (kind === "pause" || kind === "resume") return { kind, namespace, queue };
     const more = isAtLeast(summary, "messages") ? " or more" : "";
+    if (kind === "retryAll") {
+      const { retrying } = summary;
+      if ((retrying ?? delayed) === 0 && !more)
+        return `no message of ${queueId(summary)} waits for a retry`;
+      return {
+        kind,
+        namespace,
+        queue,
+        waiting: retrying === undefined ? undefined : grouped(retrying) + more,
+      };
+    }
     if (ready + delayed === 0 && !more) return `no message waits in ${queueId(summary)}`;
     return { kind, namespace, queue, waiting: grouped(ready + delayed) + more };
   }
@@ -109,6 +129,8 @@ const verbs: Readonly<Record<Action["kind"], string>> = {
   pause: "pause a queue",
   resume: "resume a queue",
   cancel: "cancel",
+  retry: "retry",
+  retryAll: "retry",
   purgeMessages: "delete",
 };
 
@@ -126,7 +148,17 @@ export function confirmAction(state: DashboardState, kind: Action["kind"], isOne
   const action = actionOn(targetOf(state), kind, isOne);
   if (typeof action === "string") return withWarning(state, action);
   const overlay = { kind: "confirm", action: limitToSeen(state, action), typed: "" } as const;
-  return noEffects({ ...state, overlay: { ...overlay, back: state.overlay }, notice: undefined });
+  const asked = { ...overlay, isFiltered: hidesMessages(state), back: state.overlay };
+  return noEffects({ ...state, overlay: asked, notice: undefined });
+}
+
+/** True if the user has narrowed the messages of a queue, here or on the way to this page. */
+function hidesMessages(state: DashboardState): boolean {
+  for (let page = state.overlay; page?.kind === "detail"; page = page.back) {
+    const { subject, filter } = page;
+    if (subject.kind === "queue") return Boolean(filter || subject.cause);
+  }
+  return state.screen === "overview" && state.filters.overview !== "";
 }
 
 /** Limits the action to the leases or dead letters that the dashboard has shown. */
@@ -170,7 +202,20 @@ export function handleConfirmationKey(
 }
 
 /** The text of a confirmation: the question, and the consequence of a yes. */
-export function confirmationText(action: Action): readonly [requestKey: string, result: string] {
+export function confirmationText({ action, isFiltered }: Confirmation): ConfirmationText {
+  const [question, result] = actionText(action);
+  const isForAll =
+    action.kind === "retryAll" ||
+    action.kind === "purgeMessages" ||
+    ("isAtLeast" in action && action.messageId === undefined);
+  // A low window shows only the question.
+  const warning = isFiltered && isForAll ? " This includes those that the list leaves out." : "";
+  return [question + warning, result];
+}
+
+type ConfirmationText = readonly [question: string, result: string];
+
+function actionText(action: Action): ConfirmationText {
   if (action.kind === "release") {
     const { owner, fencingToken, waiters = 0 } = action.lease;
     const next = waiters > 0 ? ` Of ${grouped(waiters)} waiting, one gets the key.` : "";
@@ -192,6 +237,14 @@ export function confirmationText(action: Action): readonly [requestKey: string, 
       return [
         `Cancel message ${action.messageId} of ${name}?`,
         "It cannot be recovered. If a consumer has it, its job is stopped.",
+      ];
+    case "retry":
+      return [`Retry message ${action.messageId} of ${name} now?`, "Its failures still count."];
+    case "retryAll":
+      return [
+        `Retry now all messages of ${name} that wait for a retry?`,
+        `${action.waiting ? `That is ${action.waiting} now. ` : ""}Their failures still count. ` +
+          "Planned delays and dead letters stay as they are.",
       ];
     case "purgeMessages":
       return [

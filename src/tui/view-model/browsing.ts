@@ -1,5 +1,6 @@
-/** Browsing stored keys: the text of a search, and the way from one page of keys to the next. */
-import type { KeySearch } from "../source/dashboard-source.ts";
+/** Browsing: the text of a search, and the way from one page of keys or messages to the next. */
+import type { KeySearch, QueueSearch, Subject } from "../source/dashboard-source.ts";
+import { firstListPage, nextListPage } from "../source/scan.ts";
 import type { Overlay, Page } from "./state.ts";
 
 export type BrowsingPage = Overlay & Page & { readonly subject: KeySearch };
@@ -31,28 +32,43 @@ export function searchText({ subject, detail }: BrowsingPage): string {
   return `${namespace ? `${namespace}:` : ""}${prefix} ${query}`.trim();
 }
 
-/**
- * The page to load after a move by `by` rows; undefined if the move stays on this one.
- * @param index of the selected key
- */
-export function turnedPage(
-  page: BrowsingPage,
-  index: number,
-  by: number,
-): BrowsingPage | undefined {
-  const { subject, detail, back } = page;
-  const { cursors } = subject;
-  const turned = (to: readonly string[], index: number): BrowsingPage => {
-    const namespaces = detail?.kind === "stored" ? [detail.namespace] : subject.namespaces;
-    const next = { ...subject, namespaces, cursors: to };
-    const seeksEnd = by === Number.POSITIVE_INFINITY;
-    return { kind: "detail", subject: next, back, top: index, link: { id: "", index }, seeksEnd };
-  };
-  if (by === Number.NEGATIVE_INFINITY) return cursors.length > 0 ? turned([], 0) : undefined;
-  if (detail?.kind !== "stored") return undefined;
-  if (by < 0 && index <= 0 && cursors.length > 0) {
-    return turned(cursors.slice(0, -1), Number.MAX_SAFE_INTEGER);
+/** The search for the page after this one; undefined if there is none, or it is not known yet. */
+export function nextSearch({ subject, detail }: Page): KeySearch | QueueSearch | undefined {
+  if (subject.kind === "stored" && detail?.kind === "stored" && detail.cursor !== undefined) {
+    const cursors = [...subject.cursors, detail.cursor];
+    return { ...subject, namespaces: [detail.namespace], cursors };
   }
-  const isOver = by === Number.POSITIVE_INFINITY || (by > 0 && index === detail.keys.length - 1);
-  return isOver && detail.cursor !== undefined ? turned([...cursors, detail.cursor], 0) : undefined;
+  if (subject.kind !== "queue" || detail?.kind !== "queue") return undefined;
+  const { cursors = [] } = subject;
+  const { dead = firstListPage, live = firstListPage } = cursors.at(-1) ?? {};
+  const next = {
+    dead: nextListPage(dead, detail.dead),
+    live: detail.live ? nextListPage(live, detail.live) : live,
+  };
+  return (next.dead.after ?? next.live.after)
+    ? { ...subject, cursors: [...cursors, next] }
+    : undefined;
+}
+
+/** The page to load after a move by `by` rows; undefined if the move stays on this one. */
+export function turnedPage(
+  page: Overlay & Page,
+  { index, count }: { readonly index: number; readonly count: number },
+  by: number,
+): (Overlay & Page) | undefined {
+  const { subject, detail, back, filter = "" } = page;
+  if (subject.kind !== "stored" && subject.kind !== "queue") return undefined;
+  const seeksEnd = by === Number.POSITIVE_INFINITY;
+  const turned = (to: Subject, index: number): Overlay & Page => {
+    const link = { id: "", index };
+    return { kind: "detail", subject: to, back, filter, top: index, link, seeksEnd };
+  };
+  const earlier = (end: number) =>
+    ({ ...subject, cursors: subject.cursors?.slice(0, end) }) as Subject;
+  const isFirst = !subject.cursors?.length;
+  if (by === Number.NEGATIVE_INFINITY) return isFirst ? undefined : turned(earlier(0), 0);
+  if (detail === undefined) return undefined;
+  if (by < 0 && index <= 0 && !isFirst) return turned(earlier(-1), Number.MAX_SAFE_INTEGER);
+  const next = seeksEnd || (by > 0 && index === count - 1) ? nextSearch(page) : undefined;
+  return next && turned(next, 0);
 }

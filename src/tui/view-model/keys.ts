@@ -14,8 +14,10 @@ import {
   pauseOrResume,
   targetOf,
 } from "./actions.ts";
+import { isBrowsing } from "./browsing.ts";
 import {
   browse,
+  filterPanel,
   handlePanelKey,
   openPage,
   repeatSearch,
@@ -45,14 +47,18 @@ export function handleKeyPress(state: DashboardState, press: KeyPress): Update {
   if (press.name === "interrupt") return runCommand(state, "quit");
   if (press.name !== "character") return handleKey(state, press);
   // Fast typing comes as several characters at once; each is a key of its own.
-  return [...press.text].map(keyOf).reduce((step, one): Update => {
+  let step = noEffects(state);
+  for (const one of [...press.text].map(keyOf)) {
     // Ignore input for a confirmation that this same burst opened: the user cannot have read it,
     // and the burst may be a paste without brackets.
-    const { overlay } = step.state;
-    if (overlay?.kind === "confirm" && !isConfirming(state, overlay.action)) return step;
+    const { overlay, input } = step.state;
+    if (overlay?.kind === "confirm" && !isConfirming(state, overlay.action)) break;
     const next = handleKey(step.state, one);
-    return { state: next.state, effects: [...step.effects, ...next.effects] };
-  }, noEffects(state));
+    step = { state: next.state, effects: [...step.effects, ...next.effects] };
+    // Nor may the further lines of such a paste into a search run as commands.
+    if (input !== undefined && input.kind !== "command" && next.state.input === undefined) break;
+  }
+  return step;
 }
 
 function isConfirming({ overlay }: DashboardState, action: Action): boolean {
@@ -97,11 +103,13 @@ function handleInputKey(state: DashboardState, input: InputLine, press: KeyPress
     case "character":
       return typed(state, input, (input.text + press.text).slice(0, inputCharactersMax));
     case "backspace":
-      if (input.text !== "") return typed(state, input, [...input.text].slice(0, -1).join(""));
-      return input.kind === "command" ? noEffects(done) : applyFilter(done, "");
+      // A search stays open, or what is typed after one Backspace too many would run as commands.
+      if (input.text === "" && input.kind === "command") return noEffects(done);
+      return typed(state, input, [...input.text].slice(0, -1).join(""));
     case "escape":
-      return input.kind === "command" ? noEffects(done) : applyFilter(done, "");
+      return input.kind === "filter" ? applyFilter(done, "") : noEffects(done);
     case "enter":
+      if (input.kind === "search") return browse(done, input.text);
       return input.kind === "command" ? runCommand(done, input.text) : noEffects(done);
     default:
       return noEffects(state);
@@ -111,7 +119,7 @@ function handleInputKey(state: DashboardState, input: InputLine, press: KeyPress
 /** A filter applies as it is typed, and triggers a new poll. */
 function typed(state: DashboardState, input: InputLine, text: string): Update {
   const next = { ...state, input: { ...input, text } };
-  return input.kind === "command" ? noEffects(next) : applyFilter(next, text);
+  return input.kind === "filter" ? applyFilter(next, text) : noEffects(next);
 }
 
 /** Keys that are shortcuts for commands. */
@@ -125,6 +133,8 @@ const commandKeys: Readonly<Record<string, string>> = {
   X: "purge",
   d: "redrive one",
   x: "purge one",
+  T: "retry",
+  t: "retry one",
 };
 
 /** Keys that mean the same on screens and pages. */
@@ -206,6 +216,9 @@ export function focusServer(state: DashboardState, index: number): DashboardStat
 }
 
 function applyFilter(state: DashboardState, text: string): Update {
+  const { overlay } = state;
+  if (isBrowsing(overlay) && overlay.detail?.kind !== "namespaces") return browse(state, text);
+  if (overlay !== undefined && overlay.kind !== "confirm") return filterPanel(state, overlay, text);
   return resetPaging({ ...state, filters: { ...state.filters, [state.screen]: text } });
 }
 
@@ -278,6 +291,7 @@ const commands: Readonly<Record<string, Command>> = {
     return openPage(state, keyNamed(state, name));
   },
   release: (state) => confirmAction(state, "release"),
+  retry: (state, [word]) => confirmAction(state, word === "one" ? "retry" : "retryAll"),
   redrive: (state, [word]) => confirmAction(state, "redrive", word === "one"),
   purge: (state, [word]) => confirmAction(state, "purge", word === "one"),
 };

@@ -3,6 +3,7 @@ import { foldKey } from "../../api/names.ts";
 import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { linksOf, panelOf } from "../view/panels.ts";
 import { isBrowsing, searchOf, searchText, turnedPage } from "./browsing.ts";
+import { stopsSeeking } from "./paging.ts";
 import { type ClipboardTexts, nameOf, textsOfRow } from "./row.ts";
 import {
   type DashboardState,
@@ -11,6 +12,7 @@ import {
   type KeyPress,
   noEffects,
   type Overlay,
+  type Page,
   type PanelOverlay,
   panelRows,
   type Update,
@@ -18,6 +20,12 @@ import {
 
 /** Events that a page keeps. */
 const pageEventsMax = 20;
+
+/** Messages that a queue's page reads for each poll, on average, to sample or to search. */
+const messagesPerPoll = 500;
+
+/** A search opens the payload of each dead letter, which costs as much as this many messages. */
+const letterCost = 10;
 
 export function showPanel(state: DashboardState, panel: PanelOverlay): Update {
   return reloadPage({ ...state, overlay: { ...panel, back: state.overlay } });
@@ -34,7 +42,7 @@ export function openPage(state: DashboardState, subject: Subject): Update {
 export function closeOverlay(state: DashboardState): Update {
   const { back } = state.overlay ?? {};
   const overlay = back?.kind === "detail" ? { ...back, isLoading: false } : back;
-  return reloadPage({ ...state, overlay });
+  return reloadPage(withPolls({ ...state, overlay }, Number.POSITIVE_INFINITY));
 }
 
 /** Loads the page that is shown, if there is one and it is not being loaded. */
@@ -43,10 +51,49 @@ export function reloadPage(state: DashboardState): Update {
   if (overlay?.kind !== "detail" || overlay.isLoading === true) return noEffects(state);
   // A search can be expensive, so it runs only when the user asks.
   if (isBrowsing(overlay) && (overlay.detail ?? overlay.failure)) return noEffects(state);
+  const page = pageToLoad(overlay);
+  if (page === undefined) return noEffects(state);
   return {
-    state: { ...state, overlay: { ...overlay, isLoading: true } },
-    effects: [{ kind: "detail", server: state.focus, subject: overlay.subject }],
+    state: { ...state, overlay: { ...overlay, ...page, isLoading: true } },
+    effects: [{ kind: "detail", server: state.focus, subject: page.subject }],
   };
+}
+
+/** The more a queue's sample or search has read, the later it is repeated; undefined: not yet. */
+function pageToLoad(page: Page): Page | undefined {
+  const { subject, detail, polls = 0 } = page;
+  if (subject.kind !== "queue") return page;
+  const anew = { ...page, polls: 0, subject: { ...subject, sample: undefined } };
+  if (hasNewFilter(page)) {
+    const search = { ...anew.subject, filter: page.filter?.trim(), cursors: [] };
+    return { ...anew, subject: search, detail: undefined };
+  }
+  if (detail?.kind !== "queue") return anew;
+  const { failures: sample, dead, live } = detail;
+  const cost = sample
+    ? sample.messages + sample.letters
+    : (live?.looked ?? 0) + dead.looked * (subject.filter ? letterCost : 1);
+  if (cost <= Math.max(1, polls) * messagesPerPoll) return anew;
+  return sample && { ...page, subject: { ...subject, sample } };
+}
+
+/** True while the rows of a queue's page are those of an earlier filter. */
+function hasNewFilter({ subject, filter = "" }: Page): boolean {
+  return subject.kind === "queue" && filter.trim() !== (subject.filter ?? "");
+}
+
+/** Counts polls towards the next sample or search; infinitely many make it due at once. */
+export function withPolls(state: DashboardState, count: number): DashboardState {
+  const { overlay } = state;
+  if (overlay?.kind !== "detail") return state;
+  return { ...state, overlay: { ...overlay, polls: (overlay.polls ?? 0) + count } };
+}
+
+/** A queue is searched by one request at a time, however fast the filter is typed. */
+export function filterPanel(state: DashboardState, overlay: PanelOverlay, filter: string): Update {
+  const panel = { ...overlay, filter, top: 0, link: undefined };
+  const next = { ...state, overlay: panel };
+  return panel.kind === "detail" && hasNewFilter(panel) ? reloadPage(next) : noEffects(next);
 }
 
 /** After a failure the page keeps its last content, below the error. */
@@ -60,7 +107,11 @@ export function applyDetail(
   const result = { detail: detail ?? overlay.detail, failure, isLoading: false };
   const page = { ...overlay, ...result };
   const next = { ...state, overlay: page };
-  return page.seeksEnd ? move(next, page, Number.POSITIVE_INFINITY) : noEffects(next);
+  if (hasNewFilter(page)) return reloadPage(next);
+  if (!page.seeksEnd) return noEffects(next);
+  const isFiltered = subject.kind === "queue" && Boolean(subject.filter || subject.cause);
+  const found = linksOf(panelOf(next, page), page).links.length;
+  return move(next, page, stopsSeeking(isFiltered, found) ? 0 : Number.POSITIVE_INFINITY);
 }
 
 /** Opens a search, in place of the one that is shown, unless that is the list of namespaces. */
@@ -74,7 +125,7 @@ export function browse(state: DashboardState, text: string): Update {
 /** Runs the search that is shown again, if there is one. */
 export function repeatSearch(state: DashboardState): Update {
   const { overlay } = state;
-  if (!isBrowsing(overlay)) return noEffects(state);
+  if (!isBrowsing(overlay)) return noEffects(withPolls(state, Number.POSITIVE_INFINITY));
   return reloadPage({ ...state, overlay: { ...overlay, detail: undefined, failure: undefined } });
 }
 
@@ -119,25 +170,32 @@ export function handlePanelKey(
   press: KeyPress,
 ): Update | undefined {
   const { name, text } = press;
+  if (name === "escape" && overlay.filter) return filterPanel(state, overlay, "");
   if (name === "escape" || name === "left" || text === "q") return closeOverlay(state);
   if (overlay.kind === "help" && (name === "enter" || text === "?")) return closeOverlay(state);
   if (name === "enter" || name === "right") {
     const subject = selectedLink(state, overlay);
     return subject === undefined ? noEffects(state) : openPage(state, subject);
   }
-  if (text === "/" && isBrowsing(overlay)) {
-    const input = { kind: "command", text: `browse ${searchText(overlay)}` } as const;
-    return noEffects({ ...state, input });
+  if (text === "/" && isBrowsing(overlay) && overlay.detail?.kind !== "namespaces") {
+    return noEffects({ ...state, input: { kind: "search", text: searchText(overlay) } });
+  }
+  if (text === "/") {
+    return noEffects({ ...state, input: { kind: "filter", text: overlay.filter ?? "" } });
   }
   const by = stepOf(press, panelRows(state));
   return by === undefined ? undefined : move(state, overlay, by);
 }
 
 function move(state: DashboardState, overlay: PanelOverlay, by: number): Update {
-  if (!isBrowsing(overlay)) return noEffects({ ...state, overlay: scroll(state, overlay, by) });
-  const seeksEnd = by === Number.POSITIVE_INFINITY && overlay.isLoading === true;
-  const turned = turnedPage(overlay, linksOf(panelOf(state, overlay), overlay).index, by);
-  return reloadPage({ ...state, overlay: turned ?? scroll(state, { ...overlay, seeksEnd }, by) });
+  if (overlay.kind !== "detail")
+    return noEffects({ ...state, overlay: scroll(state, overlay, by) });
+  const { links, index } = linksOf(panelOf(state, overlay), overlay);
+  const turned = turnedPage(overlay, { index, count: links.length }, by);
+  if (turned !== undefined) return reloadPage({ ...state, overlay: turned });
+  const seeksEnd =
+    by === Number.POSITIVE_INFINITY && overlay.detail === undefined && !overlay.failure;
+  return noEffects({ ...state, overlay: scroll(state, { ...overlay, seeksEnd }, by) });
 }
 
 export function selectedLink(state: DashboardState, overlay: PanelOverlay): Subject | undefined {
@@ -197,7 +255,7 @@ export function textsOfPanel(state: DashboardState, overlay: Overlay): Clipboard
       return [nameOf(subject), detail.txn.story.join("\n")];
     default: {
       const link = selectedLink(state, overlay);
-      const linked = link && nameOf(link);
+      const linked = link?.kind === "queue" ? link.cause : link && nameOf(link);
       return subject.kind === "stored" ? [linked] : [nameOf(subject), linked];
     }
   }

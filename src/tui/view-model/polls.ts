@@ -1,7 +1,9 @@
 /** Updates a server's state after a poll, a failed poll, or a batch of events. */
 import type { OverviewLease } from "../../api/observation.ts";
+import type { TxnSummary } from "../../api/transactions.ts";
 import { leasesPerPoll } from "../limits.ts";
 import type { PollRequest, Snapshot, StoreEvent } from "../source/dashboard-source.ts";
+import { currentListPage, listRequest } from "./paging.ts";
 import {
   type DashboardEvent,
   type DashboardState,
@@ -32,27 +34,29 @@ export function applyPoll(state: DashboardState, event: EventOf<"polled">): Dash
     failure: undefined,
     spans: leaseSpans(server.spans, snapshot),
     rates: sampleRates(server.rates, snapshot, nowMs - (server.polledAtMs ?? nowMs)),
-    leasePages: dropEmptyPage(server, snapshot),
+    pages: dropEmptyPage(server, snapshot),
   }));
   return { ...next, nowMs: Math.max(state.nowMs, nowMs) };
 }
 
+type Wanted = Pick<DashboardState, "namespaces" | "queues">;
 type Named = { readonly namespace?: string | undefined; readonly queue?: string | undefined };
 
 /** An item that names no namespace or queue passes that filter. */
-function isWanted({ namespaces, queues }: DashboardState, { namespace, queue }: Named): boolean {
+export function isWanted({ namespaces, queues }: Wanted, { namespace, queue }: Named): boolean {
   const isHere = (wanted: readonly string[], name: string | undefined): boolean =>
     wanted.length === 0 || name === undefined || wanted.includes(name);
   return isHere(namespaces, namespace) && isHere(queues, queue);
 }
 
+export function isWantedTransaction(wanted: Wanted, { participants }: TxnSummary): boolean {
+  return participants.length === 0 || participants.some((one) => isWanted(wanted, one));
+}
+
 /** The server filters leases by namespace; queues and transactions are filtered here. */
 function filterSnapshot(state: DashboardState, snapshot: Snapshot): Snapshot {
   const queues = snapshot.queues.filter((queue) => isWanted(state, queue));
-  const transactions = snapshot.transactions.filter(
-    ({ participants }) =>
-      participants.length === 0 || participants.some((one) => isWanted(state, one)),
-  );
+  const transactions = snapshot.transactions.filter((txn) => isWantedTransaction(state, txn));
   const schedules = snapshot.schedules?.filter((schedule) => isWanted(state, schedule));
   return { ...snapshot, queues, transactions, schedules };
 }
@@ -70,10 +74,8 @@ export function inNamespaces(before: DashboardState, namespaces: readonly string
 }
 
 /** Goes back one page when the current page of leases has become empty. */
-function dropEmptyPage({ leasePages }: ServerState, snapshot: Snapshot): ServerState["leasePages"] {
-  return snapshot.leases.length === 0 && leasePages.length > 1
-    ? leasePages.slice(0, -1)
-    : leasePages;
+function dropEmptyPage({ pages }: ServerState, { leases }: Snapshot): ServerState["pages"] {
+  return leases.length === 0 && pages.keys ? { ...pages, keys: pages.keys.slice(0, -1) } : pages;
 }
 
 export function applyPollFailure(
@@ -117,14 +119,16 @@ function bounded(
 }
 
 export function pollRequest(state: DashboardState, server: number): PollRequest {
-  const leasePages = state.servers[server]?.leasePages ?? [];
+  const shown = state.servers[server];
+  const list = shown && server === state.focus ? listRequest(state, shown) : undefined;
   return {
     namespaces: state.namespaces,
     ...(state.queues.length > 0 && { queues: state.queues }),
-    after: leasePages.at(-1)?.after,
+    after: shown && currentListPage(shown, "keys").after,
     limit: leasesPerPoll,
     order: state.order,
     filter: state.filters.keys.trim(),
+    ...(list && { list }),
   };
 }
 

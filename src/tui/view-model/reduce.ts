@@ -2,8 +2,8 @@
 
 import { discoverIslands } from "./islands.ts";
 import { handleKeyPress, handlePaste } from "./keys.ts";
-import { applyDetail, reloadPage, withPageEvents } from "./pages.ts";
-import { applyEvents, applyPoll, applyPollFailure } from "./polls.ts";
+import { applyDetail, reloadPage, withPageEvents, withPolls } from "./pages.ts";
+import { applyEvents, applyPoll, applyPollFailure, pollRequest } from "./polls.ts";
 import { continueToEnd, keepSelection, rowsOf } from "./rows.ts";
 import {
   type DashboardEvent,
@@ -21,7 +21,7 @@ import {
 export function reduce(state: DashboardState, event: DashboardEvent): Update {
   switch (event.kind) {
     case "key":
-      return handleKeyPress(state, event.press);
+      return withList(handleKeyPress(state, event.press), state);
     case "pasted":
       return handlePaste(state, event.text);
     case "resized": {
@@ -43,7 +43,7 @@ export function reduce(state: DashboardState, event: DashboardEvent): Update {
       if (event.server !== state.focus) return { ...found, state: next };
       // An outdated response leaves the state as it was.
       const moved = polled === state ? noEffects(next) : continueToEnd(next);
-      const page = reloadPage(moved.state);
+      const page = reloadPage(withPolls(moved.state, 1));
       return { ...page, effects: [...found.effects, ...moved.effects, ...page.effects] };
     }
     case "pollFailed": {
@@ -66,12 +66,20 @@ export function reduce(state: DashboardState, event: DashboardEvent): Update {
     case "actionProgressed":
       return noEffects(withNotice(state, event.text, "plain"));
     case "actionDone":
-      return withRefresh(withNotice(state, event.text, "good"));
+      return withRefresh(
+        withNotice(withPolls(state, Number.POSITIVE_INFINITY), event.text, "good"),
+      );
     case "actionFailed":
       return noEffects(withNotice(state, `${event.failure.code}: ${event.failure.detail}`, "bad"));
     case "copied":
       return noEffects(withNotice(state, `copied ${event.text}`, "plain"));
   }
+}
+
+/** Polls at once if a key has led to a screen whose list is longer than the overview's. */
+function withList({ state, effects }: Update, before: DashboardState): Update {
+  const isNeeded = state.screen !== before.screen && pollRequest(state, state.focus).list;
+  return { state, effects: isNeeded ? [...effects, { kind: "refresh" }] : effects };
 }
 
 /** Keeps each screen's selection on the same row after the lists or the window size changed. */

@@ -4,9 +4,8 @@ import type { StatusResult } from "../../api/lockd.ts";
 import type { OverviewLease } from "../../api/observation.ts";
 import type { DeadLetter, QueueSummary } from "../../api/queues.ts";
 import type { Schedule } from "../../api/schedules.ts";
-import type { TxnSummary } from "../../api/transactions.ts";
 import type { QueueProblem } from "../../cli/queue/queue-problems.ts";
-import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
+import type { ListRow, StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { queueId } from "./polls.ts";
 import type { ServerState } from "./state.ts";
 
@@ -24,13 +23,13 @@ export interface Note {
 export type SubjectRow =
   | { readonly kind: "lease"; readonly item: OverviewLease }
   | { readonly kind: "contended"; readonly item: ContendedKey }
-  | { readonly kind: "queue"; readonly item: QueueSummary }
+  | ListRow
   | { readonly kind: "problem"; readonly item: QueueProblem }
-  | { readonly kind: "schedule"; readonly item: Schedule }
+  /** The messages of a queue that wait for a retry, and the error of one of them. */
+  | { readonly kind: "retries"; readonly item: QueueSummary; readonly error: string | undefined }
   | { readonly kind: "letter"; readonly item: DeadLetter; readonly of: QueueSummary }
   /** Stands for the dead letters of a queue beyond those that are `shown`. */
-  | { readonly kind: "letters"; readonly item: QueueSummary; readonly shown: number }
-  | { readonly kind: "transaction"; readonly item: TxnSummary };
+  | { readonly kind: "letters"; readonly item: QueueSummary; readonly shown: number };
 
 export type Row =
   | SubjectRow
@@ -56,6 +55,7 @@ export function rowId(row: Row): string {
     case "contended":
       return `contended ${keyId(row.item)}`;
     case "queue":
+    case "retries":
     case "letters":
       return `${row.kind} ${queueId(row.item)}`;
     case "problem":
@@ -79,6 +79,7 @@ export function subjectOf(row: SubjectRow): Subject {
     case "contended":
       return { kind: "key", namespace: row.item.namespace, key: row.item.key };
     case "queue":
+    case "retries":
     case "letters":
     case "schedule":
       return { kind: "queue", namespace: row.item.namespace, queue: row.item.queue };
@@ -131,6 +132,8 @@ export function textsOfRow(row: Row): ClipboardTexts {
       return [row.item.key, row.item.leaseId];
     case "letter":
       return [row.item.messageId, causeText(row.item.lastError)];
+    case "retries":
+      return [row.item.queue, row.error];
     case "problem":
       return [nameOf(subjectOf(row)), row.item.next.slice(row.item.next.indexOf("lockd "))];
     case "schedule":
@@ -140,12 +143,15 @@ export function textsOfRow(row: Row): ClipboardTexts {
   }
 }
 
-/** Servers and notes are never filtered. */
-export function fitsFilter(filter: string): (row: Row) => boolean {
+/** True if one of the texts contains the filter; case does not matter. */
+export function fitsText(filter: string, texts: readonly string[]): boolean {
   const wanted = filter.trim().toLowerCase();
-  return (row) =>
-    wanted === "" ||
-    searchableTexts(row)?.some((text) => text.toLowerCase().includes(wanted)) !== false;
+  return wanted === "" || texts.some((text) => text.toLowerCase().includes(wanted));
+}
+
+/** The servers and notes of the first screen are never filtered. */
+export function fitsFilter(filter: string): (row: Row) => boolean {
+  return (row) => filter === "" || fitsText(filter, searchableTexts(row) ?? [filter]);
 }
 
 function searchableTexts(row: Row): readonly string[] | undefined {
@@ -162,6 +168,8 @@ function searchableTexts(row: Row): readonly string[] | undefined {
     case "queue":
     case "letters":
       return [queueId(row.item)];
+    case "retries":
+      return [queueId(row.item), row.error ?? ""];
     case "problem":
       return [queueId(row.item), row.item.text];
     case "schedule":

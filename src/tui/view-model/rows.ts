@@ -3,22 +3,24 @@
 import { workerAbsenceSecondsMax } from "../../api/queue-workers.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { healthOf } from "../../api/server-health.ts";
-import { type QueueProblem, queueProblems } from "../../cli/queue/queue-problems.ts";
+import { isStuck, type QueueProblem, queueProblems } from "../../cli/queue/queue-problems.ts";
 import { islandProblems } from "../../features/islands/api/island-health.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
+import { type ListPage, nextListPage } from "../source/scan.ts";
 import { clusterReporter } from "./islands.ts";
+import { currentListPage, scanOf, stopsSeeking } from "./paging.ts";
 import { queueId } from "./polls.ts";
-import { type ContendedKey, fitsFilter, type Note, type Row, rowId } from "./row.ts";
+import { type ContendedKey, fitsFilter, fitsText, type Note, type Row, rowId } from "./row.ts";
 import {
   bodyRows,
   type DashboardState,
   firstSelection,
   focused,
-  type LeasePage,
   listRows,
   noEffects,
   type ScreenName,
   type Selection,
+  type ServerState,
   type Update,
   updateServer,
   withRefresh,
@@ -27,7 +29,14 @@ import {
 /** The rows of a screen that its filter keeps. */
 export function rowsOf(state: DashboardState, screen: ScreenName = state.screen): readonly Row[] {
   if (screen === "overview") return firstScreen(state).flatMap(({ rows }) => rows);
-  return everyRow(state, screen).filter(fitsFilter(state.filters[screen]));
+  const rows = everyRow(state, screen);
+  if (screen === "cluster")
+    return rows.filter(({ item }) => isServerShown(state, item as ServerState));
+  return rows.filter(fitsFilter(state.filters[screen]));
+}
+
+function isServerShown({ filters }: DashboardState, { label }: ServerState): boolean {
+  return fitsText(filters.cluster, [label]);
 }
 
 export function selectedRow(state: DashboardState): Row | undefined {
@@ -36,6 +45,7 @@ export function selectedRow(state: DashboardState): Row | undefined {
 
 function everyRow(state: DashboardState, screen: Exclude<ScreenName, "overview">): readonly Row[] {
   const { snapshot, events } = focused(state);
+  if (snapshot?.list?.screen === screen) return snapshot.list.items;
   switch (screen) {
     case "cluster":
       return state.servers.map((item, index) => ({ kind: "server", index, item }));
@@ -82,9 +92,8 @@ export function keepSelection(
 export function moveSelection(state: DashboardState, by: number): Update {
   const rows = rowsOf(state);
   const { index, top } = state.selections[state.screen];
-  const leasePages =
-    state.screen === "keys" ? leasePagesAfter(state, index + by, rows.length) : undefined;
-  if (leasePages === undefined) {
+  const turned = pagesAfter(state, index + by, rows.length);
+  if (turned === undefined) {
     const next = selectRow(rows, index + by, top, listRows(state));
     return noEffects({ ...state, selections: { ...state.selections, [state.screen]: next } });
   }
@@ -93,35 +102,41 @@ export function moveSelection(state: DashboardState, by: number): Update {
   const first = { ...firstSelection, seeksEnd: by === Number.POSITIVE_INFINITY };
   const selection = isBack ? { ...firstSelection, index: Number.MAX_SAFE_INTEGER } : first;
   // The current rows stay on screen until the other page arrives.
-  const next = updateServer(state, state.focus, (server) => ({ ...server, leasePages }));
-  return withRefresh({ ...next, selections: { ...next.selections, keys: selection } });
+  const pages = { ...focused(state).pages, [state.screen]: turned };
+  const next = updateServer(state, state.focus, (server) => ({ ...server, pages }));
+  return withRefresh({ ...next, selections: { ...next.selections, [state.screen]: selection } });
 }
 
-/** After a poll, goes on to the end of the leases if the user has asked for it. */
+/** After a poll, goes on to the end of the list if the user has asked for it. */
 export function continueToEnd(state: DashboardState): Update {
-  if (state.selections.keys.seeksEnd !== true) return noEffects(state);
-  const moved = moveSelection({ ...state, screen: "keys" }, Number.POSITIVE_INFINITY);
-  return { ...moved, state: { ...moved.state, screen: state.screen } };
+  const { screen, selections, filters } = state;
+  if (selections[screen].seeksEnd !== true) return noEffects(state);
+  if (stopsSeeking(filters[screen] !== "", rowsOf(state).length)) {
+    return moveSelection(state, 0);
+  }
+  return moveSelection(state, Number.POSITIVE_INFINITY);
 }
 
 /** The page stack after moving past either end of a page; undefined if the page stays the same. */
-function leasePagesAfter(
+function pagesAfter(
   state: DashboardState,
   wanted: number,
   count: number,
-): readonly LeasePage[] | undefined {
-  const { snapshot, leasePages } = focused(state);
-  const { index } = state.selections.keys;
-  if (wanted < 0 && leasePages.length > 1) {
-    if (wanted === Number.NEGATIVE_INFINITY) return leasePages.slice(0, 1);
-    if (index === 0) return leasePages.slice(0, -1);
+): readonly ListPage[] | undefined {
+  const { screen } = state;
+  const server = focused(state);
+  const pages = server.pages[screen] ?? [];
+  const { index } = state.selections[screen];
+  if (wanted < 0 && pages.length > 0) {
+    if (wanted === Number.NEGATIVE_INFINITY) return [];
+    if (index === 0) return pages.slice(0, -1);
   }
   const isOver = wanted === Number.POSITIVE_INFINITY || (wanted >= count && index >= count - 1);
-  if (!isOver || snapshot?.cursor === undefined) return undefined;
-  // The next page is on its way.
-  if (leasePages.at(-1)?.after === snapshot.cursor) return leasePages;
-  const offset = (leasePages.at(-1)?.offset ?? 0) + snapshot.leases.length;
-  return [...leasePages, { after: snapshot.cursor, offset }];
+  const scan = scanOf(server, screen);
+  if (!isOver || scan?.cursor === undefined) return undefined;
+  const page = currentListPage(server, screen);
+  // The next page may be on its way.
+  return page.after === scan.cursor ? pages : [...pages, nextListPage(page, scan)];
 }
 
 export interface Section {
@@ -130,6 +145,7 @@ export interface Section {
     | "notes"
     | "contended"
     | "problems"
+    | "retrying"
     | "dead"
     | "doubt"
     | "tips"
@@ -167,6 +183,7 @@ export function firstScreen(state: DashboardState): readonly Section[] {
       "problems",
       problems.map((item) => ({ kind: "problem", item })),
     ),
+    ...section("retrying", retryRows(snapshot)),
     ...section("dead", deadRows(snapshot)),
     ...section(
       "doubt",
@@ -183,7 +200,7 @@ export function firstScreen(state: DashboardState): readonly Section[] {
     .filter(fits);
   const used = first.reduce(
     (sum, { rows }) => sum + rows.length + sectionLines,
-    fixedLines + problems.length * problemLines,
+    fixedLines + (problems.length + retryRows(snapshot).length) * problemLines,
   );
   const room = bodyRows(state) - used - listLines;
   // With little room, one list is more useful than two tiny ones.
@@ -215,6 +232,7 @@ export function stuckItemsOf(snapshot: Snapshot | undefined) {
     problems: snapshot === undefined ? [] : problemsOf(snapshot),
     storeProblem: healthOf(snapshot ?? {}).problems.find(({ kind }) => kind === "store"),
     dead: queues.reduce((sum, { dead }) => sum + dead, 0),
+    retrying: queues.reduce((sum, { retrying = 0 }) => sum + retrying, 0),
     inDoubtTxns: transactions.filter(
       ({ inDoubt, shared, inDoubtSinceUnix = 0 }) =>
         inDoubt && !(shared && nowUnixMs - inDoubtSinceUnix * 1000 < ordinaryDoubtMs),
@@ -234,7 +252,9 @@ function problemsOf(snapshot: Snapshot): readonly QueueProblem[] {
   const isNew = mode === "server" && uptimeMs < workerAbsenceSecondsMax * 1000;
   const problems =
     knownProblems.get(snapshot) ??
-    queueProblems(queues, schedules, nowUnixMs).filter(({ kind }) => !isNew || kind === "long_job");
+    queueProblems(queues, schedules, nowUnixMs)
+      .filter(isStuck)
+      .filter(({ kind }) => !isNew || kind === "long_job");
   knownProblems.set(snapshot, problems);
   return problems;
 }
@@ -258,6 +278,16 @@ function notesOf(state: DashboardState): readonly Note[] {
       ({ part, code, detail }): Note => ({ text: `${part}: ${code}: ${detail}`, tone: "caution" }),
     ),
   ];
+}
+
+function retryRows(snapshot: Snapshot | undefined): readonly Row[] {
+  const { queues = [], retryErrors = [] } = snapshot ?? {};
+  return queues
+    .filter(({ retrying }) => retrying)
+    .map((item) => {
+      const error = retryErrors.find((one) => queueId(one) === queueId(item))?.text;
+      return { kind: "retries", item, error };
+    });
 }
 
 function deadRows(snapshot: Snapshot | undefined): readonly Row[] {

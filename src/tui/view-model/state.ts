@@ -12,6 +12,7 @@ import type {
   StoreEvent,
   Subject,
 } from "../source/dashboard-source.ts";
+import type { ListPage } from "../source/scan.ts";
 
 /** How long a notice stays in the footer; an error takes longer to read. */
 const noticeMs = 4_000;
@@ -35,7 +36,7 @@ export interface Selection {
   readonly index: number;
   /** First row that is shown. */
   readonly top: number;
-  /** True while End is turning the pages of leases, one for each poll, to reach the last. */
+  /** True while End is turning the pages of the list, one for each poll, to reach the last. */
   readonly seeksEnd?: boolean;
 }
 
@@ -47,8 +48,8 @@ export interface ServerState {
   /** When `snapshot` arrived, by the clock of this process. */
   readonly polledAtMs: number | undefined;
   readonly failure: Failure | undefined;
-  /** The pages of leases up to the current one; the first has no cursor. */
-  readonly leasePages: readonly LeasePage[];
+  /** For each screen, the pages of its list after the first, up to the current one. */
+  readonly pages: Readonly<Partial<Record<ScreenName, readonly ListPage[]>>>;
   /** By lease id, for the current page. */
   readonly spans: ReadonlyMap<string, LeaseSpan>;
   readonly rates: ReadonlyMap<string, QueueRates>;
@@ -79,12 +80,6 @@ export interface QueueRates extends QueueTally {
   readonly samples: readonly number[];
 }
 
-export interface LeasePage {
-  readonly after: string | undefined;
-  /** Rows on the pages before this one. */
-  readonly offset: number;
-}
-
 /** The result of loading a page. Both fields are absent until the first result arrives. */
 export interface DetailResult {
   readonly detail?: Detail | undefined;
@@ -96,6 +91,7 @@ interface ScrollState {
   readonly top: number;
   /** The selected link, and its number in case it goes away. */
   readonly link?: { readonly id: string; readonly index: number } | undefined;
+  readonly filter?: string;
 }
 
 /** The live page of a subject, loaded again after every poll unless it is a search. */
@@ -103,8 +99,10 @@ export interface Page extends ScrollState, DetailResult {
   readonly kind: "detail";
   readonly subject: Subject;
   readonly isLoading?: boolean;
-  /** True while End is turning the pages of stored keys, to reach the last. */
+  /** True while End is turning the pages of its list, to reach the last. */
   readonly seeksEnd?: boolean;
+  /** Polls since the costly part of a queue's page was read. */
+  readonly polls?: number;
   /** The events about the subject, oldest first. A busy server's own list would soon drop them. */
   readonly events?: readonly StoreEvent[];
 }
@@ -115,14 +113,22 @@ export type Overlay = { readonly back?: Overlay | undefined } & (
   | ({ readonly kind: "help" } & ScrollState)
   | ({ readonly kind: "event"; readonly event: StoreEvent } & ScrollState)
   | ({ readonly kind: "text"; readonly text: string } & ScrollState)
-  | { readonly kind: "confirm"; readonly action: Action; readonly typed: string }
+  | Confirmation
 );
+
+export interface Confirmation {
+  readonly kind: "confirm";
+  readonly action: Action;
+  readonly typed: string;
+  /** True if a filter hides some of what an action on a whole queue takes. */
+  readonly isFiltered?: boolean;
+}
 
 /** A read-only, scrollable overlay. */
 export type PanelOverlay = Exclude<Overlay, { readonly kind: "confirm" }>;
 
 export interface InputLine {
-  readonly kind: "filter" | "command";
+  readonly kind: "filter" | "search" | "command";
   readonly text: string;
 }
 
@@ -177,7 +183,6 @@ export interface InitialState
 }
 
 export const firstSelection: Selection = { selectedId: undefined, index: 0, top: 0 };
-const firstLeasePage: LeasePage = { after: undefined, offset: 0 };
 
 function forEachScreen<Value>(value: Value): Record<ScreenName, Value> {
   const entries = screenNames.map((screen) => [screen, value]);
@@ -215,7 +220,7 @@ export function newServer(label: string): ServerState {
     snapshot: undefined,
     polledAtMs: undefined,
     failure: undefined,
-    leasePages: [firstLeasePage],
+    pages: {},
     spans: new Map(),
     rates: new Map(),
     events: [],
@@ -387,7 +392,7 @@ export function withWarning(state: DashboardState, text: string): Update {
 
 /** Returns to the first page and polls again, after a change of filter, order or namespaces. */
 export function resetPaging(state: DashboardState): Update {
-  const servers = state.servers.map((server) => ({ ...server, leasePages: [firstLeasePage] }));
+  const servers = state.servers.map((server) => ({ ...server, pages: {} }));
   const selections = { ...state.selections, [state.screen]: firstSelection };
   return withRefresh({ ...state, servers, selections });
 }

@@ -11,6 +11,7 @@ import {
 } from "../../features/islands/api/island-health.ts";
 import type { StoreServer } from "../../features/shared-log/client/owner-probes.ts";
 import { clusterReporter, islandNameAt } from "../view-model/islands.ts";
+import { fitsText } from "../view-model/row.ts";
 import {
   bodyRows,
   type DashboardState,
@@ -22,6 +23,7 @@ import {
   emptyLine,
   type Line,
   line,
+  lineText,
   type RenderContext,
   type Span,
   scrolledLines,
@@ -117,7 +119,7 @@ export function ownerLines({ state }: RenderContext): readonly Line[] {
       ? fieldLines(state, "owner", owner.replace(/^owned by /, "").split("; ")[0] ?? "")
       : []),
     ...(servers.length > 1 || servers[0]?.status?.active === false
-      ? [emptyLine, head, ...servers.map(row)]
+      ? [emptyLine, head, ...fitting(state, servers.map(row))]
       : []),
     ...servers.flatMap(({ endpoint, error }) =>
       error === undefined ? [] : fieldLines(state, "no response", `${endpoint}: ${error}`, "bad"),
@@ -218,7 +220,11 @@ function voterLines({ state, glyphs }: RenderContext, status: IslandsStatus, now
     }),
   ];
   const { head, row } = table(columns, state.size.columns, voters);
-  return [head, ...voters.map(row)];
+  return [head, ...fitting(state, voters.map(row))];
+}
+
+function fitting({ filters }: DashboardState, rows: readonly Line[]): readonly Line[] {
+  return rows.filter((row) => fitsText(filters.cluster, [lineText(row)]));
 }
 
 function roleOf({ role }: VoterRow): Span {

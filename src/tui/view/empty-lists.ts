@@ -1,5 +1,6 @@
 /** What a list without rows says. */
 import type { Snapshot } from "../source/dashboard-source.ts";
+import { scanOf } from "../view-model/paging.ts";
 import { type DashboardState, focused, type ScreenName } from "../view-model/state.ts";
 import { type Span, span } from "./line.ts";
 
@@ -17,7 +18,11 @@ export function emptyText(state: DashboardState, screen: ListScreen): Span {
   const none = emptyTexts[screen];
   const { snapshot, following } = focused(state);
   let text = state.filters[screen] === "" ? none : `${none} that fits the filter`;
-  if (snapshot !== undefined) text = unreadText(snapshot, screen) ?? text;
+  const server = focused(state);
+  if (server.pages[screen]?.length) text = "no further row; up goes back";
+  const isRead =
+    screen !== "keys" && scanOf(server, screen) !== undefined && !snapshot?.list?.cursor;
+  if (snapshot !== undefined && !isRead) text = unreadText(snapshot, screen) ?? text;
   if (screen !== "events" && snapshot === undefined) text = "no response from the server yet";
   if (screen === "events" && following === "unavailable") {
     text = "this server has no event stream, or none for this certificate (try -n NAMESPACE)";

@@ -172,9 +172,10 @@ export function queueTable(
     following === "yes" && snapshot?.mode === "server" ? rates.get(queueId(queue)) : undefined;
   const history = (queue: QueueSummary, width: number): Span =>
     span(sparkline(rateOf(queue)?.samples ?? [], width, glyphs), "accent");
-  const messages = (name: "ready" | "delayed" | "inFlight" | "dead", tone: Tone) => {
+  const messages = (name: "ready" | "delayed" | "retrying" | "inFlight" | "dead", tone: Tone) => {
     return (queue: QueueSummary): Span => {
       const isLowerBound = isAtLeast(queue, name === "dead" ? "dead" : "messages");
+      if (queue[name] === undefined) return span(queue.delayed > 0 ? "?" : "0", "faint");
       const count = countCell(queue[name], tone);
       return isLowerBound ? span(`${count.text}+`, count.tone) : count;
     };
@@ -188,6 +189,10 @@ export function queueTable(
   );
   const named = (queue: QueueSummary) =>
     name(`${queueId(queue)} ${hasColumn ? "" : deliveryText(queue)}`.trim());
+  // So do retries, which are a part of the delayed messages.
+  const hasRetries =
+    state.size.columns >= (hasColumn ? 52 + deliveryWidth : 50) &&
+    shown.some(({ retrying, delayed }) => (retrying ?? delayed) > 0);
   const running = (queue: QueueSummary): Span =>
     span(runningText(queue, ageText), queue.longJobs ? "bad" : queue.inFlight ? "plain" : "faint");
   const columns: readonly Column<QueueSummary>[] = [
@@ -195,6 +200,7 @@ export function queueTable(
     ...(hasColumn ? [delivery] : []),
     right("READY", 6, messages("ready", "plain")),
     right("DELAY", 6, messages("delayed", "plain"), { minWindowWidth: 58 }),
+    ...(hasRetries ? [right("RETRY", 6, messages("retrying", "caution"))] : []),
     right("FLIGHT", 6, messages("inFlight", "good")),
     right("DEAD", 6, messages("dead", "bad")),
     right(
@@ -209,7 +215,7 @@ export function queueTable(
     right("RUNNING", 7, running, { minWindowWidth: 75 }),
     column("RATE", 8, history, { grow: 1, widthMax: 32, minWindowWidth: 108 }),
   ];
-  const room = state.size.columns - (hasColumn ? deliveryWidth + 2 : 0);
+  const room = state.size.columns - (hasColumn ? deliveryWidth + 2 : 0) - (hasRetries ? 8 : 0);
   const fitting = columns.filter(({ minWindowWidth = 0 }) => room >= minWindowWidth);
   return table(fitting, state.size.columns, shown);
 }
@@ -345,7 +351,8 @@ export function serverTable(context: RenderContext): readonly Line[] {
     column("STORE", 10, ({ snapshot }) => snapshot?.store ?? "-", { grow: 2, minWindowWidth: 100 }),
   ];
   const { head, row } = table(columns, state.size.columns, state.servers);
-  return [head, ...withSelected(state.servers.map(row), state.selections.cluster.index, state)];
+  const shown = rowsOf(state, "cluster").map(({ item }) => row(item as ServerState));
+  return [head, ...withSelected(shown, state.selections.cluster.index, state)];
 }
 
 /** As wide as its longest text. */

@@ -6,6 +6,7 @@ import { isFromOldServer } from "../../cli/queue/queue-output.ts";
 import { islandsSummary } from "../../features/islands/api/island-health.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
 import { clusterReporter, serverNoun } from "../view-model/islands.ts";
+import { currentListPage } from "../view-model/paging.ts";
 import type { Note, Row } from "../view-model/row.ts";
 import { firstScreen, type Section, stuckItemsOf } from "../view-model/rows.ts";
 import { bodyRows, type DashboardState, focused, type ServerState } from "../view-model/state.ts";
@@ -28,8 +29,10 @@ import {
   contendedBlock,
   deadBlock,
   doubtBlock,
+  hasUnknownRetries,
   healthSummaryOf,
   problemBlock,
+  retryBlock,
 } from "./stuck.ts";
 import { type Column, column, countCell, right, type Table, table } from "./table.ts";
 
@@ -53,7 +56,7 @@ function layoutScrolled(context: RenderContext) {
   const groups = [
     ...named("servers"),
     summaryLines(context),
-    ...named("notes", "contended", "problems", "dead", "doubt", "tips"),
+    ...named("notes", "contended", "problems", "retrying", "dead", "doubt", "tips"),
     totalLines(state),
     ...named("leases", "queues"),
   ];
@@ -73,7 +76,7 @@ function layoutScrolled(context: RenderContext) {
 /** For `--once`: the health summary and its tables, at their full length. */
 export function stuckLines(context: RenderContext): readonly Line[] {
   const isStuck = ({ name }: Section): boolean =>
-    ["contended", "problems", "dead", "doubt"].includes(name);
+    ["contended", "problems", "retrying", "dead", "doubt"].includes(name);
   const sections = firstScreen(context.state).filter(isStuck);
   return layoutGroups(context, [summaryLines(context), ...sections], -1);
 }
@@ -124,6 +127,8 @@ function blockOf(context: RenderContext, { name, rows }: Section): Block {
       return contendedBlock(state, rows);
     case "problems":
       return problemBlock(state, rows);
+    case "retrying":
+      return retryBlock(state, rows);
     case "dead":
       return deadBlock(state, rows);
     case "doubt":
@@ -141,7 +146,7 @@ function summaryLines({ state, glyphs }: RenderContext): readonly Line[] {
   const summary = healthSummaryOf(state);
   if (summary === undefined) return [];
   const { isHealthy, lead, text } = summary;
-  const tone = isHealthy ? "good" : lead.startsWith("Stuck") ? "bad" : "caution";
+  const tone = isHealthy ? "good" : /^(Stuck|Failing)/.test(lead) ? "bad" : "caution";
   const head = `${isHealthy ? glyphs.healthy : "!"} ${lead}`;
   let from = 0;
   return wrapText(`${head} ${text}`, state.size.columns - 2).map((piece) => {
@@ -154,7 +159,7 @@ function summaryLines({ state, glyphs }: RenderContext): readonly Line[] {
 /** These leases follow the order, page and filter of the keys screen, so say so. */
 function leasesTitle(state: DashboardState): string {
   const filter = state.filters.keys.trim();
-  const offset = focused(state).leasePages.at(-1)?.offset ?? 0;
+  const { offset } = currentListPage(focused(state), "keys");
   return [
     state.order === "expiry" ? "leases that end first" : "leases by name",
     ...(offset > 0 ? [`from number ${grouped(offset + 1)} on`] : []),
@@ -237,6 +242,12 @@ function serversTable(context: RenderContext): Table<ServerState> {
     count("HELD", (one) => known(one.counts?.keysHeld, !one.complete), "plain", 70),
     count("WAIT", (snapshot) => snapshot.counts?.waiters, "caution"),
     count("DEAD", (one) => known(stuckItemsOf(one).dead, one.moreQueues), "bad"),
+    count(
+      "RETRY",
+      (one) => known(stuckItemsOf(one).retrying, one.moreQueues || hasUnknownRetries(one)),
+      "caution",
+      86,
+    ),
     count("DOUBT", (one) => known(stuckItemsOf(one).inDoubtTxns.length, one.moreInDoubt), "bad"),
     count("STUCK", (one) => known(problems(one), one.moreQueues || one.moreSchedules), "bad", 78),
   ];

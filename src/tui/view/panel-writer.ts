@@ -2,6 +2,7 @@
 import { neverUnix } from "../../api/exact-seconds.ts";
 import { cellWidth, wrapText } from "../../cli/output/cells.ts";
 import type { Content, Subject } from "../source/dashboard-source.ts";
+import { fitsText } from "../view-model/row.ts";
 import { emptyLine, type Line, line, span, type Tone } from "./line.ts";
 import { ageText, counted, momentText } from "./numbers.ts";
 
@@ -18,6 +19,8 @@ export class PanelWriter {
   readonly lines: PanelLine[] = [];
   /** For screen readers: no wrapping, and nothing that changes every second. */
   readonly isScreenReader: boolean;
+  /** Leaves out the fields, texts and links that do not contain this. */
+  filter = "";
   readonly #width: number;
   readonly #nowMs: number;
 
@@ -49,7 +52,7 @@ export class PanelWriter {
   }
 
   gap(): this {
-    if (!this.isScreenReader) this.lines.push(emptyLine);
+    if (!this.isScreenReader && this.filter === "") this.lines.push(emptyLine);
     return this;
   }
 
@@ -92,13 +95,25 @@ export class PanelWriter {
   }
 
   #hanging(lead: string, text: string, tone: Tone): void {
+    if (!fitsText(this.filter, [lead + text])) return;
     const isBelow =
       this.#width - lead.length < valueWidthMin && cellWidth(lead + text) > this.#width;
     if (isBelow && lead.trim() !== "") this.lines.push(line(" ", " ", span(lead, "faint")));
     const first = isBelow ? "  " : lead;
-    wrapText(text, this.#width - first.length).forEach((piece, at) => {
+    wrapKeepingPlace(text, this.#width - first.length).forEach((piece, at) => {
       const before = at === 0 ? first : " ".repeat(first.length);
       this.lines.push(line(" ", " ", span(before, "faint"), span(piece, tone)));
     });
   }
+}
+
+/** Breaks a long path before the name of its file, rather than within that or its line number. */
+function wrapKeepingPlace(text: string, width: number): readonly string[] {
+  const pieces = wrapText(text, width);
+  const from = Math.max(text.lastIndexOf("/"), text.lastIndexOf("\\")) + 1;
+  const place = text.slice(from);
+  const isSplit = pieces.length > 1 && (pieces.at(-1)?.length ?? 0) < place.length;
+  if (!isSplit || from === 0 || !/^\S+(?::|", line )\d/.test(place)) return pieces;
+  const indent = Math.max(0, Math.min(text.search(/\S/) + 2, width - cellWidth(place)));
+  return [...wrapText(text.slice(0, from), width), ...wrapText(" ".repeat(indent) + place, width)];
 }

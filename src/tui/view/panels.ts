@@ -1,19 +1,15 @@
 /** The content of the detail and help pages. Long lines are wrapped, never truncated. */
 
 import { awaitedDecider, deciderName } from "../../api/deciders.ts";
+import { errorLines, thrownAt } from "../../api/error-lines.ts";
 import { shortHash } from "../../api/island-name.ts";
-import { plainJson, printJson } from "../../api/json-text.ts";
-import { causeText, reasonText } from "../../api/last-error.ts";
+import { printJson } from "../../api/json-text.ts";
+import { causeText } from "../../api/last-error.ts";
 import type { StatusResult } from "../../api/lockd.ts";
-import type { QueuedMessage } from "../../api/observation.ts";
 import { isHeldUntilDecided } from "../../api/observation.ts";
-import type { DeadLetter } from "../../api/queues.ts";
-import { cellWidth } from "../../cli/output/cells.ts";
-import { payloadStartText } from "../../cli/queue/payload-start.ts";
-import { deliveryText, workersPhrase } from "../../cli/queue/queue-output.ts";
 import { storedKeysPerPage } from "../limits.ts";
 import type { Detail, StoreEvent, Subject } from "../source/dashboard-source.ts";
-import { type BrowsingPage, isBrowsing, searchText } from "../view-model/browsing.ts";
+import { type BrowsingPage, isBrowsing, nextSearch, searchText } from "../view-model/browsing.ts";
 import { queueId } from "../view-model/polls.ts";
 import { keyId, subjectOfEvent } from "../view-model/row.ts";
 import {
@@ -24,8 +20,10 @@ import {
   serverNowMs,
 } from "../view-model/state.ts";
 import { eventDetails, toneOf } from "./lists.ts";
-import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
+import { progressText, stateText } from "./message-text.ts";
+import { counted, grouped } from "./numbers.ts";
 import { type Field, type PanelLine, PanelWriter } from "./panel-writer.ts";
+import { queuePage } from "./queue-page.ts";
 
 export interface Panel {
   readonly title: string;
@@ -37,15 +35,16 @@ export interface Panel {
 /** Events on a page; the state or the payload below them should stay in view. */
 const shownEventsMax = 5;
 
-const payloadWidthMin = 30;
-
 export function panelOf(
   state: DashboardState,
   overlay: PanelOverlay,
   isScreenReader = false,
 ): Panel {
   const out = new PanelWriter(state.size.columns - 4, serverNowMs(state), isScreenReader);
+  // The source filters the lists of a queue, because they may be longer than a page.
+  const isQueue = overlay.kind === "detail" && overlay.subject.kind === "queue";
   const titled = (title: string): Panel => ({ title, lines: out.lines });
+  if (overlay.kind !== "detail" || (!isQueue && overlay.detail)) out.filter = overlay.filter ?? "";
   if (overlay.kind === "help") {
     out.fields(helpRows(state));
     return titled("keys and commands");
@@ -70,7 +69,15 @@ export function panelOf(
     out.text("next: start the dashboard with --bundle tc-client.pem, or a bundle with --read-all");
   }
   if (detail?.kind === "key") keyPage(out, detail, overlay);
-  if (detail?.kind === "queue") queuePage(out, detail, state);
+  if (subject.kind === "queue") {
+    if (detail?.kind === "queue") queuePage(out, subject, detail, state);
+    const { dead, live } = subject.cursors?.at(-1) ?? {};
+    const looked = grouped((dead?.looked ?? 0) + (live?.looked ?? 0));
+    if (overlay.seeksEnd) out.text(`looked at ${looked} so far; an arrow key stops`, "faint");
+    const before = (dead?.offset ?? 0) + (live?.offset ?? 0);
+    const more = nextSearch(overlay) !== undefined;
+    if (more || dead) return { ...titled(titleOf(subject)), paging: { before, more } };
+  }
   if (detail?.kind === "message") messagePage(out, detail, overlay);
   if (detail?.kind === "transaction") transactionPage(out, detail, state);
   if (isBrowsing(overlay)) return searchPage(out, overlay);
@@ -99,7 +106,7 @@ function titleOf(subject: Subject): string {
     case "key":
       return `key ${subject.namespace === "" ? subject.key : keyId(subject)}`;
     case "queue":
-      return `queue ${queueId(subject)}`;
+      return `${subject.cause === undefined ? "queue" : "failures in"} ${queueId(subject)}`;
     case "message":
       return `message in ${queueId(subject)}`;
     case "transaction":
@@ -114,6 +121,8 @@ function searchPage(out: PanelWriter, page: BrowsingPage): Panel {
   const { lines } = out;
   if (detail?.kind === "namespaces") {
     for (const name of detail.names) out.link({ ...subject, namespaces: [name] }, [name]);
+    out.filter = "";
+    if (detail.more) out.text("there are more; :browse NAMESPACE: opens any", "faint");
     return { title: "stored keys: choose a namespace", lines, paging: { before: 0, ...detail } };
   }
   const title = `stored keys ${searchText(page)}`.trim();
@@ -196,59 +205,6 @@ function eventLines(out: PanelWriter, events: readonly StoreEvent[]): void {
   }
 }
 
-function queuePage(out: PanelWriter, detail: DetailOf<"queue">, state: DashboardState): void {
-  const { summary, stats, dead, live } = detail;
-  const { namespace, queue, ready, delayed, inFlight, oldestAgeSeconds: age } = summary;
-  const more = isAtLeast(summary, "messages") ? "at least " : "";
-  const counts = `${grouped(ready)} ready, ${grouped(delayed)} delayed`;
-  out.fields([
-    ["messages", `${more}${counts}, ${grouped(inFlight)} in flight`],
-    deliveryText(summary) !== "" && ["delivery", deliveryText(summary), "caution"],
-    age !== undefined && !out.isScreenReader && ["oldest", `ready for ${ageText(age * 1000)}`],
-    ["served by", workersPhrase(stats)],
-    focused(state).snapshot?.mode === "server" && [
-      "consumers",
-      `${grouped(stats.waitingConsumers)} waiting`,
-    ],
-  ]);
-  const link = ({ messageId }: Pick<DeadLetter, "messageId">): Subject => {
-    return { kind: "message", namespace, queue, messageId };
-  };
-  // Ids differ at their ends.
-  const id = (whole: string): string => (state.size.columns >= 110 ? whole : `…${whole.slice(-8)}`);
-  const oldest = dead.cursor === undefined ? "" : `, the oldest ${dead.letters.length}`;
-  const total = `${isAtLeast(summary, "dead") ? "at least " : ""}${grouped(summary.dead)}`;
-  out.heading(summary.dead === 0 ? "no dead letters" : `dead letters: ${total}${oldest}`);
-  for (const { detail } of dead.damaged) out.text(`damaged: ${detail}`, "bad");
-  for (const letter of dead.letters) {
-    out.link(link(letter), [
-      id(letter.messageId),
-      out.ago(letter.diedAtUnix),
-      causeText(letter.lastError),
-    ]);
-  }
-  if (live === undefined) out.heading("this server is too old to show the other messages");
-  else if (live.messages.length > 0) {
-    out.heading(`messages${live.more ? `: the oldest ${live.messages.length}` : ""}`);
-  }
-  for (const message of live?.messages ?? []) {
-    const { messageId, enqueuedAtUnix, startedAtUnix, payloadBytes, payloadStartBase64 } = message;
-    const since = startedAtUnix === undefined ? "" : ` since ${out.time(startedAtUnix)}`;
-    const cells = [id(messageId), out.ago(enqueuedAtUnix)];
-    const how = `${stateText(message)}${since}, ${counted(payloadBytes, "byte")}`;
-    // The payload fills the line, or else takes one more.
-    const room = state.size.columns - 6 - cellWidth([...cells, how].join("  "));
-    const start = payloadStartBase64
-      ? `: ${payloadStartText(message, Math.max(room, payloadWidthMin))}`
-      : "";
-    out.link(link(message), [...cells, how + start]);
-  }
-}
-
-function stateText({ state, owner }: QueuedMessage): string {
-  return state === "in_flight" ? `in flight at ${owner ?? "a consumer"}` : state;
-}
-
 function messagePage(out: PanelWriter, { message, payload }: DetailOf<"message">, page: Page) {
   if (message === undefined) {
     out.text("It has left the queue: acknowledged, expired, deleted, or put back under a new id.");
@@ -260,9 +216,12 @@ function messagePage(out: PanelWriter, { message, payload }: DetailOf<"message">
   const failures = `${failureAttempts} of ${maxAttempts} failures`;
   const until = isDead || message.state === "ready" ? undefined : message.notVisibleUntilUnix;
   const isPrepared = !isDead && isHeldUntilDecided(message);
+  const place = thrownAt(lastError);
   out.fields([
     lastError !== undefined && [isDead ? "cause" : "last error", causeText(lastError), "bad"],
+    place !== undefined && ["thrown at", place, "strong"],
     isDead ? ["died", out.time(message.diedAtUnix)] : ["state", stateText(message), "strong"],
+    progressText(message) !== "" && ["progress", progressText(message), "strong"],
     !isDead && message.startedAtUnix !== undefined && ["since", out.time(message.startedAtUnix)],
     until !== undefined && ["until", isPrepared ? "its transaction is decided" : out.time(until)],
     ["enqueued", out.time(message.enqueuedAtUnix)],
@@ -271,22 +230,11 @@ function messagePage(out: PanelWriter, { message, payload }: DetailOf<"message">
     ["type", message.payloadContentType],
     Object.keys(attributes).length > 0 && ["attributes", printJson(attributes)],
   ]);
+  // The error is bounded, and a long payload would bury it.
+  if (lastError !== undefined) out.heading("error").text(errorLines(lastError).join("\n"));
   if (payload === undefined) out.heading("its payload is gone");
   else out.content("payload", payload);
-  if (lastError !== undefined)
-    out.heading("error as stored").text(errorLines(plainJson(lastError)).join("\n"));
   eventLines(out, page.events ?? []);
-}
-
-/** One line per field, so that the reason is not buried among the others. */
-function errorLines(error: unknown): readonly string[] {
-  if (typeof error === "string") return error.split(/\r?\n/);
-  if (typeof error !== "object" || error === null) return [reasonText(error)];
-  return Object.entries(error).flatMap(([name, value]) => {
-    const lines = errorLines(value);
-    if (lines.length === 1) return [`${name}: ${lines[0]}`];
-    return [`${name}:`, ...lines.map((text) => `  ${text}`)];
-  });
 }
 
 const isoTimes = /(?<![\w/-])\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z/g;
@@ -331,7 +279,7 @@ const always: Rows = [
   ["Enter, Esc", "open the row's live page; go back"],
   ["y", "copy the name of the key, queue, message or transaction"],
   ["Y", "copy the lease id, cause, next step, state or payload"],
-  ["/", "filter the list while typing; Enter keeps, Esc clears"],
+  ["/", "filter any list while typing; Enter keeps, Esc clears"],
   ["s", "browse the stored keys, held or not; / narrows them"],
   ["o", "order keys by the end of their lease, or by name"],
   ["p, r", "pause and resume; refresh now"],
@@ -342,6 +290,8 @@ const always: Rows = [
 
 const writing: Rows = [
   ["R, :release", "take a lease away and throw away what it staged"],
+  ["t", "retry this delayed message now"],
+  ["T, :retry", "retry now all messages of the queue that wait for a retry"],
   ["d, x", "put back, or delete, this dead letter"],
   ["D, :redrive", "put back all dead letters of the queue"],
   ["X, :purge", "delete all dead letters of the queue"],

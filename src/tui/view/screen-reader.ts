@@ -28,8 +28,9 @@ import { ownerText } from "./cluster.ts";
 import { lineText } from "./line.ts";
 import { counted, grouped, momentText } from "./numbers.ts";
 import { linksOf, panelOf } from "./panels.ts";
+import { retryingText } from "./queue-page.ts";
 import { lateness } from "./schedules.ts";
-import { deadText, doubtText, healthSummaryOf } from "./stuck.ts";
+import { deadText, doubtText, healthSummaryOf, retryErrorText } from "./stuck.ts";
 
 export function screenReaderLines(state: DashboardState): readonly string[] {
   return sentencesOf(state).map(clean);
@@ -146,13 +147,16 @@ function rowSentence(state: DashboardState, row: Row): string {
     }
     case "letter":
       return clean(`Dead letter in ${queueId(row.of)}: ${deadText(row).text}.`);
+    case "retries":
+      return `Queue ${queueId(row.item)}: ${row.item.retrying} retrying, ${retryErrorText(row)}.`;
     case "letters":
       return clean(`Dead letters in ${queueId(row.item)}: ${deadText(row).text}.`);
     case "note":
       return clean(row.item.text);
     case "queue": {
       const { namespace, queue, ready, delayed, inFlight, dead } = row.item;
-      const counts = `${ready} ready, ${delayed} delayed, ${inFlight} in flight, ${dead} dead`;
+      const waiting = `${ready} ready, ${delayed} delayed${retryingText(row.item)}`;
+      const counts = `${waiting}, ${inFlight} in flight, ${dead} dead`;
       const delivery = deliveryText(row.item);
       const workers = workersPhrase(row.item) + runningPhrase(row.item.runningSeconds);
       return `Queue ${namespace}/${queue}: ${delivery && `${delivery}, `}${counts}, ${workers}.`;
@@ -203,7 +207,7 @@ function scheduleSentence(state: DashboardState, schedule: Schedule): string {
 function overlaySentences(state: DashboardState, overlay: Overlay): readonly string[] {
   if (overlay.kind === "confirm") {
     return [
-      ...confirmationText(overlay.action).map(clean),
+      ...confirmationText(overlay).map(clean),
       `Type ${confirmation} and Enter to do it, Escape to call it off.`,
       `Typed: ${clean(overlay.typed) || "nothing yet"}.`,
     ];

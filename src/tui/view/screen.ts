@@ -2,30 +2,23 @@
 
 import { cellWidth, clean, cut, fitText, wrapText } from "../../cli/output/cells.ts";
 import { transfersText } from "../../features/islands/cli/dev/transfers.ts";
-import {
-  actionOn,
-  confirmation,
-  confirmationText,
-  pauseOrResume,
-  targetIsland,
-  targetOf,
-} from "../view-model/actions.ts";
-import { isBrowsing } from "../view-model/browsing.ts";
-import { clusterReporter, serverNoun } from "../view-model/islands.ts";
-import { selectedLink } from "../view-model/pages.ts";
+import { confirmation, confirmationText } from "../view-model/actions.ts";
+import { clusterReporter } from "../view-model/islands.ts";
+import { currentListPage, isCutShort, scanOf } from "../view-model/paging.ts";
 import { rowsOf } from "../view-model/rows.ts";
 import {
   bodyRows,
+  type Confirmation,
   type DashboardState,
   focused,
   headRows,
-  type Overlay,
   type PanelOverlay,
   panelRows,
   type ServerState,
   screenNames,
 } from "../view-model/state.ts";
 import { clusterBody, leaderSpan } from "./cluster.ts";
+import { hintsOf } from "./hints.ts";
 import {
   asciiGlyphs,
   asciiLine,
@@ -96,6 +89,8 @@ function panelBody(state: DashboardState, overlay: PanelOverlay): readonly Line[
     : scrolled;
   const name = fitText(title, columns - where.length - 2, { cut: "middle" });
   const { first = 0, last = -1 } = links[index] ?? {};
+  if (lines.length === 0 && overlay.filter)
+    return [line(" ", span(name, "accent")), line("  ", span("nothing fits the filter", "faint"))];
   const selected = selectedLines(lines.slice(first, last + 1), columns);
   return [
     line(" ", span(name, "accent"), span(where, "faint")),
@@ -105,13 +100,11 @@ function panelBody(state: DashboardState, overlay: PanelOverlay): readonly Line[
 }
 
 /** In a low window only the question and the input line are shown. */
-function confirmationBody(
-  state: DashboardState,
-  { action, typed }: Overlay & { readonly kind: "confirm" },
-): readonly Line[] {
+function confirmationBody(state: DashboardState, overlay: Confirmation): readonly Line[] {
+  const { typed } = overlay;
   const width = state.size.columns - 4;
   const room = bodyRows(state) + 1;
-  const [question, result] = confirmationText(action);
+  const [question, result] = confirmationText(overlay);
   const questionLines = wrapText(question, width).map((text) => line("  ", span(text, "caution")));
   const resultLines = wrapText(result, width).map((text) => line("  ", text));
   const prompt = `type ${confirmation} and Enter: `;
@@ -260,7 +253,7 @@ function statusLines(state: DashboardState): readonly Line[] {
   const { input, notice, size, screen, overlay } = state;
   if (overlay?.kind === "confirm") return [];
   if (input !== undefined) {
-    const sign = input.kind === "filter" ? "/" : ":";
+    const sign = input.kind === "command" ? ":" : "/";
     return [line(" ", span(sign, "accent"), ...typedSpans(input.text, size.columns - 3))];
   }
   if (notice !== undefined) return noticeLines(state, notice);
@@ -274,10 +267,11 @@ function statusLines(state: DashboardState): readonly Line[] {
     return noticeLines(state, span(`${failure.code}: press 1 for the cause`, error.tone));
   }
   const pending = held.length === 0 ? "" : `, ${grouped(held.length)} events since`;
-  const filter = overlay === undefined ? state.filters[screen] : "";
+  const filter = overlay === undefined ? state.filters[screen] : (overlay.filter ?? "");
   const pieces = [
     state.paused && `paused${pending}; p resumes`,
     filter !== "" && `filter "${filter}"; Esc clears it`,
+    overlay === undefined && searchedText(state),
   ].filter((text) => text !== false);
   // An empty list shows the error itself. Errors can persist, so they never hide the hints above.
   const listError = overlay || rowsOf(state).length === 0 ? undefined : listErrorOf(state);
@@ -287,46 +281,6 @@ function statusLines(state: DashboardState): readonly Line[] {
   if (state.namespaces.length > 0) pieces.push(`namespaces ${state.namespaces.join(", ")}`);
   const text = cut(pieces.join("  "), size.columns - 2);
   return text === "" ? [] : [line(" ", span(text, state.paused ? "caution" : "accent"))];
-}
-
-/** The keys that do something now, most useful first. */
-function hintsOf(state: DashboardState): readonly string[] {
-  const { overlay, input } = state;
-  if (overlay?.kind === "confirm") return ["esc cancel"];
-  if (input !== undefined)
-    return [`enter ${input.kind === "filter" ? "keep" : "run"}`, "esc cancel"];
-  if (overlay?.kind === "help") return ["esc back"];
-  const target = targetOf(state);
-  const can = (kind: "release" | "purge" | "purgeMessages", isOne = false): boolean =>
-    typeof actionOn(target, kind, isOne) !== "string";
-  const all = can("purge") ? ["D put all back", "X delete all"] : [];
-  const letters = can("purge", true) ? ["d put back", "x delete", "D/X all"] : all;
-  const operating = [
-    target.message && "c cancel",
-    target.queue && `P ${pauseOrResume(target)}`,
-    can("purgeMessages") && "C purge",
-  ].filter((hint) => typeof hint === "string");
-  const possible = can("release")
-    ? ["R release"]
-    : [...letters, ...(target.letterId ? [] : operating)];
-  const actions = state.writable ? possible : [];
-  if (overlay !== undefined) {
-    const open = selectedLink(state, overlay) === undefined ? [] : ["enter open"];
-    const locked = possible.length > actions.length ? ["--write for actions"] : [];
-    const search = isBrowsing(overlay) ? ["/ prefix or query", "r reload"] : [];
-    return ["esc back", ...open, ...search, ...actions, "y copy", "? help", ...locked];
-  }
-  const tab = state.servers.length > 1 ? [`tab next ${serverNoun(state)}`] : [];
-  const { label } = state.servers[targetIsland(state)] ?? {};
-  const control =
-    state.controlsIslands && state.writable ? [`K kill ${label}`, `S restart ${label}`] : [];
-  const first =
-    control.length > 0
-      ? [...control, ...tab, "enter open", ...actions]
-      : ["enter open", ...actions, ...tab];
-  const more =
-    state.screen === "keys" ? ["s stored keys", "/ filter", "y copy"] : ["y copy", "/ filter"];
-  return ["? help", "q quit", ...first, ...more, ": command"];
 }
 
 function keysLine(state: DashboardState): Line {
@@ -355,15 +309,24 @@ function positionText(state: DashboardState): string {
   const count = rowsOf(state).length;
   if (count === 0) return "";
   const position = Math.min(state.selections[screen].index, count - 1) + 1;
-  const { snapshot, leasePages } = focused(state);
-  if (screen === "schedules")
-    return placeText(position, count, snapshot?.moreSchedules || snapshot?.moreQueues);
-  const isCut =
-    screen === "queues" ? snapshot?.moreQueues : screen !== "events" && snapshot?.moreTransactions;
-  if (screen !== "keys") return placeText(position, count, isCut);
-  const offset = leasePages.at(-1)?.offset ?? 0;
-  if (snapshot?.counts) return placeText(offset + position, snapshot.counts.keysMatching);
-  return placeText(offset + position, offset + count, snapshot?.cursor !== undefined);
+  const server = focused(state);
+  const { offset } = currentListPage(server, screen);
+  const { snapshot } = server;
+  if (screen === "keys" && snapshot?.counts) {
+    return placeText(offset + position, snapshot.counts.keysMatching);
+  }
+  const scan = scanOf(server, screen);
+  if (scan === undefined) return placeText(position, count, isCutShort(snapshot, screen));
+  return placeText(offset + position, offset + count, scan.cursor !== undefined);
+}
+
+/** How far a filter has looked in a long list, unless that is to its end. */
+function searchedText(state: DashboardState): string | false {
+  const { screen, filters } = state;
+  const { list } = focused(state).snapshot ?? {};
+  if (list?.screen !== screen || list.cursor === undefined || filters[screen] === "") return false;
+  const looked = currentListPage(focused(state), screen).looked + list.looked;
+  return `looked at ${grouped(looked)}; End looks on`;
 }
 
 function placeText(position: number, count: number, hasMore = false): string {

@@ -1,9 +1,10 @@
 /** What is stuck: a health summary in one sentence, and the tables that follow it. */
 
 import { beginningOf, causeText } from "../../api/last-error.ts";
+import type { QueueSummary } from "../../api/queues.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, cut, wrapText } from "../../cli/output/cells.ts";
-import { isFromOldServer } from "../../cli/queue/queue-output.ts";
+import { countText, isFromOldServer } from "../../cli/queue/queue-output.ts";
 import type { QueueProblem } from "../../cli/queue/queue-problems.ts";
 import { islandProblems } from "../../features/islands/api/island-health.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
@@ -51,24 +52,30 @@ export function healthSummaryOf(state: DashboardState): HealthSummary | undefine
 function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
   const { snapshot, phase, label } = focused(state);
   if (snapshot === undefined) return undefined;
-  const { awaited, problems, dead, inDoubtTxns, blocks, storeProblem } = stuckItemsOf(snapshot);
+  const { awaited, problems, retrying, dead, inDoubtTxns, blocks, storeProblem } =
+    stuckItemsOf(snapshot);
   const named = awaited.reduce((sum, { waiters = 0 }) => sum + waiters, 0);
   const waiters = snapshot.counts?.waiters ?? named;
   const orMore = (isOpen: boolean): string => (isOpen ? "at least " : "");
   const isDeadOpen =
     snapshot.moreQueues || snapshot.queues.some((queue) => isAtLeast(queue, "dead"));
+  const isRetryingOpen =
+    snapshot.moreQueues || snapshot.queues.some((queue) => isAtLeast(queue, "messages"));
   const keys = `${orMore(named < waiters)}${counted(awaited.length, "key")}`;
   const found = [
     storeProblem?.summary ?? false,
     ...blocks.map(({ kind }) => kind),
     waiters > 0 && `${grouped(waiters)} waiting${awaited.length > 0 ? ` for ${keys}` : ""}`,
     ...problemCounts(snapshot, problems),
+    retrying > 0 && `${orMore(isRetryingOpen)}${counted(retrying, "failed job")} retrying`,
     dead > 0 && `${orMore(isDeadOpen)}${counted(dead, "dead letter")}`,
     inDoubtTxns.length > 0 && `${counted(inDoubtTxns.length, "transaction")} in doubt`,
   ].filter((text) => text !== false);
   const where = state.servers.length > 1 ? ` on ${label}` : "";
   if (found.length > 0) {
-    const lead = `${phase === "live" ? "Stuck" : "Stuck when last seen"}${where}:`;
+    // Retries go on by themselves.
+    const word = retrying > 0 && found.length === 1 ? "Failing" : "Stuck";
+    const lead = `${word}${phase === "live" ? "" : " when last seen"}${where}:`;
     return { isHealthy: false, lead, text: found.join(", ") };
   }
   const unserved = snapshot.queues.filter((one) => one.unservedSeconds !== undefined).length;
@@ -80,6 +87,8 @@ function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
     snapshot.moreInDoubt === true && "not every transaction was looked at",
     unserved > 0 && `no worker seen yet for ${counted(unserved, "queue")}`,
     isOld && "this server does not report workers or running times",
+    hasUnknownRetries(snapshot) && "this server does not say which delayed jobs have failed",
+    ...recentFailures(state),
     snapshot.trouble.length > 0 && "not everything could be read",
   ].filter((text) => text !== false);
   if (phase !== "live") {
@@ -95,6 +104,20 @@ function stuckSummaryOf(state: DashboardState): HealthSummary | undefined {
   }
   const text = "nobody waits, no dead letters, nothing in doubt";
   return { isHealthy: true, lead: `Nothing is stuck${where}:`, text };
+}
+
+export function hasUnknownRetries({ queues }: Snapshot): boolean {
+  return queues.some(({ retrying, delayed }) => retrying === undefined && delayed > 0);
+}
+
+/** For how long a failure is mentioned. */
+const recentFailureMs = 60_000;
+
+/** A job that is tried again at once is never counted as retrying, so only its events tell. */
+function recentFailures(state: DashboardState): readonly string[] {
+  const nack = focused(state).events.findLast(({ outcome }) => outcome === "nack");
+  if (nack === undefined || serverNowMs(state) - nack.atUnixMs > recentFailureMs) return [];
+  return [`a job of ${nack.namespace}/${nack.queue} has failed within the last minute`];
 }
 
 function problemCounts({ queues }: Snapshot, problems: readonly QueueProblem[]) {
@@ -254,6 +277,38 @@ export function problemBlock(state: DashboardState, rows: readonly Row[]): Block
     head: titled(line(...head.spans, span(isBeside ? "  WHY" : "", "faint")), "bad"),
     lines,
   };
+}
+
+export function retryBlock(state: DashboardState, rows: readonly Row[]): Block {
+  const { columns } = state.size;
+  // `--once` takes no keys.
+  const isPrinted = state.size.rows === Number.MAX_SAFE_INTEGER;
+  const queues = rows.map(({ item }) => item as QueueSummary);
+  const first = nameColumn("RETRYING", queues, queueId);
+  const isBeside = columns >= causeBesideFrom;
+  const width = Math.min(first.widthMax ?? 0, isBeside ? Math.floor(columns / 3) : columns - 11);
+  const jobs = right("JOBS", 7, (one: QueueSummary) => countText(one, "retrying"));
+  const { head, row } = table([{ ...first, width }, jobs], 0);
+  const lines = (one: Row): readonly Line[] => {
+    const beside = isBeside ? width + 12 : undefined;
+    const repair = state.writable ? "T retries them now" : "with --write, T retries them now";
+    const next =
+      one === rows.at(-1) && !isPrinted
+        ? wrapText(`next: Enter groups them by error; ${repair}`, columns - 4)
+        : [];
+    return [
+      ...withReason(row(one.item as QueueSummary), span(retryErrorText(one)), columns, beside),
+      ...next.map((piece) => line(" ", "  ", span(piece, "faint"))),
+    ];
+  };
+  const why = span(isBeside ? "  ERROR" : "", "faint");
+  return { head: titled(line(...head.spans, why), "bad"), lines };
+}
+
+export function retryErrorText(row: Row): string {
+  return row.kind === "retries" && row.error
+    ? `such as: ${row.error}`
+    : "its page shows the errors";
 }
 
 export function deadText(row: Row): Span {

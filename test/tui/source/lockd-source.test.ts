@@ -134,7 +134,7 @@ test("a 0.1.0 server shows its dead letters, though not its other messages", asy
   const { engine, source } = observed(async () => sampleSnapshot());
   const messageId = await buried(engine, "a");
   const queue = await source.detail({ kind: "queue", ...jobs }, signal);
-  expect(queue).toMatchObject({ dead: { letters: [{ messageId }] }, live: undefined });
+  expect(queue).toMatchObject({ dead: { items: [{ messageId }] }, live: undefined });
   const letter = await source.detail({ kind: "message", ...jobs, messageId }, signal);
   expect(letter).toMatchObject({ payload: { lines: ["a"] } });
 });

@@ -47,6 +47,7 @@ function sampleQueue(queue: string, counts: readonly number[], oldest?: number):
     queue,
     ready,
     delayed,
+    retrying: 0,
     inFlight,
     dead,
     oldestAgeSeconds: oldest,

@@ -109,7 +109,7 @@ describe("lists", () => {
     expect(pollRequest(driver.state, 0).after).toBe("200");
     driver.poll({ leases: leases(50, 200) });
     expect(driver.selected).toBe(sampleLease(200).key);
-    expect(focused(driver.state).leasePages.at(-1)?.offset).toBe(200);
+    expect(focused(driver.state).pages.keys?.at(-1)?.offset).toBe(200);
     driver.press("up");
     expect(pollRequest(driver.state, 0).after).toBeUndefined();
     driver.poll({ leases: leases(200), cursor: "200" });
@@ -118,7 +118,7 @@ describe("lists", () => {
 
   test("End turns every page up to the last lease, and Home goes back to the first", () => {
     const driver = new DashboardDriver().poll({ leases: leases(200), cursor: "200" }).type("2GG");
-    expect(focused(driver.state).leasePages).toHaveLength(2);
+    expect(focused(driver.state).pages.keys).toHaveLength(1);
     driver.poll({ leases: leases(200, 200), cursor: "400" });
     expect(pollRequest(driver.state, 0).after).toBe("400");
     expect(driver.poll({ leases: leases(60, 400) }).selected).toBe(sampleLease(459).key);
@@ -177,9 +177,11 @@ describe("filter and commands", () => {
     expect(new DashboardDriver().type(":keyx\u007fs\rj").state.screen).toBe("keys");
   });
 
-  test("backspace on an empty line leaves it", () => {
-    const driver = new DashboardDriver().type("/a").press("backspace", "backspace");
-    expect(driver.state.input).toBeUndefined();
+  test("backspace on an empty line leaves a command, but not a filter", () => {
+    const erased = (text: string) =>
+      new DashboardDriver().type(text).press("backspace", "backspace").state.input;
+    expect(erased(":a")).toBeUndefined();
+    expect(erased("/a")).toEqual({ kind: "filter", text: "" });
   });
 
   test.each([

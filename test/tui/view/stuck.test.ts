@@ -170,7 +170,8 @@ describe("a page", () => {
       kind: "queue",
       summary,
       stats: { waitingConsumers: 0 },
-      dead: { letters, damaged: [] },
+      dead: { items: letters, looked: 2 },
+      damaged: [],
     };
     const driver = new DashboardDriver({ writable: true }).poll(dead).type("3").press("enter");
     driver.answer(queue as unknown as Detail).press("down", "enter");

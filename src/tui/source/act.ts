@@ -1,0 +1,154 @@
+/** Carries out an action that the user has confirmed. */
+import { pagesOf } from "../../api/call.ts";
+import { failure } from "../../api/errors.ts";
+import type { Lockd } from "../../api/lockd.ts";
+import type { DamagedLetter, DeadLetterSelection, SkippedLetter } from "../../api/queues.ts";
+import { retryText } from "../../cli/queue/retry.ts";
+import { damagedLetters } from "../../client/queue/message-fields.ts";
+import { withSkippedLetters } from "../../client/queue/skipped-letters.ts";
+import { describeFailure, plural } from "../../platform/text.ts";
+import type { Action, QueueName } from "./dashboard-source.ts";
+
+/** Dead letters that a redrive or purge reads, and then changes at once. */
+const deadLettersPerPage = 50;
+
+type Release = Action & { readonly kind: "release" };
+type LetterChange = Action & { readonly kind: "redrive" | "purge" };
+
+async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: AbortSignal) {
+  const { namespace, key, leaseId, txnId, fencingToken } = lease;
+  // The release rolls back the whole transaction, which may have more participants than the user
+  // confirmed.
+  const txn = await lockd.transactions.explain({ txnId }, { signal }).catch(() => undefined);
+  const all = txn?.state === "pending" ? txn.participants : [];
+  const participants =
+    1 + all.filter((one) => one.namespace !== namespace || one.key !== key).length;
+  if (participants > count) {
+    const detail = `nothing was changed: its transaction has ${participants} keys or messages`;
+    throw failure("txn_conflict", `${detail}; lockd txn rollback ${txnId} ends them all`);
+  }
+  const address = { namespace, key, leaseId, txnId, fencingToken, forced: "1" };
+  const { released } = await lockd.release({ ...address, rollback: true }, { signal });
+  const name = `${namespace}/${key}`;
+  if (!released) return `nothing was changed: that lease of ${name} had ended`;
+  return `released ${name}${count > 1 ? " and the rest of its transaction" : ""}`;
+}
+
+/** Redrives or purges, page by page, the dead letters that the user confirmed. */
+async function changeLetters(lockd: Lockd, action: LetterChange, signal: AbortSignal) {
+  const { namespace, queue, kind, messageId, count, isAtLeast, diedByUnix = Infinity } = action;
+  const skipped: SkippedLetter[] = [];
+  const change = async (which: DeadLetterSelection): Promise<number> => {
+    const step = await lockd.queues[kind]({ namespace, queue, ...which }, { signal });
+    skipped.push(...(step.skipped ?? []));
+    return step.changed;
+  };
+  const unlessSkipped = (changed: number): number => {
+    const error = withSkippedLetters(undefined, queue, skipped);
+    if (error !== undefined) throw error;
+    return changed;
+  };
+  if (messageId !== undefined) return unlessSkipped(await change({ messageId }));
+  let changed = 0;
+  let left = isAtLeast ? Infinity : count;
+  let cursor: string | undefined;
+  do {
+    const query = { namespace, queue, cursor, limit: deadLettersPerPage };
+    const page = await lockd.queues.deadLetters(query, { signal });
+    const counted = page.letters
+      .filter(({ diedAtUnix }) => diedAtUnix <= diedByUnix)
+      .slice(0, left);
+    // Name each by its id: a call for the whole queue would include newer dead letters.
+    const changes = counted.map(({ messageId }) => change({ messageId }).catch(unlessGone));
+    for (const one of await Promise.all(changes)) changed += one;
+    left -= counted.length;
+    cursor = page.cursor;
+  } while (cursor !== undefined && left > 0);
+  return unlessSkipped(changed);
+}
+
+function unlessGone(error: unknown): number {
+  if (describeFailure(error).code === "message_not_found") return 0;
+  throw error;
+}
+
+async function purgeMessages(
+  lockd: Lockd,
+  { namespace, queue }: QueueName,
+  signal: AbortSignal,
+  onProgress: (text: string) => void,
+): Promise<string> {
+  const read = (cursor?: string) =>
+    lockd.queues.purgeMessages({ namespace, queue, cursor }, { signal });
+  const damaged: DamagedLetter[] = [];
+  let [purged, inFlight] = [0, 0];
+  const done = () => `deleted ${plural(purged, "message")} of ${namespace}/${queue}`;
+  for await (const page of pagesOf(read)) {
+    purged += page.purged;
+    inFlight += page.inFlight;
+    damaged.push(...page.damaged);
+    onProgress(`${done()} so far`);
+  }
+  const error = damagedLetters(queue, damaged, "messages");
+  if (error !== undefined) throw error;
+  return inFlight === 0 ? done() : `${done()}; left ${inFlight} in flight`;
+}
+
+async function retryAll(
+  lockd: Lockd,
+  { namespace, queue }: QueueName,
+  signal: AbortSignal,
+  onProgress: (text: string) => void,
+): Promise<string> {
+  const read = (cursor?: string) =>
+    lockd.queues.retry({ namespace, queue, all: true, cursor }, { signal });
+  const damaged: DamagedLetter[] = [];
+  let retried = 0;
+  const done = () => `made ${plural(retried, "message")} of ${namespace}/${queue} due`;
+  for await (const page of pagesOf(read)) {
+    retried += page.retried;
+    damaged.push(...page.damaged);
+    onProgress(`${done()} so far`);
+  }
+  const error = damagedLetters(queue, damaged, "messages");
+  if (error !== undefined) throw error;
+  return `${done()} now`;
+}
+
+/** Resolves with a sentence for the footer. */
+export async function act(
+  lockd: Lockd,
+  action: Action,
+  signal: AbortSignal,
+  onProgress: (text: string) => void,
+): Promise<string> {
+  if (action.kind === "release") return await release(lockd, action, signal);
+  const { namespace, queue } = action;
+  const name = `${namespace}/${queue}`;
+  switch (action.kind) {
+    case "pause":
+    case "resume": {
+      const paused = action.kind === "pause";
+      await lockd.queues.configure({ namespace, queue, paused }, { signal });
+      return `${action.kind}d ${name}`;
+    }
+    case "cancel": {
+      const { messageId } = action;
+      const { state } = await lockd.queues.cancel({ namespace, queue, messageId }, { signal });
+      return `cancelled a message of ${name} that was ${state.replace("_", " ")}`;
+    }
+    case "retry": {
+      const { messageId } = action;
+      const result = await lockd.queues.retry({ namespace, queue, messageId }, { signal });
+      return `a message of ${name}: ${retryText(result)}`;
+    }
+    case "retryAll":
+      return await retryAll(lockd, action, signal, onProgress);
+    case "purgeMessages":
+      return await purgeMessages(lockd, action, signal, onProgress);
+    default: {
+      const changed = plural(await changeLetters(lockd, action, signal), "dead letter");
+      return `${action.kind === "redrive" ? "put back" : "deleted"} ${changed} of ${name}`;
+    }
+  }
+}
