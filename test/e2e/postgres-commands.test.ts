@@ -97,6 +97,16 @@ test("a wrong password fails before a message is taken, and is not shown", async
   expect(code).toBe(2);
 });
 
+test("--keep-stderr stores why a statement has failed", async (context) => {
+  const shop = await Shop.open(context);
+  await shop.run(["enqueue", "orders", "-d", "a"]);
+  const work = "work orders --no-wait --keep-stderr --permanent-exit 65";
+  await shop.supervise(work, "lockd sql 'SELECT * FROM missing' || exit 65").ended;
+  const { stdout } = await shop.run(["queue", "dlq", "ls", "orders", "--json"]);
+  const previous = { stderr: expect.stringContaining('relation "missing" does not exist') };
+  expect(JSON.parse(stdout)).toMatchObject([{ last_error: { previous } }]);
+});
+
 test("txn settle finishes what a killed run has committed in the database", async (context) => {
   const shop = await Shop.open(context);
   await shop.killAtCommit("run k", "insert a; lockd enqueue mails -d a", "response");
