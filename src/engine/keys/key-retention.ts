@@ -39,7 +39,8 @@ export function retainedUntilMs(record: KeyRecord, retentionMs: number): number 
 /** What one page of the sweep has found in a namespace. */
 interface Collected {
   readonly retentionMs: number;
-  readonly names: string[];
+  /** A page whose sweep has failed is read again, and a batch may name a record only once. */
+  readonly names: Set<string>;
   hadState: boolean;
 }
 
@@ -58,7 +59,7 @@ export class KeyRetention {
     const namespace = namespaceOfRecord(name);
     const found = this.#collected.get(namespace) ?? (await this.#begin(namespace));
     if (retainedUntilMs(record, found.retentionMs) > this.#deps.keys.nowMs()) return false;
-    found.names.push(name);
+    found.names.add(name);
     found.hadState ||= record.version > 0;
     return true;
   }
@@ -70,9 +71,9 @@ export class KeyRetention {
     let count = 0;
     for (const [namespace, { names, hadState }] of collected) {
       if (hadState) await this.#updateIndex(namespace);
-      while (names.length > 0) {
+      for (const left = [...names]; left.length > 0; ) {
         // Damaged floors must not end the sweep. The acquire of any new key reports them.
-        const deleting = this.#delete(namespace, names.splice(-deletionsMax));
+        const deleting = this.#delete(namespace, left.splice(-deletionsMax));
         count += (await deleting.catch(undefinedIfDamaged)) ?? 0;
       }
     }
@@ -83,7 +84,7 @@ export class KeyRetention {
     const { records, cases } = this.#deps.keys;
     // A damaged setting must not keep the sweep from clearing leases.
     const config = await records.known(cases.configRef(namespace)).catch(undefinedIfDamaged);
-    const found = { retentionMs: retentionMsOf(config), names: [], hadState: false };
+    const found = { retentionMs: retentionMsOf(config), names: new Set<string>(), hadState: false };
     this.#collected.set(namespace, found);
     return found;
   }
