@@ -1,7 +1,7 @@
 /** A seeded operator who pauses and limits queues, and cancels and purges messages; its checks. */
 import type { ConfigureRequest } from "../../../src/api/queues.ts";
 import type { Evidence, Report } from "./checks.ts";
-import { textOf } from "./history.ts";
+import { cancelledIds, textOf } from "./history.ts";
 import type { Written } from "./ledger.ts";
 import { isUncertain, type QueueCall, type QueueOperation } from "./queue-network.ts";
 import { type ClientDependencies, callTimeoutMs } from "./worker.ts";
@@ -97,12 +97,11 @@ export function restrictions(evidence: Evidence, field: "paused" | "rate"): read
 
 export function checkControls(evidence: Evidence, report: Report): void {
   const { history, ledger, clockFaults } = evidence;
-  for (const { id, verb, about, outcome, returnedMs } of history.operations) {
-    if (verb !== "cancel" || outcome?.kind !== "ok") continue;
-    const isLate = ({ messageId, atMs }: Written) =>
-      messageId === about.messageId && atMs > returnedMs;
-    if (ledger.leases.some(isLate)) {
-      report("P08 cancel", String(about.messageId), `leased after cancel ${id}`);
+  for (const cancel of history.operations) {
+    if (cancel.verb !== "cancel" || cancel.outcome?.kind !== "ok") continue;
+    for (const id of cancelledIds(cancel)) {
+      const isLate = ({ messageId, atMs }: Written) => messageId === id && atMs > cancel.returnedMs;
+      if (ledger.leases.some(isLate)) report("P08 cancel", id, `leased after cancel ${cancel.id}`);
     }
   }
   for (const { call, queue, leases } of restrictions(evidence, "paused")) {

@@ -1,4 +1,5 @@
 /** The operations of a run, indexed by message and payload. */
+import type { CancelResult } from "../../../src/api/queues.ts";
 import type { SeenDelivery } from "./delivery.ts";
 import { isUncertain, type QueueOperation } from "./queue-network.ts";
 
@@ -25,6 +26,13 @@ export function add<Key, Value>(map: Map<Key, Value[]>, key: Key, value: Value):
   const known = map.get(key);
   if (known === undefined) map.set(key, [value]);
   else known.push(value);
+}
+
+/** The messages that a cancel names, in its request or its response. */
+export function cancelledIds({ about, outcome }: QueueOperation): readonly string[] {
+  const result = outcome?.kind === "ok" ? (outcome.response as CancelResult) : undefined;
+  const ids = [about.messageId, result?.messageId, result?.successorId];
+  return ids.filter((id) => typeof id === "string");
 }
 
 const settling = new Set(["ack", "nack", "extend"]);
@@ -88,10 +96,25 @@ export class QueueHistory {
 
   /** Cancels of this message, and purges of its queue. */
   removalsOf(queue: string | undefined, messageId: string): readonly QueueOperation[] {
-    return this.operations.filter(({ verb, about }) =>
-      verb === "cancel"
-        ? about.messageId === messageId
-        : verb === "purgeMessages" && about.queue === queue,
+    return this.operations.filter((operation) => {
+      const { verb, about, outcome } = operation;
+      if (verb !== "cancel") return verb === "purgeMessages" && about.queue === queue;
+      if (about.unique === undefined || outcome?.kind === "ok") {
+        return cancelledIds(operation).includes(messageId);
+      }
+      // Without a response, any message with a unique key. Their enqueues have another verb.
+      return !this.enqueues.has(messageId);
+    });
+  }
+
+  /** Whether a retry of this message, or `all` for one of its queue, may have run in this time. */
+  mayBeRetried(choice: Readonly<Record<string, unknown>>, fromMs: number, toMs: number): boolean {
+    return this.operations.some(
+      ({ verb, about, invokedMs, returnedMs, outcome }) =>
+        verb === "retry" &&
+        Object.entries(choice).every(([name, value]) => about[name] === value) &&
+        invokedMs <= toMs &&
+        (returnedMs >= fromMs || isUncertain(outcome)),
     );
   }
 

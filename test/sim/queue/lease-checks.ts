@@ -39,7 +39,8 @@ function aheadInGroup({ ledger }: Evidence, lease: Written): Written | undefined
 }
 
 /** The earliest end of the delay that its producer asked for, or its schedule, or the last nack. */
-function dueMsOf({ history }: Evidence, { messageId, message, payload, atMs }: Written): number {
+function dueMsOf({ history }: Evidence, lease: Written): number {
+  const { queue, messageId, message, payload, atMs } = lease;
   const after = (fromMs: number, seconds = 0): number => Math.floor(fromMs) + seconds * 1000;
   const scheduledAt = message.attributes?.lockd_scheduled_at;
   const times = [typeof scheduledAt === "string" ? Date.parse(scheduledAt) - epochMs : 0];
@@ -54,7 +55,11 @@ function dueMsOf({ history }: Evidence, { messageId, message, payload, atMs }: W
     // A nack that used up the attempts makes a dead letter, which is due as soon as it is redriven.
     if (!isLast || nack.outcome?.kind !== "ok" || message.attempts === 1 || nack.invokedMs > atMs)
       continue;
-    times.push(after(nack.invokedMs, numberOf(nack, "delaySeconds")));
+    const wasRetried =
+      history.mayBeRetried({ messageId }, nack.invokedMs, atMs) ||
+      (nack.about.intent !== "defer" &&
+        history.mayBeRetried({ queue, all: true }, nack.invokedMs, atMs));
+    if (!wasRetried) times.push(after(nack.invokedMs, numberOf(nack, "delaySeconds")));
   }
   return Math.max(...times);
 }

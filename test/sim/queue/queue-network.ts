@@ -36,6 +36,7 @@ export type QueueVerb =
   | "sweep"
   | "restore"
   | "cancel"
+  | "retry"
   | "purgeMessages"
   | "purgeOutcomes"
   | "schedule"

@@ -83,7 +83,7 @@ export class Debouncer implements Actor {
   }
 
   check({ history, ledger, clockFaults }: Evidence, report: Report): void {
-    const leases = ledger.leases.filter(({ message }) => message.unique !== undefined);
+    const leases = ledger.leases.filter(({ message }) => message.unique?.key === unique);
     for (const { messageId, message, payload } of leases) {
       // After an unknown outcome, one dequeue may lease a message twice under the same id.
       const handed = history.handed
@@ -105,7 +105,9 @@ export class Debouncer implements Actor {
       const runs = payload === this.#late?.overtaking ? 2 : 1;
       if (ids.length > runs + deaths.length) report("P08 doubled", payload, `ran as ${ids}`);
     }
-    const mayBeRemoved = history.operations.some(({ verb }) => /cancel|purgeMessages/.test(verb));
+    const mayBeRemoved = history.operations.some(
+      ({ verb, about }) => /cancel|purgeMessages/.test(verb) && about.unique === undefined,
+    );
     if (this.#latest === undefined || mayBeRemoved) return;
     const hasRun = leases.some(
       ({ payload }) => payload === this.#latest || this.#unconfirmed.has(payload),
@@ -117,7 +119,7 @@ export class Debouncer implements Actor {
   #landing(messageId: string, message: Message | undefined): void {
     const before = this.#stored.get(messageId);
     this.#stored.delete(messageId);
-    if (!isQueued(message) || message.unique === undefined) return;
+    if (!isQueued(message) || message.unique?.key !== unique) return;
     const others = [...this.#stored];
     this.#stored.set(messageId, message);
     if (message.lease === undefined || message.lease.id === before?.lease?.id) return;

@@ -8,7 +8,7 @@ import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 
 /** The calls that must work on the reserve. */
 const neverRefused: ReadonlySet<QueueVerb> = new Set([
-  ...(["dequeue", "subscribe", "ack", "nack", "extend", "decide"] as const),
+  ...(["dequeue", "subscribe", "ack", "nack", "extend", "decide", "retry"] as const),
   ...(["purge", "purgeMessages", "purgeOutcomes", "cancel", "configure", "sweep"] as const),
 ]);
 
@@ -57,7 +57,7 @@ export class DiskFiller implements Actor {
     }
   }
 
-  check({ history }: Evidence, report: Report): void {
+  check({ history, ledger }: Evidence, report: Report): void {
     const { rates } = this.#deps.scenario;
     // That fault refuses any write.
     for (const { verb, outcome, id } of rates.has("store-full") ? [] : history.operations) {
@@ -73,7 +73,14 @@ export class DiskFiller implements Actor {
       ({ verb }) => verb === "redrive" || verb === "schedule",
     );
     if (rates.size > 0 || mayCreate) return;
-    for (const name of this.#admitted) report("P08 reserve", name, "was stored in the reserve");
+    for (const name of this.#admitted) {
+      const added = ledger.arrivals.find(({ messageId }) => name.endsWith(messageId));
+      // A replace that changes the group stores a new message in the place of the old one.
+      const isSwap = ledger.removals.some(
+        ({ atMs, message }) => atMs === added?.atMs && message.unique !== undefined,
+      );
+      if (!isSwap) report("P08 reserve", name, "was stored in the reserve");
+    }
   }
 }
 

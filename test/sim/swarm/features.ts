@@ -1,6 +1,11 @@
 /** The features of which each seed switches on a subset. A new feature needs only an entry here. */
 import type { ReplaceResult } from "../../../src/api/keys.ts";
-import type { EnqueueResult, OutcomeResult, PurgeResult } from "../../../src/api/queues.ts";
+import type {
+  EnqueueResult,
+  OutcomeResult,
+  PurgeResult,
+  RetryResult,
+} from "../../../src/api/queues.ts";
 import type { SweepSummary } from "../../../src/engine/sweep/sweeper.ts";
 import type { SeenState } from "../queue/calls.ts";
 import type { Evidence } from "../queue/checks.ts";
@@ -15,11 +20,13 @@ import { backlogUser } from "./backlog-user.ts";
 import { Debouncer } from "./debouncer.ts";
 import { DiskFiller } from "./disk-filler.ts";
 import { Forwarder } from "./forwarder.ts";
+import { KeyCanceller } from "./key-canceller.ts";
 import { Modifiers } from "./modifiers.ts";
 import { Nacker } from "./nacker.ts";
 import { OutcomeUser } from "./outcome-user.ts";
 import { Restorer } from "./restorer.ts";
 import { RetentionUser } from "./retention-user.ts";
+import { Retrier } from "./retrier.ts";
 import { firstOccurrenceMs, ScheduleUser } from "./schedule-user.ts";
 import { sweepUser } from "./sweep-user.ts";
 import { Transactor } from "./transactor.ts";
@@ -116,7 +123,7 @@ export const features = {
   },
   cancel: {
     actors: [(deps) => new Controller(deps, "cancel")],
-    isExercised: succeeded("cancel"),
+    isExercised: succeeded("cancel", (_, { messageId }) => messageId !== undefined),
   },
   purge: {
     actors: [(deps) => new Controller(deps, "purge")],
@@ -211,6 +218,14 @@ export const features = {
   retention: {
     actors: [(deps) => new RetentionUser(deps)],
     isExercised: succeeded("retention", (isAboveFloor) => isAboveFloor === true),
+  },
+  retry: {
+    actors: [(deps) => new Retrier(deps)],
+    isExercised: succeeded<RetryResult>("retry", ({ retried }) => retried > 0),
+  },
+  "cancel by key": {
+    actors: [(deps) => new KeyCanceller(deps)],
+    isExercised: succeeded("cancel", (_, { unique }) => unique !== undefined),
   },
 } as const satisfies Readonly<Record<string, Feature>>;
 

@@ -11,6 +11,7 @@ import { dequeueCall, settleCall } from "../queue/calls.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
 import { configureCall } from "../queue/controller.ts";
 import type { SeenDelivery } from "../queue/delivery.ts";
+import { cancelledIds } from "../queue/history.ts";
 import type { QueueCall } from "../queue/queue-network.ts";
 import type { Actor, ActorDependencies } from "../queue/simulation.ts";
 import { callTimeoutMs } from "../queue/worker.ts";
@@ -108,12 +109,12 @@ export class OutcomeUser implements Actor {
         continue;
       if (lateLeases.has(message.lease?.id) && !outcomeOf(messageId)) fail(messageId, "has none");
     }
-    for (const { verb, about, outcome, invokedMs, returnedMs } of history.operations) {
+    for (const operation of history.operations) {
+      const { verb, about, outcome, invokedMs, returnedMs } = operation;
       if (outcome?.kind !== "ok") continue;
-      const id = String(about.messageId);
       const isKept = about.queue === queue && invokedMs > this.#keptFromMs;
-      if (verb === "cancel" && isKept && !wasFull && outcomeOf(id)?.state !== "cancelled") {
-        fail(id, "has no outcome of its cancel");
+      for (const id of verb === "cancel" && isKept && !wasFull ? cancelledIds(operation) : []) {
+        if (outcomeOf(id)?.state !== "cancelled") fail(id, "has no outcome of its cancel");
       }
       const { goneId } = about.what === "outcome" ? (outcome.response as { goneId?: string }) : {};
       if (goneId === undefined || clockFaults || returnedMs >= this.#purgedAtMs) continue;
