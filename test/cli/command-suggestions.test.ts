@@ -19,7 +19,7 @@ test("no slip of one letter leads to a command that deletes", () => {
 });
 
 test.each([
-  ["queue retry", "queue dlq redrive"],
+  ["queue requeue", "queue dlq redrive"],
   ["schedule trigger", "schedule run"],
   ["tc connect", "connect"],
   ["schedule rn", undefined],

@@ -51,6 +51,7 @@ test("a queue: ready, dead, and one nobody has used", async () => {
       ...["age", "in-flight", "delayed", "dead", "paused", "running", "stuck"].map((name) => ({
         name,
       })),
+      { name: "retrying", value: 0 },
     ],
   });
   await sandbox.run(["dequeue", "jobs", "--visibility", "10m"]);

@@ -75,6 +75,8 @@ describe("bash", () => {
     await names("lockd stats ma", ["mail"]);
     await names("lockd stats -n shop ma", ["mails"]);
     await names("lockd stats ma", ["mails"], { LOCKD_CLIENT_NAMESPACE: "shop" });
+    const peeked = await sandbox.run(["queue", "peek", "mail", "--json"]);
+    await names("lockd queue retry mail ", [JSON.parse(peeked.stdout)[0].message_id]);
     await names("lockd get -n sh", ["shop"]);
     await names("lockd context use pr", ["production"]);
   });

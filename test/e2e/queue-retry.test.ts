@@ -18,7 +18,7 @@ const json = async (line: string) => JSON.parse((await run(`${line} --json`)).st
 async function serve(release: Release | "this checkout") {
   const program = [process.execPath, path.join(await checkoutOf(release), "bin/lockd.js")];
   const flags = ["--listen=127.0.0.1:0", "--disable-mtls", "--drain-grace=0s"];
-  const server = sandbox.startProgram([...program, "serve", ...flags]);
+  const server = sandbox.startProgram([...program, "serve", "--store", sandbox.storeUrl, ...flags]);
   const stop = async (): Promise<void> => {
     server.child.kill();
     await server.ended;

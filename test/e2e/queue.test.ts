@@ -283,7 +283,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
       { namespace: "counted", queue: "a", ready: 1, delayed: 1, in_flight: 1, dead: 1 },
     ]);
     expect((await run(["queue", "ls", ...namespace])).stdout).toMatch(
-      /^NAMESPACE +QUEUE +READY .*\ncounted +a +1 +1 +1 +1 +\d+s +\d\+? +\d+s\n$/,
+      /^NAMESPACE +QUEUE +READY .*\ncounted +a +1 +1 +1 +1 +\d+s +\d\+? +\d+s +0\n$/,
     );
     expect((await run(["queue", "ls", "-n", "nowhere", "--json"])).stdout).toBe("[]\n");
   });

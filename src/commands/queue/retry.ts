@@ -27,7 +27,7 @@ export default class QueueRetry extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(QueueRetry);
-    const { messageId, ...address } = messageOrFlag(flags, argv, "--all", flags.all);
+    const { messageId, ...address } = messageOrFlag(flags, argv, "--all", flags.all === true);
     const { queues } = (await this.connect()).lockd;
     if (messageId !== undefined) {
       const result = await queues.retry({ ...address, messageId }, this.call);

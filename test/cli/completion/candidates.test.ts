@@ -35,6 +35,7 @@ const outline: Outline = {
     set: { id: "set", strict: false, flags: { server, key }, args: { mutation: {} } },
     "queue:ls": { id: "queue:ls", hiddenAliases: ["q:ls"], flags: { server } },
     "queue:dlq:show": { id: "queue:dlq:show", flags: { server }, args: { queue: {}, message: {} } },
+    "queue:retry": { id: "queue:retry", flags: { server }, args: { queue: {}, message: {} } },
     "attachments:get": {
       id: "attachments:get",
       flags: { server, name: option("name") },
@@ -56,9 +57,9 @@ function offered(line: string) {
 test.each([
   ["", "attachments context get help queue run serve set status"],
   ["s", "serve set status"],
-  ["queue ", "dlq ls"],
+  ["queue ", "dlq ls retry"],
   ["queue dlq ", "show"],
-  ["help queue ", "dlq ls"],
+  ["help queue ", "dlq ls retry"],
   ["nonsense ", ""],
   ["-s x st", "status"],
   ["-s ", ""],
@@ -82,6 +83,7 @@ test.each([
   ["q ls --s", "--server"],
   ["queue dlq show ma", "queue ma"],
   ["queue dlq show mail 01", "letter 01"],
+  ["queue retry mail 01", "message 01"],
   ["attachments get k --name re", "attachment re"],
   ["context use pro", "context pro"],
 ])("lockd %s", (line, expected) => expect(offered(line)).toBe(expected));

@@ -159,13 +159,6 @@ const queueColumns: readonly Column<Overview["queues"][number]>[] = [
     spare: 3,
   },
   {
-    title: "RETRYING",
-    align: "right",
-    widthMax: 9,
-    cell: (one) => countText(one, "retrying"),
-    spare: 1,
-  },
-  {
     title: "IN FLIGHT",
     align: "right",
     widthMax: 9,
@@ -178,6 +171,13 @@ const queueColumns: readonly Column<Overview["queues"][number]>[] = [
     align: "right",
     widthMax: 9,
     cell: ({ oldestAgeSeconds: age }) => (age === undefined ? "-" : spanText(age * 1000)),
+  },
+  {
+    title: "RETRYING",
+    align: "right",
+    widthMax: 9,
+    cell: (one) => countText(one, "retrying"),
+    spare: 1,
   },
 ];
 
