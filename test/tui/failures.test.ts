@@ -124,6 +124,15 @@ test("errors are grouped without their ids, but a few recurring numbers stay apa
   expect(causes(statuses)).toEqual(["3 HTTP 502", "2 HTTP 404"]);
 });
 
+test("commands with one exit status are told apart by their stderr", async () => {
+  const { fail, type } = site();
+  const stderr = (at: number) => `starting\n${at === 0 ? "disk full" : "no such user"}\n`;
+  await fail(3, (at) => ({ detail: "exit status 1", stderr: stderr(at) }), 1);
+  expect(await type("3", "\r")).toMatch(
+    /2 dead +exit status 1: no such user\n.*1 dead .*disk full/,
+  );
+});
+
 test("progress shows in the list and on the page, and follows the job", async () => {
   const { queues, put, take, type } = site();
   await put("video");

@@ -1,5 +1,6 @@
 /** Groups the failed messages of a queue by their error. */
 import { thrownAt } from "../../api/error-lines.ts";
+import { isJsonObject, plainJson } from "../../api/json-text.ts";
 import { beginningOf, causeText } from "../../api/last-error.ts";
 import type { FailureGroup, ListedMessage } from "./dashboard-source.ts";
 
@@ -19,8 +20,14 @@ export function hasFailed(message: ListedMessage): boolean {
   return "diedAtUnix" in message || message.retrying === true || message.lastError !== undefined;
 }
 
+/** A command's exit status says little, so the last line of its stderr follows. */
 export function failureText({ lastError }: ListedMessage): string {
-  return lastError === undefined ? "no error was given" : causeText(lastError);
+  if (lastError === undefined) return "no error was given";
+  const stored = plainJson(lastError);
+  const error = isJsonObject(stored) ? (stored.previous ?? stored) : undefined;
+  const stderr = isJsonObject(error) && typeof error.stderr === "string" ? error.stderr : "";
+  const last = stderr.trim().split("\n").at(-1)?.trim();
+  return causeText(lastError) + (last ? `: ${last}` : "");
 }
 
 /** The beginning of the error, split at its words, and its file and line. */
