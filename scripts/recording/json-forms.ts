@@ -62,6 +62,7 @@ const session: readonly (readonly [id: string, line: string])[] = [
   ["", "unset LOCKD_QUEUE_LEASE LOCKD_QUEUE_NAME"],
   ["queue:ls", "lockd queue ls --json"],
   ["queue:peek", "lockd queue peek bulk --json"],
+  ["queue:retry", "lockd queue retry spare --all --json"],
   ["queue:pause", "lockd queue pause spare --json"],
   ["queue:resume", "lockd queue resume spare --json"],
   ["queue:purge", "lockd queue purge spare --yes --json"],

@@ -54,6 +54,8 @@ test("the commands show retries, end their pauses, and cancel by key", async () 
   expect(checked).toMatchObject({ code: 0, stdout: expect.stringMatching(/failing.*retrying=2/) });
   expect((await run("check queue jobs --warning retrying=1")).code).toBe(1);
 
+  const peeked = (await run("queue peek jobs")).stdout;
+  expect(peeked).toMatch(/RETRYING AFTER\n.* bad gateway\n.* a failure\n.* -\n.* -\n$/);
   const [first] = await json("queue peek jobs");
   expect(first.retrying).toBe(true);
   const retry = `queue retry jobs ${first.message_id}`;

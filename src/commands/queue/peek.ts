@@ -17,7 +17,8 @@ export default class QueuePeek extends BaseCommand {
     "UNTIL is the end of a message's delay or of its delivery, and OWNER the consumer that holds " +
     "it. UNTIL is 'decided' while a prepared transaction holds the message. A ready message may " +
     "still wait for an earlier one of its group. STARTED is when the delivery began, and " +
-    "PAYLOAD the beginning of the payload. PROGRESS appears if a running job has reported some.";
+    "PAYLOAD the beginning of the payload. PROGRESS appears if a running job has reported some, " +
+    "and RETRYING AFTER, with the last error, if a message waits for a retry.";
   static override hiddenAliases = ["q:peek"];
   static override examples = [
     "lockd queue peek jobs",
