@@ -8,7 +8,11 @@ import { type InternalClient, internalsOf } from "../client.ts";
 import { consumeOptions } from "../queue/queue-signatures.ts";
 import type { LockdClient } from "../types.ts";
 import { BatchedAcks } from "./batched-acks.ts";
-import type { ConsumerConfig, ConsumerGroup } from "./consumer-types.ts";
+import type {
+  ConsumerConfig,
+  ConsumerGroup,
+  TransactionalConsumerConfig,
+} from "./consumer-types.ts";
 import { ConsumerWorker } from "./consumer-worker.ts";
 import { GroupSignals } from "./group-signals.ts";
 import { warnOfEnd } from "./group-warnings.ts";
@@ -22,6 +26,7 @@ const consumerOptions = {
   handler: "function",
   settle: "text",
   database: "any",
+  transaction: "flag",
   workers: "number",
   retryDelayMs: "any",
   limitMs: "ms",
@@ -33,7 +38,7 @@ const consumerOptions = {
 } as const satisfies OptionKinds<ConsumerConfig>;
 
 /**
- * Starts consumers that run until they are stopped.
+ * Starts consumers that run until they are stopped. For JSON payloads, `defineQueue` adds types.
  *
  * @example
  *   const group = startConsumers(client, [
@@ -45,7 +50,7 @@ const consumerOptions = {
  */
 export function startConsumers<Handle = never>(
   client: LockdClient,
-  configs: readonly ConsumerConfig<Handle>[],
+  configs: readonly (ConsumerConfig<Handle> | TransactionalConsumerConfig)[],
   o?: Call<object>,
 ): ConsumerGroup {
   try {
@@ -105,7 +110,7 @@ function startGroup(
 /** As {@link startConsumers}; resolves when all have stopped. */
 export async function runConsumers<Handle = never>(
   client: LockdClient,
-  configs: readonly ConsumerConfig<Handle>[],
+  configs: readonly (ConsumerConfig<Handle> | TransactionalConsumerConfig)[],
   o?: Call<object>,
 ): Promise<void> {
   try {

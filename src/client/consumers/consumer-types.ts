@@ -10,7 +10,7 @@ import type {
   SubscribeOptions,
 } from "../queue/queue-types.ts";
 import type { RestartPolicy } from "../queue/retry-pauses.ts";
-import type { Database, DatabaseTransaction, LockdClient } from "../types.ts";
+import type { Database, DatabaseTransaction, LockdClient, Transaction } from "../types.ts";
 
 export type { RestartPolicy };
 
@@ -73,6 +73,8 @@ export interface ConsumerConfig<Handle = never> extends HandlerOptions {
    * failure. Nor does an outage of the database, during which the worker pauses as `restart` says.
    */
   database?: Database<Handle> | undefined;
+  /** With `true`, this is a `TransactionalConsumerConfig`. */
+  transaction?: false | undefined;
   /** What it returns is the job's result, if the queue keeps outcomes. */
   handler: (context: ConsumerContext & TransactionContext<Handle>) => unknown;
   /**
@@ -98,6 +100,18 @@ export interface ConsumerConfig<Handle = never> extends HandlerOptions {
    * `onError`, the first failed message of a queue gives a process warning.
    */
   onError?: ((event: ConsumerFailure) => unknown) | undefined;
+}
+
+/** A consumer whose handler gets a transaction without a database. */
+export interface TransactionalConsumerConfig
+  extends Omit<ConsumerConfig, "transaction" | "handler" | "settle" | "database"> {
+  /**
+   * Runs the handler in a transaction, `tx`: the message is acked exactly when the handler's keys
+   * and messages commit. If the handler throws, they are rolled back, and the failure counts.
+   */
+  transaction: true;
+  /** What it returns is the job's result, if the queue keeps outcomes. */
+  handler: (context: ConsumerContext & { readonly tx: Transaction }) => unknown;
 }
 
 /** The options of `group.drain`. */

@@ -28,17 +28,22 @@ import type { ConsumerConfig, ConsumerEvent } from "./consumer-types.ts";
 import type { WorkerSignals } from "./group-signals.ts";
 import { warnOfAckAfterStop, warnOfOutage } from "./group-warnings.ts";
 import { useRetryDelay, warnOfFailure, warnOfUnreadPayload } from "./job-failures.ts";
+import { StoreMessages } from "./message-transactions.ts";
 
 /** @throws LockdConfigError */
 function transactionsOf(
   client: InternalClient,
-  { queue, database, settle }: ConsumerConfig,
+  { queue, database, settle, transaction }: ConsumerConfig,
 ): HandlerTransactions | undefined {
-  if (database === undefined) return undefined;
+  const consumer = `the consumer of "${queue}"`;
+  if (database === undefined) {
+    if (!transaction) return undefined;
+    if (settle === "manual") throw invalidOption(`${consumer} settles by its transaction's commit`);
+    return new StoreMessages(client);
+  }
   // The database's code is loaded only by programs that open one.
   const opened: { client?: InternalClient; messageTransactions(): HandlerTransactions } =
     Object(database);
-  const consumer = `the consumer of "${queue}"`;
   if (opened.client?.shared !== client.shared) {
     throw invalidOption(`the database of ${consumer} must be await client.postgres(pool)`);
   }
@@ -61,7 +66,7 @@ export class ConsumerWorker {
   readonly #options: SubscriptionConfig;
   readonly #subscribeOptions: SubscribeOptions;
   readonly #policy: ResolvedRestartPolicy;
-  /** Set for a consumer with a database. */
+  /** Set for a consumer with a database or a transaction. */
   readonly #transactions: HandlerTransactions | undefined;
   readonly #acks: BatchedAcks;
   /** True if the subscription may be waiting for the ack of a message that never arrived. */

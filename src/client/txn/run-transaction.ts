@@ -12,6 +12,7 @@ import { call, type OptionKinds } from "../calls/signatures.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
 import { tooBusyError } from "../leases/acquire-for-update.ts";
 import type { HeldLease } from "../leases/held-lease.ts";
+import type { Message } from "../queue/message.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { backoffPauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
@@ -55,6 +56,8 @@ export async function runTransaction<T, Tx extends RunningTransaction>(
       const result = await runOnce(tx, work, signal);
       if (result.kind === "done") return result.value;
       mayRerun = result.again;
+      const isOwnFailure = !mayRerun && !tx.mayHaveCommitted && !tx.mayBeAcked && !signal?.aborted;
+      if (isOwnFailure) warnOfRepeatedRollback(client, tx.repeatedMessage);
       throw result.error;
     } finally {
       workSignal.end();
@@ -69,6 +72,18 @@ export async function runTransaction<T, Tx extends RunningTransaction>(
   } finally {
     limit.done();
   }
+}
+
+/** Once for each client: such a loop uses up a job's deliveries within seconds. */
+function warnOfRepeatedRollback({ shared }: QueueCalls, message: Message | undefined): void {
+  const code = "LOCKD_ROLLBACK_REPEATS";
+  if (message === undefined || shared.warned.has(code)) return;
+  shared.warned.add(code);
+  const text =
+    `message ${message.messageId} of ${message.queue} is back in its queue again: a rollback ` +
+    "after tx.dequeue counts no failure, makes no pause and stores no error";
+  const detail = "A consumer with transaction: true, or with a database, does all three.";
+  process.emitWarning(text, { type: "LockdWarning", code, detail });
 }
 
 type AttemptResult<T> =

@@ -16,6 +16,7 @@ import { isRetryable } from "../calls/error-tests.ts";
 import { asUnknown } from "../calls/outcome.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
 import { type HeldLease, isOwnConflict } from "../leases/held-lease.ts";
+import type { Message } from "../queue/message.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { QueueShared } from "../queue/queue-shared.ts";
 import { assertFinished } from "./failed-calls.ts";
@@ -123,6 +124,11 @@ export class RunningTransaction implements TransactionCalls {
   /** True also if such an ack had no response. */
   get mayBeAcked(): boolean {
     return this.#parts.some(({ messages }) => messages.mayBeAcked);
+  }
+
+  /** See `TransactionMessages.repeated`. */
+  get repeatedMessage(): Message | undefined {
+    return this.#parts.map(({ messages }) => messages.repeated).find(Boolean);
   }
 
   /** True if a key or message takes part on our own store. */

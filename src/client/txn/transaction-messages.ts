@@ -94,6 +94,11 @@ export class TransactionMessages {
     return this.#held.some(({ isAcked }) => isAcked);
   }
 
+  /** A message that has come back before without a failure, and that a rollback returns again. */
+  get repeated(): Message | undefined {
+    return this.#held.find((held) => !held.settled && held.attempts > held.failureAttempts + 1);
+  }
+
   dequeue(queue: string, o?: Call<TransactionDequeue>): Promise<QueueMessage | null> {
     return this.#take(queue, o, (options) => this.#client.dequeue(queue, options));
   }

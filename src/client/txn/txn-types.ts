@@ -206,7 +206,10 @@ export interface TransactionCalls {
     keys: Keys,
     o?: Call,
   ): Promise<{ readonly [At in keyof Keys]: TransactionKey }>;
-  /** Takes a message, extended until the end; null when none came in time. */
+  /**
+   * Takes a message, extended until the end; null when none came in time. A rollback gives it back
+   * at once and counts no failure, so run jobs by a consumer with `transaction: true` instead.
+   */
   dequeue(queue: string, o?: Call<TransactionDequeue>): Promise<TransactionMessage | null>;
   /** As `dequeue`, with the message's state, whose changes are part of the transaction. */
   dequeueWithState(
