@@ -65,6 +65,43 @@ export function outcomeCases(fixture: LockdFixture): void {
     expect(acked.resultDropped).toBe(true);
     const job = await finished(delivery);
     expect([job?.state, job?.result]).toEqual(["done", undefined]);
+    expect(job?.droppedResult).toMatch(/^it has \d+ bytes of JSON, more than 65536$/);
+  });
+
+  test("the outcome keeps a consumer's reason for dropping its result", async () => {
+    const { q, queues, finished } = await keeping(fixture);
+    await q.put();
+    const delivery = await q.take();
+    await queues.ack({ ...identityOf(delivery), droppedResult: "é".repeat(300) });
+    expect((await finished(delivery))?.droppedResult).toBe("é".repeat(200));
+  });
+
+  test("progress is shown as written, outlasts extensions, and ends with its delivery", async () => {
+    const { q, queue, queues } = await keeping(fixture);
+    const shown = async () => {
+      const [message] = (await fixture.lockd.observation.messages({ queue })).messages;
+      return message?.progress === undefined ? undefined : printJson(message.progress);
+    };
+    await q.put();
+    const first = await q.take();
+    let ids = { ...identityOf(first), metaEtag: first.metaEtag };
+    const extend = async (progress?: unknown) => {
+      const { metaEtag, droppedProgress } = await queues.extend({ ...ids, progress });
+      ids = { ...ids, metaEtag };
+      return droppedProgress;
+    };
+    const longest = JSON.stringify("é".repeat(511));
+    for (const text of ['{"2":1.50,"1":12345678901234567890}', "null", "0", '""', longest]) {
+      expect([await extend(new JsonText(text)), await shown()]).toEqual([undefined, text]);
+    }
+    expect(await extend(`${"é".repeat(511)}x`)).toBe("it has 1025 bytes of JSON, more than 1024");
+    await extend();
+    expect(await shown()).toBe(longest);
+    await queues.nack(ids);
+    expect(await shown()).toBeUndefined();
+    await q.take();
+    expect(await refusal(extend("late"))).toBe("queue_message_lease_mismatch");
+    expect(await shown()).toBeUndefined();
   });
 
   test("a purge of outcomes leaves messages, dead letters and other queues", async () => {

@@ -22,8 +22,11 @@ const group = startConsumers(client, [
   {
     queue: "q",
     subscribe: { visibilityMs },
-    handler: ({ message }) => {
+    handler: async ({ message, progress }) => {
       seen.push(message.attempts);
+      // A report that is under way must not have paused the renewals.
+      progress("blocking");
+      for (let turn = 0; turn < 5; turn += 1) await null;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockedMs);
     },
     onError: ({ error }) => void errors.push(String(error)),

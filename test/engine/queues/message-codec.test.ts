@@ -43,6 +43,10 @@ const messages: fc.Arbitrary<Message> = fc
     leased: fc.boolean(),
     owner: fc.string({ minLength: 1 }),
     explicit: fc.boolean(),
+    reported: fc.record(
+      { result: fc.json(), droppedResult: fc.string({ minLength: 1 }), progress: fc.json() },
+      { requiredKeys: [] },
+    ),
     stateEtag: fc.option(fc.constant("00000000000000000010"), { nil: undefined }),
     diedAtMs: fc.option(instant, { nil: undefined }),
     // A staged message never has a lease.
@@ -57,7 +61,7 @@ const messages: fc.Arbitrary<Message> = fc
     ),
     committedBy: fc.option(fc.constant("00000000000000000060"), { nil: undefined }),
   })
-  .map(({ bytes, object, contentType, leased, owner, explicit, ...rest }) => ({
+  .map(({ bytes, object, contentType, leased, owner, explicit, reported, ...rest }) => ({
     ...rest,
     // JSON has no -0, and no __proto__ as a plain key.
     attributes: rest.attributes === undefined ? undefined : plainJson(rest.attributes),
@@ -79,6 +83,7 @@ const messages: fc.Arbitrary<Message> = fc
             txnId: "00000000000000000030",
             explicit,
             fencingToken: rest.fencingToken,
+            ...reported,
           }
         : undefined,
   }));

@@ -1,5 +1,6 @@
 /** What acks, nacks, extensions and purges leave out when only the store's reserve is left. */
 import { describe, expect, test } from "vitest";
+import { noRoomReason } from "../../../src/api/job-outcomes.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
 import { silentTelemetry } from "../../../src/ports/telemetry.ts";
@@ -42,7 +43,7 @@ describe.each([true, false])("exclusive: %s", (exclusive) => {
     ["alone", () => ({})],
     ["in a transaction", inTransaction],
   ])("an ack %s succeeds without its result, and says so", async (_, request) => {
-    const { queues, take, stateAndResult, refuse, warnings } = await setUp(exclusive);
+    const { queues, take, finished, stateAndResult, refuse, warnings } = await setUp(exclusive);
     const [first, second] = [await take(request()), await take(request())];
     refuse("data", "entry");
     expect(await queues.ack({ ...first, result: 1 })).toMatchObject({ resultDropped: true });
@@ -50,10 +51,23 @@ describe.each([true, false])("exclusive: %s", (exclusive) => {
     expect(await queues.ack({ ...second, result: 2 })).not.toHaveProperty("resultDropped");
     expect(await stateAndResult(first)).toEqual(["done", undefined]);
     expect(await stateAndResult(second)).toEqual(["done", 2]);
+    expect((await finished(first))?.droppedResult).toBe("disk full");
+    expect(await finished(second)).not.toHaveProperty("droppedResult");
     expect(warnings).toEqual(["queue.result_dropped"]);
   });
 
-  test("so does a batch of acks", async () => {
+  test("an extension succeeds without its progress, and leaves no outdated one", async () => {
+    const { engine, queues, take, refuse } = await setUp(exclusive);
+    const job = await take();
+    const { metaEtag } = await queues.extend({ ...job, progress: 1 });
+    refuse("data", "entry");
+    const extended = await queues.extend({ ...job, metaEtag, progress: 2, extendBySeconds: 90 });
+    expect(extended).toMatchObject({ droppedProgress: noRoomReason, visibilityTimeoutSeconds: 90 });
+    const [shown] = (await engine.observation.messages({ queue })).messages;
+    expect([shown?.state, shown?.progress]).toEqual(["in_flight", undefined]);
+  });
+
+  test("a batch of acks succeeds without its results", async () => {
     const { queues, take, stateAndResult, refuse, warnings } = await setUp(exclusive);
     const [first, second, third] = [await take(), await take(), await take()];
     refuse("data", "entry");

@@ -1,4 +1,4 @@
-/** Makes a queue keep outcomes, acks jobs with results and waits for others; and its checks. */
+/** Makes a queue keep outcomes, acks jobs with progress and results, and waits for others; and its checks. */
 import { LockdError } from "../../../src/api/errors.ts";
 import type { AckResult } from "../../../src/api/queues.ts";
 import {
@@ -6,7 +6,8 @@ import {
   outcomeCodec,
   outcomePrefix,
 } from "../../../src/engine/queues/kept-outcomes.ts";
-import { ownerOf } from "../../../src/engine/queues/message.ts";
+import { messagePrefix, ownerOf } from "../../../src/engine/queues/message.ts";
+import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
 import { dequeueCall, settleCall } from "../queue/calls.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
 import { configureCall } from "../queue/controller.ts";
@@ -29,6 +30,8 @@ export class OutcomeUser implements Actor {
   readonly #acked: SeenDelivery[] = [];
   /** Those of them whose ack has reported that the result is dropped. */
   readonly #dropped = new Set<string>();
+  /** The messages that have shown the progress of another delivery. */
+  readonly #foreignProgress = new Set<string>();
   /** When a purge of the outcomes began; it may have deleted them from then on. */
   #purgedAtMs = Number.POSITIVE_INFINITY;
   #unpurged: readonly string[] = [];
@@ -38,11 +41,19 @@ export class OutcomeUser implements Actor {
   constructor(deps: ActorDependencies) {
     this.#deps = deps;
     deps.cluster.truth.watch((name, object, isRestored) => {
+      if (name.startsWith(messagePrefix) && object !== undefined) this.#noteProgress(name, object);
       if (!name.startsWith(outcomePrefix) || object === undefined || isRestored) return;
       const { messageId } = ownerOf(name);
       const { value } = outcomeCodec.decode(name, object.bytes);
       this.#written.set(messageId, [...(this.#written.get(messageId) ?? []), value]);
     });
+  }
+
+  /** Each consumer reports the id of its lease. */
+  #noteProgress(name: string, { bytes }: { readonly bytes: Uint8Array }): void {
+    const { lease } = decodeMessage(name, bytes).message;
+    if (lease?.progress === undefined || lease.progress === `"${lease.id}"`) return;
+    this.#foreignProgress.add(ownerOf(name).messageId);
   }
 
   async run(): Promise<void> {
@@ -54,6 +65,10 @@ export class OutcomeUser implements Actor {
       const ask = { waitSeconds: 1, pageSize: 1, visibilitySeconds: 3 };
       const taken = await this.#call(dequeueCall(queue, name, ask));
       for (const delivery of taken.kind === "ok" ? (taken.response as SeenDelivery[]) : []) {
+        if (rng.chance(0.5)) {
+          const withProgress = { ...delivery, progress: delivery.leaseId };
+          await this.#call(settleCall("extend", withProgress, {}));
+        }
         const withResult = { ...delivery, result: delivery.leaseId };
         const acked = await this.#call(settleCall("ack", withResult, {}));
         if (acked.kind !== "ok") continue;
@@ -84,6 +99,7 @@ export class OutcomeUser implements Actor {
   check({ history, ledger, clockFaults }: Evidence, report: Report): void {
     const fail = (messageId: string, text: string) => report("P16 outcomes", messageId, text);
     const outcomeOf = (messageId: string) => this.#written.get(messageId)?.[0];
+    for (const messageId of this.#foreignProgress) fail(messageId, "has another's progress");
     // A clock that jumps ahead by a day ends the keep time.
     const lost = clockFaults || Number.isFinite(this.#purgedAtMs) ? [] : this.#lost;
     for (const messageId of lost) fail(messageId, "its outcome is lost");
@@ -101,6 +117,7 @@ export class OutcomeUser implements Actor {
       const result = wasFull && this.#dropped.has(messageId) ? undefined : `"${leaseId}"`;
       if (outcome === undefined || outcome.result !== result)
         fail(messageId, "has lost its result");
+      if (result === undefined && !outcome?.droppedResult) fail(messageId, "does not say why");
     }
     const late = ledger.leases.filter((one) => one.queue === queue && one.atMs > this.#keptFromMs);
     const lateLeases = new Set(late.map(({ message }) => message.lease?.id));
