@@ -31,6 +31,7 @@ for (const name of [
   "encrypted-index",
   "queue-http",
   "ordered-enqueues",
+  "typed-jobs",
 ]) {
   console.log(`== ${name}`);
   const file = path.join(import.meta.dirname, `${name}.ts`);

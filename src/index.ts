@@ -45,6 +45,8 @@ export { withCorrelation } from "./client/client.ts";
 export { runConsumers, startConsumers } from "./client/consumers/consumer-group.ts";
 export type * from "./client/consumers/consumer-types.ts";
 export * from "./client/free-functions.ts";
+export { defineQueue } from "./client/jobs/define-queue.ts";
+export type * from "./client/jobs/typed-queue-types.ts";
 export { PermanentError } from "./client/queue/permanent-error.ts";
 export type * from "./client/queue/queue-client-types.ts";
 export type * from "./client/queue/queue-types.ts";

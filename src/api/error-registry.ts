@@ -257,6 +257,10 @@ export const errorRegistry = {
   // Errors of the library and the command line; no server sends them.
   usage: misuse("the command line is wrong", "see --help"),
   invalid_option: misuse("an option has an impossible value", "see the docs"),
+  invalid_payload: misuse(
+    "a payload for a typed queue has no JSON form, or does not match the queue's schema",
+    "correct the field that the message names; nothing was stored",
+  ),
   not_one_cluster: misuse(
     "the stores of a distributed transaction are not servers of one cluster",
     "serve each with --self and a common --join list; see `lockd tc list`",

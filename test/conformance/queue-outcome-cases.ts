@@ -76,7 +76,7 @@ export function outcomeCases(fixture: LockdFixture): void {
     expect((await finished(delivery))?.droppedResult).toBe("é".repeat(200));
   });
 
-  test("progress is shown as written, outlasts extensions, and ends with its delivery", async () => {
+  test("progress is shown as written, outlasts extensions, and ends with a delivery", async () => {
     const { q, queue, queues } = await keeping(fixture);
     const shown = async () => {
       const [message] = (await fixture.lockd.observation.messages({ queue })).messages;

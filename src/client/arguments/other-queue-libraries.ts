@@ -31,13 +31,13 @@ const calls: Readonly<Record<string, QueueCallAdvice>> = {
       "use group": "groupid queuename",
       "use payload": "data",
       "every queue has dead letters; see queues.deadLetters": "deadletter",
-      "lockd has no flows; enqueue the next job with tx.enqueue": "children parent",
+      "let the parent's handler enqueue its children and wait for them": "children parent",
       "use enqueue of await client.postgres(pool)": "db",
       ...retention,
     },
   },
   handler: {
-    added: ["retryDelayMs"],
+    added: ["retryDelayMs", "transaction"],
     byName: {
       "use retryDelayMs": `${backoff} settings`,
       "use limitMs": "jobtimeout timeout",

@@ -1,4 +1,4 @@
-/** Consumers with `transaction: true`, and the rollback of a message that `tx.dequeue` has taken. */
+/** Consumers with `transaction: true`, and a rollback after `tx.dequeue`. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import { internalsOf } from "../../../src/client/client.ts";

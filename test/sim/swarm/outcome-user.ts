@@ -1,4 +1,7 @@
-/** Makes a queue keep outcomes, acks jobs with progress and results, and waits for others; and its checks. */
+/**
+ * Makes a queue keep outcomes, acks jobs with progress and results, and waits for others; and its
+ * checks.
+ */
 import { LockdError } from "../../../src/api/errors.ts";
 import type { AckResult } from "../../../src/api/queues.ts";
 import {

@@ -1,0 +1,177 @@
+/** A queue's name, types and defaults in one object, on the public calls of a client. */
+import { LockdConfigError } from "../../api/errors.ts";
+import { normalizeQueue } from "../../api/names.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { NotText } from "../../platform/bytes/text-encoding.ts";
+import { checkArguments, invalidOption } from "../arguments/argument-checks.ts";
+import { atCaller } from "../arguments/checked-calls.ts";
+import { checkClient } from "../calls/client-base.ts";
+import { startConsumers } from "../consumers/consumer-group.ts";
+import type { ConsumerContext } from "../consumers/consumer-types.ts";
+import { PermanentError } from "../queue/permanent-error.ts";
+import type { QueueClient } from "../queue/queue-client-types.ts";
+import { enqueueOptions } from "../queue/queue-signatures.ts";
+import type { Database, LockdClient } from "../types.ts";
+import { checkedPayload, wrongPayload } from "./payload-check.ts";
+import type { JobProducer, PayloadSchema, Queue, QueueOptions } from "./typed-queue-types.ts";
+
+const signature = [
+  ["client", "any"],
+  ["name", "queue"],
+  ["options?", { ...enqueueOptions, schema: "any" }],
+] as const;
+
+interface Definition {
+  readonly queue: string;
+  readonly namespace: string;
+  readonly schema: PayloadSchema<unknown> | undefined;
+  readonly defaults: object;
+}
+
+/**
+ * Ties the producers and the workers of a queue together by their types. It stores nothing, so
+ * each program can define the queues that it uses.
+ *
+ * @example
+ *   const mails = defineQueue<Mail, Receipt>(lockd, "mails", { schema, maxAttempts: 3 });
+ *   await mails.enqueue(mail);
+ *   const group = mails.work(({ payload }) => send(payload), { workers: 4 });
+ * @throws LockdConfigError, and LockdApiError with code invalid_queue or invalid_namespace
+ */
+export function defineQueue<Payload, Result = unknown, Input = Payload>(
+  client: LockdClient,
+  name: string,
+  o?: QueueOptions<Payload, Input>,
+): Queue<Payload, Result, Input> {
+  let definition: Definition;
+  try {
+    definition = checkedDefinition(client, name, o);
+  } catch (error) {
+    throw atCaller(error, defineQueue);
+  }
+  const { namespace } = definition;
+  const queue: Queue<unknown, unknown, unknown> = {
+    name,
+    namespace,
+    ...producer(definition, client),
+    in: ((target: object, transaction?: unknown) =>
+      producerIn(definition, target, transaction)) as Queue<unknown>["in"],
+    wait: (messageId, call) => client.queues.wait(name, messageId, { ...call, namespace }),
+    work(run, options) {
+      if (typeof run !== "function") throw invalidOption("work(handler, options?) needs a handler");
+      const handler = async (context: ConsumerContext) => {
+        const payload = await receivedPayload(definition, context);
+        // A copy of the context would make a signal for each job.
+        return await run(Object.assign(context, { payload }) as Parameters<typeof run>[0]);
+      };
+      const { signal, ...consumer } = options ?? {};
+      const config = { ...(consumer as object), queue: name, namespace, handler };
+      return startConsumers(client, [config], { signal });
+    },
+  };
+  return queue as Queue<Payload, Result, Input>;
+}
+
+function checkedDefinition(
+  client: LockdClient,
+  queue: string,
+  o: QueueOptions<unknown, unknown> | undefined,
+): Definition {
+  checkClient(client, "defineQueue");
+  if ("~standard" in Object(o)) throw invalidOption("defineQueue: pass the schema as { schema }");
+  checkArguments("defineQueue", signature, [client, queue, o]);
+  normalizeQueue(queue);
+  const { schema, namespace, ...defaults } = o ?? {};
+  if (schema && typeof schema["~standard"]?.validate !== "function") {
+    throw invalidOption("defineQueue: schema must be a Standard Schema, such as one of zod");
+  }
+  for (const option of ["unique", "dedupeKey"]) {
+    if (!Reflect.get(defaults, option)) continue;
+    throw invalidOption(`defineQueue: a default for ${option} would merge all jobs into one`);
+  }
+  return { queue, namespace: namespace ?? client.namespace, schema: schema ?? undefined, defaults };
+}
+
+/** The JSON text of a payload. The schema checks what a worker will read of it. */
+function payloadText({ queue, schema }: Definition, payload: unknown, name = "payload"): string {
+  let text: string | undefined;
+  try {
+    text = JSON.stringify(payload ?? null);
+  } catch (cause) {
+    throw wrongPayload(queue, `${name} has no JSON form: ${reasonOf(cause)}`, cause);
+  }
+  // JSON would make an empty object of a promise that its caller forgot to await.
+  if (text === undefined || payload instanceof Promise) {
+    throw wrongPayload(queue, `${name} has no JSON form`);
+  }
+  if (schema !== undefined) checkedPayload({ queue, schema }, JSON.parse(text), name);
+  return text;
+}
+
+/** @throws PermanentError if the payload is wrong; other errors if it could not be read */
+async function receivedPayload({ queue, schema }: Definition, { message }: ConsumerContext) {
+  try {
+    const value = message.payloadBytes === 0 ? null : await message.payload.json();
+    return schema === undefined ? value : checkedPayload({ queue, schema }, value, "payload");
+  } catch (error) {
+    const isNotJson = error instanceof SyntaxError || error instanceof NotText;
+    const wrong = isNotJson ? wrongPayload(queue, `it is not JSON: ${error.message}`) : error;
+    const isWrong = wrong instanceof LockdConfigError && wrong.code === "invalid_payload";
+    throw isWrong ? new PermanentError(wrong.message) : error;
+  }
+}
+
+/** An option that is undefined keeps its default. */
+function enqueueOptionsOf({ defaults, namespace }: Definition, own: object | undefined): object {
+  if (own && typeof own !== "object") throw invalidOption("a job's options must be an object");
+  const options: Record<string, unknown> = { ...defaults, namespace };
+  for (const [option, value] of Object.entries(own ?? {}))
+    options[option] = value ?? options[option];
+  if (options.namespace !== namespace) throw invalidOption("defineQueue sets a job's namespace");
+  options.contentType = "application/json";
+  return options;
+}
+
+function producer(
+  definition: Definition,
+  target: Pick<QueueClient, "enqueue" | "enqueueMany">,
+): JobProducer<unknown> {
+  const { queue } = definition;
+  return {
+    enqueue: async (payload, o) =>
+      await target.enqueue(
+        queue,
+        payloadText(definition, payload),
+        enqueueOptionsOf(definition, o),
+      ),
+    async enqueueMany(jobs, o) {
+      checkArguments("enqueueMany", [["jobs", "list"]], [jobs]);
+      const messages = jobs.map((job, at) => {
+        if (!("payload" in Object(job))) {
+          throw invalidOption(`enqueueMany: jobs[${at}] must be an object with a payload`);
+        }
+        return { ...job, payload: payloadText(definition, job.payload, `jobs[${at}].payload`) };
+      });
+      return await target.enqueueMany(queue, messages, enqueueOptionsOf(definition, o));
+    },
+  };
+}
+
+/** Anything else is refused: jobs that seem to be in a transaction must not appear at once. */
+function producerIn(definition: Definition, target: object, transaction: unknown) {
+  if ("acquireAll" in Object(target) && transaction === undefined) {
+    return producer(definition, target as QueueClient);
+  }
+  if (!("decider" in Object(target)) || !transaction) {
+    throw invalidOption(
+      "queue.in takes a transaction of lockd, or a database and a transaction of yours; " +
+        "a handler has a tx only with transaction: true or a database",
+    );
+  }
+  const database = target as Database<unknown>;
+  const enqueue = async (payload: unknown, o?: object): Promise<void> => {
+    const text = payloadText(definition, payload);
+    await database.enqueue(transaction, definition.queue, text, enqueueOptionsOf(definition, o));
+  };
+  return { enqueue };
+}
