@@ -4,6 +4,7 @@ import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import { createClient } from "lockd";
 import pg from "pg";
+import { type Order, queuesOf } from "./queues.ts";
 
 const [endpoints = "", connectionString, port] = process.argv.slice(2);
 
@@ -13,14 +14,15 @@ const pool = new pg.Pool({ connectionString });
 pool.on("error", (error) => console.error(`an idle connection broke: ${error.message}`));
 pool.on("connect", (db) => db.on("error", () => {}));
 const shop = await lockd.postgres(pool); // also forwards what a dead program has left
+const { receipts } = queuesOf(lockd);
 
 async function checkOut(order: unknown): Promise<void> {
-  const { id, item } = order as { id: number; item: string };
+  const { id, item } = order as Order;
   const db = await pool.connect();
   try {
     await db.query("BEGIN");
     await db.query("INSERT INTO checkouts (id, item) VALUES ($1, $2)", [id, item]);
-    await shop.enqueue(db, "receipts", `your receipt for order ${id}`);
+    await receipts.in(shop, db).enqueue({ orderId: id });
     await db.query("COMMIT"); // the row and the receipt, or neither; also while lockd is down
     db.release();
   } catch (error) {

@@ -15,11 +15,15 @@ import {
   until,
   untilReachable,
 } from "../support/sandbox.ts";
+import { queuesOf } from "./queues.ts";
 
 const worker = path.join(import.meta.dirname, "worker.ts");
 const checkout = path.join(import.meta.dirname, "checkout.ts");
 const items = ["tea", "coffee", "cocoa"];
-const orders = Array.from({ length: 60 }, (_, id) => ({ id, item: items[id % items.length] }));
+const orders = Array.from({ length: 60 }, (_, id) => ({
+  id,
+  item: items[id % items.length] ?? "",
+}));
 
 await inSandbox(async (directory, use) => {
   const connectionString = await temporaryPostgres(use);
@@ -40,7 +44,7 @@ await inSandbox(async (directory, use) => {
   const endpoints = `http://${address}`;
   const lockd = use(createClient({ endpoints }));
   await untilReachable("the server", () => lockd.describe("sold/tea"));
-  for (const order of orders) await lockd.enqueue("orders", order);
+  await queuesOf(lockd).orders.enqueueMany(orders.map((payload) => ({ payload })));
 
   const start = () => use(new Program(worker, [endpoints, connectionString]));
   for (const stored of [10, 30]) {
