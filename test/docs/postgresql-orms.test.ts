@@ -48,16 +48,17 @@ function programAround(name: string, [setUp, end]: readonly string[]): string {
   const parts = block(`// ${name}\n`).split("\n\n");
   const recipe = parts.pop() ?? "";
   const [open = "const shop = await lockd.postgres(pool);"] = parts;
-  const failing = recipe.replaceAll("7", "8").replace(/shop\.enqueue.*/, "$& throw new Error();");
+  const failing = recipe.replaceAll("7", "8").replace(/receipts\.in.*/, "$& throw new Error();");
   // Without a transaction, Sequelize would commit the statement alone.
   const wrong = name === "Sequelize" ? "undefined" : "db";
-  return `import { openLockd } from "lockd";
+  return `import { defineQueue, openLockd } from "lockd";
     import pg from "pg";
     const connectionString = "postgres://app@localhost/shop";
     ${setUp}
     const lockd = await openLockd({ store: "disk:///tmp/my-app" });
     const pool = new pg.Pool({ connectionString });
     ${open}
+    const receipts = defineQueue<{ id: number }>(lockd, "receipts");
     { ${recipe} }
     try { ${failing} } catch {}
     await shop.enqueue(${wrong} as never, "receipts", "")

@@ -71,9 +71,9 @@ test("from a shell: the order becomes a row and a mail, and nothing waits", asyn
 test("the consumer stores an order, and ends at Ctrl-C", async (context) => {
   const { database, sandbox, recipe } = await newUser(context);
   const program = recipe("From a queue into a table, exactly once");
-  writeFileSync(path.join(sandbox.directory, "worker.mjs"), program);
-  await sandbox.run(["enqueue", "orders", "-d", "cocoa", "--store", sandbox.storeUrl]);
-  const worker = spawn(process.execPath, ["worker.mjs"], {
+  writeFileSync(path.join(sandbox.directory, "worker.mts"), program);
+  await sandbox.run(["enqueue", "orders", '{"item":"cocoa"}', "--store", sandbox.storeUrl]);
+  const worker = spawn(process.execPath, ["worker.mts"], {
     cwd: sandbox.directory,
     env: sandbox.env,
     stdio: "inherit",
