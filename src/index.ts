@@ -110,6 +110,7 @@ const sessionOptions = {
   namespace: "text",
   forUpdateTimeoutMs: "ms",
   drainAware: "flag",
+  errorDetails: "flag",
   logger: "any",
   failureRetries: "number",
   closeTimeoutMs: "ms",

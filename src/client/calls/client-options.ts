@@ -25,6 +25,8 @@ export interface SessionOptions extends CommonOptions {
   forUpdateTimeoutMs?: number | undefined;
   /** When a server drains, abort its sessions' signals and release them. Default: true. */
   drainAware?: boolean | undefined;
+  /** Store the stack and the causes of a failed job's error, beside its message. Default: true. */
+  errorDetails?: boolean | undefined;
   logger?: ClientLogger | undefined;
 }
 
@@ -76,6 +78,7 @@ export function resolveSessionOptions(
     forUpdateTimeoutMs: timeLimit(options, "forUpdateTimeoutMs") ?? forUpdateTimeoutMsDefault,
     namespace: checkedNamespace(options.namespace ?? "default"),
     drainAware: options.drainAware ?? true,
+    errorDetails: options.errorDetails ?? true,
     logger: options.logger ?? silentLogger,
   };
 }

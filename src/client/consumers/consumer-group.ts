@@ -83,8 +83,10 @@ function startGroup(
   signal?.addEventListener("abort", halt, { once: true });
   // The first consumer that gives up stops the others, and `done` rejects with its error.
   let first: { readonly error: unknown } | undefined;
+  const start = new Error("the consumers were started");
+  Error.captureStackTrace(start, startConsumers);
   const running = consumers.map((consumer) =>
-    consumer.run().catch((error: unknown) => {
+    consumer.run(start).catch((error: unknown) => {
       if (first === undefined) warnOfEnd(inside, consumer.name, error);
       first ??= { error };
       signals.stop(error);

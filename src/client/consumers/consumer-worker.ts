@@ -74,6 +74,8 @@ export class ConsumerWorker {
   #subscription: AsyncGenerator<Message> | undefined;
   /** The message that is being handled or settled. */
   #inHand: Message | undefined;
+  /** An error whose stack says where the program has started this consumer. */
+  #start: Error | undefined;
   /** Subscriptions so far. */
   #attempt = 0;
   /** The message whose failure has ended the subscription, until that is reported. */
@@ -102,7 +104,8 @@ export class ConsumerWorker {
   }
 
   /** Resolves once stopped. @throws the error that made the worker give up */
-  run(): Promise<void> {
+  run(start: Error): Promise<void> {
+    this.#start = start;
     const { ending } = this.#signals;
     ending.addEventListener("abort", () => this.#unsubscribe());
     const consumer = new Consumer({
@@ -238,6 +241,7 @@ export class ConsumerWorker {
       abandonsAtStop: true,
       txSignal: tx?.signal,
     };
+    message.consumerStart = this.#start;
     const retryDelay = useRetryDelay(message, this.#config);
     const reporter = new ProgressReporter(client, message);
     const handled = await handleMessage(client, message, limits, (signal) =>

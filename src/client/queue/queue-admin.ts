@@ -73,7 +73,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
 
     async nack(ids, o) {
       const { delayMs, error, intent } = callOptions(o);
-      const send = failureSender({ error });
+      const send = failureSender({ error }, client.options.errorDetails);
       const delaySeconds = secondsOf("delayMs", delayMs);
       const request = { ...messageOf(client, ids), delaySeconds, exact: true, intent };
       const call = transportOptions(client, o);

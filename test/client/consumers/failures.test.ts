@@ -1,10 +1,12 @@
 /** What a consumer does with a failed job, and with a message that its handler never saw. */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { thrownAt } from "../../../src/api/error-lines.ts";
+import { causeText } from "../../../src/api/last-error.ts";
 import type {
   ConsumerConfig,
   ConsumerFailure,
 } from "../../../src/client/consumers/consumer-types.ts";
-import { PermanentError, startConsumers } from "../../../src/index.ts";
+import { openLockd, PermanentError, startConsumers } from "../../../src/index.ts";
 import { databaseFixture } from "../../features/sql/client/fixture.ts";
 import { all, queueFixture } from "../queue/queue-fixture.ts";
 
@@ -49,6 +51,27 @@ describe.each([{}, { settle: "manual" }, { withState: true }, { database: true }
     );
   });
 
+  test("a dead letter has the cause, and the place where the error was made", async () => {
+    const error = new TypeError("fetch failed", { cause: new Error("certificate has expired") });
+    const { letters } = await failing(error, { ...kind, retryDelayMs: 0 });
+    expect(causeText(letters[0]?.lastError)).toBe("fetch failed: certificate has expired");
+    expect(thrownAt(letters[0]?.lastError)).toMatch(/failures\.test\.ts:\d+$/);
+  });
+
+  test("an error without frames leads to the start of its consumer", async () => {
+    const error = Object.assign(new Error("fetch failed"), { stack: "Error: fetch failed" });
+    const { letters } = await failing(error, { ...kind, retryDelayMs: 0 });
+    expect(thrownAt(letters[0]?.lastError)).toMatch(/failures\.test\.ts:\d+$/);
+  });
+
+  test("a value that throws at every touch is a failure like any other", async () => {
+    processWarnings();
+    const { proxy, revoke } = Proxy.revocable({}, {});
+    revoke();
+    const { letters } = await failing(proxy, { ...kind, retryDelayMs: 0, onError: undefined });
+    expect(letters).toMatchObject([{ failureAttempts: 3 }]);
+  });
+
   test("a PermanentError makes a dead letter at once", async () => {
     const error = new PermanentError("550");
     const { starts, events, letters } = await failing(error, { ...kind, retryDelayMs: 0 });
@@ -77,6 +100,22 @@ test("a PermanentError works in a handler of subscribe, and in a nack", async ()
   );
   await (await client.dequeue("q", { owner: "w" }))?.nack({ error });
   expect(await all(client.queues.deadLetters("q"))).toHaveLength(2);
+});
+
+test("both kinds of nack store the details of an error, unless the client omits them", async () => {
+  const error = new Error("no", { cause: "why" });
+  for (const errorDetails of [true, false]) {
+    await using client = await openLockd({ store: "mem://", errorDetails });
+    await client.enqueueMany("q", [{ payload: "1" }, { payload: "2" }]);
+    const first = await client.dequeue("q", { owner: "w" });
+    const second = await client.dequeue("q", { owner: "w" });
+    await first?.nack({ error });
+    if (second) await client.queues.nack(second, { error, delayMs: 60_000 });
+    for (const { messageId = "" } of [{ ...first }, { ...second }]) {
+      const { lastError } = await client.queues.show("q", messageId);
+      expect(causeText(lastError)).toBe(errorDetails ? "no: why" : "no");
+    }
+  }
 });
 
 test("retryDelayMs may be a number, and applies to a nack without a delay", async () => {
@@ -118,6 +157,12 @@ test("without onError, only the first failure on a queue gives a warning", async
   const { messageId, starts } = await failing(new Error("a\n\u001b[2J"), config);
   expect(starts).toHaveLength(3);
   expect(warnings()).toEqual([`message ${messageId} of queue default/q failed: a\\n\\u001b[2J`]);
+});
+
+test("the warning names the cause, without a password", async () => {
+  const warnings = processWarnings();
+  await failing(new Error("no mail", { cause: "smtp://a:b@c is down" }), { onError: undefined });
+  expect(warnings()).toEqual([expect.stringMatching(/failed: no mail: smtp:..\*{3}@c is down$/)]);
 });
 
 test("a stop counts the delivery that a handler saw, and not the prefetched ones", async () => {
