@@ -48,14 +48,17 @@ test("a handler's value is the result; large ones are acked outside the batches"
   await expect(client.queues.show("q", ids[1] ?? "")).rejects.toThrow("message_not_found");
 });
 
-test("a result that cannot be stored is dropped with a warning, and the job is done", async () => {
+test("a result that cannot be stored is dropped, and worker and waiter warn", async () => {
   const { run, results, warnings } = await keeping();
   const circular: unknown[] = [];
   circular.push(circular);
   const throwing = { toJSON: () => Promise.reject.call(undefined) };
   const ids = await run([circular, 1n, throwing, () => {}, "é".repeat(40_000)]);
+  const containing = (text: string) =>
+    ids.map((id) => expect.stringContaining(`${id} of q ${text}`));
+  expect(warnings.splice(0)).toEqual(containing("is dropped: it "));
   expect(await results(ids)).toEqual(ids.map(() => undefined));
-  expect(warnings).toEqual(ids.map((id) => expect.stringContaining(`${id} of q is dropped`)));
+  expect(warnings).toEqual(containing("is done, but its result was dropped: it "));
 });
 
 test("on a full disk, each way to give a result warns once that it is dropped", async () => {
@@ -74,9 +77,10 @@ test("on a full disk, each way to give a result warns once that it is dropped", 
   await using _group = startConsumers(client, [{ queue: "q", workers: 2, handler: () => 1 }]);
   await advanceUntil(fixture, () => warnings.length >= ids.length);
   expect(requests("ackMany")).not.toEqual([]);
-  expect(await results(ids)).toEqual(ids.map(() => undefined));
   const expected = ids.map((id) => expect.stringMatching(`${id} of q is dropped: .* no room`));
-  expect(warnings.toSorted()).toEqual(expected);
+  expect(warnings.splice(0).toSorted()).toEqual(expected);
+  expect(await results(ids)).toEqual(ids.map(() => undefined));
+  expect(warnings).toEqual(ids.map(() => expect.stringMatching(/was dropped: disk full$/)));
 });
 
 test("purgeMessages with finished deletes outcomes, and no message", async () => {

@@ -109,17 +109,3 @@ test("a message that was dequeued reports by its own extension, or by its ids", 
   await client.queues.extend(message, { progress: [1] });
   expect(await all(client.queues.peek("q"))).toMatchObject([{ progress: [1] }]);
 });
-
-test("a waiter is warned that the result was dropped", async () => {
-  const warnings: unknown[] = [];
-  const { client, clock } = queueFixture({
-    logger: { debug() {}, warn: (_event, fields) => warnings.push(fields?.message) },
-  });
-  await client.queues.setKeep("q", 60_000);
-  const { messageId } = await client.enqueue("q", "job");
-  const group = startConsumers(client, [{ queue: "q", handler: () => 1n }]);
-  onTestFinished(() => group.stop());
-  await clock.advance(0);
-  expect(await client.queues.wait("q", messageId)).toBeUndefined();
-  expect(warnings.at(-1)).toMatch(/is done, but its result was dropped: it is not JSON: .*BigInt/);
-});
