@@ -81,12 +81,18 @@ const grpc = "src/features/telemetry/platform/otlp-grpc.ts";
 /** Bundled by itself with its SDK. It loads the library's file, so no other command grows. */
 const mcp = "src/features/mcp/mcp-server.ts";
 
+/** What `store: "default"` needs of the command line, with the YAML parser. */
+const defaultStore = "src/default-store/default-store.ts";
+
+/** Those of `separate` that are also built as ES modules, for the library. */
+const separateModules = [...sdks, defaultStore];
+
 /**
  * What is bundled by itself. A source file in this list gets its own copy of what it imports from
  * `src`, so it must share no class or state with the rest.
  */
 const separate = [
-  ...sdks,
+  ...separateModules,
   "src/features/telemetry/platform/otlp-tracing.ts",
   "@peculiar/x509",
   "croner",
@@ -182,15 +188,15 @@ const programs = {
 
 /** The library and the threads. A user's bundler needs the SDKs as ES modules too. */
 async function modules(): Promise<Metafile[]> {
-  const ofSdks = await bundle({ ...asModule, ...entryPointsOf(sdks) });
+  const ofSeparate = await bundle({ ...asModule, ...entryPointsOf(separateModules) });
   const imports = new Map([["better-sqlite3", { file: "better-sqlite3", names: ["default"] }]]);
-  for (const sdk of sdks) {
-    const names = ofSdks.outputs[`dist/${outputOf(sdk)}.js`]?.exports ?? [];
-    imports.set(sdk, { file: `./${outputOf(sdk)}.js`, names });
+  for (const entry of separateModules) {
+    const names = ofSeparate.outputs[`dist/${outputOf(entry)}.js`]?.exports ?? [];
+    imports.set(entry, { file: `./${outputOf(entry)}.js`, names });
   }
   const plugins = [loadedWhenUsed(imports)];
   return [
-    ofSdks,
+    ofSeparate,
     await bundle({ ...asModule, entryPoints: programs, plugins }),
     await bundle({ ...asModule, ...readable, entryPoints: { index: "src/index.ts" }, plugins }),
   ];

@@ -11,6 +11,7 @@ import { LockdConfigError, LockdError } from "./api/errors.ts";
 import type { Transport } from "./api/lockd.ts";
 import { checkOptions, invalidOption, isObject } from "./client/arguments/argument-checks.ts";
 import { atCaller } from "./client/arguments/checked-calls.ts";
+import { withoutNulls } from "./client/arguments/copies.ts";
 import type { DrainListener } from "./client/calls/client-base.ts";
 import { type SessionOptions, warnProgram } from "./client/calls/client-options.ts";
 import type { OptionKinds } from "./client/calls/signatures.ts";
@@ -19,6 +20,7 @@ import { parseEndpoints } from "./client/transports/http/endpoints.ts";
 import { HttpLockd } from "./client/transports/http/http-lockd.ts";
 import { withAllCalls } from "./client/transports/own-transport.ts";
 import type { ClientOptions, LockdClient } from "./client/types.ts";
+import type { DefaultStore } from "./default-store/default-store.ts";
 import { activeTraceContext } from "./platform/trace-context.ts";
 import type { BlobSettings } from "./ports/blob-settings.ts";
 import { expandPath } from "./security/bundle-file.ts";
@@ -148,7 +150,7 @@ export function createClient(options: ClientOptions): Lockd {
     }
     const isStrict = (options.endpoints ?? options.transport) === undefined;
     checkOptions("createClient", clientOptions, options, { isStrict });
-    return remoteClient(options);
+    return remoteClient(withoutNulls(options));
   } catch (error) {
     throw atCaller(error, createClient);
   }
@@ -197,8 +199,10 @@ export { createClient as connect };
 export interface OpenOptions extends SessionOptions, BundleOptions {
   /**
    * Store URL: `disk:///var/lib/lockd`, a shared one such as `aws://bucket/prefix` or
-   * `postgres://user@host/database`, or `mem://` for
-   * one that ends with the process.
+   * `postgres://user@host/database`, or `mem://` for one that ends with the process.
+   *
+   * `"default"` is the store that commands use in this environment, with their namespace, storage
+   * key and other settings unless these options name them. If commands use a server, it is refused.
    */
   store: string;
   /** How to reach a bucket. Credentials come from the environment, or from `env` in here. */
@@ -246,33 +250,55 @@ export async function openLockd(options: OpenOptions): Promise<Lockd> {
     if (isObject(options)) checkOptions("openLockd", openOptions, options, { isStrict });
     if (typeof options?.store !== "string") {
       throw invalidOption(
-        'openLockd takes { store: "disk:///path" }; for servers, use createClient',
+        'openLockd takes { store: "disk:///path" } or { store: "default" }, the store of ' +
+          "commands; for servers, use createClient",
       );
     }
-    return await localClient(options);
+    const given = withoutNulls(options, openOptions);
+    if (given.store !== "default") return await localClient(given);
+    const found = await (await import("./default-store/default-store.ts")).defaultStore();
+    if (found.warning) warnProgram(given.logger, "client.default_store", found.warning);
+    const { namespace = found.namespace } = given;
+    return await localClient({ ...given, store: found.store, namespace }, found);
   } catch (error) {
     throw atCaller(error, openLockd);
   }
 }
 
-async function localClient(options: OpenOptions): Promise<Lockd> {
-  const { LocalLockd } = await import("./embedded/local-lockd.ts");
-  const { store, jsonBytesMax, defaultTtlMs, maxTtlMs, blobs, clientBundle, ...rest } = options;
+/** How to open the store and reach its owner. The options win over the `defaults` of commands. */
+async function storeAccess(options: OpenOptions, isLog: boolean, defaults?: DefaultStore) {
+  const { blobs, clientBundle, storageKeyPath } = options;
+  const ofLog = isLog ? await defaults?.logAccess() : undefined;
   // A copy, because `process.env` cannot be handed to a thread.
-  const log = { settings: { ...blobs, env: blobs?.env && { ...blobs.env } } };
+  const env = blobs?.env ? { ...blobs.env } : ofLog?.blobs.env;
+  const named = Object.entries(withoutNulls(blobs ?? {})).filter(([, one]) => one !== undefined);
+  const log = { settings: { ...ofLog?.blobs, ...Object.fromEntries(named), env } };
   const access = {
     credentials: withServerName(
-      clientBundle && namedCredentials(clientBundle),
+      clientBundle ? namedCredentials(clientBundle) : ofLog?.credentials,
       clientBundle?.serverName ?? options.serverName,
       { option: "serverName", urls: [] },
     ),
-    bundleAdvice: "an owner with mutual TLS needs the option clientBundle",
+    bundleAdvice: ofLog?.bundleAdvice ?? "an owner with mutual TLS needs the option clientBundle",
   };
-  const encryption = {
-    keyFile: options.storageKeyPath && expandPath(options.storageKeyPath, process.env),
+  const ownKeys = {
+    keyFile: storageKeyPath && expandPath(storageKeyPath, process.env),
     bundle: namedBundleText(options),
     defaultBundle: `${process.env.LOCKD_CONFIG_DIR || "~/.lockd"}/server.pem`,
   };
+  const namesKey = ownKeys.keyFile || ownKeys.bundle;
+  return { log, access, encryption: namesKey ? ownKeys : (defaults?.encryption ?? ownKeys) };
+}
+
+async function localClient(options: OpenOptions, defaults?: DefaultStore): Promise<Lockd> {
+  const { LocalLockd } = await import("./embedded/local-lockd.ts");
+  const { store, jsonBytesMax, defaultTtlMs, maxTtlMs, blobs, clientBundle, ...rest } = options;
+  // The thread that extends messages cannot reach a store in this thread's memory.
+  const isInMemory = store.trim().toLowerCase().startsWith("mem:");
+  if (!isInMemory) needNativeNode();
+  const { locationOf } = await import("./storage/store-location.ts");
+  const mayFailOver = (await locationOf(store)).kind === "log";
+  const { log, access, encryption } = await storeAccess(options, mayFailOver, defaults);
   const seconds = (ms: number | undefined) =>
     ms === undefined ? undefined : Math.ceil(ms / 1_000);
   let local: InstanceType<typeof LocalLockd> | undefined;
@@ -285,7 +311,7 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
       jsonBytesMax,
       clock,
       defaultTtlSeconds: seconds(defaultTtlMs),
-      maxTtlSeconds: seconds(maxTtlMs),
+      maxTtlSeconds: seconds(maxTtlMs) ?? defaults?.maxTtlSeconds,
       owner: {
         ...access,
         closeTimeoutMs,
@@ -297,12 +323,7 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
     });
     return local;
   };
-  // The thread that extends messages cannot reach a store in this thread's memory.
-  const isInMemory = store.trim().toLowerCase().startsWith("mem:");
-  if (!isInMemory) needNativeNode();
   const extending = { kind: "local" as const, store, encryption, log, owner: access };
-  const { locationOf } = await import("./storage/store-location.ts");
-  const mayFailOver = (await locationOf(store)).kind === "log";
   const info = { ...rest, place: () => ({ store, env: log.settings.env }), mayFailOver };
   const client = clientOver(open, info, isInMemory ? undefined : extending);
   try {

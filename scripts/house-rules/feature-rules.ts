@@ -20,7 +20,7 @@ export const composingFiles: readonly string[] = [
 ];
 
 /** The folders that are built on core and features alike. */
-const programs = ["commands", "tui", "runner", "conformance", "testing"];
+const programs = ["commands", "tui", "runner", "default-store", "conformance", "testing"];
 
 function featureOf(file: string): string | undefined {
   return /^src\/features\/([^/]+)\//.exec(file)?.[1];
