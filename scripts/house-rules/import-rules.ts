@@ -63,9 +63,18 @@ const orders: readonly (readonly string[])[] = [
   ["transactions", "queues", "keys", "records"].map((folder) => `engine/${folder}`),
   ["commit", "consensus", "membership"].map((folder) => `engine/${folder}`),
   // Consumers hand the whole client to their handlers, so they stand above the files that make it.
-  ["consumers", "*", "txn", "queue", "leases", "transports", "retry", "calls", "arguments"].map(
-    (folder) => `client/${folder}`,
-  ),
+  [
+    "jobs",
+    "consumers",
+    "*",
+    "txn",
+    "queue",
+    "leases",
+    "transports",
+    "retry",
+    "calls",
+    "arguments",
+  ].map((folder) => `client/${folder}`),
 ];
 
 /** The path that a feature's file would have in the core. */
