@@ -1,8 +1,7 @@
 /** The transactions of one worker of a consumer: one for each message. */
-import { LeaseLostError } from "../../api/errors.ts";
+import { ForbiddenError } from "../../api/errors.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import type { Message } from "../queue/message.ts";
-import { meansMessageLost } from "../queue/message-fields.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { SubscribeOptions } from "../queue/queue-types.ts";
 import { RunningTransaction, type RunOptions, runOptions } from "../txn/running-transaction.ts";
@@ -21,6 +20,9 @@ export abstract class MessageTransactions<Tx extends RunningTransaction>
   }
 
   protected abstract begin(options: RunOptions, signal: AbortSignal): Tx | Promise<Tx>;
+
+  /** Whether an error of the checks before the commit counts against the message. */
+  protected abstract isFailure(error: unknown): boolean;
 
   protected abstract commit(tx: Tx, message: Message): Promise<void>;
 
@@ -65,8 +67,7 @@ export abstract class MessageTransactions<Tx extends RunningTransaction>
     });
     // Until the decision, a nack can still count the failure and delay the next delivery.
     await tx.checkCommit().catch(async (error: unknown) => {
-      const isLost = error instanceof LeaseLostError || meansMessageLost(error);
-      await this.giveBack(tx, message, { failed: !isLost, error });
+      await this.giveBack(tx, message, { failed: this.isFailure(error), error });
       throw error;
     });
     await this.commit(tx, message);
@@ -84,13 +85,20 @@ export class StoreMessages extends MessageTransactions<RunningTransaction> {
     return new RunningTransaction(this.client, options);
   }
 
+  /** A lost key counts too: a handler that blocks the event loop would lose it each time. */
+  protected override isFailure(): boolean {
+    return true;
+  }
+
   protected override async commit(tx: RunningTransaction, message: Message): Promise<void> {
     try {
       await tx.commit();
     } catch (error) {
-      // After a refusal the message is still ours, and the next commit would be refused too.
-      const isUndecided = !(error as { outcomeUnknown?: boolean }).outcomeUnknown;
-      if (isUndecided) await this.giveBack(tx, message, { failed: true, error }).catch(() => {});
+      if ((error as { outcomeUnknown?: boolean }).outcomeUnknown) throw error;
+      // After a refusal the message is still ours. A missing right would fail every message, so
+      // it ends the consumer instead.
+      this.mustPause = error instanceof ForbiddenError;
+      await this.giveBack(tx, message, { failed: !this.mustPause, error }).catch(() => {});
       throw error;
     }
   }

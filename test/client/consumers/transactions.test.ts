@@ -104,6 +104,27 @@ test("a commit that is refused counts as a failure, and the worker goes on", asy
   expect([starts, await effects()]).toEqual([[0, 2], once]);
 });
 
+test("a missing right at the commit ends the group, and counts no failure", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const { client, clock, group, effects, job } = await running(() => {});
+  const { transactions } = internalsOf(client, "test").lockd;
+  vi.spyOn(transactions, "decide").mockRejectedValue(failure("namespace_forbidden", "no"));
+  await clock.advance(1_000);
+  await expect(group.done).rejects.toMatchObject({ status: 403 });
+  expect([await effects(), await job()]).toMatchObject([none, { attempts: 1, failureAttempts: 0 }]);
+});
+
+test("a handler that keeps losing a key fails, and its error is stored", async () => {
+  const { clock, effects, job, starts } = await running(async ({ tx }) => {
+    await tx.acquire({ key: "short", ttlMs: 2_000 });
+    clock.work(5_000);
+  });
+  await clock.advance(600_000);
+  expect([starts.length, await effects()]).toEqual([3, none]);
+  expect(await job()).toMatchObject({ lastError: { previous: { code: "lease_expired" } } });
+});
+
 test("the reason for a dropped result commits too", async () => {
   vi.spyOn(process, "emitWarning").mockImplementationOnce(() => {});
   const { clock, job } = await running(() => 1n);

@@ -1,7 +1,8 @@
 /** The transactions of one worker of a consumer with a database: one for each message. */
-import { LockdConfigError } from "../../../api/errors.ts";
+import { LeaseLostError, LockdConfigError } from "../../../api/errors.ts";
 import { MessageTransactions } from "../../../client/consumers/message-transactions.ts";
 import type { Message } from "../../../client/queue/message.ts";
+import { meansMessageLost } from "../../../client/queue/message-fields.ts";
 import type { RunOptions } from "../../../client/txn/running-transaction.ts";
 import type { HandlerFailure } from "../../../client/txn/txn-ports.ts";
 import { untilAborted } from "../../../platform/pause.ts";
@@ -25,6 +26,10 @@ export class DatabaseMessages<Handle> extends MessageTransactions<
     if (this.mustPause) await untilAborted(this.#database.recovery.probe(), signal);
     this.mustPause = false;
     return new RunningDatabaseTransaction(this.#database, options);
+  }
+
+  protected override isFailure(error: unknown): boolean {
+    return !(error instanceof LeaseLostError || meansMessageLost(error));
   }
 
   protected override async commit(tx: RunningDatabaseTransaction<Handle>): Promise<void> {
