@@ -94,6 +94,8 @@ test("a retry reaches a consumer that waits in another process", async () => {
   const { clock, engine, start } = setUp(false);
   await put(engine);
   await nackAll(engine, { delaySeconds: 3_600 });
+  // Within one millisecond, the ids of two processes do not say which came first.
+  await clock.advance(1);
   const waiting = engine.queues.dequeue({ queue, owner: "w", waitSeconds: 30 });
   await settled();
   await start().queues.retry({ queue, all: true });
