@@ -97,6 +97,15 @@ test("null is no option of a consumer", async () => {
   expect(await lockd.dequeue("q", { owner: "w", waitMs: "none" })).toBeNull();
 });
 
+test("null is the result of an ack", async () => {
+  const lockd = await open();
+  await lockd.queues.setKeep("q", 60_000);
+  const { messageId } = await lockd.enqueue("q", "x");
+  const message = await lockd.dequeue("q", { owner: "w" });
+  await message?.ack({ result: null });
+  expect(await lockd.queues.wait("q", messageId)).toBeNull();
+});
+
 test("null is no member of a request", async () => {
   const lockd = await open();
   expect(await lockd.txn.list(nulls("inDoubt limit cursor state"))).toBeDefined();

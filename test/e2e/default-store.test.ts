@@ -16,8 +16,10 @@ function newSandbox(config?: string): Sandbox {
   return sandbox;
 }
 
-/** A program that saves the key `k`. It prints its error, and the files that it has loaded. */
-function program(options: object = {}, build = "index.js"): string[] {
+const saveKey = 'await lockd.modify("k", () => 1);';
+
+/** A program that does `work`. It prints its error, and the files that it has loaded. */
+function program(options: object = {}, build = "index.js", work = saveKey): string[] {
   const file = path.join(import.meta.dirname, "../../dist", build);
   const script = `
     import { registerHooks } from "node:module";
@@ -25,7 +27,7 @@ function program(options: object = {}, build = "index.js"): string[] {
     const library = await import(${JSON.stringify(file)});
     try {
       const lockd = await library.openLockd(${JSON.stringify({ store: "default", ...options })});
-      await lockd.modify("k", () => 1);
+      ${work}
       await lockd.close();
     } catch (error) {
       console.error(error instanceof library.LockdConfigError, error.code, error.message);
@@ -65,6 +67,19 @@ test("the context gives store and namespace, unless the program names a namespac
   expect([await listed(sandbox), await listed(sandbox, "-n", "own")]).toEqual(["k\n", ""]);
   await sandbox.runProgram(program({ namespace: "own" }));
   expect(await listed(sandbox, "-n", "own")).toBe("k\n");
+});
+
+test.each([
+  [{}, 7_000],
+  [{ maxTtlMs: 20_000 }, 20_000],
+])("max-ttl of the config file limits a lease, unless %j names a limit", async (options, ms) => {
+  const work = `
+    await lockd.enqueue("q", "job");
+    const message = await lockd.dequeue("q", { owner: "w", visibilityMs: 60_000 });
+    console.log("leased for %d ms", message.visibilityMs);`;
+  const sandbox = newSandbox("max-ttl: 7s\n");
+  const { stdout } = await sandbox.runProgram(program(options, "index.js", work));
+  expect(stdout).toContain(`leased for ${ms} ms`);
 });
 
 test("a child of lockd run gets its store, although a server is configured", async () => {

@@ -103,6 +103,21 @@ test("a retry reaches a consumer that waits in another process", async () => {
   expect(await waiting).toMatchObject([{ attempts: 2 }]);
 });
 
+test("a retry of all leaves a message with the consumer that has just taken it", async () => {
+  const { clock, store, engine, start } = setUp(false);
+  const messageId = await put(engine);
+  await nackAll(engine, minute);
+  await clock.advance(1);
+  const rival = async () => {
+    const { queues } = start();
+    await queues.retry({ queue, messageId });
+    await queues.dequeue({ queue, owner: "w", waitSeconds: -1 });
+  };
+  store.scripts.push({ kind: "after", rival });
+  expect(await engine.queues.retry({ queue, all: true })).toMatchObject({ retried: 0 });
+  expect(await counts(start())).toMatchObject({ inFlight: 1, ready: 0 });
+});
+
 test("the next occurrence of a schedule keeps its time", async () => {
   const { engine } = setUp(true);
   const added = await engine.schedules.add({ name: "daily", cron: "@daily", queue });
