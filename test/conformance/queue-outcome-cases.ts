@@ -104,6 +104,21 @@ export function outcomeCases(fixture: LockdFixture): void {
     expect(await shown()).toBeUndefined();
   });
 
+  test("reports need no etag, and leave the holder's valid until it extends", async () => {
+    const { q, queues } = await keeping(fixture);
+    await q.put();
+    const ids = identityOf(await q.take());
+    const report = (progress: number) => queues.extend({ ...ids, metaEtag: "none", progress });
+    const reported = await Promise.all([1, 2, 3].map(report));
+    expect(reported.map(({ metaEtag }) => metaEtag)).toEqual(reported.map(() => ids.metaEtag));
+    const shortening = queues.extend({ ...ids, metaEtag: "none", progress: 4, extendBySeconds: 1 });
+    await expect(shortening).rejects.toMatchObject({ currentEtag: ids.metaEtag });
+    const { metaEtag } = await queues.extend(ids);
+    await report(5);
+    expect(await refusal(queues.nack(ids))).toBe("cas_mismatch");
+    await queues.nack({ ...ids, metaEtag });
+  });
+
   test("a purge of outcomes leaves messages, dead letters and other queues", async () => {
     const { q, queue, queues, finished } = await keeping(fixture);
     const neighbour = `${queue}2`;

@@ -247,8 +247,7 @@ export class ConsumerWorker {
     const handled = await handleMessage(client, message, limits, (signal) =>
       this.#run(message, signal, reporter),
     );
-    // An extension must not arrive after a commit.
-    if (reporter.end()) await message.idle();
+    reporter.end();
     let failure = handled.kind === "done" ? undefined : { error: handled.error };
     const failed = handled.kind !== "stopped" && !stopped.aborted;
     let next: Message | undefined;

@@ -1,9 +1,10 @@
 /** The progress of a running job, on its way from the handler to an extension of the lease. */
-import { progressBytesMax, storableJson } from "../../api/job-outcomes.ts";
+import { oldServerReason, progressBytesMax, storableJson } from "../../api/job-outcomes.ts";
 import type { JsonText } from "../../api/json-text.ts";
-import type { Delivery } from "../../api/queues.ts";
+import type { Delivery, MessageAddress } from "../../api/queues.ts";
+import { transportOptions } from "../calls/call-options.ts";
 import { type ClientLogger, warnProgram } from "../calls/client-options.ts";
-import { extendMsMax } from "./message-fields.ts";
+import { extendMsMax, isStaleEtag, meansMessageLost } from "./message-fields.ts";
 import type { MessageHost } from "./message-parts.ts";
 
 /** Milliseconds between two reports of a job at least, because each is a durable write. */
@@ -36,23 +37,25 @@ export function checkedProgress(
 }
 
 interface RunningJob extends Job {
-  readonly visibilityMs: number;
-  extendNow(o: { timeoutMs: number }, stored: { progress: JsonText }): Promise<unknown>;
+  readonly settled: boolean;
+  readonly endpoint: string;
+  readonly correlationId?: string;
+  address(): MessageAddress;
 }
 
 /**
- * Sends the first value at once, and after that the latest one once a second. The message's
- * extender keeps running meanwhile, because the handler may block the event loop after a report.
+ * Sends the first value at once, and after that the latest one once a second. The reports go beside
+ * the message's other calls, so that they hold up neither an extension nor the ack.
  */
 export class ProgressReporter {
-  readonly #host: Pick<MessageHost, "options">;
+  readonly #host: MessageHost;
   readonly #job: RunningJob;
   #unsent: JsonText | undefined;
   #mode: "idle" | "sending" | "ended" = "idle";
   #pausedUntilMs = Number.NEGATIVE_INFINITY;
   #timer: { cancel(): void } | undefined;
 
-  constructor(host: Pick<MessageHost, "options">, job: RunningJob) {
+  constructor(host: MessageHost, job: RunningJob) {
     this.#host = host;
     this.#job = job;
   }
@@ -60,32 +63,37 @@ export class ProgressReporter {
   report(value: unknown): void {
     this.#unsent = checkedProgress(this.#host, this.#job, value) ?? this.#unsent;
     // A handler that only awaits promises lets no timer fire.
-    if (this.#host.options.clock.monotonicMs() >= this.#pausedUntilMs) this.#send();
+    if (this.#host.options.clock.monotonicMs() >= this.#pausedUntilMs) void this.#send();
   }
 
-  /** Sends no more. @returns true if a report is still on its way */
-  end(): boolean {
-    const isSending = this.#mode === "sending";
+  end(): void {
     this.#mode = "ended";
     this.#timer?.cancel();
-    return isSending;
   }
 
-  #send(): void {
+  async #send(): Promise<void> {
+    const host = this.#host;
+    const job = this.#job;
     const progress = this.#unsent;
-    if (this.#mode !== "idle" || progress === undefined) return;
+    if (this.#mode !== "idle" || progress === undefined || job.settled) return;
     this.#mode = "sending";
     this.#unsent = undefined;
     this.#timer?.cancel();
-    // A call that hangs must not hold up the next extension, or the ack, until the lease is over.
-    const timeoutMs = Math.ceil(Math.min(extendMsMax, this.#job.visibilityMs / 4));
-    void this.#job
-      .extendNow({ timeoutMs }, { progress })
-      .catch(() => {
-        // The extender reports a lost lease. After an outage, the value is sent again.
-        this.#unsent ??= progress;
-      })
-      .then(() => this.#pause());
+    try {
+      // A report needs no etag. Without one, an older server refuses the plain extension that takes
+      // the report's place, which would make the extender's etag stale.
+      const request = { ...job.address(), metaEtag: "none", progress };
+      const options = { timeoutMs: extendMsMax, correlationId: job.correlationId };
+      const call = { ...transportOptions(host, options), preferEndpoint: job.endpoint };
+      const { droppedProgress } = await host.lockd.queues.extend(request, call);
+      if (droppedProgress !== undefined) warnOfDroppedProgress(host, job, droppedProgress);
+    } catch (error) {
+      // The extender reports a lost lease. After an outage, the value is sent again.
+      if (isStaleEtag(error)) warnOfDroppedProgress(host, job, oldServerReason);
+      if (isStaleEtag(error) || meansMessageLost(error)) this.end();
+      this.#unsent ??= progress;
+    }
+    this.#pause();
   }
 
   #pause(): void {
@@ -93,6 +101,6 @@ export class ProgressReporter {
     const { clock } = this.#host.options;
     this.#mode = "idle";
     this.#pausedUntilMs = clock.monotonicMs() + pauseMs;
-    this.#timer = clock.schedule(pauseMs, () => this.#send());
+    this.#timer = clock.schedule(pauseMs, () => void this.#send());
   }
 }

@@ -90,6 +90,8 @@ interface Header {
   x?: string;
   /** the lease's progress; releases up to 0.4.0 ignore it */
   z?: string;
+  /** the holder's etag; releases up to 0.4.0 ignore it */
+  h?: string;
 }
 
 /**
@@ -146,6 +148,7 @@ function rareText(message: Message): string {
   if (lease?.result !== undefined) text += `,"v":${JSON.stringify(lease.result)}`;
   if (lease?.droppedResult !== undefined) text += `,"x":${JSON.stringify(lease.droppedResult)}`;
   if (lease?.progress !== undefined) text += `,"z":${JSON.stringify(lease.progress)}`;
+  if (lease?.holderEtag !== undefined) text += `,"h":"${lease.holderEtag}"`;
   return text;
 }
 
@@ -300,17 +303,18 @@ function payloadOf([size, contentType, object]: Header["p"], inline: Buffer): Pa
 }
 
 function leaseOf(fields: NonNullable<Header["l"]>, header: Header): MessageLease {
-  const { b, v: result, x: droppedResult, z: progress } = header;
+  const { b, v: result, x: droppedResult, z: progress, h: holderEtag } = header;
   const [id, owner, txnId, explicit, fencingToken] = fields;
   const before = b && { dueMs: b.t, lastError: lastErrorIn(b.e) };
   const lease = { id, owner, txnId, explicit: explicit === 1, fencingToken };
-  if ((before ?? result ?? droppedResult ?? progress) === undefined) return lease;
+  if ((before ?? result ?? droppedResult ?? progress ?? holderEtag) === undefined) return lease;
   return {
     ...lease,
     ...(before && { before }),
     ...(result && { result }),
     ...(droppedResult && { droppedResult }),
     ...(progress && { progress }),
+    ...(holderEtag && { holderEtag }),
   };
 }
 

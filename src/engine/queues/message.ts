@@ -50,6 +50,8 @@ export interface MessageLease extends Omit<Lease, "acquiredAtMs" | keyof LeaseEn
   readonly droppedResult?: string | undefined;
   /** The JSON text of the progress that the consumer has last reported. */
   readonly progress?: string | undefined;
+  /** After a report of progress: the etag from before it, which is still valid. */
+  readonly holderEtag?: string | undefined;
 }
 
 /**

@@ -242,7 +242,9 @@ export function checkExtend(request: api.ExtendRequest, defaultNamespace: string
   const settle = checkSettle(request, defaultNamespace, true);
   const visibility = visibilityOf(request, request.extendBySeconds, "extend_by_seconds");
   requireKnown(settle.claim);
-  return { ...settle, visibility };
+  const isReport =
+    request.progress !== undefined && visibility === undefined && request.result === undefined;
+  return { ...settle, visibility, isReport };
 }
 
 /**

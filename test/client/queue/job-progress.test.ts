@@ -62,6 +62,16 @@ test.each([{}, { transaction: true }, { withState: true }])(
   },
 );
 
+test("reports cost the extensions no second call", async () => {
+  const { clock, progress, requests, finish } = await running();
+  for (let second = 0; second < 21; second += 1) {
+    progress(second);
+    await clock.advance(1_000);
+  }
+  expect(requests("extend").filter((one) => one.progress === undefined)).toHaveLength(4);
+  await finish();
+});
+
 test("a value that cannot be stored gives one warning, and the job goes on", async () => {
   const { clock, progress, message, shown, finish, warnings } = await running();
   progress("kept");

@@ -44,7 +44,12 @@ const messages: fc.Arbitrary<Message> = fc
     owner: fc.string({ minLength: 1 }),
     explicit: fc.boolean(),
     reported: fc.record(
-      { result: fc.json(), droppedResult: fc.string({ minLength: 1 }), progress: fc.json() },
+      {
+        result: fc.json(),
+        droppedResult: fc.string({ minLength: 1 }),
+        progress: fc.json(),
+        holderEtag: fc.constant("00000000000000000040"),
+      },
       { requiredKeys: [] },
     ),
     stateEtag: fc.option(fc.constant("00000000000000000010"), { nil: undefined }),
