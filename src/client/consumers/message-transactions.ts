@@ -1,6 +1,5 @@
 /** The transactions of one worker of a consumer: one for each message. */
 import { ForbiddenError } from "../../api/errors.ts";
-import { invalidOption } from "../arguments/argument-checks.ts";
 import type { Message } from "../queue/message.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { SubscribeOptions } from "../queue/queue-types.ts";
@@ -46,10 +45,6 @@ export abstract class MessageTransactions<Tx extends RunningTransaction>
       // The consumer extends the message itself, also while the handler blocks the event loop.
       await message.extender?.stop();
       message.extender = undefined;
-      // An ack would commit only what the handler has done so far.
-      message.beforeAck = () => {
-        throw invalidOption("the commit of its transaction acks this message: return, or throw");
-      };
       this.tx = tx;
       yield message;
     }
@@ -82,7 +77,7 @@ export abstract class MessageTransactions<Tx extends RunningTransaction>
 /** For a consumer with `transaction`: the store decides. */
 export class StoreMessages extends MessageTransactions<RunningTransaction> {
   protected override begin(options: RunOptions): RunningTransaction {
-    return new RunningTransaction(this.client, options);
+    return new RunningTransaction(this.client, { ...options, refusesAcks: true });
   }
 
   /** A lost key counts too: a handler that blocks the event loop would lose it each time. */

@@ -4,6 +4,7 @@ import { messageKeyOf, stateKeyOf } from "../../api/names.ts";
 import { tooManyParticipants, txnParticipantsMax } from "../../api/participant-limit.ts";
 import type { MessageAddress } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
+import { invalidOption } from "../arguments/argument-checks.ts";
 import { anySignal, callOptions, transportOptions, ttlMsDefault } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
 import { type Hold, heldSince, LeaseKeeper } from "../leases/lease-keeper.ts";
@@ -38,6 +39,8 @@ export interface RunContext {
   readonly lost: (error: unknown) => void;
   /** True if a database decides the transaction. */
   readonly hasDatabase?: boolean;
+  /** True for a handler's transaction: an ack would commit only what it has done so far. */
+  readonly refusesAcks?: boolean;
   readonly unfinished: Set<Unfinished>;
 }
 
@@ -305,7 +308,11 @@ export class TransactionMessages {
     }
     this.#held.push(message);
     message.hasDatabase = this.#context.hasDatabase === true;
-    message.beforeAck = () => assertFinished(txnId, this.#context.unfinished);
+    message.beforeAck = () => {
+      const advice = "the commit of its transaction acks this message: return, or throw";
+      if (this.#context.refusesAcks) throw invalidOption(advice);
+      assertFinished(txnId, this.#context.unfinished);
+    };
     message.extender = loopExtender(message, this.#client.options.clock, this.#context.lost);
     message.extender.start();
     return message;

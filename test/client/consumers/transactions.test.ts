@@ -4,6 +4,7 @@ import { failure } from "../../../src/api/errors.ts";
 import { internalsOf } from "../../../src/client/client.ts";
 import {
   PermanentError,
+  type QueueMessage,
   startConsumers,
   type TransactionalConsumerConfig,
 } from "../../../src/index.ts";
@@ -74,6 +75,15 @@ test("the handler's own ack is refused, and its defer rolls back without a failu
   expect(errors).toMatchObject([{ code: "invalid_option" }]);
   expect(await effects()).toEqual(none);
   expect(await job()).toMatchObject({ state: "delayed", attempts: 2, failureAttempts: 1 });
+});
+
+test("the ack of a further message of the transaction is refused too", async () => {
+  const { clock, effects, job } = await running(async ({ client, tx }) => {
+    await client.enqueue("other", "x");
+    await ((await tx.dequeue("other")) as QueueMessage).ack();
+  });
+  await clock.advance(1_000);
+  expect([await effects(), await job()]).toMatchObject([none, { failureAttempts: 1 }]);
 });
 
 test("a handler over its limit commits nothing, although it returns", async () => {
