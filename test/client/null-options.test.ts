@@ -126,3 +126,20 @@ test("an option that is needed is still missed, by its name", async () => {
   const added = lockd.schedules.add("n", nulls("cron", { queue: "q" }));
   await expect(added).rejects.toMatchObject({ code: "invalid_schedule" });
 });
+
+test("a key that is null is refused, not generated", async () => {
+  const request = nulls("key", { owner: "me", ttlMs: 1_000 });
+  await expect((await open()).acquire(request)).rejects.toThrow("the key is missing or empty");
+});
+
+test("an instance with private fields is used as it is", async () => {
+  class Consumer {
+    readonly #queue = "q";
+    readonly name = null;
+    readonly handler = () => {};
+    get queue(): string {
+      return this.#queue;
+    }
+  }
+  await startConsumers(await open(), [new Consumer() as never]).stop();
+});

@@ -20,7 +20,7 @@ const nullable: ReadonlySet<string> = new Set(["body", "result", "error", "ifEta
  * @param kinds tells the nested options from data
  */
 export function withoutNulls<Values>(values: Values, kinds: Options = {}): Values {
-  if (!isObject(values)) return values;
+  if (!isObject(values) || hasMembers(values)) return values;
   let copy: Record<string, unknown> | undefined;
   for (const name of Object.keys(values)) {
     const kind = kinds[name];
@@ -35,6 +35,12 @@ export function withoutNulls<Values>(values: Values, kinds: Options = {}): Value
     copy[name] = meant;
   }
   return (copy ?? values) as Values;
+}
+
+/** The getters and methods of a class may use private fields, which a copy would lack. */
+function hasMembers(value: object): boolean {
+  if (isJsonPayload(value)) return false;
+  return Object.getOwnPropertyNames(Object.getPrototypeOf(value) ?? {}).length > 1;
 }
 
 /** A deep copy of arrays and plain objects, with the same leaves. A circular value stays. */

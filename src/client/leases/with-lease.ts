@@ -70,6 +70,8 @@ export function leaseCall<Work>(
   const needsWork = method === "withLease" || method === "tryWithLease";
   const usage = (): string => `${method}(key, ${needsWork ? "work, " : ""}options?)`;
   if (typeof first !== "string" && !isObject(first)) throw mismatch(usage(), "key", "text", first);
+  // An absent key would be generated, and exclude nobody.
+  if (Object(first).key === null) throw invalidOption(`${usage()}: the key is missing or empty`);
   if (needsWork && work === undefined) throw mismatch(usage(), "work", "function", second);
   if (work !== undefined && !needsWork && method !== "acquireForUpdate") {
     throw invalidOption(`${usage()} runs no function; withLease does`);
