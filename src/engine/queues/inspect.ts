@@ -239,7 +239,8 @@ function summaryOf(
   return deps.directory.with(target, async (queue) => {
     await queue.scan();
     const { isAll, running, ...messages } = await count.messages(queue);
-    const head = await headOf(deps, queue);
+    // Beside other writers, the counts can be newer than what the queue knows of its head.
+    const head = isAll && messages.ready === 0 ? undefined : await headOf(deps, queue);
     // No pause comes before the first page, or a redrive could hide a message from both counts.
     const dead = await count.dead(target);
     const lost = checksPayloads ? await lostPayloads(store, target, count.pacer) : 0;

@@ -149,3 +149,15 @@ test("a message that has become due meanwhile is counted as ready", async () => 
   await given.clock.advance(6_000);
   expect(await summary(given)).toMatchObject({ ready: 1, delayed: 0 });
 });
+
+test("a queue whose jobs have all failed in another process has no oldest age", async () => {
+  const store = new ScriptedStore({ exclusive: false });
+  const [here, there] = [fixture(store), fixture(store)];
+  for (let at = 0; at < 6; at += 1) await here.put();
+  expect(await summary(here)).toMatchObject({ ready: 6, oldestAgeSeconds: 0 });
+  for (let at = 0; at < 6; at += 1) {
+    const [taken] = await there.queues.dequeue({ queue, owner: "w", waitSeconds: -1 });
+    if (taken) await there.queues.nack({ ...identityOf(taken), delaySeconds: 60 });
+  }
+  expect(await summary(here)).toMatchObject({ ready: 0, delayed: 6, oldestAgeSeconds: undefined });
+});
