@@ -1,7 +1,8 @@
 /** `--keep-stderr`: passes a command's stderr on to ours, and remembers its end. */
 import { execFile } from "node:child_process";
-import { closeSync, constants, openSync, rmSync } from "node:fs";
+import { closeSync, constants, createWriteStream, openSync, rmSync } from "node:fs";
 import { Socket } from "node:net";
+import type { Writable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
 import { promisify } from "node:util";
 import { failure } from "../../api/errors.ts";
@@ -11,6 +12,15 @@ const tailBytesMax = 64 * 1024;
 
 /** The first word of a tail that has lost its beginning may be the second half of a password. */
 const cutWord = /^\S{0,8192}/;
+
+let terminal: Writable | undefined;
+
+/** `process.stderr` would block the event loop, and so all renewals, while a terminal is paused. */
+function ownStderr(): Writable {
+  if (!process.stderr.isTTY) return process.stderr;
+  terminal ??= createWriteStream("", { fd: 2, autoClose: false }).on("error", () => {});
+  return terminal;
+}
 
 /**
  * A named pipe, because the pipes of Node.js are sockets: with one of those, a script's
@@ -73,7 +83,7 @@ export class StderrPipe {
     this.#tail = Buffer.concat([this.#tail, bytes]).subarray(-tailBytesMax);
     // The command waits for a slow reader of our stderr, as it does without this pipe.
     if (!this.#isEmptying) this.#reader.pause();
-    const written = new Promise((done) => process.stderr.write(bytes, done));
+    const written = new Promise((done) => ownStderr().write(bytes, done));
     this.#written = written.then(() => this.#reader.resume());
   }
 }
