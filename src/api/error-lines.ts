@@ -33,18 +33,31 @@ function jsonOf(value: object): string {
   }
 }
 
+/** In a stored stack, this line precedes the frames that stand in for the error's own. */
+export const consumerStartTitle = "In the handler of the consumer that was started:";
+
+export interface ErrorPlace {
+  /** `file:line` */
+  readonly place: string;
+  /** True if the error names no such place, and this is where its consumer was started. */
+  readonly isConsumerStart: boolean;
+}
+
 /**
- * Where a stored error was thrown: the first frame of its stack in the user's own code, or else in
- * a package other than lockd. Undefined without such a frame.
- * @example thrownAt(lastError) // /srv/shop/hooks.js:12
+ * The first frame of a stored error's stack in the user's own code, or else in a package other than
+ * lockd. Undefined without such a frame.
  */
-export function thrownAt(lastError: unknown): string | undefined {
+export function errorPlace(lastError: unknown): ErrorPlace | undefined {
   const stored = plainJson(lastError);
   const error = isJsonObject(stored) ? (stored.previous ?? stored) : undefined;
   if (!isJsonObject(error) || typeof error.stack !== "string") return undefined;
-  const places = error.stack.split("\n").flatMap((line) => placeOf(line) ?? []);
-  const outside = places.filter((place) => !isInLockd(place));
-  return outside.find((place) => !/[/\\]node_modules[/\\]/.test(place)) ?? outside[0];
+  const outside = error.stack.split(consumerStartTitle).flatMap((part, at) =>
+    part.split("\n").flatMap((line) => {
+      const place = placeOf(line);
+      return place === undefined || isInLockd(place) ? [] : { place, isConsumerStart: at > 0 };
+    }),
+  );
+  return outside.find(({ place }) => !/[/\\]node_modules[/\\]/.test(place)) ?? outside[0];
 }
 
 /** `file:line` of a line of a stack, unless it has none or is in Node.js itself. */

@@ -51,10 +51,12 @@ export function lastErrorOf(value: unknown): unknown {
 export function reasonText(value: unknown): string {
   const error = plainJson(value);
   if (typeof error !== "object" || error === null) return oneLine(error);
-  const { reason, previous, detail, message, causes } = error as Readonly<Record<string, unknown>>;
+  const { reason, previous, detail, message, causes, stderr } = error as Record<string, unknown>;
   const inner = previous ?? detail ?? message;
   if (inner === undefined) return oneLine(reason ?? error);
-  const text = withCauses(reasonText(inner), causes);
+  // A command's exit status says little, so the last line of its stderr follows.
+  const lastLine = typeof stderr === "string" && stderr.trim().split("\n").slice(-1);
+  const text = withCauses(reasonText(inner), lastLine || causes);
   return reason === undefined ? text : `${oneLine(reason)}: ${text}`;
 }
 

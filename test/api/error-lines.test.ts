@@ -1,7 +1,7 @@
 /** How a stored error reads: on one line, in full, and as the place where it was thrown. */
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { errorLines, thrownAt } from "../../src/api/error-lines.ts";
+import { errorLines, errorPlace } from "../../src/api/error-lines.ts";
 import { JsonText } from "../../src/api/json-text.ts";
 import { causeText, reasonText } from "../../src/api/last-error.ts";
 
@@ -13,7 +13,7 @@ test.each([
   [{ message: "", causes: ["refused ::1", "refused\n::2"] }, "refused ::1; refused ::2"],
   [{ message: "no mail: refused", causes: ["refused", "port 25"] }, "no mail: refused: port 25"],
   [{ message: "no", causes: "not a list" }, "no"],
-  [{ detail: "exit status 3", stderr: "at 12:00\n" }, "exit status 3"],
+  [{ detail: "exit status 3", stderr: "start\nno disk\n" }, "exit status 3: no disk"],
 ])("one line names the causes of %j once", (previous, text) => {
   expect(causeText(previous)).toBe(text);
   expect(causeText({ reason: "max_attempts_exceeded", previous })).toBe(text);
@@ -56,10 +56,11 @@ test.each([
   [[`run (${inLockd}:1:2)`, "tick (node:internal/process/task_queues:95:5)"], undefined],
 ])("the frames %j were thrown at %s", (frames, place) => {
   const previous = { message: "fetch failed", stack: stackOf(...frames) };
-  expect(thrownAt(previous)).toBe(place);
-  expect(thrownAt({ reason: "permanent_failure", previous })).toBe(place);
+  expect(errorPlace(previous)?.place).toBe(place);
+  expect(errorPlace({ reason: "permanent_failure", previous })?.place).toBe(place);
 });
 
 test("an error without a stack was thrown nowhere", () => {
-  for (const error of [undefined, "no", { stack: 1 }]) expect(thrownAt(error)).toBeUndefined();
+  for (const error of [undefined, "no", { stack: 1 }])
+    expect(errorPlace(error)?.place).toBeUndefined();
 });

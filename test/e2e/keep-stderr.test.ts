@@ -1,6 +1,6 @@
 /** `lockd work --keep-stderr` with real processes, and how commands show what it has stored. */
 import { once } from "node:events";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { until } from "../support/until.ts";
@@ -55,6 +55,7 @@ test("commands print it as text on stderr, and keep their JSON", async () => {
   expect((await show()).stderr).toBe(text);
   expect((await sandbox.run(["queue", "show", "q", id, "--finished"])).stderr).toBe(text);
   expect((await show("--json")).stderr).toBe("");
+  expect((await sandbox.run(["queue", "dlq", "ls", "q"])).stdout).toMatch(/exit status 3: b\n$/);
   expect(JSON.parse((await show("-o", "-")).stderr)).toHaveProperty("last_error.previous.stderr");
 
   const again = await sandbox.run(["enqueue", "q", "-d", "x", "--json"]);
@@ -64,6 +65,24 @@ test("commands print it as text on stderr, and keep their JSON", async () => {
 });
 
 const flood = "yes 123456789 | head -c 5000000 >&2; touch written; echo end >&2; exit 3";
+
+test("the worker keeps renewing while its terminal is paused", async () => {
+  const { sandbox, id, file } = await oneJob();
+  writeFileSync(file("job.sh"), `touch started; ${flood}`);
+  const work = `${sandbox.command} work q --no-wait --keep-stderr -- sh job.sh`;
+  const terminal = sandbox.startProgram(["script", "-qec", work, "/dev/null"]);
+  terminal.child.stdout?.pause();
+  onTestFinished(async () => {
+    terminal.child.stdout?.resume();
+    await terminal.ended;
+  });
+  await until(() => existsSync(file("started")));
+  const endOfLease = async (): Promise<number> =>
+    JSON.parse((await sandbox.run(["queue", "show", "q", id])).stdout).not_visible_until_unix;
+  const first = await endOfLease();
+  await until(async () => (await endOfLease()) > first);
+  expect(existsSync(file("written"))).toBe(false);
+});
 
 test("the command waits for a slow reader, who then gets every byte", async () => {
   const { sandbox, work, stored, file } = await oneJob();

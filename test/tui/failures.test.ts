@@ -1,5 +1,6 @@
 /** From the first screen to the cause of failing jobs, and their retry, on a real engine. */
 import { expect, onTestFinished, test, vi } from "vitest";
+import { consumerStartTitle } from "../../src/api/error-lines.ts";
 import { failure } from "../../src/api/errors.ts";
 import type { Delivery } from "../../src/api/queues.ts";
 import { groupFailures, hasCause } from "../../src/tui/source/failures.ts";
@@ -40,6 +41,15 @@ function site(writable = true) {
   const summary = async () => (await queues.list({ queue })).queues[0];
   return { engine, clock, queues, put, take, fail, summary, ...liveDashboard(engine, writable) };
 }
+
+test("the start of a worker is not called the place of its error", async () => {
+  const { fail, type } = site();
+  const stack = `TypeError: fetch failed\n${consumerStartTitle}\n    at /srv/src/main.ts:3:1`;
+  await fail(1, () => ({ message: "fetch failed", stack }));
+  await type("");
+  expect(await type("\r")).toContain("fetch failed, in the worker at src/main.ts:3");
+  expect(await type("\r", "\r")).toMatch(/in worker +\/srv\/src\/main.ts:3\n/);
+});
 
 test("Enter leads to file and line, and T retries only the failures", async () => {
   const { put, fail, type, driver, summary } = site();

@@ -2,7 +2,7 @@
  * What a thrown value says about itself. Only messages and stacks are read, because the other
  * fields of an error can hold credentials. Every read may throw: it may be a getter or a proxy.
  */
-import { placeOf } from "../../api/error-lines.ts";
+import { consumerStartTitle, placeOf } from "../../api/error-lines.ts";
 import { beginningOf, errorInfo } from "../../api/last-error.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { withoutSecrets } from "../../platform/text.ts";
@@ -81,7 +81,7 @@ export function stackLines(error: unknown, start?: Error): string[] {
   }
   const isPlaced = lines.some((line) => placeOf(line)?.includes("node_modules") === false);
   if (lines.length === 0 || isPlaced || start === undefined) return lines;
-  return [...lines, "In the handler of the consumer that was started:", ...linesOf(start).slice(1)];
+  return [...lines, consumerStartTitle, ...linesOf(start).slice(1)];
 }
 
 /** The first line of a stack and its frames; nothing without a stack. */
@@ -95,7 +95,9 @@ function linesOf(error: unknown): string[] {
     ? stack.slice(messageAt + message.length)
     : stack;
   const frames = rest.match(/(?<=\n) +at .*/g)?.slice(0, framesMax) ?? [];
-  return [...stack.split("\n", 1), ...frames].map((line) => shortLine(masked(line)));
+  // The stack's own first line still has a message that the program has since redacted.
+  const title = `${textOf(error, "name") || "Error"}: ${message}`.replace(/: $|\n.*/s, "");
+  return [title, ...frames].map((line) => shortLine(masked(line)));
 }
 
 function shortLine(text: string): string {
@@ -114,7 +116,7 @@ export function masked(text: string): string {
  */
 function withoutPasswords(text: string): string {
   const [start, ...urls] = text.split("://");
-  const login = /^([^\s:/"[]*:)(?!\d+[/?#])[^\s"]*@/;
+  const login = /^([^\s:/"[]*:)(?!\d+[/?#',)\]>])[^\s"]*@/;
   const joined = [start, ...urls.map((url) => url.replace(login, "$1***@"))].join("://");
   return joined.replace(/([?&;](?:ssl)?password=)[^\s&"']+/gi, "$1***");
 }

@@ -1,6 +1,5 @@
 /** Groups the failed messages of a queue by their error. */
-import { thrownAt } from "../../api/error-lines.ts";
-import { isJsonObject, plainJson } from "../../api/json-text.ts";
+import { errorPlace } from "../../api/error-lines.ts";
 import { beginningOf, causeText } from "../../api/last-error.ts";
 import type { FailureGroup, ListedMessage } from "./dashboard-source.ts";
 
@@ -20,21 +19,17 @@ export function hasFailed(message: ListedMessage): boolean {
   return "diedAtUnix" in message || message.retrying === true || message.lastError !== undefined;
 }
 
-/** A command's exit status says little, so the last line of its stderr follows. */
 export function failureText({ lastError }: ListedMessage): string {
-  if (lastError === undefined) return "no error was given";
-  const stored = plainJson(lastError);
-  const error = isJsonObject(stored) ? (stored.previous ?? stored) : undefined;
-  const stderr = isJsonObject(error) && typeof error.stderr === "string" ? error.stderr : "";
-  const last = stderr.trim().split("\n").at(-1)?.trim();
-  return causeText(lastError) + (last ? `: ${last}` : "");
+  return lastError === undefined ? "no error was given" : causeText(lastError);
 }
 
 /** The beginning of the error, split at its words, and its file and line. */
 function causeOf(message: ListedMessage): { readonly pieces: string[]; readonly place: string } {
   const text = beginningOf(failureText(message), comparedMax.length);
-  const file = thrownAt(message.lastError)?.split(/[/\\]/).slice(-2).join("/");
-  return { pieces: text.split(word, comparedMax.pieces), place: file ? `, at ${file}` : "" };
+  const found = errorPlace(message.lastError);
+  const file = found?.place.split(/[/\\]/).slice(-2).join("/");
+  const place = file ? `, ${found?.isConsumerStart ? "in the worker at" : "at"} ${file}` : "";
+  return { pieces: text.split(word, comparedMax.pieces), place };
 }
 
 export function exactCause(message: ListedMessage): string {

@@ -1,7 +1,7 @@
 /** The content of the detail and help pages. Long lines are wrapped, never truncated. */
 
 import { awaitedDecider, deciderName } from "../../api/deciders.ts";
-import { errorLines, thrownAt } from "../../api/error-lines.ts";
+import { errorLines, errorPlace } from "../../api/error-lines.ts";
 import { shortHash } from "../../api/island-name.ts";
 import { printJson } from "../../api/json-text.ts";
 import { causeText } from "../../api/last-error.ts";
@@ -216,10 +216,10 @@ function messagePage(out: PanelWriter, { message, payload }: DetailOf<"message">
   const failures = `${failureAttempts} of ${maxAttempts} failures`;
   const until = isDead || message.state === "ready" ? undefined : message.notVisibleUntilUnix;
   const isPrepared = !isDead && isHeldUntilDecided(message);
-  const place = thrownAt(lastError);
+  const { place, isConsumerStart } = errorPlace(lastError) ?? {};
   out.fields([
     lastError !== undefined && [isDead ? "cause" : "last error", causeText(lastError), "bad"],
-    place !== undefined && ["thrown at", place, "strong"],
+    place !== undefined && [isConsumerStart ? "in worker" : "thrown at", place, "strong"],
     isDead ? ["died", out.time(message.diedAtUnix)] : ["state", stateText(message), "strong"],
     progressText(message) !== "" && ["progress", progressText(message), "strong"],
     !isDead && message.startedAtUnix !== undefined && ["since", out.time(message.startedAtUnix)],

@@ -1,6 +1,6 @@
 /** What a consumer does with a failed job, and with a message that its handler never saw. */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { thrownAt } from "../../../src/api/error-lines.ts";
+import { errorPlace } from "../../../src/api/error-lines.ts";
 import { causeText } from "../../../src/api/last-error.ts";
 import type {
   ConsumerConfig,
@@ -55,13 +55,13 @@ describe.each([{}, { settle: "manual" }, { withState: true }, { database: true }
     const error = new TypeError("fetch failed", { cause: new Error("certificate has expired") });
     const { letters } = await failing(error, { ...kind, retryDelayMs: 0 });
     expect(causeText(letters[0]?.lastError)).toBe("fetch failed: certificate has expired");
-    expect(thrownAt(letters[0]?.lastError)).toMatch(/failures\.test\.ts:\d+$/);
+    expect(errorPlace(letters[0]?.lastError)?.place).toMatch(/failures\.test\.ts:\d+$/);
   });
 
   test("an error without frames leads to the start of its consumer", async () => {
     const error = Object.assign(new Error("fetch failed"), { stack: "Error: fetch failed" });
     const { letters } = await failing(error, { ...kind, retryDelayMs: 0 });
-    expect(thrownAt(letters[0]?.lastError)).toMatch(/failures\.test\.ts:\d+$/);
+    expect(errorPlace(letters[0]?.lastError)?.place).toMatch(/failures\.test\.ts:\d+$/);
   });
 
   test("a value that throws at every touch is a failure like any other", async () => {

@@ -1,7 +1,7 @@
 /** What a nack stores of a thrown value, and of a command's stderr. */
 import { runInNewContext } from "node:vm";
 import { describe, expect, test } from "vitest";
-import { thrownAt } from "../../../src/api/error-lines.ts";
+import { errorPlace } from "../../../src/api/error-lines.ts";
 import { failure } from "../../../src/api/errors.ts";
 import { causeText, lastErrorOf } from "../../../src/api/last-error.ts";
 import { failureSender } from "../../../src/client/queue/failure-sender.ts";
@@ -31,7 +31,7 @@ test("an error keeps its stack and the messages below it, and no other field", a
     causes: ["refused ::1", "refused ::2"],
     stack: expect.stringMatching(/^TypeError: fetch failed\n {4}at /),
   });
-  expect(thrownAt(lastError)).toMatch(here);
+  expect(errorPlace(lastError)?.place).toMatch(here);
   expect(causeText(await thrown(cause))).toBe("refused ::1; refused ::2");
 });
 
@@ -82,26 +82,46 @@ test("the value of a nack stays as it is, unless it is an error", async () => {
 
 describe("the place", () => {
   const start = withStack(new Error(), "Error\n    at main (/srv/worker.js:9:1)");
-  const placeOf = async (error: unknown) => thrownAt(await stored({ error, start }));
+  const placeOf = async (error: unknown) => errorPlace(await stored({ error, start }));
   const frameless = (options?: ErrorOptions) => withStack(new Error("a", options), "Error: a");
 
   test("is that of a cause, if only that has one", async () => {
     const cause = withStack(new Error("b"), "Error: b\n    at send (/srv/mail.js:3:4)");
-    expect(await placeOf(frameless({ cause }))).toBe("/srv/mail.js:3");
+    expect(await placeOf(frameless({ cause }))).toEqual({
+      place: "/srv/mail.js:3",
+      isConsumerStart: false,
+    });
   });
 
   test("is where the consumer was started, if no frame has one", async () => {
     const cause = withStack(new Error("b"), "Error: b\n    at connect (node:net:3:4)");
-    expect(await placeOf(frameless({ cause }))).toBe("/srv/worker.js:9");
+    expect(await placeOf(frameless({ cause }))).toEqual({
+      place: "/srv/worker.js:9",
+      isConsumerStart: true,
+    });
     expect((await stored({ error: new Error("a"), start })).stack).not.toContain("worker.js");
   });
 
   test("is not taken from a stack that the message quotes", async () => {
-    expect(await placeOf(new Error("child failed\n    at f (/srv/child.js:1:2)"))).toMatch(here);
+    const found = await placeOf(new Error("child failed\n    at f (/srv/child.js:1:2)"));
+    expect(found?.place).toMatch(here);
   });
 });
 
 describe("passwords", () => {
+  test("a message that the program has redacted does not come back in the stack", async () => {
+    const error = withStack(
+      new Error("token ***"),
+      "Error: token hunter2\n    at f (/srv/a.js:1:2)",
+    );
+    expect((await thrown(error)).stack).toBe("Error: token ***\n    at f (/srv/a.js:1:2)");
+  });
+
+  test("a port before a mail address is none", async () => {
+    const text = "['http://a:80','bob@x.org']";
+    expect((await thrown(new Error(text))).message).toBe(text);
+  });
+
   test.each([
     "postgres://app:hunter2@db/shop",
     "redis://:hunter2@cache",
