@@ -39,6 +39,8 @@ time that a stalled server | api/message-batch repeatWindowMs-30000 repeatMargin
 messages, groups, dedupe keys and source ids | api/message-batch batchRecordsMax
 acks in one batch | api/message-batch ackBatchMax
 a payload in a batch | api/message-batch inlinePayloadBytesMax
+a job's result | api/job-outcomes resultBytesMax
+a job's progress | api/job-outcomes progressBytesMax
 a message's last error | api/last-error lastErrorBytesMax
 messages in one dequeue | engine/queues/requests deliveryPageMax
 rows in a list of queues | engine/queues/requests queueRowsMax

@@ -53,6 +53,8 @@ const oneOfSeveral: Readonly<Record<string, readonly string[]>> = {
   "attachments.retrieve": ["public", "name"],
   "attachments.delete": ["name"],
   "queues.enqueue": ["payload"],
+  "queues.cancel": ["message_id"],
+  "queues.retry": ["all"],
   "queues.redrive": ["all"],
   "queues.purge": ["all"],
   "queries.setNamespaceConfig": ["keys"],
