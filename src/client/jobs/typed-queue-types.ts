@@ -105,7 +105,7 @@ export interface Queue<Payload, Result = unknown, Input = Payload> extends JobPr
    * job with a wrong payload becomes a dead letter at once.
    */
   readonly work: <Handle = never, InTransaction extends boolean = false>(
-    handler: (job: Job<Payload, Handle, InTransaction>) => Result | PromiseLike<Result>,
+    handler: (job: Job<Payload, Handle, InTransaction>) => Result | Promise<Result>,
     o?: WorkOptions<Handle, InTransaction>,
   ) => ConsumerGroup;
   /** As `queues.wait`: the job's result, if the queue keeps outcomes. */
