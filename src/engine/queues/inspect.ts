@@ -68,8 +68,9 @@ export async function queueStats(
   const target = checkQueue(request, defaultNamespace);
   return deps.directory.with(target, async (queue) => {
     await queue.scan();
-    const head = await headOf(deps, queue);
+    const known = await headOf(deps, queue);
     const pending = await new QueueCounter(deps, call.caller).messages(queue);
+    const head = unlessNoneReady(known, pending);
     return {
       ...target,
       waitingConsumers: queue.consumers.length,
@@ -239,8 +240,7 @@ function summaryOf(
   return deps.directory.with(target, async (queue) => {
     await queue.scan();
     const { isAll, running, ...messages } = await count.messages(queue);
-    // Beside other writers, the counts can be newer than what the queue knows of its head.
-    const head = isAll && messages.ready === 0 ? undefined : await headOf(deps, queue);
+    const head = unlessNoneReady(await headOf(deps, queue), { isAll, ready: messages.ready });
     // No pause comes before the first page, or a redrive could hide a message from both counts.
     const dead = await count.dead(target);
     const lost = checksPayloads ? await lostPayloads(store, target, count.pacer) : 0;
@@ -280,6 +280,14 @@ async function headOf(
     if (attempt >= headAttemptsMax) return undefined;
     queue.changed(messageId, undefined);
   }
+}
+
+/** Beside other writers, the counts can be newer than what the queue knows of its head. */
+function unlessNoneReady<Head>(
+  head: Head,
+  { isAll, ready }: Pick<CountedMessages, "isAll" | "ready">,
+): Head | undefined {
+  return isAll && ready === 0 ? undefined : head;
 }
 
 function ageOf({ enqueuedAtMs }: Message, nowMs: number): number {

@@ -154,10 +154,12 @@ test("a queue whose jobs have all failed in another process has no oldest age", 
   const store = new ScriptedStore({ exclusive: false });
   const [here, there] = [fixture(store), fixture(store)];
   for (let at = 0; at < 6; at += 1) await here.put();
-  expect(await summary(here)).toMatchObject({ ready: 6, oldestAgeSeconds: 0 });
   for (let at = 0; at < 6; at += 1) {
+    // This scan learns of ready messages beyond the first page, where the next scan will stop.
+    if (at === 2) expect(await summary(here)).toMatchObject({ ready: 4, oldestAgeSeconds: 0 });
     const [taken] = await there.queues.dequeue({ queue, owner: "w", waitSeconds: -1 });
     if (taken) await there.queues.nack({ ...identityOf(taken), delaySeconds: 60 });
   }
   expect(await summary(here)).toMatchObject({ ready: 0, delayed: 6, oldestAgeSeconds: undefined });
+  expect(await here.queues.stats({ queue })).toMatchObject({ available: false });
 });
