@@ -2,7 +2,7 @@
  * The CPU time of a typed job against that of an untyped one, from its enqueue to its ack, with
  * eight workers in this process. Also what progress and a transaction add.
  *
- * node bench/typed-jobs.ts [--rounds 15] [--jobs 4000]; needs `npm run build`
+ * node bench/typed-jobs.ts [--rounds 10] [--jobs 3000]; needs `npm run build`
  */
 import { parseArgs } from "node:util";
 import { z } from "zod";
@@ -14,7 +14,7 @@ const built = new URL("../dist/index.js", import.meta.url).href;
 const { defineQueue, openLockd, startConsumers }: typeof Library = await import(built);
 
 const { values } = parseArgs({
-  options: { rounds: { type: "string", default: "15" }, jobs: { type: "string", default: "4000" } },
+  options: { rounds: { type: "string", default: "10" }, jobs: { type: "string", default: "3000" } },
 });
 
 const workers = 8;
