@@ -1,5 +1,6 @@
 /** Connects the runner's worker to the command line's configuration and output. */
 import type { DequeueRequest } from "../../api/queues.ts";
+import { ownStderr } from "../../runner/work/stderr-pipe.ts";
 import { runWorker as runMessages } from "../../runner/work/worker.ts";
 import { noteShortDelivery } from "../lease/lease-notes.ts";
 import { note } from "../output/output.ts";
@@ -26,6 +27,7 @@ export function runWorker(work: WorkInput): Promise<number> {
       database,
       commandEnvironment: (delivery, payloadPath, transaction) =>
         workEnvironment(delivery, payloadPath, { mode, env, transaction }),
+      stderrTarget: work.keepsStderr ? ownStderr() : undefined,
       warn: note,
       onDelivery: (delivery) => noteShortDelivery(delivery, take, say),
       onQueueChecked: (queues) => {

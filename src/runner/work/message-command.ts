@@ -1,6 +1,7 @@
 /** The command of one message. The payload is saved to a file, which becomes its standard input. */
 import { open, rm, writeFile } from "node:fs/promises";
 import path from "node:path";
+import type { Writable } from "node:stream";
 import type { Delivery } from "../../api/queues.ts";
 import { closePayload, savePayload } from "../../client/queue/deliveries.ts";
 import { untilAborted } from "../../platform/pause.ts";
@@ -25,8 +26,8 @@ export interface MessageCommandDependencies {
   readonly command: readonly string[];
   readonly clock: RunClock;
   readonly linger: Linger;
-  /** Whether the end of the command's stderr is stored with a failure. */
-  readonly keepsStderr?: boolean | undefined;
+  /** If set, the command's stderr is passed on to this, and its end is stored with a failure. */
+  readonly stderrTarget?: Writable | undefined;
   /** Where payloads go. */
   readonly directory: string;
   /** The environment in which nested `lockd` commands find the store and this delivery. */
@@ -48,7 +49,7 @@ export class MessageCommand implements SupervisedChild {
   readonly ended: Promise<number>;
   /** Known after `cleanUp`, if the queue keeps outcomes. */
   result: WrittenResult | undefined;
-  /** The end of its stderr. Known after `cleanUp`, with `keepsStderr`. */
+  /** The end of its stderr. Known after `cleanUp`, with `stderrTarget`. */
   stderr: string | undefined;
   readonly #held: FencedMessage;
   readonly #file: string;
@@ -154,7 +155,9 @@ export class MessageCommand implements SupervisedChild {
     try {
       await savePayload(delivery.payload, this.#file);
       if (delivery.keepsResult) await writeFile(this.#resultFile, "", { mode: 0o600 });
-      if (deps.keepsStderr) this.#stderrPipe = await StderrPipe.open(`${this.#file}.stderr`);
+      if (deps.stderrTarget !== undefined) {
+        this.#stderrPipe = await StderrPipe.open(`${this.#file}.stderr`, deps.stderrTarget);
+      }
       const input = await open(this.#file, "r");
       try {
         // This process may have been paused since the message arrived.

@@ -13,13 +13,13 @@ const tailBytesMax = 64 * 1024;
 /** The first word of a tail that has lost its beginning may be the second half of a password. */
 const cutWord = /^\S{0,8192}/;
 
-let terminal: Writable | undefined;
-
-/** `process.stderr` would block the event loop, and so all renewals, while a terminal is paused. */
-function ownStderr(): Writable {
+/**
+ * Our stderr, for all commands of a worker together. `process.stderr` would block the event loop,
+ * and so all renewals, while a terminal is paused.
+ */
+export function ownStderr(): Writable {
   if (!process.stderr.isTTY) return process.stderr;
-  terminal ??= createWriteStream("", { fd: 2, autoClose: false }).on("error", () => {});
-  return terminal;
+  return createWriteStream("", { fd: 2, autoClose: false }).on("error", () => {});
 }
 
 /**
@@ -30,13 +30,15 @@ export class StderrPipe {
   /** The command's end of the pipe. */
   readonly fd: number;
   readonly #reader: Socket;
+  readonly #target: Writable;
   #tail = Buffer.alloc(0);
   /** True while the pipe is emptied, however slow our own stderr is. */
   #isEmptying = false;
   /** Resolves when our stderr has taken, or refused, all that was read so far. */
   #written: Promise<unknown> = Promise.resolve();
 
-  private constructor(file: string) {
+  private constructor(file: string, target: Writable) {
+    this.#target = target;
     const fd = openSync(file, constants.O_RDONLY | constants.O_NONBLOCK);
     this.fd = openSync(file, constants.O_WRONLY);
     this.#reader = new Socket({ fd, writable: false });
@@ -44,10 +46,10 @@ export class StderrPipe {
   }
 
   /** @param file a name for the pipe, used only until it is open @throws command_not_started */
-  static async open(file: string): Promise<StderrPipe> {
+  static async open(file: string, target: Writable): Promise<StderrPipe> {
     try {
       await promisify(execFile)("mkfifo", ["-m", "600", "--", file]);
-      return new StderrPipe(file);
+      return new StderrPipe(file, target);
     } catch (cause) {
       if ((cause as NodeJS.ErrnoException).syscall !== "spawn mkfifo") throw cause;
       if ((cause as NodeJS.ErrnoException).code !== "ENOENT") throw cause;
@@ -83,7 +85,7 @@ export class StderrPipe {
     this.#tail = Buffer.concat([this.#tail, bytes]).subarray(-tailBytesMax);
     // The command waits for a slow reader of our stderr, as it does without this pipe.
     if (!this.#isEmptying) this.#reader.pause();
-    const written = new Promise((done) => ownStderr().write(bytes, done));
+    const written = new Promise((done) => this.#target.write(bytes, done));
     this.#written = written.then(() => this.#reader.resume());
   }
 }
