@@ -53,7 +53,28 @@ interface ExpectedState {
   readonly etag: string;
 }
 
-/** A lease that this process holds: its expiry, its last known state, and what was staged. */
+/**
+ * What this process knows of a lease that it holds. Sessions, transactions and the runner make the
+ * calls, and record the results here. The lease is in one of three states:
+ *
+ * - Open: `over` is false, and calls go to the server. Each renewal moves the expiry and `hold`.
+ * - Lost: a call or the keeper has raised a LeaseLostError, which has aborted `abort`. The lease
+ *   still takes calls, so that its holder can release it and learn what was committed.
+ * - Over: `end` was called, after a release or a commit, or because the holder gave up (`abandon`).
+ *   `whileOpen` refuses all calls. This state is final, and the `atEnd` functions have run once.
+ *
+ * Independently of that, the changes under the lease pass through these states:
+ *
+ * - Clean: `dirty` is false, so losing the lease loses nothing.
+ * - Staged: `dirty` is true, and `staged` is what a commit would publish. A change of unknown
+ *   outcome counts as staged, but clears `staged`.
+ * - In doubt: a release or an update-and-commit has failed, but may have committed
+ *   (`commitUnknown`). Only the end of the lease can show that it has not.
+ * - Committed: such a call has succeeded (`isCommitted`). `commitUnknown` may still be set.
+ *
+ * Changes and a session's release run one at a time, in call order (`changes`). Renewals do not
+ * wait for them. `dirty` becomes false again only when the runner asks the server what is staged.
+ */
 export class HeldLease {
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
@@ -72,11 +93,8 @@ export class HeldLease {
   knowsState: boolean;
   /** The state that came with the grant, for as long as nobody can have changed it. */
   grantedState: StateResult | undefined;
-  /** True once a change may have been staged. */
   dirty = false;
-  /** True after a release or an update-and-commit that may have committed. */
   commitUnknown = false;
-  /** True after one that has succeeded. */
   isCommitted = false;
   /** Whether the last release has left the client, if it can be aborted. */
   releasing: Sending | undefined;
@@ -84,11 +102,10 @@ export class HeldLease {
   abandoned = false;
   /** Settles with the last update-and-commit; never rejects. */
   committing: Promise<unknown> | undefined;
-  /** Version and etag after the last confirmed change: what a commit would publish. */
+  /** Version and etag after the last confirmed change. */
   staged: ExpectedState | undefined;
   /** Staged attachments by name, to check later whether they were committed. */
   readonly attached = new Map<string, AttachmentInfo>();
-  /** Changes run one at a time in call order. */
   readonly changes = new SerialQueue();
   readonly abort = new AbortController();
   /** Set when the lease is renewed automatically. */

@@ -104,11 +104,25 @@ export interface KeeperOptions {
 }
 
 /**
- * Renews one lease. Its modes are:
- * - `resting`: at first, and after `stop`.
- * - `keeping`: after `start`.
- * - `ending`: after `letEnd`. It renews no more, but still reports the expiry.
- * - `lost`: after it has called `lost`. This mode is final.
+ * Renews one lease, and reports when it is lost. `#mode` is one of:
+ *
+ * - `resting`: at first, and after `stop`. No timer is set, and no callback is called. A renewal
+ *   that was under way still finishes, and its hold is adopted.
+ * - `keeping`: after `start`, which only a resting keeper obeys. The keeper renews at `#renewAt`. A
+ *   success adopts the new hold, and a failure moves `#renewAt` by a growing pause.
+ * - `ending`: after `letEnd`. The keeper renews no more, but still reports the expiry.
+ * - `lost`: the keeper has called `lost`. This mode is final, so that happens at most once.
+ *
+ * A keeper that is keeping or ending becomes lost when a renewal reports the lease gone, or when
+ * `#stopAt` is reached, even if a renewal is under way. The exception is a process that was paused
+ * beyond `#stopAt` before it could try: it gets one short attempt, if the lease may still be valid.
+ *
+ * These always hold:
+ *
+ * - At most one renewal is under way (`#isRenewing`), and at most one timer is set.
+ * - `#stopAt` lies before the hold's `sureUntil`, so that the work can stop while the lease is
+ *   still valid. With `isEndless` it is infinite instead.
+ * - Only `#adopt` changes the hold and `#stopAt`. A failed renewal never extends them.
  */
 export class LeaseKeeper {
   readonly #options: KeeperOptions;

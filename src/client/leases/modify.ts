@@ -83,7 +83,25 @@ export class Modifications {
 /** The part of a client that `modify` uses. */
 type ModifyHost = ClientBase<ClientShared & { readonly modifications: Modifications }>;
 
-/** One call of `modify`. */
+/**
+ * One call of `modify`. `#try` makes conditional writes without a lease. If the key is busy, the
+ * state is too large or `conflictsMax` writes conflict, `#underLease` goes on under the key's
+ * lease. On either path the call is in one of three states:
+ *
+ * - Undecided: `#open` and `#committed` are unset. No earlier write has committed, or still can.
+ * - In doubt: a write has failed but may have taken effect, and `#open` holds its request. The
+ *   response to a repeat moves the call on: to committed, or back to undecided if `#settle` finds
+ *   that the key has moved on without it. An error in this state is thrown as an unknown outcome.
+ * - Committed: `#committed` holds the new state, whatever `#open` is. This state is final, and a
+ *   later error, such as that of the release, is ignored.
+ *
+ * These always hold:
+ *
+ * - `#change` runs only while the call is undecided. It may run several times, but at most one of
+ *   its results is committed.
+ * - In doubt, only the state of the open request is written, and only on top of the version that
+ *   this request names. So the request and its repeats cannot both commit.
+ */
 export class Modification {
   readonly #client: ModifyHost;
   readonly #namespace: string;
@@ -93,7 +111,6 @@ export class Modification {
   readonly #waitMs: ModifyOptions["waitMs"];
   readonly #limit: CallLimit;
   #open: OpenRequest | undefined;
-  /** The JSON of the new state, once that is committed. */
   #committed: string | undefined;
 
   constructor(client: ModifyHost, key: string, change: Change, o: Call<ModifyOptions> | undefined) {

@@ -46,7 +46,27 @@ type StoredWithLease = Pick<ExtendRequest, "progress" | keyof GivenResult>;
 
 type Settlement = "ack" | "nack" | "defer";
 
-/** One delivery of a message. Its calls run one at a time. */
+/**
+ * One delivery of a message. It is in one of three states:
+ *
+ * - Unsettled: `#settled` is unset. The message may be extended, which moves `hold`, `metaEtag` and
+ *   the expiry. A settlement that fails without any effect leaves it in this state.
+ * - In doubt: an ack, nack or deferral has failed but may have taken effect, and is listed in
+ *   `#unconfirmed`. All calls are still allowed. If the server fails a call of the same kind, that
+ *   is reported as an unknown outcome too, because the first call may be the cause.
+ * - Settled: one of them has succeeded, and `#settled` says which. This state is final. The same
+ *   settlement again does nothing; another one, or an extension, throws MessageSettledError.
+ *
+ * A lost lease is not a state: the server refuses the next call. Nor does `#settled` show what the
+ * decision of a transaction has done to the message.
+ *
+ * These always hold:
+ *
+ * - Settlements and extensions run one at a time, in the order in which they reach `#calls`.
+ * - `#settle` and `extend` stop the `extender` first, so that it cannot change the etag under them.
+ *   They start it again only if the message is still unsettled.
+ * - `#unconfirmed` never shrinks, so `mayBeAcked` stays true once it is.
+ */
 export class Message implements QueueMessage {
   readonly namespace: string;
   readonly queue: string;
@@ -88,7 +108,6 @@ export class Message implements QueueMessage {
   readonly #info: MessageInfo;
   readonly #calls = new SerialQueue();
   #settled: Settlement | undefined;
-  /** The calls that failed, but may have taken effect. */
   #unconfirmed: readonly Settlement[] = [];
   #closing: Promise<void> | undefined;
 

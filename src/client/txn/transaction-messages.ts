@@ -53,7 +53,26 @@ interface MessagesContext extends RunContext {
 
 type TxnDequeueOptions = DequeueOptions & CallOptions & { readonly signal: AbortSignal };
 
-/** The messages that a transaction dequeued and enqueued; they commit or roll back with it. */
+/**
+ * The messages that a transaction dequeued and enqueued; they commit or roll back with it. They are
+ * in one of these states:
+ *
+ * - Open: the body enqueues and dequeues. Each message in `#held` has an extender. From the first
+ *   staged message on, `#deadlineKeeper` also postpones the transaction's deadline.
+ * - Unable to commit (`#unconfirmed`): a dequeue has failed, or was still in flight at the commit,
+ *   and may have taken a message that the body never saw. This is never cleared.
+ * - Checked: `assertHeld` has awaited the enqueues and stopped the extenders. It has also extended
+ *   each delivery that is stale, or not bound to the transaction.
+ * - Over (`#isOver`): `beforeDecision` has stopped `#deadlineKeeper`, or `end` was called. This
+ *   state is final. A message that a dequeue returns now is given back to its queue.
+ *
+ * These always hold:
+ *
+ * - `assertHeld` passes only if every message that the transaction may have taken is in `#held`.
+ * - `#sent` counts an enqueue before it is sent, so `any` is true if a message may be staged.
+ *   `#staged` counts only the messages that surely are, and so no duplicates.
+ * - `#deadlineKeeper` starts at most once, and never when the transaction is over.
+ */
 export class TransactionMessages {
   /** True once an enqueue has succeeded, if only as a duplicate. */
   hasEnqueued = false;
@@ -64,13 +83,11 @@ export class TransactionMessages {
   #unconfirmed: { readonly queue: string; readonly cause: unknown } | undefined;
   /** Postpones the deadline from the first enqueue until the decision. */
   #deadlineKeeper: LeaseKeeper | undefined;
-  /** True from the decision on, or from the end of a transaction that needed none. */
   #isOver = false;
   /** Enqueues and dequeues in flight. */
   readonly #enqueues = new Set<Promise<unknown>>();
   readonly #dequeues = new Set<{ readonly queue: string; readonly cause: unknown }>();
   #sent = 0;
-  /** How many messages are surely staged. */
   #staged = 0;
   /** Named in a distributed decision, so that the leader knows to wait for this island. */
   #firstEnqueued: EnqueuedInTransaction | undefined;

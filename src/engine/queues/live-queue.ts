@@ -42,6 +42,28 @@ export interface LiveQueuePorts extends EnginePorts {
   readonly remove: (at: MessageLocator) => Promise<Obstacle>;
 }
 
+/**
+ * What the queue knows is in one of two states:
+ *
+ * - Incomplete: `known` is only a hint. This is the first state, and the only one on a store with
+ *   other writers. Callers scan, and the timer polls while the queue is watched.
+ * - Complete (`isComplete`): a scan of an exclusive store has ended, and `changed` keeps `known` up
+ *   to date. No scan runs until a write of unknown outcome calls `markIncomplete`.
+ *
+ * Independently of that, its use is in one of four states:
+ *
+ * - Idle: no call, consumer or watcher uses it. Only now may `QueueDirectory` evict it.
+ * - In use: `users` is above 0, but nobody waits.
+ * - Watched: a consumer waits, or `watch` was called. The timer is set for the next due message,
+ *   poll or delivery that the rate allows. It is cancelled when the last of them leaves.
+ * - Closed: it was evicted, or the engine has closed. It never sets a timer or subscribes again.
+ *
+ * These always hold:
+ *
+ * - At most one scan runs (`#scanning`), and at most `removalsMax` removals.
+ * - A candidate from `next` belongs to one caller, until `changed` or `setAside` reports on it.
+ * - While a call is about to choose in its turn (`#choosers`), waiting consumers get no candidate.
+ */
 export class LiveQueue {
   readonly target: QueueId;
   readonly known = new ReadySet();
@@ -57,7 +79,6 @@ export class LiveQueue {
   readonly #watchers = new Set<object>();
   /** The number of calls that use the queue right now. */
   users = 0;
-  /** True when memory holds the whole queue, so that no scan is needed. */
   isComplete = false;
   readonly #scanner: QueueScanner;
   #scanning: Promise<void> | undefined;

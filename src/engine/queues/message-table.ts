@@ -12,12 +12,30 @@ const dash = 0x2d;
 const zero = 0x30;
 const letterA = 0x61;
 
-/**
- * The state of a row: unused; in the ready heap; in the timed heap; being delivered; or behind
- * another message of its group.
- */
+/** The states of a row, which `MessageTable` describes. */
 export const rowState = { free: 0, ready: 1, timed: 2, taken: 3, parked: 4 } as const;
 
+/**
+ * The messages of one queue. Each public array is a column, and each message is a row. The table
+ * keeps the ids and hands out the rows. `ReadySet` fills the columns, and moves a row between the
+ * states in `at`:
+ *
+ * - `free`: the row has no message. `add` returns such a row, and `remove` makes it free again.
+ * - `timed`: the message is delayed or leased until `due`, and then becomes `ready`.
+ * - `ready`: the message is a candidate for delivery.
+ * - `taken`: one caller is delivering or removing the message. Its write, or its giving up, makes
+ *   the row `timed`, `ready`, `parked` or `free`.
+ * - `parked`: the message waits until it is the active one of its group.
+ *
+ * These always hold:
+ *
+ * - Each row below `#used` is either in `#freed` or, exactly once, in the hash table `#table`.
+ * - `#table` is at most half full, so every search ends at an empty slot.
+ * - A row keeps its number until it is removed. A reused row has the old values in its columns.
+ * - `heapIndex` is valid only while the row is `ready` or `timed`.
+ * - All columns have the same capacity, which never shrinks. `add` may replace every array by a
+ *   larger one, so a caller must not keep an array across that call.
+ */
 export class MessageTable {
   due = new Float64Array(firstCapacity);
   /** When the message expires; 0: never. */
@@ -25,7 +43,6 @@ export class MessageTable {
   priority = new Int8Array(firstCapacity);
   /** Exact up to 16 MiB. */
   payloadBytes = new Float32Array(firstCapacity);
-  /** One of `rowState`. */
   at = new Uint8Array(firstCapacity);
   leased = new Uint8Array(firstCapacity);
   /** Not a candidate before this time, whatever the store says; 0: not held back. */
@@ -42,7 +59,7 @@ export class MessageTable {
   /** The words of the id that was used last: the next lookup is often for the same. */
   readonly #probe = new Uint32Array(wordsPerId);
   #probeId = "";
-  /** Open addressing: row, or `empty`. At most half full. */
+  /** Open addressing: row, or `empty`. */
   #table = new Int32Array(firstCapacity * 2).fill(empty);
   #freed: number[] = [];
   #used = 0;

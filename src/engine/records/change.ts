@@ -54,6 +54,27 @@ type ReadBack = "applied" | "pending" | "overtaken" | "absent";
 /** Thrown to interrupt a change function that needs a record that is locked or not loaded yet. */
 const notYet = Symbol("not yet");
 
+/**
+ * An instance serves one call of `run`, which alternates between these states:
+ *
+ * - Deciding: `#prepare` calls the change function, synchronously. A result without writes ends the
+ *   change. A record that is locked or not loaded interrupts the function with `notYet`.
+ * - Loading: the change reads its records, or waits for the one in `#blockedOn`, and decides again.
+ * - Writing: `#apply` has sent the batch. If it is applied, the change ends. After a conflict the
+ *   cached records are dropped, and the change decides again.
+ * - Reading back: `#unknown` has an attempt, and `#resolveUnknown` looks for it as described above.
+ *   From then on this also follows every conflict, because that attempt may have caused it.
+ *
+ * These always hold:
+ *
+ * - An entry in `#locked` belongs to this change alone. A change that must wait first gives up all
+ *   its locks and retakes them in name order, so changes cannot deadlock. `run` unlocks them all.
+ * - Each run of the change function gets a new `writeId`, so an id names one attempt.
+ * - While `#pending` has attempts, a batch is sent only if it excludes each of them.
+ * - If an attempt with a result is still in `#unknown` when the change fails, the error reports an
+ *   unknown outcome, whatever its cause was.
+ * - `#hasConflicted` and `#lacksRoom` are never cleared, so a shortcut that failed is not repeated.
+ */
 export class Change<Result> implements View {
   nowMs = 0;
   isOvertaken = false;

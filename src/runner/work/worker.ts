@@ -64,10 +64,23 @@ export interface WorkerDependencies
 }
 
 /**
- * A worker takes messages until it is asked to stop, reaches a limit, or meets an error that would
- * hit every message. It then drains, and ends with its last command. When it is asked to stop, it
- * lets commands run for `closeTimeoutMs` and then stops them; when it is asked again, it kills
- * them.
+ * Runs a command for each message. The worker passes through these states, and `run` returns as
+ * soon as it takes no more messages and its last command has ended:
+ *
+ * - Taking: it dequeues whenever there is room for another command, but not before `#pausedUntil`.
+ * - Finishing: it has taken `max` messages, or was idle for `idleExitMs`. `#stopping` is aborted,
+ *   and the commands in `#active` run without a time limit.
+ * - Draining: the user has asked it to stop (`end`), or an error would hit every message (`#fail`).
+ *   `#stopping` is aborted, and `#timer` gives the commands `closeTimeoutMs`.
+ * - Stopping: that time is over. The commands are told to stop, and have `termGraceMs` for it.
+ * - Killing: that time is over too, or the user has asked a second time.
+ *
+ * These always hold:
+ *
+ * - Once `#stopping` is aborted, the worker never dequeues again.
+ * - Only the user's second request skips the timers. The first one after an error starts them anew.
+ * - `#isForced` is true only if a command was still running when the worker stopped or killed it.
+ * - `#failure` keeps the first error, which `run` throws only after all commands have ended.
  */
 export class Worker {
   readonly #deps: WorkerDependencies;
@@ -80,7 +93,6 @@ export class Worker {
   #idleSince: number;
   #pausedUntil = Number.NEGATIVE_INFINITY;
   #lostCheckedAt = Number.NEGATIVE_INFINITY;
-  /** First the timer that stops the commands, then the one that kills them. */
   #timer: NodeJS.Timeout | undefined;
   /** True once the user has asked to stop, as opposed to an error ending the worker. */
   #wasAskedToStop = false;

@@ -54,8 +54,25 @@ interface ExchangeServer {
 }
 
 /**
- * One request and its response; also the call context that the engine gets. The signals are created
- * lazily, because most requests finish without waiting.
+ * One request and its response; also the call context that the engine gets. An exchange passes
+ * through these states:
+ *
+ * - Unchecked: the request has arrived, and only an error may be sent. `head` asserts this, so an
+ *   endpoint that forgets its access rule fails instead of responding.
+ * - Checked (`#isAccessChecked`): `lockdFor`, `clusterFor`, `permit` or `enrol` has applied the
+ *   rule. The first two give out the engine or the cluster only if the caller passes.
+ * - Responding: the headers are sent. An error can no longer change the status, so `sendError` cuts
+ *   the connection. `#writingSince` is set while a chunk waits for the client.
+ * - Finished: the response is complete, and a connection that closes now aborts no signal.
+ *
+ * The client may leave before that, in two ways:
+ *
+ * - It closes the connection. Both signals abort with ClientGone, and `write` and `end` reject.
+ * - It half-closes an HTTP/1 connection, and may still be reading. `waitSignal` aborts at once.
+ *   `signal` aborts only if no response has begun after `halfClosedMsMax`.
+ *
+ * The signals are created lazily, because most requests finish without waiting. One that is created
+ * after the client has left behaves as if the client left at that moment.
  */
 export class Exchange implements LockdCall, ResponseReader {
   readonly request: HttpRequest;
@@ -71,7 +88,6 @@ export class Exchange implements LockdCall, ResponseReader {
   parsedRequest: unknown;
   result: unknown;
   readonly #server: ExchangeServer;
-  /** True once the call's access rule has been checked, whatever the result. */
   #isAccessChecked = false;
   /** Only clients that ask get the header that announces the WebSocket protocol. */
   readonly #announcesWebSocket: boolean;

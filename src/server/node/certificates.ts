@@ -47,14 +47,34 @@ interface ExtraBundle {
   files(): readonly TrustFile[];
 }
 
+/**
+ * Holds the parts of `material`, by which a server presents itself and admits clients. It is in one
+ * of three states:
+ *
+ * - Loaded: the constructor has read the files, and would have thrown for a broken bundle. Changes
+ *   are only recorded, because there is no `#server` yet.
+ * - Serving: after `serve`, every change is passed to the server at once, as a whole new
+ *   `material`.
+ * - Suspended: `#suspension` is set, and all clients are refused until `suspend` clears it. Reloads
+ *   go on meanwhile.
+ *
+ * A serial is refused if any of four sources lists it, and each changes in its own way:
+ *
+ * - The bundle's list and `#deniedSerials` come from files. Only a reload that an operator has
+ *   asked for can lift such a revocation. An automatic one keeps all earlier serials.
+ * - `#departedSerials` is replaced whenever `islands.json` changes.
+ * - `#storedSerials` comes from the store, and only grows while this process runs.
+ *
+ * A reload treats each file by itself, and keeps the previous content of one that is broken. So
+ * `#bundle` is always one that TLS can use. `#stamp` is taken before the files are read, so a
+ * change during a reload causes another.
+ */
 export class ServerCertificates {
   readonly #options: CertificateOptions;
   readonly #telemetry: Telemetry;
   #bundle: ServerBundle;
   #deniedSerials: readonly string[];
-  /** From `islands.json`. */
   #departedSerials: readonly string[] = [];
-  /** From the store; they stay revoked while this process runs. */
   readonly #storedSerials = new Set<string>();
   /** Why clients are refused, while the store's revocations are unknown. */
   #suspension: string | undefined;

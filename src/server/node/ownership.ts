@@ -48,13 +48,34 @@ export interface OwnershipDependencies<Served> {
   readonly onBug: () => void;
 }
 
+/**
+ * The server is in one of these states:
+ *
+ * - Standby: `#served` is unset, and `#hasStore` is false. The loop polls the store, and notes in
+ *   `#occupancy` and `#owner` who has it. A request is forwarded, or waits for the next poll.
+ * - Opening: a poll has taken the store (`#hasStore`), and the engine is opening. If that fails,
+ *   the store is released, and the server is a standby again.
+ * - Owner: `#served` is the engine. The loop waits until the ownership of a shared log ends, or the
+ *   server stops. Only a stop ends the ownership of a local store.
+ * - Resigning: the ownership has ended. `#served` is unset, and the old engine is closing. The
+ *   server is then a standby, and polls at once.
+ * - Stopped: `#stopped` is set, which can happen in every state and is final. Calls that were
+ *   already admitted use `#finishing` until `quiet` resolves, and then the store is released.
+ *
+ * These always hold:
+ *
+ * - There is at most one engine. The loop closes the old one before it polls again.
+ * - `#served` is never set after `stop`: an engine that finishes opening then is closed unused.
+ * - `#served` is unset before its engine drains, so no request is admitted to a closing engine.
+ * - `#nextPoll` is replaced before a poll begins, so a request waits for a poll that is newer than
+ *   itself, unless this server becomes the owner first or `pollWaitMs` passes.
+ */
 export class Ownership<Served extends OwnedEngine> implements OwnershipGate {
   readonly #deps: OwnershipDependencies<Served>;
   readonly #stopping = new AbortController();
   readonly #faults: StoreFaults;
   #endpoints: readonly string[] = [];
   #served: Served | undefined;
-  /** The engine during a stop, until the calls in flight have finished. */
   #finishing: Served | undefined;
   /** Who had the store at the last poll, or why that poll failed. */
   #occupancy: Occupied = { detail: "this server is starting" };

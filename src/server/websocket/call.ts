@@ -42,6 +42,28 @@ interface CallDependencies {
   readonly session: CallSession;
 }
 
+/**
+ * One call over a WebSocket. The session refuses it at once with `fail`, or calls `run`, which
+ * takes it through these states:
+ *
+ * - Waiting: the gate has not admitted it yet. On a standby it ends here, with `use_http`.
+ * - Running: the request is parsed, the caller's rights are checked, and the engine is called.
+ * - Streaming: `#relay` sends items. Each item takes one from `#window`, and `addWindow` refills
+ *   it.
+ * - Stalled (`#stalledSince`): the window is empty, or the connection is congested. The stream goes
+ *   on when there is room. It ends if the connection is retired, and fails after `breakOff`.
+ * - Ended: `session.end` has sent the last packet, which is a result, an error or the bare id.
+ *
+ * `cancel` may come in any state. It sets `#isCancelled` for good and aborts `signal`, but does not
+ * end the call: the engine may still finish, and then its result is sent.
+ *
+ * These always hold:
+ *
+ * - Every call gets a last packet, even a cancelled one, because the client counts it as open until
+ *   then. A cancelled call gets the bare id in place of an error.
+ * - A call that was cancelled while it waited never reaches the engine.
+ * - A stream asks the engine for the next item only when the client has room for it.
+ */
 export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   readonly id: number;
   readonly correlationId: string;
@@ -62,7 +84,6 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   readonly #wholeWindow: number;
   #wake: (() => void) | undefined;
   #onCredit: (() => void) | undefined;
-  /** Since when the stream has waited for room. */
   #stalledSince: number | undefined;
   #isEvicted = false;
   /** The status that HTTP would have sent, for metrics and traces. */

@@ -50,6 +50,24 @@ export interface SpaceDependencies {
   shrink(drains: boolean): ShrinkProgress | Promise<ShrinkProgress>;
 }
 
+/**
+ * The keeper has two parts. Admission works from `#space`, the last measurement of the disk, less
+ * the `#unmeasuredBytes` that were admitted since. It refuses only writes that add something, and
+ * only after a new measurement. `#space` is unset until the first write is admitted.
+ *
+ * Shrinking is in one of these states:
+ *
+ * - Idle: there is no `#timer`. Every write sets one.
+ * - Due: `#timer` is set. Only a request with a shorter delay replaces it, so steady writes cannot
+ *   put the shrinking off for ever.
+ * - Running: `#shrinking` is one step. If it leaves work (`#isUnfinished`), it sets the timer
+ *   again. A timer that fires meanwhile is set again too, so two steps never overlap.
+ * - Stopped (`#isClosed`): `stop` has cancelled the timer, and no new one is set. `#timer` keeps
+ *   its value, because it and `#isUnfinished` tell `finish` that shrinking is still due.
+ *
+ * A step that fails never fails a write: it is tried again later. `#deletions` falls only after a
+ * step that has left no work, and only by the deletions from before that step.
+ */
 export class SpaceKeeper {
   readonly #deps: SpaceDependencies;
   readonly #database: string;

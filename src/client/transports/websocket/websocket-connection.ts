@@ -54,6 +54,28 @@ export interface ConnectionDependencies {
   readonly clock: ClientClock;
 }
 
+/**
+ * A connection is used once, and is in one of these states:
+ *
+ * - Opening: `#callsMax` is 0 until the server's first notice, which also resolves `opened`.
+ * - Usable: it takes calls while fewer than `#callsMax` are open.
+ * - Suspect (`#isSuspect`): another connection was lost, or a call was given up with no traffic
+ *   from the server since it was sent. It takes no calls. Any message or pong makes it usable
+ *   again.
+ * - Closing (`#closing`): the client has closed it, it was idle for long, or the server has retired
+ *   it. It takes no calls ever again, and ends when only cancelled calls are open.
+ * - Ended: the socket has closed, and `ended` has resolved. An error, `destroy` or a server that
+ *   stays silent leads here from every state.
+ *
+ * These always hold:
+ *
+ * - Call ids only grow, so a late packet is never taken for that of a newer call.
+ * - A call stays in `#open` until its last packet arrives or the connection ends, even after it was
+ *   cancelled. So the client never counts fewer open calls than the server does.
+ * - Packets are dispatched in the order of their arrival. At the end, all that have arrived are
+ *   dispatched before the remaining calls are failed.
+ * - A usable connection keeps the process alive only while somebody waits for a response.
+ */
 export class WebSocketConnection implements CallChannel {
   isDraining = false;
   /**
@@ -64,7 +86,6 @@ export class WebSocketConnection implements CallChannel {
   readonly #dependencies: ConnectionDependencies;
   readonly #webSocket: WebSocket;
   readonly #outbox = new Outbox((message) => this.#webSocket.send(message));
-  /** The calls whose last packet has not arrived; a cancelled call gets one too. */
   readonly #open = new BusyMap<number, WebSocketCall>();
   readonly #cancelled = new Set<number>();
   readonly #opening = Promise.withResolvers<Error | undefined>();
@@ -78,7 +99,6 @@ export class WebSocketConnection implements CallChannel {
   #endedMs = -Infinity;
   #callsMax = 0;
   #closing: CloseReason | undefined;
-  /** A call was given up or another connection was lost, and nothing has arrived since. */
   #isSuspect = false;
   #silentChecks = 0;
   #check: { cancel(): void };

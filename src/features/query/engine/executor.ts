@@ -42,8 +42,27 @@ interface ExecutorOptions {
   readonly signal: AbortSignal | undefined;
 }
 
+/**
+ * Produces one page of a query's rows, for one caller that awaits each `next`. The executor is in
+ * one of three states:
+ *
+ * - Searching: `#matched` is below the limit. `ready` and `next` take candidates from `#entries`,
+ *   at `#at`. `next` reads more from the source when those are used up or older than
+ *   `pageAgeMsMax`.
+ * - Full: `#matched` has reached the limit. The following `next` looks for one more match without
+ *   returning it, only to learn whether the page needs a cursor.
+ * - Ended: `end` is set, after that search or when the source has no more keys. This state is
+ *   final, and both methods return undefined.
+ *
+ * These always hold:
+ *
+ * - `#after` is the last key that was examined, and every read of the source starts behind it. So
+ *   no key is examined twice, even if stale entries are read again, and rows are in key order.
+ * - The cursor follows `#lastMatch`, the last row that was returned, and not `#after`. The next
+ *   page therefore finds the match that this one has only looked at.
+ * - A damaged document never fails the query. It is skipped, and counted in `#damaged`.
+ */
 export class QueryExecutor {
-  /** Set once {@link next} has reached the end of the query's page. */
   end: QueryEnd | undefined;
   readonly #ports: Pick<EnginePorts, "store" | "clock" | "telemetry">;
   readonly #options: ExecutorOptions;

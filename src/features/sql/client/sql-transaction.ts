@@ -35,7 +35,26 @@ const lookUpMsMax = 30_000;
 
 type OpenTransaction = DecidingTransaction<unknown> | ResourceTransaction<unknown>;
 
-/** Call `writeRows` and then `commit`. Call `rollBack` instead, or after `writeRows` has failed. */
+/**
+ * The caller runs its SQL, and then calls `writeRows` and `commit`. It calls `rollBack` instead of
+ * them, or after `writeRows` has failed. The transaction passes through these states:
+ *
+ * - Unused: `#deciding` is unset, and no connection is taken.
+ * - Open: the first `sql` or `sqlOn` has begun the transaction of the deciding database.
+ * - Closed to SQL (`#isOver`): new statements are refused, and those in `#running` still finish.
+ * - Rows written: `#stores` and `#databases` hold the participants. Nothing is prepared yet.
+ * - Committing: `commit` prepares them, and rolls all back if one refuses. Otherwise it sends the
+ *   `COMMIT`, and if that fails, looks the outcome up.
+ * - Rolled back (`#rollback`): `rollBack` has ended the databases' transactions, or will when the
+ *   running statements have ended. It does so only once.
+ *
+ * These always hold:
+ *
+ * - The deciding database is begun before any further one.
+ * - `mayHaveCommitted` is set before the `COMMIT` is sent, and cleared only if the lookup finds a
+ *   rollback. It is also set if a store turns out to have committed without the database.
+ * - No store is told to commit while `#databases` has a member. Recovery then finishes the commit.
+ */
 export class SqlTransaction<Handle> {
   /** True unless it is certain that nothing is committed. */
   mayHaveCommitted = false;

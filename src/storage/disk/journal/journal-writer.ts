@@ -2,9 +2,6 @@
  * Writes the journal: checks the preconditions of write batches in memory, groups the batches into
  * frames, and hands full segments to the checkpointer. A segment is *sealed* by a frame without
  * entries, and takes no more writes. A *name* identifies a record, and a *tag* is its version.
- *
- * Life cycle: opening -> writing -> (failed) -> closed. `failed` is permanent: after a failed sync
- * the device cannot be trusted.
  */
 import { randomBytes } from "node:crypto";
 import { BusyMap } from "../../../platform/bytes/busy-map.ts";
@@ -74,6 +71,30 @@ interface QueuedBatch extends Waiter<ApplyResult> {
   readonly result: ApplyResult;
 }
 
+/**
+ * The writer of one journal. A write passes through three stages:
+ *
+ * 1. Pending: `apply` has checked and numbered it. It is in `#queue`, or in the frame that is being
+ *    written. The preconditions of later batches see it in `#pending`, but readers do not.
+ * 2. Durable: its frame is synced. It is in `overlay`, where readers see it, and its batch
+ *    resolves.
+ * 3. Checkpointed: its segment is sealed and written to SQLite, and it leaves `overlay`.
+ *
+ * The writer itself is in one of these states:
+ *
+ * - Idle: `#writing` is unset, and nothing is queued. A batch or a `drain` starts `#writeAll`.
+ * - Writing: that one loop writes frames and seals segments, until nothing is left to do.
+ * - Failed: `failed` is set, and `apply` refuses every batch. This state is permanent, because
+ *   after a failed sync the device cannot be trusted. An error that has certainly written nothing
+ *   and may pass, such as a full disk, does not lead here.
+ * - Closed: `close` was called. No field records this; the store must not call `apply` afterwards.
+ *
+ * These always hold:
+ *
+ * - Entries become durable in the order of their sequence numbers, and no number is skipped.
+ * - A batch is never split between frames, so it is durable as a whole or not at all.
+ * - A frame that fails takes all queued batches with it, since their preconditions assumed it.
+ */
 export class JournalWriter {
   /** The writes that are durable in the journal but not yet in SQLite. */
   readonly overlay: Overlay;

@@ -52,8 +52,28 @@ interface Dependencies
   };
 }
 
+/**
+ * The reconciler keeps no state of the cluster. Each round polls the islands, and then derives this
+ * island's role from the stored acceptor state and the responses:
+ *
+ * - Unconfigured: it has no voter configuration. It waits to be admitted, or bootstraps a cluster
+ *   if it is the first, all of `--join` respond, and none of the candidates has a configuration.
+ * - Departed: it has left the cluster, and only finishes its departure and the start of voters.
+ * - Member: another island is the first. This one adds its own witness, and starts voters that are
+ *   still waiting in a second round of the same epoch (`#unstartedEpoch`).
+ * - First: it does the same, but starts voters at once. It then takes the first step that is due:
+ *   it ends an abandoned reconfiguration, admits islands, or adjusts the voters. After such a step
+ *   the next round follows without the usual pause. A round without one raises the watermark, if
+ *   that is due.
+ *
+ * These always hold:
+ *
+ * - A round never overlaps another round or an operator's change, because both hold `mutex`.
+ * - The fields only time the work and keep the log short. A restart resets them, which at worst
+ *   repeats or delays a step.
+ * - A round that fails is logged and counts as unfinished, so the loop ends only with the engine.
+ */
 export class MembershipReconciler {
-  /** Held during a round, and during an operator's change. */
   readonly mutex = new Mutex();
   readonly #deps: Dependencies;
   #sleep = new AbortController();

@@ -72,6 +72,28 @@ interface Round extends ClaimOutcome {
   readonly failures: unknown[];
 }
 
+/**
+ * `write` works in every state. The loop `#run`, which `start` begins, is in one of these:
+ *
+ * - Idle: `#watched` is empty. The loop sleeps until the next search, or until `write` wakes it. A
+ *   search asks for the store's id again, and gives the queues in `#skipped` another try.
+ * - Watching: `#watched` has transactions in which this program wrote rows. The loop polls, and
+ *   keeps the process alive. A transaction is dropped when it has ended and a claim has left no
+ *   rows. One that is too old, or one too many, is dropped too, and a search finds its rows.
+ * - Outage: the store or the database has failed. The loop tries a search every `retryMs`.
+ * - Closing (`#closing`): the loop ends, and `close` forwards once more if rows of this program may
+ *   be left. It waits for `waitMsMax` at most.
+ * - Closed (`#closed`): calls to the store are aborted. The remaining rows wait for another
+ *   program.
+ *
+ * These always hold:
+ *
+ * - A row is deleted only after the store has accepted its message. Otherwise it is set aside as
+ *   refused, or returned for a later round.
+ * - After a failure that may pass, no later row of that queue is sent in the round, and the queue
+ *   stays in `#skipped` until the next search.
+ * - A round sends rows only if the store's id is recent, and still the one it claimed them for.
+ */
 export class Forwarder {
   readonly table: OutboxTable;
   readonly #deps: ForwarderDependencies;

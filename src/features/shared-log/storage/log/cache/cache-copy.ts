@@ -53,6 +53,25 @@ interface CacheSegment {
   readonly to: CacheState;
 }
 
+/**
+ * A frame passes through three stages, and reads see it in all of them:
+ *
+ * 1. Applied: its entries are in `#overlay` and `#open`, and `position` has moved to it.
+ * 2. Sealed: `#seal` has moved the entries into a segment in `#queue`, and `#state` to `position`.
+ * 3. Written: the segment is in SQLite, and its entries leave `#overlay`.
+ *
+ * So the position of the database is never ahead of `#state.mark`, nor that ahead of `position`.
+ * Segments are written in order, and each begins at the state in which the one before it ended.
+ *
+ * The copy itself is in one of three states, and never returns to an earlier one:
+ *
+ * - Open: it takes frames and serves reads.
+ * - Closed (`#closed`): it ignores frames, and reads fail as "outdated". The remaining segments are
+ *   written, and the files stay for the next process, unless their locks were lost.
+ * - Discarded (`#isDiscarded`): it is closed too, but skips the remaining segments and deletes its
+ *   files. Damage leads here through `onDamage`, and so does the load of a newer checkpoint. A copy
+ *   that is closed while `#isConverting` is discarded as well, because it may hold plaintext.
+ */
 export class CacheCopy implements Omit<Replica, "replace"> {
   readonly cache: LogCache;
   position: LogPosition;
