@@ -1,4 +1,4 @@
-/** Every recipe of docs/operations/backup.md runs as printed, on a directory and on a bucket. */
+/** Every recipe for backups and retention runs as printed; backups also run on a bucket. */
 import { copyFileSync, mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
@@ -9,7 +9,10 @@ import { shellBlocks } from "./documented-commands.ts";
 import { pages } from "./pages.ts";
 
 const recipes = shellBlocks(pages().get("docs/operations/backup.md") ?? "");
-const [first = "", nightly = "", remote = "", newMachine = "", moving = ""] = recipes;
+const [first = "", nightly = "", newMachine = "", moving = "", removal = "", retention = ""] =
+  recipes;
+const referenceRecipes = shellBlocks(pages().get("docs/reference/stores.md") ?? "");
+const [remote = ""] = referenceRecipes;
 
 let sandbox: Sandbox;
 let s3: S3Server;
@@ -70,7 +73,8 @@ async function fillStore(store: string): Promise<void> {
 }
 
 test("no recipe is left out", () => {
-  expect(recipes).toHaveLength(5);
+  expect(recipes).toHaveLength(6);
+  expect(referenceRecipes).toHaveLength(1);
 });
 
 describe.each(["directory", "bucket"])("on a %s", (kind) => {
@@ -131,4 +135,11 @@ test("a store is moved from a directory to a bucket", async () => {
   await fillStore(`disk://${at("var")}`);
   const get = "lockd get k -n orders --public --store aws://my-bucket/lockd";
   expect((await expectSuccess(localise(moving + get))).stdout).toContain('"n": 1');
+});
+
+test("a state is removed, and a namespace gets a retention", async () => {
+  const { stdout } = await expectSuccess(`lockd run orders/17 -- lockd set /paid=1 >/dev/null
+    ${removal.replace("--all", "--all --yes")}${retention}lockd query '' --documents`);
+  expect(stdout).toContain("Retention: 30d");
+  expect(stdout).not.toContain("paid");
 });
