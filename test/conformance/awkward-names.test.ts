@@ -37,7 +37,7 @@ test("every call of the operation table that has such a name has a step", () => 
   expect(missing.map(({ path, verb, name }) => `${verb ?? name} at ${path}`)).toEqual([]);
 });
 
-/** The rules of docs/guides/keys.md, written apart from the code that they test. */
+/** The rules for keys in docs/reference/leases.md, written apart from the code that they test. */
 function storedKeyOf(key: string, namespace: string, isExact: boolean): string {
   const rest = key.replace(new RegExp(`^(${namespace})?/`), "").replace(/ *\/ */g, "/");
   return isExact ? rest : rest.replace(/[A-Z]/g, (capital) => capital.toLowerCase());

@@ -1,4 +1,4 @@
-/** The recipes of "One machine, many worktrees" run as printed, in two real worktrees. */
+/** The recipes for worktrees and for `lockd mcp` run as printed, in two real worktrees. */
 import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { Client } from "@modelcontextprotocol/client";
@@ -12,7 +12,9 @@ import { shellBlocks } from "./documented-commands.ts";
 import { pages } from "./pages.ts";
 
 const page = pages().get("docs/guides/worktrees.md") ?? "";
-const [byHand = "", e2e = "", whoWaits = "", fromShell = ""] = shellBlocks(page);
+const reference = pages().get("docs/reference/mcp.md") ?? "";
+const [byHand = "", e2e = "", whoWaits = ""] = shellBlocks(page);
+const [fromShell = ""] = shellBlocks(reference);
 const [scripts = "", mcpConfig = ""] = [...page.matchAll(/```json\n(.*?)```/gs)].map(
   ([, text]) => text,
 );
@@ -139,6 +141,6 @@ test("an agent with the configuration shares locks, notes and tasks with the scr
   const id = taskIdOf(await call("take_task", {}));
   await call("finish_task", { id, outcome: "done", result: "fixed" });
   expect(await output("main", `lockd queue wait tasks ${id} -n shop`)).toBe('"fixed"\n');
-  await output("main", /`(lockd run notes\/plan .*?)`/.exec(page)?.[1] ?? "false");
+  await output("main", /`(lockd run notes\/plan .*?)`/.exec(reference)?.[1] ?? "false");
   expect(await call("read_note", { name: "plan" })).toContain("is empty");
 });
