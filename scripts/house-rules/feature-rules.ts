@@ -1,6 +1,6 @@
 /** The borders between the core and the features, and the size of each. */
 import ts from "typescript";
-import { resolved } from "./import-rules.ts";
+import { cyclesOf, resolved } from "./import-rules.ts";
 import type { Finding, SourceModule } from "./source-tree.ts";
 
 /** The only files of the core that import features. There may be twelve. */
@@ -49,6 +49,31 @@ function objection(file: string, target: string, dynamic: boolean): string | und
 }
 
 export function featureFindings(modules: readonly SourceModule[]): Finding[] {
+  return [...borderFindings(modules), ...cycleFindings(modules)];
+}
+
+/** Two features can depend on each other although their files form no cycle. */
+function cycleFindings(modules: readonly SourceModule[]): Finding[] {
+  const uses = new Map<string, Set<string>>();
+  for (const { file, imports } of modules) {
+    const own = featureOf(file);
+    if (own === undefined) continue;
+    const used = uses.get(own) ?? new Set();
+    uses.set(own, used);
+    for (const { specifier } of imports) {
+      const other = featureOf(resolved(file, specifier) ?? "");
+      if (other !== undefined && other !== own) used.add(other);
+    }
+  }
+  return cyclesOf(uses).map((cycle) => ({
+    file: `src/features/${cycle[0]}/entry.ts`,
+    line: 1,
+    rule: "feature-cycle",
+    message: cycle.join(" -> "),
+  }));
+}
+
+function borderFindings(modules: readonly SourceModule[]): Finding[] {
   const findings: Finding[] = [];
   for (const { file, imports } of modules.filter(({ file }) => file.startsWith("src/"))) {
     for (const { specifier, line, dynamic } of imports) {

@@ -140,22 +140,31 @@ function cycleFindings(modules: readonly SourceModule[]): Finding[] {
       .flatMap(({ specifier }) => resolved(file, specifier) ?? []);
     edges.set(file, targets);
   }
-  const findings: Finding[] = [];
+  return cyclesOf(edges).map((cycle) => ({
+    file: cycle[0],
+    line: 1,
+    rule: "import-cycle",
+    message: cycle.join(" -> "),
+  }));
+}
+
+/** The cycles of a graph, each as a path that ends where it began. */
+export function cyclesOf(edges: ReadonlyMap<string, Iterable<string>>): [string, ...string[]][] {
+  const cycles: [string, ...string[]][] = [];
   const done = new Set<string>();
   const trail: string[] = [];
-  const visit = (file: string): void => {
-    const at = trail.indexOf(file);
+  const visit = (node: string): void => {
+    const at = trail.indexOf(node);
     if (at !== -1) {
-      const message = [...trail.slice(at), file].join(" -> ");
-      findings.push({ file, line: 1, rule: "import-cycle", message });
+      cycles.push([node, ...trail.slice(at + 1), node]);
       return;
     }
-    if (done.has(file)) return;
-    trail.push(file);
-    for (const target of edges.get(file) ?? []) visit(target);
+    if (done.has(node)) return;
+    trail.push(node);
+    for (const target of edges.get(node) ?? []) visit(target);
     trail.pop();
-    done.add(file);
+    done.add(node);
   };
-  for (const file of edges.keys()) visit(file);
-  return findings;
+  for (const node of edges.keys()) visit(node);
+  return cycles;
 }

@@ -21,7 +21,7 @@ export interface ModuleImport {
   readonly line: number;
 }
 
-/** A broken rule, ready to print. */
+/** A place that a rule reports, ready to print. */
 export interface Finding {
   readonly file: string;
   readonly line: number;
@@ -31,6 +31,17 @@ export interface Finding {
 
 export function lineOf(tree: ts.SourceFile, node: ts.Node): number {
   return tree.getLineAndCharacterOfPosition(node.getStart(tree)).line + 1;
+}
+
+/** All functions and methods that have a body, nested ones included. */
+export function functionsOf(tree: ts.SourceFile): ts.SignatureDeclaration[] {
+  const found: ts.SignatureDeclaration[] = [];
+  const visit = (node: ts.Node): void => {
+    if (ts.isFunctionLike(node) && "body" in node && node.body !== undefined) found.push(node);
+    ts.forEachChild(node, visit);
+  };
+  visit(tree);
+  return found;
 }
 
 function importsOf(tree: ts.SourceFile): ModuleImport[] {

@@ -10,8 +10,9 @@ import {
   sizeReport,
 } from "../../scripts/house-rules/feature-rules.ts";
 import { importFindings } from "../../scripts/house-rules/import-rules.ts";
+import { lengthFindings } from "../../scripts/house-rules/lengths.ts";
 import { outputFindings } from "../../scripts/house-rules/output-rules.ts";
-import { sizeFindings } from "../../scripts/house-rules/size-rules.ts";
+import { shapeFindings } from "../../scripts/house-rules/shape-rules.ts";
 import { type Finding, parseModule } from "../../scripts/house-rules/source-tree.ts";
 
 function rulesOf(findings: readonly Finding[]): string[] {
@@ -84,6 +85,21 @@ describe("the borders of features", () => {
     ["features/backup/cli/a.ts", 'import { x } from "../../../cli/flags.ts";'],
   ])("%s may: %s", (file, text) => {
     expect(findingsIn(file, text)).toEqual([]);
+  });
+
+  test("a cycle between features is found, although their files form none", () => {
+    const uses = (feature: string, other: string) =>
+      parseModule(
+        `src/features/${feature}/cli/a.ts`,
+        `import type { X } from "../../${other}/entry.ts";`,
+      );
+    const chain = [uses("backup", "sql"), uses("sql", "query"), uses("backup", "query")];
+    expect(featureFindings(chain)).toEqual([]);
+    const cycle = [...chain, uses("query", "backup")];
+    expect(importFindings(cycle)).toEqual([]);
+    expect(featureFindings(cycle)).toMatchObject([
+      { rule: "feature-cycle", message: "backup -> sql -> query -> backup" },
+    ]);
   });
 
   test("at most twelve files compose", () => {
@@ -162,21 +178,29 @@ describe("sizes and names", () => {
     ["file-length", "src/api/a.ts", "const a = 1;\n".repeat(401)],
     ["command-length", "src/commands/a.ts", "const a = 1;\n".repeat(81)],
     ["function-length", "src/api/a.ts", `function f(x: number) {\n${body(70)}}\n`],
+    ["columns", "src/api/a.ts", `// ${"x".repeat(100)}\n`],
+  ])("%s is reported, and breaks no rule", (rule, file, text) => {
+    const modules = [parseModule(file, text)];
+    expect(rulesOf(lengthFindings(modules))).toEqual([rule]);
+    expect(shapeFindings(modules)).toEqual([]);
+  });
+
+  test.each([
     ["parameters", "src/api/a.ts", "function f(a: 1, b: 2, c: 3, d: 4, e: 5) {}\n"],
     ["rest-tuple", "src/api/a.ts", "function f(a: 1, ...[b, c]: [2, 3?]) {}\n"],
-    ["columns", "src/api/a.ts", `const a = "${"x".repeat(100)}";\n`],
     ["module-state", "src/api/a.ts", "let counter = 0;\n"],
     ["default-export", "src/api/a.ts", "export default function f() {}\n"],
     ["file-name", "src/api/utils.ts", "const a = 1;\n"],
     ["file-name", "src/api/someThing.ts", "const a = 1;\n"],
   ])("%s", (rule, file, text) => {
-    expect(rulesOf(sizeFindings([parseModule(file, text)]))).toEqual([rule]);
+    expect(rulesOf(shapeFindings([parseModule(file, text)]))).toEqual([rule]);
   });
 
   test("what the rules allow", () => {
     const head = "export const a = 1;\nexport function f(a: 1, b: 2, c: 3, ...d: 4[]) {\n";
     const text = `${head}${body(60)}}\n`;
-    expect(sizeFindings([parseModule("src/api/good-name.ts", text)])).toEqual([]);
+    const modules = [parseModule("src/api/good-name.ts", text)];
+    expect([...shapeFindings(modules), ...lengthFindings(modules)]).toEqual([]);
   });
 });
 
