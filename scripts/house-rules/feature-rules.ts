@@ -3,12 +3,11 @@ import ts from "typescript";
 import { cyclesOf, resolved } from "./import-rules.ts";
 import type { Finding, SourceModule } from "./source-tree.ts";
 
-/** The only files of the core that import features. There may be twelve. */
+/** The only files of the core that import features. There may be eleven. */
 export const composingFiles: readonly string[] = [
   "src/index.ts",
   "src/engine/engine.ts",
   "src/storage/open.ts",
-  "src/storage/store-url.ts",
   "src/embedded/inline-engine.ts",
   "src/client/client.ts",
   "src/client/types.ts",

@@ -1,8 +1,9 @@
-/**
- * Parses the URL of a store. This file puts core and features together: memory and directories are
- * parsed here, and buckets and databases by the shared log.
- */
+/** Parses the URL of a store: memory and directories here, buckets and databases in `log-url.ts`. */
 import { failure } from "../api/errors.ts";
+import { wrongOption } from "../platform/postgres-options.ts";
+import { isPostgresUrl } from "../platform/postgres-url.ts";
+import { shellWord, withoutSecrets } from "../platform/text.ts";
+import { isWindows } from "../platform/windows.ts";
 import {
   azureUrl,
   bucketAdvice,
@@ -13,11 +14,7 @@ import {
   postgresUrl,
   refuseGoogle,
   s3Url,
-} from "../features/shared-log/storage/log-url.ts";
-import { wrongOption } from "../features/sql/platform/options.ts";
-import { isPostgresUrl } from "../platform/postgres-url.ts";
-import { shellWord, withoutSecrets } from "../platform/text.ts";
-import { isWindows } from "../platform/windows.ts";
+} from "./log-url.ts";
 import { decoded, flagOf, type LogUrl, type Refuse, type StoreUrl } from "./url-parts.ts";
 
 export type { AzureUrl, DiskUrl, LogUrl, PostgresUrl, S3Url, StoreUrl } from "./url-parts.ts";

@@ -102,8 +102,8 @@ describe("the borders of features", () => {
     ]);
   });
 
-  test("at most twelve files compose", () => {
-    expect(composingFiles.length).toBeLessThanOrEqual(12);
+  test("at most eleven files compose", () => {
+    expect(composingFiles.length).toBeLessThanOrEqual(11);
   });
 
   test("lines of code leave out blanks, comments and imports", () => {

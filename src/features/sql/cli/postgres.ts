@@ -28,7 +28,7 @@ export async function namedDatabase(input: ConnectInput): Promise<NamedDatabase 
 /** A pool for this many transactions at once. It keeps no idle connection. @throws UsageError */
 export async function poolOf({ url, source }: NamedDatabase, transactions = 0): Promise<Pool> {
   const { parsePostgresUrl } = await import("../../../platform/postgres-url.ts");
-  const { wrongOption } = await import("../platform/options.ts");
+  const { wrongOption } = await import("../../../platform/postgres-options.ts");
   const { openPool } = await import("../platform/pool.ts");
   const parsed = parsePostgresUrl(url, source);
   const wrong = wrongOption(parsed, ["dbname", "schema"]);

@@ -6,10 +6,10 @@ import type { Client, ClientConfig } from "pg";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../../../api/usage-error.ts";
 import { homeDirectory } from "../../../platform/files/home-directory.ts";
+import { type Options, optionsOf } from "../../../platform/postgres-options.ts";
 import { type Host, hostsOf, parsePostgresUrl } from "../../../platform/postgres-url.ts";
 import { diagnose, innermost, isFailedHandshake, refusedLogin, sqlState } from "./failures.ts";
 import { logIn, passwordInFile } from "./login.ts";
-import { type Options, optionsOf } from "./options.ts";
 import { type SslMode, sslModeOf, tlsSource } from "./tls.ts";
 
 type NewClient = (config: ClientConfig) => Client;

@@ -3,8 +3,8 @@ import { readFileSync, statSync } from "node:fs";
 import { TLSSocket } from "node:tls";
 import type { Client } from "pg";
 import { orUndefined } from "../../../api/or-undefined.ts";
+import type { Options } from "../../../platform/postgres-options.ts";
 import { refusedLogin } from "./failures.ts";
-import type { Options } from "./options.ts";
 
 /** The server's requests for a password, with their names in `require_auth`. */
 const methods = {

@@ -6,7 +6,7 @@ import tls, { type ConnectionOptions, type SecureVersion } from "node:tls";
 import { isDeepStrictEqual } from "node:util";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { UsageError, unreadableFile } from "../../../api/usage-error.ts";
-import type { Options } from "./options.ts";
+import type { Options } from "../../../platform/postgres-options.ts";
 
 export type SslMode = "disable" | "prefer" | "require" | "verify-ca" | "verify-full";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { diagnose, isConnectionLost } from "../../../../src/features/sql/platform/failures.ts";
-import { optionsOf, wrongOption } from "../../../../src/features/sql/platform/options.ts";
 import { openPool } from "../../../../src/features/sql/platform/pool.ts";
+import { optionsOf, wrongOption } from "../../../../src/platform/postgres-options.ts";
 import {
   hostsOf,
   isDurableWithoutFsync,

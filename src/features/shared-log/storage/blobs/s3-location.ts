@@ -4,8 +4,8 @@ import { failure } from "../../../../api/errors.ts";
 import { orUndefined } from "../../../../api/or-undefined.ts";
 import { encodingName, encodingOf } from "../../../../platform/bytes/text-encoding.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
+import { refuseGoogle } from "../../../../storage/log-url.ts";
 import type { S3Url } from "../../../../storage/store-url.ts";
-import { refuseGoogle } from "../log-url.ts";
 import { loadSharedConfigFiles } from "./s3-sdk.ts";
 
 export type S3Location = Awaited<ReturnType<typeof s3Location>>;

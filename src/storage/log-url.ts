@@ -1,9 +1,9 @@
 /** The URLs of the services that hold a shared log: S3, Azure and PostgreSQL. */
-import { failure } from "../../../api/errors.ts";
-import { orUndefined } from "../../../api/or-undefined.ts";
-import { reasonOf } from "../../../api/usage-error.ts";
-import { type Host, hostsOf, parsePostgresUrl } from "../../../platform/postgres-url.ts";
-import { shellWord } from "../../../platform/text.ts";
+import { failure } from "../api/errors.ts";
+import { orUndefined } from "../api/or-undefined.ts";
+import { reasonOf } from "../api/usage-error.ts";
+import { type Host, hostsOf, parsePostgresUrl } from "../platform/postgres-url.ts";
+import { shellWord } from "../platform/text.ts";
 import {
   type AzureUrl,
   decoded,
@@ -12,7 +12,7 @@ import {
   type PostgresUrl,
   type Refuse,
   type S3Url,
-} from "../../../storage/url-parts.ts";
+} from "./url-parts.ts";
 
 export const bucketOptions = {
   s3: ["insecure", "scheme", "tls", "secure", "path-style", "kms-key-id", "region"],

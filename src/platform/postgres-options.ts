@@ -2,7 +2,7 @@
  * The options of a connection URL, and their variables. One that protects the connection is either
  * enforced or refused. No message quotes a value: it may be the rest of a password.
  */
-import { UsageError } from "../../../api/usage-error.ts";
+import { UsageError } from "../api/usage-error.ts";
 
 /** What is wrong with a value, as the words that follow the option's name. */
 type Rule = (value: string) => string | undefined;
