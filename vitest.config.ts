@@ -45,6 +45,9 @@ class ShortestLast extends BaseSequencer {
   }
 }
 
+/** `npm test` prints only what fails. The longer runs also show each file when it ends. */
+const isFastTier = process.env.npm_lifecycle_event === "fast:unit";
+
 const filesByProject = Map.groupBy(testFiles(), projectOf);
 
 export default defineConfig({
@@ -52,7 +55,10 @@ export default defineConfig({
     globalSetup: "test/support/caches.ts",
     // A test that forgets its credentials must fail, not ask a cloud's metadata service.
     env: { AWS_EC2_METADATA_DISABLED: "true", AZURE_TOKEN_CREDENTIALS: "EnvironmentCredential" },
-    reporters: ["default", new SummaryReporter()],
+    reporters: [isFastTier ? "minimal" : "default", new SummaryReporter()],
+    silent: "passed-only",
+    // Tests provoke the library's warnings, and read them as events. Node's own are still printed.
+    execArgv: ["--disable-warning=LockdWarning"],
     sequence: { sequencer: ShortestLast },
     testTimeout: hangsMs,
     hookTimeout: hangsMs,

@@ -15,6 +15,7 @@ import {
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pack, root } from "../installation/user.ts";
+import { announceInstallation } from "../support/announce.ts";
 
 const dockerfile = readFileSync(path.join(root, "Dockerfile"), "utf8");
 
@@ -26,6 +27,7 @@ export function instructions(name: string): string[] {
 /** The `bin/lockd.js` of the packed file after a global installation. */
 export async function installedProgram(): Promise<string> {
   const folder = await madeOnce("installed", (prefix) => {
+    announceInstallation("the packed file");
     run(`npm install --global --ignore-scripts --prefix . ${pack(prefix)}`, prefix);
   });
   return path.join(folder, "lib/node_modules/lockd/bin/lockd.js");
@@ -34,6 +36,7 @@ export async function installedProgram(): Promise<string> {
 /** What the image has in /opt/lockd/app. The clone stands for the first stage after its build. */
 export async function imageFiles(): Promise<string> {
   const folder = await madeOnce("image", (within) => {
+    announceInstallation("the packages of the image");
     const [stage, app] = [path.join(within, "src"), path.join(within, "app")];
     const [, ...copies] = instructions("COPY").filter((line) => line !== ". .");
     for (const name of ["package.json", "package-lock.json", ".npmrc"]) {

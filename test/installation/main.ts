@@ -8,6 +8,7 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { announceInstallation } from "../support/announce.ts";
 import { repeatAfterTimeout } from "../support/flaky.ts";
 import { pack, root, User } from "./user.ts";
 import { type Way, waysNamed } from "./ways.ts";
@@ -48,6 +49,7 @@ async function tryWay(user: User, { npm, source, isGlobal, scripts }: Way): Prom
 
 for (const way of ways) {
   const { name } = way;
+  announceInstallation(`lockd (${name})`);
   const startedAt = performance.now();
   try {
     await repeatAfterTimeout(name, async () => {

@@ -2,6 +2,7 @@
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import pins from "../../bin/node-pins.json" with { type: "json" };
+import { announceInstallation } from "../support/announce.ts";
 import { needsProgram } from "../support/needs.ts";
 import { nodeMajors } from "../tiers.ts";
 import { pack, User } from "./user.ts";
@@ -10,6 +11,7 @@ const system = `${process.platform}-${process.arch}` as keyof typeof pins;
 
 let user: User;
 beforeAll(() => {
+  announceInstallation("the packed file");
   user = new User("20");
   const file = pack(user.home);
   user.run(`npm install --ignore-scripts --global ${file}`);

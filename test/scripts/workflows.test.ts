@@ -1,15 +1,15 @@
 /** The workflows for GitHub, as far as they can be checked without GitHub. */
-import { execFileSync, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { serviceScript, servicesHome } from "../support/services.ts";
+import { install, servicesHome } from "../support/services.ts";
 
 const root = path.join(import.meta.dirname, "../..");
 const read = (file: string): string => readFileSync(path.join(root, file), "utf8");
 
-test("actionlint accepts the workflows, and refuses a broken one", () => {
-  execFileSync(serviceScript, ["install", "actionlint"]);
+test("actionlint accepts the workflows, and refuses a broken one", async () => {
+  await install("actionlint");
   const actionlint = path.join(servicesHome, "actionlint/bin/actionlint");
   const options = { cwd: root, encoding: "utf8" } as const;
   const files = globSync(".github/workflows/*.yml", { cwd: root });

@@ -1,9 +1,7 @@
 /** The releases whose servers and clients must work beside this checkout's. */
-import { execFile } from "node:child_process";
 import path from "node:path";
-import { promisify } from "node:util";
 import commits from "./releases.json" with { type: "json" };
-import { serviceScript, servicesHome } from "./services.ts";
+import { install, servicesHome } from "./services.ts";
 
 export type Release = keyof typeof commits;
 
@@ -19,6 +17,6 @@ export const currentAndReleases = ["this checkout", ...releases] as const;
 /** The folder of a built checkout. A release is built once, from the git history. */
 export async function checkoutOf(release: Release | "this checkout"): Promise<string> {
   if (release === "this checkout") return path.join(import.meta.dirname, "../..");
-  await promisify(execFile)(serviceScript, ["install", `release-${release}`]);
+  await install(`release-${release}`);
   return path.join(servicesHome, `release-${release}`);
 }

@@ -34,6 +34,13 @@ export const servicesHome = path.resolve(root, process.env.TEST_SERVICES || "tmp
 const notInstalled = 3;
 const running = new Map<Service, Promise<Started>>();
 
+/** Installs what is not there yet. The script says so on stderr, which is passed through. */
+export async function install(name: string): Promise<void> {
+  const child = spawn(serviceScript, ["install", name], { stdio: ["ignore", "ignore", "inherit"] });
+  const [code] = await once(child, "exit");
+  if (code !== 0) throw new Error(`scripts/service.sh install ${name} ended with ${code}`);
+}
+
 /** Starts a service of its own; `more` is added to the environment of the script. */
 export async function start(name: Service, more: NodeJS.ProcessEnv = {}): Promise<Started> {
   const env = { ...process.env, ...more };

@@ -11,6 +11,7 @@ import { note } from "../../../src/cli/output/output.ts";
 import { TestCa } from "../../support/certificates.ts";
 
 vi.mock("../../../src/cli/output/output.ts", { spy: true });
+vi.mocked(note).mockImplementation(() => {});
 
 const ca = await TestCa.make();
 const [user, tc, server, bare] = await Promise.all([

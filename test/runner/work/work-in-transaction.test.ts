@@ -278,7 +278,7 @@ test("losing a key stops the command, even one that ignores SIGTERM", async () =
 test("a cancelled command commits nothing, whatever its exit code", async () => {
   const fixture = await begin();
   const mark = path.join(directory, "started");
-  const script = `trap 'exit 0' TERM; touch ${mark}; while :; do sleep 0.1; done`;
+  const script = `exec 2>/dev/null; trap 'exit 0' TERM; touch ${mark}; while :; do sleep 0.1; done`;
   const work = fixture.work(["sh", "-c", script]);
   await until(() => existsSync(mark));
   work.stop();
