@@ -1,5 +1,7 @@
 /** The base class of all commands: it parses flags, connects, and reports failures. */
 import type { Interfaces } from "@oclif/core";
+import { Command } from "@oclif/core/command";
+import { Config } from "@oclif/core/config";
 import { parse } from "@oclif/core/parser";
 import { printJson } from "../api/json-text.ts";
 import { UsageError } from "../api/usage-error.ts";
@@ -118,22 +120,11 @@ export interface CommandContext {
   readonly longForm: boolean;
 }
 
-/**
- * Base of every command: global flags, connecting and error reporting. Has the shape of an oclif
- * command, so that oclif's parser, help and manifest work on it without loading the rest of oclif
- * on every run.
- */
-export abstract class BaseCommand {
-  static baseFlags = globalFlags;
-  static summary: string | undefined;
-  static description: string | undefined;
-  static usage: string | undefined;
-  static hiddenAliases: string[] = [];
-  static examples: string[] = [];
-  static args: Interfaces.ArgInput = {};
-  static flags: Interfaces.FlagInput = {};
-  static strict = true;
-  protected argv: string[];
+/** Base of every command: global flags, connecting and error reporting. */
+export abstract class BaseCommand extends Command {
+  static override baseFlags = globalFlags;
+  static override examples: string[] = [];
+  static override flags: Interfaces.FlagInput = {};
   protected readonly context: CommandContext;
   /** Connection settings from the command line and the environment; set by `parse`. */
   protected input: ConnectInput = { flags: {}, typed: new Set(), env: process.env };
@@ -142,17 +133,19 @@ export abstract class BaseCommand {
   #keysToCheck: readonly string[] = [];
   #newStoreNote: NewStoreNote | undefined;
 
-  constructor(argv: readonly string[], context: CommandContext) {
-    this.argv = [...argv];
-    this.context = context;
+  /** oclif passes a loaded `Config`. `launch` passes a context, because loading one is slow. */
+  constructor(argv: readonly string[], source: Config | CommandContext) {
+    const isFromOclif = "root" in source;
+    super([...argv], isFromOclif ? source : new Config({ root: "" }));
+    this.context = isFromOclif
+      ? { id: this.id ?? "", version: source.version, longForm: false }
+      : source;
   }
 
-  /** Only here to match oclif's command type: commands are started by `launch`. */
-  static async run(): Promise<void> {
-    throw new Error("commands are started by launch");
+  /** A command that oclif starts takes the same steps as one that `launch` starts. */
+  protected override async _run<T>(): Promise<T> {
+    return (await this.execute()) as T;
   }
-
-  protected abstract run(): Promise<void>;
 
   /** Runs the command; a failure is reported on stderr and in the exit code. Never rejects. */
   async execute(): Promise<void> {
@@ -204,7 +197,7 @@ export abstract class BaseCommand {
     if (!asJson) for (const line of await otherTargetsAdvice(this.input, error)) note(line);
   }
 
-  protected async parse<
+  protected override async parse<
     F extends Interfaces.OutputFlags<Interfaces.FlagInput>,
     B extends Interfaces.OutputFlags<Interfaces.FlagInput>,
     A extends Interfaces.OutputArgs<Interfaces.ArgInput>,

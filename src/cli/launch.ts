@@ -87,6 +87,9 @@ async function runCommand(
   { words, longForm = false }: { readonly words: readonly string[]; readonly longForm?: boolean },
 ): Promise<void> {
   const Command = await withHome(() => loadCommand(id));
+  // On import, oclif's `Command` adds a listener that would turn a full disk into a stack trace.
+  process.stdout.removeAllListeners("error");
+  quietOnClosedPipe();
   await new Command(words, { id, version: program.version, longForm }).execute();
 }
 

@@ -38,7 +38,7 @@ export default class Acquire extends BaseCommand {
     quiet: Flags.boolean({ char: "q", description: "do not report who holds the key" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Acquire);
     const request = {
       key: typedKey(flags, args.key),

@@ -43,7 +43,7 @@ export default class Backup extends BaseCommand {
     "fail-if-empty": Flags.boolean({ description: "write no file if there is no key or message" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Backup);
     const toFile = args.target !== "-";
     const isTerminal = process.stderr.isTTY && (toFile || !process.stdout.isTTY);

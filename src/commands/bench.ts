@@ -40,7 +40,7 @@ export default class Bench extends BaseCommand {
     yes: Flags.boolean({ description: "allow a server on another machine" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(Bench);
     const options = benchOptionsOf(flags);
     requireYesForRemote(selectMode(this.input, await clientConfig(this.input)), flags.yes);

@@ -19,7 +19,7 @@ export default class Completion extends BaseCommand {
     shell: requiredArg("bash, zsh or fish", { options: Object.keys(completionScripts) }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { args } = await this.parse(Completion);
     await writeOut(completionScripts[args.shell as keyof typeof completionScripts]);
   }

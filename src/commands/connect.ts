@@ -18,7 +18,7 @@ export default class Connect extends BaseCommand {
   ];
   static override args = { token: optionalArg("the token; default LOCKD_TOKEN, else stdin") };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Connect);
     const { tokenInput } = await import("../features/islands/cli/setup/setup-flags.ts");
     const token = await tokenInput(args.token, process.env);

@@ -37,7 +37,7 @@ export default class Dequeue extends BaseCommand {
     output: Flags.string({ options: ["text", "json"], default: "text" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Dequeue);
     const txnId = firstGiven(flags["txn-id"]);
     const request = {

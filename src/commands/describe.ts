@@ -19,7 +19,7 @@ export default class Describe extends MultiIslandCommand {
     "all-islands": allIslandsFlag,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Describe);
     const request = keyInput(flags, args.key, process.env);
     await this.onIslands(formatOf(flags), async () => {

@@ -38,7 +38,7 @@ export default class Dev extends BaseCommand {
     }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(Dev);
     const { refreshMsMin } = await import("../tui/limits.ts");
     const { islands, listen, tui: hasDashboard } = flags;

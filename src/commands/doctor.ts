@@ -29,7 +29,7 @@ export default class Doctor extends BaseCommand {
     strict: Flags.boolean({ description: "exit code 1 also when there are only warnings" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(Doctor);
     const { diagnose } = await import("../features/diagnostics/cli/doctor/diagnose.ts");
     const { databaseFindings } = await import("../features/sql/cli/database-findings.ts");

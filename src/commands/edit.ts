@@ -24,7 +24,7 @@ export default class Edit extends BaseCommand {
     }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Edit);
     await editDocument(flags.file, mutationWords(argv as string[], "allow").mutations, flags.data);
   }

@@ -28,7 +28,7 @@ export default class Encrypt extends BaseCommand {
   ];
   static override flags = { ...progressFlag };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(Encrypt);
     const { typed, env } = this.input;
     const config = await clientConfig(this.input);

@@ -48,7 +48,7 @@ export default class Enqueue extends BaseCommand {
     output: outputFlag("text", "json"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Enqueue);
     const hasPayload = (flags.data ?? flags.file ?? flags.jsonl) !== undefined;
     const { queue, payload: typed } = enqueueArgsOf(flags.queue, args, hasPayload);

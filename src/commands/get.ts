@@ -26,7 +26,7 @@ export default class Get extends BaseCommand {
     quiet: Flags.boolean({ char: "q", description: "no summary on stderr" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Get);
     const reader = readerOf(flags, args.key, { env: process.env, txn: "optional" });
     const { lockd } = await this.connect();

@@ -25,7 +25,7 @@ export default class KeepAlive extends BaseCommand {
     output: outputFlag("json", "text", "env"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(KeepAlive);
     const lease = leaseInput(flags, args.key, { env: process.env, txn: "optional" });
     const ttlSeconds = parseTtlSeconds(flags.ttl, "--ttl");

@@ -16,7 +16,7 @@ export default class Ls extends BaseCommand {
   static override args = { prefix: optionalArg("only keys that begin with this text") };
   static override flags = { namespace: keyFlags.namespace, output: outputFlag("text", "json") };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Ls);
     const request = { namespace: firstGiven(flags.namespace), prefix: args.prefix ?? "" };
     const isJson = formatOf(flags) === "json";

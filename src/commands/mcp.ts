@@ -22,7 +22,7 @@ export default class Mcp extends BaseCommand {
     ttl: Flags.string({ description: "lease time; renewed while the agent runs", default: "30s" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(Mcp);
     const ttlMs = parseTtlSeconds(flags.ttl, "--ttl") * 1_000;
     const closeTimeoutMs = closeTimeoutOf(flags["close-timeout"]);

@@ -28,7 +28,7 @@ export default class Mutate extends BaseCommand {
     output: outputFlag("json", "text", "env"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Mutate);
     const input = await readMutations(argv, flags, flags.local ? "allow" : "refuse");
     const lease = writerLease(flags, undefined, this.words);

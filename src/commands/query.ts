@@ -25,7 +25,7 @@ export default class Query extends MultiIslandCommand {
   static override strict = false;
   static override flags = queryFlags;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Query);
     const { request, documents, rowsMax, wantsAll } = queryInput(flags, argv);
     const call = this.interruptibleCall();

@@ -37,7 +37,7 @@ export default class Release extends BaseCommand {
     output: outputFlag("json", "text", "env"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Release);
     const { env } = process;
     const options = { env, txn: "required", isRelease: true } as const;

@@ -22,7 +22,7 @@ export default class Remove extends BaseCommand {
     output: outputFlag("json", "text", "env"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Remove);
     const lease = writerLease(flags, args.key, this.words);
     const request = { ...lease, ...casInput(flags) };

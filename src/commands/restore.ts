@@ -33,7 +33,7 @@ export default class Restore extends BaseCommand {
   static override args = { source: requiredArg("backup file, - for stdin") };
   static override flags = { ...progressFlag };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Restore);
     const call = this.interruptibleCall();
     const { lockd, credentials } = await this.connect(await withOwnerAccess(this.input, "write"));

@@ -32,7 +32,7 @@ export default class Run extends BaseCommand {
   static override args = keyArgs;
   static override flags = runFlags;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { env } = process;
     const { own, command } = splitCommand(this.argv);
     const { flags, args } = await this.parse(Run, own);

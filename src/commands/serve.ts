@@ -31,7 +31,7 @@ export default class Serve extends BaseCommand {
     ...retiredFlags,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(Serve);
     const { serve } = await import("../cli/serve/serve.ts");
     process.exitCode = await serve({

@@ -25,7 +25,7 @@ export default class SetState extends BaseCommand {
     output: outputFlag("json", "text", "env"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(SetState);
     const { mutations } = await readMutations(argv, flags, "allow");
     const lease = writerLease(flags, undefined, this.words);

@@ -45,7 +45,7 @@ export default class Sql extends BaseCommand {
     binary: Flags.boolean({ description: "the files are values of type bytea, not text" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     // `launch` has put `--` before the text.
     const end = ownWords(this.argv).length + 2;
     if (ownWords(this.argv).some((word) => /^--postgres(=|$)/.test(word))) {

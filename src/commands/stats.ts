@@ -18,7 +18,7 @@ export default class Stats extends MultiIslandCommand {
     "all-islands": allIslandsFlag,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Stats);
     const address = queueInput(flags, args.queue, process.env);
     // A named queue is looked up at the shell's usual target, not where the last message was

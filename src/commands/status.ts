@@ -22,7 +22,7 @@ export default class Status extends BaseCommand {
     output: outputFlag("text", "json"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Status);
     if (flags.ha) {
       if (args.key !== undefined) throw new UsageError("--ha shows servers, and takes no key");

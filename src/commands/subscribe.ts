@@ -30,7 +30,7 @@ export default class Subscribe extends BaseCommand {
     ack: Flags.boolean({ description: "ack each message once it is printed", exclusive: ["exec"] }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Subscribe);
     const waitSeconds = waitSecondsOf(flags, "forever");
     const idleExit = waitSeconds === 0 ? undefined : `${Math.max(0, waitSeconds)}s`;

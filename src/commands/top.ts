@@ -36,7 +36,7 @@ export default class Top extends BaseCommand {
     once: Flags.boolean({ description: "one table, then end" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(Top);
     const refreshMs = parseTimeLimit(flags.refresh, "--refresh");
     if (refreshMs < refreshMsMin) {

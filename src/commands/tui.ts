@@ -31,7 +31,7 @@ export default class Tui extends BaseCommand {
     }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(Tui);
     const { refreshMsMin } = await import("../tui/limits.ts");
     const { clientValue, loadConfig } = await import("../cli/connection/config-file.ts");

@@ -41,7 +41,7 @@ export default class Update extends BaseCommand {
     output: outputFlag("json", "text", "env"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(Update);
     const { data, file } = flags;
     if ([args.input, data, file].filter((one) => one !== undefined).length > 1) {

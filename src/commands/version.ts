@@ -12,7 +12,7 @@ export default class Version extends BaseCommand {
     semver: Flags.boolean({ description: "only MAJOR.MINOR.PATCH[-pre]" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(Version);
     const { version } = this.context;
     const bare = /^v?(\d+\.\d+\.\d+(?:-[0-9A-Za-z.-]+)?)/.exec(version)?.[1] ?? version;

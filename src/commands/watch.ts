@@ -32,7 +32,7 @@ export default class Watch extends BaseCommand {
     ...waitFlags("for events", "forever"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags: provided, args } = await this.parse(Watch);
     const older = provided["wait-timeout"] === undefined ? "for" : "wait-timeout";
     const flags = { ...provided, [older]: waitAs(`--${older}`, provided[older], provided) };

@@ -38,7 +38,7 @@ export default class Work extends BaseCommand {
     quiet: Flags.boolean({ description: "suppress lockd's own messages on stderr" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { own, command } = splitCommand(this.argv, "work QUEUE");
     const { flags, args } = await this.parse(Work, own);
     const idleExit = waitAs("--idle-exit", flags["idle-exit"], flags);

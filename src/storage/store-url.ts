@@ -1,4 +1,4 @@
-/** Parses the URL of a store: memory and directories here, buckets and databases in `log-url.ts`. */
+/** Parses the URL of a store. The parsers for buckets and databases are in `log-url.ts`. */
 import { failure } from "../api/errors.ts";
 import { wrongOption } from "../platform/postgres-options.ts";
 import { isPostgresUrl } from "../platform/postgres-url.ts";

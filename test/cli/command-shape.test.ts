@@ -1,7 +1,9 @@
 /** The manifest matches the command classes. */
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
+import manifest from "../../package.json" with { type: "json" };
+import Version from "../../src/commands/version.ts";
 import { commandClass } from "../support/command-class.ts";
 
 const root = path.join(import.meta.dirname, "../..");
@@ -28,11 +30,21 @@ test.each(Object.keys(commands))("%s: manifest, help and examples are complete",
     ...command.baseFlags,
     ...command.flags,
   };
-  const manifest = commands[id];
-  expect(Object.keys(manifest?.flags ?? {}).sort()).toEqual(Object.keys(flags).sort());
+  const entry = commands[id];
+  expect(Object.keys(entry?.flags ?? {}).sort()).toEqual(Object.keys(flags).sort());
   for (const [name, flag] of Object.entries(flags)) {
-    expect(manifest?.flags[name]?.description).toBe(flag.description);
+    expect(entry?.flags[name]?.description).toBe(flag.description);
   }
-  expect(manifest?.summary).toBe(command.summary);
+  expect(entry?.summary).toBe(command.summary);
   expect(command.examples.length).toBeGreaterThan(0);
+});
+
+test("oclif itself can start a command", async () => {
+  const write = vi.spyOn(process.stdout, "write").mockImplementation((_, done?: unknown) => {
+    if (typeof done === "function") done();
+    return true;
+  });
+  onTestFinished(() => write.mockRestore());
+  await Version.run(["--version"], root);
+  expect(write.mock.calls.map(([text]) => String(text))).toEqual([`${manifest.version}\n`]);
 });

@@ -51,7 +51,7 @@ export abstract class DeadLettersCommand extends BaseCommand {
   };
   protected abstract readonly kind: "redrive" | "purge";
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(this.constructor as typeof DeadLettersCommand);
     const { kind } = this;
     const { address, rest } = queueAndRest(flags, argv, process.env);

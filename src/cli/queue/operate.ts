@@ -76,7 +76,7 @@ export abstract class PauseCommand extends BaseCommand {
   static override flags = operateFlags;
   protected abstract readonly paused: boolean;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(this.constructor as typeof PauseCommand);
     const request = { ...onlyQueue(flags, argv), paused: this.paused };
     const { lockd } = await this.connect();

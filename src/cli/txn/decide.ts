@@ -35,7 +35,7 @@ export abstract class DecideCommand extends BaseCommand {
   protected abstract readonly state: "commit" | "rollback";
   protected abstract readonly cluster: TxnCluster;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(DecideCommand);
     const { state, cluster } = this;
     const { txnId, txnLocal, input } = txnInput(flags, args.txn, this.input);

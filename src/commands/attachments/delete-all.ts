@@ -13,7 +13,7 @@ export default class AttachmentsDeleteAll extends BaseCommand {
   static override args = keyArgs;
   static override flags = { ...leaseFlags, ...destructiveFlags };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsDeleteAll);
     const request = writerLease(flags, args.key, this.words);
     const { lockd } = await this.connect();

@@ -20,7 +20,7 @@ export default class AttachmentsDelete extends BaseCommand {
   static override args = keyArgs;
   static override flags = { ...leaseFlags, ...selectorFlags, ...destructiveFlags };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsDelete);
     const lease = writerLease(flags, args.key, this.words);
     const selector = selectorInput(flags);

@@ -26,7 +26,7 @@ export default class AttachmentsGet extends BaseCommand {
     output: Flags.string({ char: "o", description: "file to write, - for stdout", default: "-" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsGet);
     const reader = readerOf(flags, args.key, { env: process.env, txn: "required" });
     const selector = selectorInput(flags);

@@ -20,7 +20,7 @@ export default class AttachmentsList extends BaseCommand {
     output: outputFlag("json", "text"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsList);
     const reader = readerOf(flags, args.key, { env: process.env, txn: "required" });
     const { lockd } = await this.connect();

@@ -30,7 +30,7 @@ export default class AttachmentsPut extends BaseCommand {
     "max-bytes": Flags.string({ description: "size limit, in place of the server's; 0 for none" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsPut);
     const { data, file = "-" } = flags;
     if ((data === undefined) === (flags.file === undefined)) {

@@ -10,7 +10,7 @@ export default class AuthClients extends BaseCommand {
   static override examples = ["lockd auth clients", "lockd auth clients --json"];
   static override flags = { "server-in": serverBundleFlag, output: outputFlag("text", "json") };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(AuthClients);
     const { listClients } = await import("../../features/islands/cli/list-clients.ts");
     await listClients(flags, this.input);

@@ -22,7 +22,7 @@ export default class AuthExportStorageKey extends BaseCommand {
     "server-bundle": serverBundleFlag,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(AuthExportStorageKey);
     const { readServer } = await import("../../security/bundle-file.ts");
     const { formatPem } = await import("../../security/pem.ts");

@@ -19,7 +19,7 @@ export default class AuthInspect extends BaseCommand {
     output: outputFlag("text", "json"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(AuthInspect);
     await inspectBundles(args.kind as BundleFamily | undefined, flags);
   }

@@ -46,7 +46,7 @@ export default class AuthRevoke extends BaseCommand {
     output: outputFlag("text", "json"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(AuthRevoke);
     const { listRevoked, revokeCertificates } = await import(
       "../../cli/auth/revoke-certificates.ts"

@@ -22,7 +22,7 @@ export default class AuthVerify extends BaseCommand {
     output: outputFlag("text", "json"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(AuthVerify);
     process.exitCode = await verifyBundles(
       args.kind as BundleFamily | undefined,

@@ -29,7 +29,7 @@ export default class ConfigGen extends BaseCommand {
     ...destructiveFlags,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(ConfigGen);
     if (flags.stdout && flags.out !== undefined) {
       throw new UsageError("--stdout and --out cannot be combined");

@@ -19,7 +19,7 @@ export default class ConfigShow extends BaseCommand {
     "Secrets are not shown.";
   static override examples = ["lockd config show", "lockd config show --json"];
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(ConfigShow);
     const config = await clientConfig(this.input);
     const client = shownMode(selectMode(this.input, config));

@@ -28,7 +28,7 @@ export default class ContextAdd extends BaseCommand {
     use: Flags.boolean({ description: "use it from now on" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(ContextAdd);
     const name = contextName(args.name);
     const context = contextInput(flags, this.input.typed);

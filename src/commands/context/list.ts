@@ -13,7 +13,7 @@ export default class ContextList extends BaseCommand {
   static override hiddenAliases = ["context:ls"];
   static override examples = ["lockd context list", "lockd context list --json"];
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(ContextList);
     const file = readContexts(process.env);
     const current = flags.context?.trim() || file.current;

@@ -16,7 +16,7 @@ export default class ContextRemove extends BaseCommand {
   static override args = { name: requiredArg("name of the context") };
   static override flags = destructiveFlags;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(ContextRemove);
     const without = (file: ContextFile): ContextFile => {
       knownContext(file, args.name);

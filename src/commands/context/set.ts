@@ -18,7 +18,7 @@ export default class ContextSet extends BaseCommand {
     namespace: Flags.string({ char: "n", description: "namespace of keys that name none" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(ContextSet);
     const name = namedOrActive(args.name, flags.context);
     const file = await changeContexts(process.env, (before) => {

@@ -11,7 +11,7 @@ export default class ContextShow extends BaseCommand {
   static override examples = ["lockd context show", "lockd context show production --json"];
   static override args = { name: optionalArg("name of the context") };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(ContextShow);
     const file = readContexts(process.env);
     const name = namedOrActive(args.name, flags.context);

@@ -16,7 +16,7 @@ export default class ContextUse extends BaseCommand {
   static override args = { name: optionalArg("name of the context") };
   static override flags = { none: Flags.boolean({ description: "use no context any more" }) };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(ContextUse);
     if ((args.name === undefined) !== (flags.none === true)) {
       throw new UsageError("name a context, or say --none");

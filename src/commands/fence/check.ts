@@ -38,7 +38,7 @@ export default class FenceCheck extends BaseCommand {
     }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(FenceCheck);
     const input = fenceInput({ ...flags, key: typedKey(flags, args.key) }, process.env);
     const { checkFence } = await import("../../cli/lease/fence-file.ts");

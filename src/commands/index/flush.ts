@@ -26,7 +26,7 @@ export default class IndexFlush extends BaseCommand {
     output: outputFlag("json", "text"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(IndexFlush);
     const waitMs = waitMsOf(flags, flags.mode === "wait" ? "forever" : "0");
     const mode = waitMs > 0 ? "wait" : "async";

@@ -17,7 +17,7 @@ export default class NamespaceGet extends MultiIslandCommand {
     "all-islands": allIslandsFlag,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(NamespaceGet);
     const namespace = firstGiven(flags.namespace);
     await this.onIslands(formatOf(flags), async () => {

@@ -23,7 +23,7 @@ export default class QueueCancel extends BaseCommand {
     unique: Flags.string({ description: "the unique key of the message, instead of its id" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(QueueCancel);
     const { unique } = flags;
     const request = { ...messageOrFlag(flags, argv, "--unique", unique !== undefined), unique };

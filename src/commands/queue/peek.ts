@@ -30,7 +30,7 @@ export default class QueuePeek extends BaseCommand {
     limit: Flags.string({ description: "messages at most; default 100" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(QueuePeek);
     const address = onlyQueue(flags, argv);
     const limit = wholeInput(flags.limit, "--limit", 1) ?? 100;

@@ -31,7 +31,7 @@ export default class QueuePurge extends BaseCommand {
     yes: Flags.boolean({ char: "y", description: "do not ask" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(QueuePurge);
     const address = onlyQueue(flags, argv);
     const { "dry-run": dryRun, finished } = flags;

@@ -25,7 +25,7 @@ export default class QueueRetry extends BaseCommand {
     all: Flags.boolean({ description: "all messages that wait for a retry after a failure" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(QueueRetry);
     const { messageId, ...address } = messageOrFlag(flags, argv, "--all", flags.all === true);
     const { queues } = (await this.connect()).lockd;

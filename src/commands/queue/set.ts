@@ -23,7 +23,7 @@ export default class QueueSet extends BaseCommand {
     keep: Flags.string({ description: "how long outcomes are kept, from 1s to 365d; or none" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(QueueSet);
     const { rate, keep } = flags;
     const keepSeconds = keep?.trim() === "none" ? 0 : secondsInput(keep, "--keep");

@@ -31,7 +31,7 @@ export default class QueueShow extends BaseCommand {
     finished: Flags.boolean({ description: "also find a job that is done, cancelled or dead" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(QueueShow);
     const request = namedMessage(flags, argv);
     const { lockd } = await this.connect();

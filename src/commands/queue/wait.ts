@@ -25,7 +25,7 @@ export default class QueueWait extends BaseCommand {
   static override args = messageArgs;
   static override flags = { ...operateFlags, ...waitFlags("for the job", "forever") };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(QueueWait);
     const request = namedMessage(flags, argv);
     const typed = this.input.typed.has("timeout") && this.input.flags.timeout;

@@ -48,7 +48,7 @@ export default class ScheduleAdd extends BaseCommand {
     output: outputFlag("text", "json"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args, argv } = await this.parse(ScheduleAdd);
     if (argv.length > 3) {
       throw new UsageError("too many arguments; put the cron expression in quotes: '0 3 * * *'");

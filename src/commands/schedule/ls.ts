@@ -19,7 +19,7 @@ export default class ScheduleLs extends BaseCommand {
   static override examples = ["lockd schedule ls", "lockd schedule ls -n orders --json"];
   static override flags = { namespace: queueFlags.namespace, output: outputFlag("text", "json") };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(ScheduleLs);
     const namespace = queueNamespace(flags, process.env);
     const { lockd } = await this.connect();

@@ -14,7 +14,7 @@ export default class ScheduleRm extends BaseCommand {
   static override args = { name: requiredArg("the name of the schedule") };
   static override flags = { namespace: queueFlags.namespace, output: outputFlag("text", "json") };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(ScheduleRm);
     const request = { namespace: queueNamespace(flags, process.env), name: args.name };
     const { lockd } = await this.connect();

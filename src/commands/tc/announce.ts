@@ -13,7 +13,7 @@ export default class TcAnnounce extends BaseCommand {
   ];
   static override flags = announceFlags;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TcAnnounce);
     const { self, input } = await announcement(this.input, flags);
     const { lockd } = await this.connect(input);

@@ -19,7 +19,7 @@ export default class TcCaExport extends BaseCommand {
     output: outputFlag("text", "json"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TcCaExport);
     const { anchorsIn, trustEntryOf, saveExport } = await import(
       "../../features/islands/security/change-trust.ts"

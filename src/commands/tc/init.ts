@@ -26,7 +26,7 @@ export default class TcInit extends BaseCommand {
     ...islandFlags,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(TcInit);
     const { initIsland } = await import("../../features/islands/cli/setup/init-island.ts");
     process.exitCode = await initIsland(this.input, {

@@ -32,7 +32,7 @@ export default class TcInvite extends BaseCommand {
     "valid-for": Flags.string({ description: "how long the token works", default: "1h" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(TcInvite);
     const forClients = [...Object.keys(claimFlags), "coordinator"].find((one) => one in flags);
     if (forClients !== undefined && !flags.client) {

@@ -36,7 +36,7 @@ export default class TcJoin extends BaseCommand {
     ...waitFlags("for the island", "45s"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(TcJoin);
     const waitMs = waitMsOf(flags, "45s");
     if (hasToken(args.token, this.input)) {

@@ -20,7 +20,7 @@ export default class TcLeader extends MultiIslandCommand {
   ];
   static override flags = { ...clusterFlags, "all-islands": allIslandsFlag };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TcLeader);
     this.input = await this.anyIsland();
     await this.onIslands(formatOf(flags), async () => {

@@ -44,7 +44,7 @@ export default class TcLeave extends ClusterCommand {
     ...waitFlags("for the island's transactions", leaveWait),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(TcLeave);
     if (args.island !== undefined) {
       const waitMs = waitMsOf(flags, leaveWait);

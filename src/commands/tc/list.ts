@@ -30,7 +30,7 @@ export default class TcList extends ClusterCommand {
     "all-islands": allIslandsFlag,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TcList);
     this.input = await this.anyIsland();
     await this.onIslands(formatOf(flags), async () => {

@@ -43,7 +43,7 @@ export default class TcRecover extends LeaderCommand {
     ...leaderFlags,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TcRecover);
     const waitMs = this.waitMs(flags);
     const choices = choicesInput(flags);

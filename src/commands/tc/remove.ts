@@ -25,7 +25,7 @@ export default class TcRemove extends LeaderCommand {
   };
   static override flags = { yes: yesFlag, ...leaderFlags };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(TcRemove);
     const waitMs = this.waitMs(flags);
     const view = await this.view(flags, { withRegistry: true });

@@ -24,7 +24,7 @@ export default class TcVote extends LeaderCommand {
   static override args = { member: requiredArg("islands and witnesses") };
   static override flags = leaderFlags;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, argv } = await this.parse(TcVote);
     const waitMs = this.waitMs(flags);
     if (argv.length % 2 === 0) {

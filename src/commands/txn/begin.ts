@@ -25,7 +25,7 @@ export default class TxnBegin extends BaseCommand {
     output: outputFlag("text", "json"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TxnBegin);
     const { mintTxnId } = await import("../../client/txn/own-txn.ts");
     const txnId = mintTxnId(Date.now());

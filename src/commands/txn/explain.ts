@@ -16,7 +16,7 @@ export default class TxnExplain extends MultiIslandCommand {
   static override args = txnArgs;
   static override flags = txnFlags;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(TxnExplain);
     const txnId = txnIdInput(flags, args.txn, process.env);
     const input = await this.anyIsland(withTxnTarget(this.input, txnId));

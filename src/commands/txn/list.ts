@@ -26,7 +26,7 @@ export default class TxnList extends BaseCommand {
     cursor: Flags.string({ description: "continue after the previous page" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TxnList);
     const request = {
       state: flags.state,

@@ -30,7 +30,7 @@ export default class TxnPrepare extends BaseCommand {
     }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(TxnPrepare);
     const { txnId, txnLocal, input } = txnInput(flags, args.txn, this.input);
     const request = {

@@ -12,7 +12,7 @@ export default class TxnReplay extends BaseCommand {
   static override args = txnArgs;
   static override flags = txnFlags;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(TxnReplay);
     const { txnId, input } = txnInput(flags, args.txn, this.input);
     const call = this.interruptibleCall();

@@ -36,7 +36,7 @@ export default class TxnResolve extends BaseCommand {
     output: txnFlags.output,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, args } = await this.parse(TxnResolve);
     const request = { txnId: txnIdInput({}, args.txn, {}), state: args.outcome };
     if ((flags.force ?? request.txnId) !== request.txnId) {

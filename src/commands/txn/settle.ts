@@ -33,7 +33,7 @@ export default class TxnSettle extends BaseCommand {
     output: txnFlags.output,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TxnSettle);
     if (flags["take-over"] && flags.watch) {
       throw new UsageError("--take-over settles once, and cannot be combined with --watch");

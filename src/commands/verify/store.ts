@@ -33,7 +33,7 @@ export default class VerifyStore extends BaseCommand {
   ];
   static override flags = { ...storeFlags, output: outputFlag("text", "json") };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(VerifyStore);
     const { env } = process;
     const target = await serverStoreTarget(flags, env);

@@ -21,7 +21,7 @@ export default class AuthNewCa extends BaseCommand {
     }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewCa);
     const options = certificateOptionsOf(flags, Date.now());
     const rotates = flags["rotate-storage-key"];

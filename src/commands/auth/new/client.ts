@@ -27,7 +27,7 @@ export default class AuthNewClient extends BaseCommand {
     ...claimFlags,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewClient);
     const options = { ...certificateOptionsOf(flags, Date.now()), claims: claimsOf(flags) };
     const { writeClient } = await import("../../../security/issue-bundle.ts");

@@ -35,7 +35,7 @@ export default class AuthNewServer extends BaseCommand {
     }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewServer);
     const options = { ...certificateOptionsOf(flags, Date.now()), hosts: hostsOf(flags.hosts) };
     const { rotateOwnStorageKey, writeServer } = await import("../../../security/issue-bundle.ts");

@@ -20,7 +20,7 @@ export default class AuthNewStorageKey extends BaseCommand {
     rotate: Flags.boolean({ description: "add a new key to the file; its old keys still decrypt" }),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewStorageKey);
     const { writeStorageKey } = await import("../../../security/save-bundle.ts");
     const { changeBundlesIn } = await import("../../../platform/files/file-lock.ts");

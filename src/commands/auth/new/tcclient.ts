@@ -18,7 +18,7 @@ export default class AuthNewTcClient extends BaseCommand {
   ];
   static override flags = { ...caInFlag, ...newFlags("tc-client") };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewTcClient);
     const options = certificateOptionsOf(flags, Date.now());
     const { writeClient } = await import("../../../security/issue-bundle.ts");

@@ -26,7 +26,7 @@ export default class NamespaceSetKeys extends BaseCommand {
     output: outputFlag("json", "text"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { args, flags } = await this.parse(NamespaceSetKeys);
     if (args.mode !== "exact") {
       throw new UsageError("write lockd namespace set keys exact; there is no way back to folding");

@@ -27,7 +27,7 @@ export default class NamespaceSetQuery extends BaseCommand {
     output: outputFlag("json", "text"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(NamespaceSetQuery);
     if (flags.preferred === undefined && flags.fallback === undefined) {
       throw new UsageError("nothing to change; give --preferred, --fallback or both");

@@ -28,7 +28,7 @@ export default class NamespaceSetRetention extends BaseCommand {
     output: outputFlag("json", "text"),
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { args, flags } = await this.parse(NamespaceSetRetention);
     const isOff = args.time?.trim() === "none";
     const retentionSeconds = isOff ? 0 : secondsInput(firstGiven(args.time), "the retention");

@@ -22,7 +22,7 @@ export default class TcTrustAdd extends BaseCommand {
     ...trustFlags,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustAdd);
     const { addTrust, anchorsIn } = await import(
       "../../../features/islands/security/change-trust.ts"

@@ -13,7 +13,7 @@ export default class TcTrustList extends BaseCommand {
   static override examples = ["lockd tc trust list", "lockd tc trust list --json"];
   static override flags = trustFlags;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustList);
     const { listTrust } = await import("../../../features/islands/security/change-trust.ts");
     const paths = await loadServerPaths(flags, process.env);

@@ -20,7 +20,7 @@ export default class TcTrustRemove extends BaseCommand {
     ...trustFlags,
   };
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustRemove);
     const { removeByFile, removeByFingerprint } = await import(
       "../../../features/islands/security/change-trust.ts"

@@ -88,7 +88,7 @@ export abstract class CheckCommand extends BaseCommand {
   /** Parses the flags first, and only then loads the probe's code. */
   protected abstract prepare(): Promise<Probe>;
 
-  protected override async run(): Promise<void> {
+  override async run(): Promise<void> {
     const { flags, metrics, collect } = await this.prepare();
     const thresholds = thresholdsOf(flags, metrics);
     const timeout = flags.timeout ?? timeoutDefault;
