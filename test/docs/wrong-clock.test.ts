@@ -1,4 +1,4 @@
-/** A store's lead is reported, and the steps of docs/operations/troubleshooting.md remove it. */
+/** A store's lead is reported, and the steps of docs/reference/troubleshooting.md remove it. */
 import { writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
@@ -8,7 +8,7 @@ import { S3Server } from "../support/s3-server.ts";
 import { shellBlocks } from "./documented-commands.ts";
 import { pages } from "./pages.ts";
 
-const page = pages().get("docs/operations/troubleshooting.md") ?? "";
+const page = pages().get("docs/reference/troubleshooting.md") ?? "";
 const [check = "", replace = "", renew = ""] = shellBlocks(
   page.slice(page.indexOf("### The store's clock is wrong")),
 );
