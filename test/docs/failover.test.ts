@@ -1,4 +1,4 @@
-/** The recipe at the top of docs/operations/failover.md, with a shared directory as its bucket. */
+/** "Add a standby" of docs/operations/server.md, with a shared directory as its bucket. */
 import { copyFileSync, mkdirSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";

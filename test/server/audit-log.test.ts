@@ -184,7 +184,7 @@ test("a name cannot pass for further fields on the console", () => {
 });
 
 test("the manual lists every administrative call", () => {
-  const page = readFileSync("docs/operations/monitoring.md", "utf8");
+  const page = readFileSync("docs/reference/monitoring.md", "utf8");
   const marked = everyRoute.filter(({ operation }) => operation.administrative !== undefined);
   const missing = marked.filter(({ operation }) => !page.includes(`\`${operation.name}\``));
   expect(missing.map(({ operation }) => operation.name)).toEqual([]);

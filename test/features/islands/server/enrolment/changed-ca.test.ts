@@ -1,4 +1,4 @@
-/** `lockd connect` while the CA is changed, as docs/operations/certificates.md describes it. */
+/** `lockd connect` while the CA is changed, as docs/reference/security.md describes it. */
 import { appendFileSync, copyFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { connectClient } from "../../../../../src/features/islands/cli/setup/connect-client.ts";
