@@ -1,6 +1,6 @@
 /**
- * The recipes for esbuild and Next.js in docs/guides/library.md build and run as printed, with the
- * packed lockd. Each project installs its packages from the registry.
+ * The manual's recipes for esbuild and Next.js build and run as printed, with the packed lockd.
+ * Each project installs its packages from the registry.
  */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -22,7 +22,8 @@ const esbuild = `esbuild@${own.devDependencies.esbuild}`;
 
 const root = path.join(import.meta.dirname, "../..");
 const home = mkdtempSync(path.join(tmpdir(), "lockd-bundlers-"));
-const page = pages().get("docs/guides/library.md") ?? "";
+const manual = pages();
+const page = `${manual.get("docs/guides/library.md")}${manual.get("docs/reference/client.md")}`;
 const blocks = [...page.matchAll(/```\w+\n([\s\S]*?)```/g)].map(([, code = ""]) => code);
 const env = {
   ...process.env,

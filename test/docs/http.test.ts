@@ -1,4 +1,4 @@
-/** The HTTP guide runs as printed. `REWRITE=1` puts the real responses into the page. */
+/** The recipes for HTTP run as printed. `REWRITE=1` puts the real responses into the pages. */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
@@ -11,13 +11,21 @@ import { servicesHome } from "../support/services.ts";
 import { until } from "../support/until.ts";
 import { shellBlocks } from "./documented-commands.ts";
 
-const file = path.join(import.meta.dirname, "../../docs/guides/http.md");
-const page = readFileSync(file, "utf8");
-const [plain = "", generating = "", secure = ""] = page.split(
-  /## A generated client|## With certificates/,
-);
-const [worker = "", extending = "", generated = "", withTls = ""] = [
-  ...page.matchAll(/```python\n(.*?)```/gs),
+const guideFile = path.join(import.meta.dirname, "../../docs/guides/http.md");
+const referenceFile = path.join(import.meta.dirname, "../../docs/reference/http.md");
+const guide = readFileSync(guideFile, "utf8");
+const reference = readFileSync(referenceFile, "utf8");
+
+function section(heading: string): string {
+  const found = reference.split(/^(?=## )/m).find((one) => one.startsWith(`## ${heading}\n`));
+  return found ?? expect.unreachable(`the reference has no section "${heading}"`);
+}
+
+const [plain = "", secure = ""] = guide.split("## With certificates");
+const uploading = section("Bytes and files as payloads");
+const generating = section("A generated client");
+const [worker = "", extending = "", withTls = "", generated = ""] = [
+  ...(guide + generating).matchAll(/```python\n(.*?)```/gs),
 ].map(([, block]) => block);
 
 let sandbox: Sandbox;
@@ -48,7 +56,7 @@ function startWorker(url: string, program: string) {
 
 test("each step with curl gets the response that the page shows", async () => {
   const { url, lockd, clock } = await serverOnManualClock();
-  const steps = shellBlocks(plain).map((block) => `${block}printf '\\036'\n`);
+  const steps = shellBlocks(plain + uploading).map((block) => `${block}printf '\\036'\n`);
   const ran = sandbox.runScript(steps.join("").replace("http://127.0.0.1:9341", url));
   await until(async () => (await lockd.queues.list({})).queues[0]?.delayed === 1);
   await clock.advance(2_000);
@@ -57,10 +65,17 @@ test("each step with curl gets the response that the page shows", async () => {
   // A rewrite must not record a step that has stopped working; only the second acquire may fail.
   expect(stdout.match(/"error":"\w+"/g)).toEqual(['"error":"waiting"']);
   const outputs = withNumberedIds(stdout).split("\x1e");
-  const shown = page.replace(/(?<=```json\n).*?(?=```)/gs, () => `${outputs.shift()?.trim()}\n`);
+  const withOutputs = (text: string) =>
+    text.replace(/(?<=```json\n).*?(?=```)/gs, () => `${outputs.shift()?.trim()}\n`);
+  const shownGuide = withOutputs(guide);
+  const shownReference = reference.replace(uploading, withOutputs);
   expect(outputs).toEqual([""]);
-  if (process.env.REWRITE) writeFileSync(file, shown);
-  else expect(page).toBe(shown);
+  if (process.env.REWRITE) {
+    writeFileSync(guideFile, shownGuide);
+    writeFileSync(referenceFile, shownReference);
+  }
+  expect(readFileSync(guideFile, "utf8")).toBe(shownGuide);
+  expect(readFileSync(referenceFile, "utf8")).toBe(shownReference);
 });
 
 test("the worker extends, acks, and nacks a failed job with a delay", async () => {

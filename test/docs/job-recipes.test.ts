@@ -1,4 +1,4 @@
-/** The programs of the guides to jobs run as printed, and do what the pages say. */
+/** The manual's programs for jobs run as printed, and do what the pages say. */
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { stripTypeScriptTypes } from "node:module";
 import path from "node:path";
@@ -12,10 +12,11 @@ import { pages } from "./pages.ts";
 const root = path.join(import.meta.dirname, "../..");
 
 /** The first block of code below the heading. */
-function block(heading: string, file = "job-recipes.md"): string {
-  const page = pages().get(`docs/guides/${file}`) ?? "";
+function block(heading: string, files = ["guides/jobs.md", "reference/client.md"]): string {
+  const all = pages();
+  const page = files.map((file) => all.get(`docs/${file}`)).join("");
   const code = /```\w+\n([\s\S]*?)```/.exec(page.split(`# ${heading}\n`)[1] ?? "")?.[1];
-  if (code === undefined) throw new Error(`${file} has no code below "${heading}"`);
+  if (code === undefined) throw new Error(`no code below "${heading}" in ${files}`);
   return code;
 }
 
@@ -48,18 +49,18 @@ function project(): Sandbox {
 }
 
 test.each([
-  ["Jobs in a program", "jobs.md", "{ sentTo: 'ada@example.org' }\n", "mails"],
-  ["Coming from BullMQ or pg-boss", "from-bullmq.md", "{ url: '/reports/7.pdf' }\n", "reports"],
+  ["Jobs in a program", "guides/jobs.md", "{ sentTo: 'ada@example.org' }\n", "mails"],
+  ["A whole program", "reference/from-bullmq.md", "{ url: '/reports/7.pdf' }\n", "reports"],
 ])("%s prints its result, on the store of the commands", async (heading, file, stdout, queue) => {
   const sandbox = project();
-  writeFileSync(path.join(sandbox.directory, "main.mts"), block(heading, file));
+  writeFileSync(path.join(sandbox.directory, "main.mts"), block(heading, [file]));
   const ran = await sandbox.runProgram([process.execPath, "main.mts"]);
   expect(ran).toEqual({ code: 0, stdout, stderr: "" });
   expect((await sandbox.run(["queue", "ls"])).stdout).toContain(queue);
 });
 
 test("a command reports its progress", async () => {
-  const { code, stdout } = await project().runScript(block("Progress", "work.md"));
+  const { code, stdout } = await project().runScript(block("Progress", ["reference/queues.md"]));
   expect([code, stdout]).toEqual([0, expect.stringMatching(/PROGRESS\n.*\{"part":3,"of":3\}\n$/)]);
 });
 

@@ -191,8 +191,8 @@ await lockd.close();
 console.log(JSON.stringify({ version, n, code }));
 `;
 
-const testingPage = readFileSync(path.join(root, "docs/guides/testing.md"), "utf8");
-const testingRecipe = /```ts\n(.*?)```/s.exec(testingPage)?.[1] ?? "";
+const guide = readFileSync(path.join(root, "docs/guides/library.md"), "utf8");
+const testingRecipe = /## Testing your application\n.*?```ts\n(.*?)```/s.exec(guide)?.[1] ?? "";
 
 test("the manual's tests on lockd/testing pass, by import and by require", () => {
   const required = testingRecipe.replace(/^import (.*) from (".*");$/gm, "const $1 = require($2);");
