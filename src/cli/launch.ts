@@ -208,7 +208,8 @@ function sqlWords(words: readonly string[], shapes: readonly FlagShape[]): reado
   while (/^--?[a-z][\w-]*(=|$)/i.test(words[at] ?? "")) {
     at += lengthOf(words[at] ?? "", [...shapes, ...sqlShapes]) ?? 1;
   }
-  const [flags, rest] = [words.slice(0, at), words.slice(words[at] === "--" ? at + 1 : at)];
+  const flags = words.slice(0, at);
+  const rest = words.slice(words[at] === "--" ? at + 1 : at);
   const isJson = rest.at(-1) === "--json" && !rest[0]?.includes(`$${rest.length - 1}`);
   return isJson ? [...flags, "--json", "--", ...rest.slice(0, -1)] : [...flags, "--", ...rest];
 }

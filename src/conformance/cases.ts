@@ -129,7 +129,8 @@ function underLock(s: Scenario): (by: Opened) => Promise<void> {
 
 export const forBoth: Readonly<Record<string, Case>> = {
   async "X1 a commit shows once, and its outcome rows are deleted afterwards"(s) {
-    const [before, by] = [await s.rows(), await s.open()];
+    const before = await s.rows();
+    const by = await s.open();
     await s.order(by);
     await s.expect("commit");
     assert.equal((await s.rows()).get(s.taken.txnId), "commit");
@@ -142,7 +143,8 @@ export const forBoth: Readonly<Record<string, Case>> = {
   "X5 a rollback after a commit changes nothing": reportedTwice("commit", "rollback"),
   async "X6 another decider cannot end a prepared transaction"(s) {
     const paused = await s.pauseAt("commit");
-    const [other, [furtherId = ""]] = [s.adapter.decider.slice(0, -1), await s.prepared()];
+    const other = s.adapter.decider.slice(0, -1);
+    const [furtherId = ""] = await s.prepared();
     assert.deepEqual(await s.prepared(other), []);
     for (const state of outcomes) {
       await assert.rejects(s.decide(state, other), prepared);
@@ -180,7 +182,8 @@ export const forBoth: Readonly<Record<string, Case>> = {
   "X11 a prepare that arrives after the commit holds nothing": latePrepare("commit"),
   "X11 a prepare that arrives after the rollback holds nothing": latePrepare("rollback"),
   async "X12 key, messages and rows roll back as one, and commit as one"(s) {
-    const [by, error] = [await s.open(), new Error("the body has failed")];
+    const by = await s.open();
+    const error = new Error("the body has failed");
     const fail = () => Promise.reject(error);
     await assert.rejects(s.order(by, fail), error);
     await s.expect("rollback");
@@ -203,7 +206,8 @@ export const forBoth: Readonly<Record<string, Case>> = {
 
 export const forDecider: Readonly<Record<string, Case>> = {
   "X14 all is held while the database is down": needing("whileDown", async (s) => {
-    const [{ database }, paused] = [await s.open(), await s.pauseAt("commit")];
+    const { database } = await s.open();
+    const paused = await s.pauseAt("commit");
     const open = await s.adapter.begin();
     await s.during("whileDown", async () => {
       await open.rollback();
@@ -296,7 +300,8 @@ export const forDecider: Readonly<Record<string, Case>> = {
 
 export const forFurther: Readonly<Record<string, Case>> = {
   "X14 a killed database commits when it is back": needing("whileDown", async (s) => {
-    const [{ database }, paused] = [await s.open(), await s.pauseAt("commit")];
+    const { database } = await s.open();
+    const paused = await s.pauseAt("commit");
     await s.during("whileDown", async () => {
       await paused.resume();
       await assert.rejects(s.prepared(), unavailable);

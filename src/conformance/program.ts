@@ -51,7 +51,8 @@ export class Program {
 
   /** Resolves when it has stopped before the `nth` such step, with a function that resumes it. */
   async pauseAt(step: Step, nth: number): Promise<() => void> {
-    const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const reached = Promise.withResolvers<void>();
+    const resumed = Promise.withResolvers<void>();
     let seen = 0;
     this.#beforeStep = (next) => {
       if (next !== step || ++seen < nth) return undefined;

@@ -76,7 +76,8 @@ export class OwnerSocket implements OwnerLink {
     }
     if (this.#client === undefined) {
       this.search ??= import("../client/transports/http/http-lockd.ts").then((loaded) => {
-        [this.#client, this.search] = [loaded.HttpLockd, undefined];
+        this.#client = loaded.HttpLockd;
+        this.search = undefined;
       });
       return undefined;
     }

@@ -329,7 +329,8 @@ export class StoreCaller {
     if (this.#linked?.isLog === false && storeFailureIn(error) instanceof LogOwned) {
       // The directory has become a shared log meanwhile.
       void this.#linked.link?.close();
-      [this.#linked, this.#linking] = [undefined, undefined];
+      this.#linked = undefined;
+      this.#linking = undefined;
       return { kind: "moved", error, pauseMs: ownerWatchMs };
     }
     const next = this.#linked?.link?.onStoreRefusal(error, this.#elapsedMs(call)) ?? error;

@@ -56,7 +56,8 @@ export class MachineLoadSampler {
     const all = this.#ticks.all - before.all;
     const loads = loadavg();
     const info = this.#read("/proc/meminfo");
-    const [swapKib, swapFreeKib] = [sumOf(info, ["SwapTotal"]), sumOf(info, ["SwapFree"])];
+    const swapKib = sumOf(info, ["SwapTotal"]);
+    const swapFreeKib = sumOf(info, ["SwapFree"]);
     return {
       ...(this.#cgroupMemory() ?? machineMemory(info)),
       rssBytes: orUndefined(process.memoryUsage.rss) ?? 0,
@@ -100,7 +101,10 @@ export class MachineLoadSampler {
     for (let path = own; ; path = posix.dirname(path)) {
       const directory = posix.join(version.mount, path);
       const limit = Number(this.#read(`${directory}/${version.limit}`));
-      if (limit > 0 && limit < lowest) [tightest, lowest] = [{ ...version, directory }, limit];
+      if (limit > 0 && limit < lowest) {
+        tightest = { ...version, directory };
+        lowest = limit;
+      }
       if (path === "/") return tightest;
     }
   }

@@ -70,7 +70,8 @@ export class BulkWriter {
   }
 
   async #sendSteps(): Promise<void> {
-    const [steps, bytes] = [this.#steps, this.#stepBytes];
+    const steps = this.#steps;
+    const bytes = this.#stepBytes;
     this.#steps = [];
     this.#stepBytes = 0;
     if (steps.length > 0) await this.#start(bytes, () => this.#apply(steps));

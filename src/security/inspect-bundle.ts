@@ -228,7 +228,8 @@ export function renewalCommand({ leaf, key, source }: ClientBundle): string {
 
 /** `auth new` would give a server the CA's storage key, and needs the CA on this machine. */
 function enrolAgainAdvice(leaf: X509Certificate, source: string): string {
-  const [kind, name] = [kindOf(leaf), commonNameOf(leaf)];
+  const kind = kindOf(leaf);
+  const name = commonNameOf(leaf);
   if (kind === "server" || path.basename(source) === "tc-client.pem") {
     const again = `'lockd tc invite ${name} --standby' there, and 'lockd tc join TOKEN' here`;
     return `the server renews it at the island with ca.pem; once it has expired, run ${again}`;

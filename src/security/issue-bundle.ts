@@ -264,7 +264,8 @@ export async function writeClient(
   ]);
   const replaced = "copies of the replaced bundle stay valid; see 'lockd auth revoke --help'";
   const oldLeaf = oldCertificates.find((certificate) => !certificate.ca);
-  const [was, is] = [oldLeaf && holderOf(oldLeaf), holderOf(leaf.certificate)];
+  const was = oldLeaf && holderOf(oldLeaf);
+  const is = holderOf(leaf.certificate);
   const changed =
     was === undefined || was === is ? [] : [`it was for ${was}, and is now for ${is}`];
   return { file, notes: [...leaf.notes, ...changed, ...(old.length === 0 ? [] : [replaced])] };

@@ -59,7 +59,8 @@ export function namedServerBundle(settings: SettingValues, env: NodeJS.ProcessEn
   };
   const rankOf = (name: SettingName): number =>
     settings[name].text.trim() === "" ? -1 : ["file", "env", "flag"].indexOf(settings[name].source);
-  const [ofBundle, ofFiles] = [rankOf("bundle"), Math.max(...tlsSettings.map(rankOf))];
+  const ofBundle = rankOf("bundle");
+  const ofFiles = Math.max(...tlsSettings.map(rankOf));
   if (ofFiles > ofBundle) return separateBundle(pathOf, (name) => `--${name}`);
   if (ofFiles < ofBundle || ofFiles === -1) return pathOf("bundle");
   throw new UsageError("set either bundle, or tls-cert, tls-key and tls-ca");

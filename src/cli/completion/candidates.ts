@@ -71,7 +71,13 @@ const argSources: Readonly<Record<string, NameSource>> = {
 
 const fileFlags = new Set([
   ..."config file jsonl out output directory payload-out payload-dir".split(" "),
-  ...["bundle", "server-bundle", "trust-dir", "tls-cert", "tls-key", "tls-ca", "storage-key-file"],
+  "bundle",
+  "server-bundle",
+  "trust-dir",
+  "tls-cert",
+  "tls-key",
+  "tls-ca",
+  "storage-key-file",
 ]);
 const fileArgs = new Set(["input"]);
 const nothing: Completion = { kind: "words", candidates: [] };

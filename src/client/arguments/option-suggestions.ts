@@ -31,19 +31,25 @@ const synonyms: Readonly<Record<string, string>> = {
  * Names that are common in a program's own settings, and so cause a warning instead of an error.
  */
 export const commonNames: ReadonlySet<string> = new Set([
-  ...["after", "attempts", "dir", "directory", "duration", "expires", "host", "jobId", "lease"],
-  ...[
-    "limit",
-    "name",
-    "path",
-    "resource",
-    "resources",
-    "retries",
-    "retry",
-    "server",
-    "slot",
-    "url",
-  ],
+  "after",
+  "attempts",
+  "dir",
+  "directory",
+  "duration",
+  "expires",
+  "host",
+  "jobId",
+  "lease",
+  "limit",
+  "name",
+  "path",
+  "resource",
+  "resources",
+  "retries",
+  "retry",
+  "server",
+  "slot",
+  "url",
 ]);
 
 /** Without case, separators and unit: `ttl_seconds` and `ttlMs` are both `ttl`. */

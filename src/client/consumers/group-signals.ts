@@ -33,7 +33,8 @@ export class GroupSignals {
 
   /** Each message adds listeners, which is slow on a signal that all workers share. */
   forWorker(): WorkerSignals {
-    const [ending, stopped] = [copyOf(this.#ending.signal), copyOf(this.#stopped.signal)];
+    const ending = copyOf(this.#ending.signal);
+    const stopped = copyOf(this.#stopped.signal);
     return { ending, stopped, drainOver: this.#drainOver.signal };
   }
 

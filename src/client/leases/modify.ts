@@ -245,7 +245,8 @@ export class Modification {
     const isRepeat = this.#open !== undefined;
     if (!isRepeat && !(this.#mayReplace() && fits(request.state))) return "needs_lease";
     if (!isRepeat) this.#limit.left.signal?.throwIfAborted();
-    const [monotonicMs, wallMs] = [clock.monotonicMs(), clock.wallMs()];
+    const monotonicMs = clock.monotonicMs();
+    const wallMs = clock.wallMs();
     let result: ReplaceResult;
     try {
       const sent = isRepeat ? { ...request, repeat: true } : request;

@@ -114,7 +114,8 @@ export class StateCalls implements StateAccess {
   #send(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
     return lease.change("update", o, async () => {
-      const [request, call] = [this.#request(o), lease.transportOptions(o)];
+      const request = this.#request(o);
+      const call = lease.transportOptions(o);
       try {
         return recordStaged(lease, await lease.lockd.update(request, body, call));
       } catch (error) {

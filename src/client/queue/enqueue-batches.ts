@@ -76,7 +76,9 @@ export class EnqueueBatches {
       if (batch !== undefined && fits && isAlike(batch[0], message)) batch.push(message);
       else {
         if (batch !== undefined) yield batch;
-        [batch, records, bytes] = [[message], recordsOf(message.request), size];
+        batch = [message];
+        records = recordsOf(message.request);
+        bytes = size;
       }
     }
     if (batch !== undefined) yield batch;

@@ -58,8 +58,16 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
       const { cron, timeZone, queue, maxAttempts, priority, group } = o;
       const { maxDeliveries = maxDeliveriesDefault } = o;
       const request = {
-        ...{ namespace: namespaceOf(o), name, cron, timeZone, queue, ...payloadOf(o) },
-        ...{ maxAttempts, maxDeliveries, priority, group: group || undefined },
+        namespace: namespaceOf(o),
+        name,
+        cron,
+        timeZone,
+        queue,
+        ...payloadOf(o),
+        maxAttempts,
+        maxDeliveries,
+        priority,
+        group: group || undefined,
         attributes: copyOfJson(o.attributes),
         visibilityMs: msOf("visibilityMs", o.visibilityMs),
         ttlMs: msOf("ttlMs", o.ttlMs),

@@ -155,7 +155,8 @@ export class RunningTransaction implements TransactionCalls {
   readonly on = (island: string | object): TransactionCalls => {
     if (typeof island === "string") return this.#onNamed(island);
     checkClient(island, "tx.on");
-    const [other, own] = [island as QueueCalls, this.#home.client];
+    const other = island as QueueCalls;
+    const own = this.#home.client;
     if (this.#context.distributed !== undefined || other.shared === own.shared) {
       // A client of 0.3.0 has none, and the keys that we take through it need one.
       other.options.mutator ??= own.options.mutator;

@@ -106,7 +106,8 @@ export class KeyCases {
         const detail = `namespace ${namespace} has the key "${shownKey(key)}"`;
         throw failure("namespace_keys_in_use", `${detail}, which programs may spell with capitals`);
       }
-      [after, more] = [page.names.at(-1), page.more];
+      after = page.names.at(-1);
+      more = page.more;
     }
   }
 }

@@ -203,7 +203,8 @@ class AckWriter {
   }
 
   async #write(claims: readonly Claim[], candidates: readonly Candidate[]): Promise<void> {
-    const [deps, queue] = [this.#deps, this.#queue];
+    const deps = this.#deps;
+    const queue = this.#queue;
     const readAll = deps.records.readerOf([...claims, ...candidates], claims.length);
     const { deliveries, acked } = await deps.records
       .change((view) => {

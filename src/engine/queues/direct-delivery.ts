@@ -58,7 +58,8 @@ export class DirectDelivery {
 
   /** The message at `index` with its lease; undefined if it is to be stored as it is. */
   lease(view: View, at: MessageLocator, message: Message, index: number) {
-    const [queue, request] = [this.#queue, this.#consumers[index]?.request];
+    const queue = this.#queue;
+    const request = this.#consumers[index]?.request;
     if (queue === undefined || request === undefined) return undefined;
     const leased = deliverAlong(this.#deps, view, { queue, request }, { message, etag: "" });
     return leased && { message: leased.message, delivery: deliveryOf(at, leased, request) };

@@ -130,7 +130,9 @@ export class MessageTable {
   /** The rows in use whose ids are at most `lastId`; without it, all. */
   rowsUpTo(lastId: string | undefined): readonly number[] {
     const last = lastId === undefined ? highestId : this.#parse(lastId);
-    const [ids, at, end] = [this.#ids, this.at, this.#used];
+    const ids = this.#ids;
+    const at = this.at;
+    const end = this.#used;
     const rows: number[] = [];
     for (let row = 0; row < end; row += 1) {
       if (at[row] === rowState.free) continue;

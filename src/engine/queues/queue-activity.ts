@@ -27,7 +27,8 @@ const longJob = { timeouts: 10, msMin: 60_000 };
  * every release, and an extension keeps it.
  */
 export function startMsOf(leaseId: string, clock: SteppedClock): number {
-  const [madeMs, nowMs] = [birthOf(leaseId) * 1000, clock.wallMs()];
+  const madeMs = birthOf(leaseId) * 1000;
+  const nowMs = clock.wallMs();
   const { endsMs } = shiftPeriod({ writtenMs: madeMs, endsMs: madeMs }, clock.steps ?? [], nowMs);
   return Math.min(endsMs, nowMs);
 }
@@ -87,7 +88,8 @@ async function noticeOthers(
 function runningTimes(running: readonly RunningJob[], clock: SteppedClock): QueueActivity {
   if (running.length === 0) return {};
   const nowMs = clock.wallMs();
-  let [longestMs, count] = [0, 0];
+  let longestMs = 0;
+  let count = 0;
   let longest: Omit<LongJobs, "count"> | undefined;
   for (const { messageId, leaseId, owner, visibilityMs } of running) {
     const ms = nowMs - startMsOf(leaseId, clock);

@@ -65,10 +65,18 @@ export function messageOf(
     notVisibleUntilMs: atMs,
     attributes: attributesOf({ ...definition, attributes }),
     payload: { size: bytes.length, contentType: payloadContentType, location },
-    ...{ correlationId, maxAttempts, maxDeliveries, priority },
-    ...{ attempts: 0, failureAttempts: 0, fencingToken: 0, visibilityMs: 0 },
-    ...{ defaultVisibilityMs: definition.visibilityMs, expiresAtMs: undefined },
-    ...{ dedupe: undefined, group: undefined },
+    correlationId,
+    maxAttempts,
+    maxDeliveries,
+    priority,
+    attempts: 0,
+    failureAttempts: 0,
+    fencingToken: 0,
+    visibilityMs: 0,
+    defaultVisibilityMs: definition.visibilityMs,
+    expiresAtMs: undefined,
+    dedupe: undefined,
+    group: undefined,
   };
 }
 

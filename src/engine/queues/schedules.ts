@@ -266,9 +266,13 @@ export class EngineSchedules implements api.Schedules {
     const isLive = job !== undefined && endMsOf(job, view.nowMs) > view.nowMs;
     const ended = isDead ? "dead" : "finished";
     return {
-      ...{ ...id, ...definition, attributes: attributesOf(definition) },
-      ...{ nextAtUnix: toSeconds(dueMs), nextMessageId: messageId },
-      ...{ lastAtUnix: last && toSeconds(last.atMs), lastMessageId: last?.messageId },
+      ...id,
+      ...definition,
+      attributes: attributesOf(definition),
+      nextAtUnix: toSeconds(dueMs),
+      nextMessageId: messageId,
+      lastAtUnix: last && toSeconds(last.atMs),
+      lastMessageId: last?.messageId,
       lastState: last && (isLive ? stateOf(job, view.nowMs) : ended),
       lastSkippedAtUnix: skippedMs && toSeconds(skippedMs),
     };

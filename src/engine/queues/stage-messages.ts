@@ -76,7 +76,8 @@ export async function stageMessages(
     return { kind: "keep", result: keyHolders(view, records, { ...options, target, messages }) };
   });
   const entries = messages.map((message, index): BatchEntry => {
-    const [messageId, key] = [ids[index] as string, message.dedupe?.key];
+    const messageId = ids[index] as string;
+    const key = message.dedupe?.key;
     if (key === undefined) return messageId;
     const holder = holders.get(key);
     holders.set(key, holder ?? dedupeRecordOf({ messageId }, message, message.enqueuedAtMs));

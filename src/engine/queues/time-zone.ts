@@ -51,7 +51,8 @@ export function instantsOf(offsetAt: OffsetAt, localMs: number): number[] {
 
 /** When the clocks jump over a local time that they skip. */
 export function jumpOver(offsetAt: OffsetAt, localMs: number): number {
-  let [beforeMs, afterMs] = [localMs - dayMs, localMs + dayMs];
+  let beforeMs = localMs - dayMs;
+  let afterMs = localMs + dayMs;
   while (afterMs - beforeMs > 1) {
     const middleMs = Math.floor((beforeMs + afterMs) / 2);
     if (middleMs + offsetAt(middleMs) < localMs) beforeMs = middleMs;

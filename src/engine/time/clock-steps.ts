@@ -42,12 +42,16 @@ export function shiftPeriod(period: Period, steps: readonly ClockStep[], nowMs: 
  * write shortly before a crash may be later than the next step's `atMs`: the closest fit wins.
  */
 function stepsBefore(writtenMs: number, steps: readonly ClockStep[], nowMs: number): number {
-  let [found, leastMs] = [0, Number.POSITIVE_INFINITY];
+  let found = 0;
+  let leastMs = Number.POSITIVE_INFINITY;
   for (let count = steps.length; count >= 0; count -= 1) {
     const previous = steps[count - 1];
     if (previous !== undefined && writtenMs < previous.atMs + previous.byMs - roundedMs) continue;
     const beyondMs = Math.max(0, writtenMs - (steps[count]?.atMs ?? nowMs) - roundedMs);
-    if (beyondMs < leastMs) [found, leastMs] = [count, beyondMs];
+    if (beyondMs < leastMs) {
+      found = count;
+      leastMs = beyondMs;
+    }
   }
   return found;
 }

@@ -11,7 +11,8 @@ export function utf8Text(bytes: Uint8Array): string {
 export function byBytes(a: string, b: string): number {
   const end = Math.min(a.length, b.length);
   for (let at = 0; at < end; at += 1) {
-    const [one, other] = [a.charCodeAt(at), b.charCodeAt(at)];
+    const one = a.charCodeAt(at);
+    const other = b.charCodeAt(at);
     if (one !== other) return rankOf(one) - rankOf(other);
   }
   return a.length - b.length;

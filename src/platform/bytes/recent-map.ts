@@ -28,7 +28,9 @@ export class RecentMap<Value> {
     this.#newerBytes += this.#bytesOf(value);
     this.#newerBytes += before === undefined ? entryBytes + key.length : -this.#bytesOf(before);
     if (this.#newerBytes < this.#bytesMax / 2) return false;
-    [this.#older, this.#newer, this.#newerBytes] = [this.#newer, new Map(), 0];
+    this.#older = this.#newer;
+    this.#newer = new Map();
+    this.#newerBytes = 0;
     return true;
   }
 }

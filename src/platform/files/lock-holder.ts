@@ -60,7 +60,8 @@ function describe(pid: number): LockHolder {
 
 /** As `makedev` of the C library. */
 function deviceOf(majorText: string, minorText: string): number {
-  const [major, minor] = [Number.parseInt(majorText, 16), Number.parseInt(minorText, 16)];
+  const major = Number.parseInt(majorText, 16);
+  const minor = Number.parseInt(minorText, 16);
   return (minor >> 8) * 2 ** 20 + major * 256 + (minor % 256);
 }
 

@@ -190,7 +190,8 @@ function asInHttp1(headers: IncomingHttpHeaders): IncomingHttpHeaders {
 /** Not `trim`, which also takes 0xa0, a byte of many UTF-8 characters. */
 function withoutPadding(value: string): string {
   const isPadding = (at: number): boolean => value[at] === " " || value[at] === "\t";
-  let [from, to] = [0, value.length];
+  let from = 0;
+  let to = value.length;
   while (from < to && isPadding(from)) from += 1;
   while (to > from && isPadding(to - 1)) to -= 1;
   return value.slice(from, to);

@@ -150,7 +150,8 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
   };
   const inUrl = nonBlank(query.get("namespace"));
   if (inUrl !== undefined) permit(inUrl);
-  const [length = 0, coding] = [contentLength(request), codingOf(request)];
+  const length = contentLength(request) ?? 0;
+  const coding = codingOf(request);
   if (length > bytesMax && coding === undefined) throw tooLarge(bytesMax, tooLargeCode);
   const isShort = length > 0 && length <= collectedBodyBytesMax && coding === undefined;
   if (isShort || hasNoBody(request)) {

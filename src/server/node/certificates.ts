@@ -283,7 +283,8 @@ export class ServerCertificates {
     if (path === undefined) return [];
     const { serials, ignoredLines } = readDenylist(path);
     if (ignoredLines.length === 0) return serials;
-    const [line, count] = [ignoredLines[0], ignoredLines.length];
+    const line = ignoredLines[0];
+    const count = ignoredLines.length;
     if (previous === undefined) {
       this.#telemetry.warn(sys, "denylist.not_a_serial", { path, line, count });
       return serials;

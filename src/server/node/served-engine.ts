@@ -57,7 +57,10 @@ export async function openServedEngine(
   const prepared = await prepareStore(context, taken);
   const { store, clock } = prepared;
   const restorable = await openRestorable({
-    ...{ store, clock, random, telemetry },
+    store,
+    clock,
+    random,
+    telemetry,
     open: (restore) => newEngine(context, prepared, location, restore),
     async serve(engine) {
       await islands.startEngine(engine);

@@ -144,7 +144,9 @@ export class LoadShedder {
   }
 
   #paceEngaged({ load, neverShed }: PacedKind, request: LeaseAddress, call: LockdCall | undefined) {
-    const [{ options }, sample, { state }] = [this.#deps, this.#sample, this.#status];
+    const { options } = this.#deps;
+    const sample = this.#sample;
+    const { state } = this.#status;
     if (!this.#isPacing || sample === undefined) return undefined;
     const { reading } = sample;
     const isChosen = isPaced(load, state, reading, options.chosenLimits);
@@ -190,7 +192,8 @@ export class LoadShedder {
       // The sample queues like a call, which measures the backlog in the sockets and the wait
       // queue. It starts at the end of an event loop turn, because most HTTP calls start then too.
       await nextTurn();
-      const [fromMs, arrivals] = [clock.monotonicMs(), this.#arrivals];
+      const fromMs = clock.monotonicMs();
+      const arrivals = this.#arrivals;
       await this.#waitQueue.join();
       if (this.#timer !== timer) return;
       this.#scheduleSample();

@@ -143,7 +143,8 @@ function pathOf({ leaf, issuers }: Peer): X509Certificate[] {
 
 /** Until when the path is trusted through `cas`; -Infinity if none of them signed any of it. */
 function trustedUntilMs(path: readonly X509Certificate[], cas: readonly X509Certificate[]): number {
-  let [pathUntilMs, untilMs] = [Infinity, -Infinity];
+  let pathUntilMs = Infinity;
+  let untilMs = -Infinity;
   for (const certificate of path) {
     pathUntilMs = Math.min(pathUntilMs, endOf(certificate));
     for (const ca of cas.filter((one) => hasSigned(one, certificate))) {

@@ -68,7 +68,8 @@ export class Handshakes {
 
   accept(socket: Socket): void {
     const { clock, guard } = this.#deps;
-    const [key, remote = ""] = [addressesOf(socket), socket.remoteAddress];
+    const key = addressesOf(socket);
+    const remote = socket.remoteAddress ?? "";
     const deadline = clock.schedule(handshakeMsMax, () => {
       settle();
       socket.destroy();

@@ -242,7 +242,8 @@ export class TlsConnections implements Connections {
     const isDue = (one: VerifiedCaller | undefined): one is VerifiedCaller =>
       one !== undefined && one.untilMs <= byMs;
     for (const socket of this.#open) {
-      const [own, named] = [this.#admissions.get(socket), this.#lastForwarded.get(socket)];
+      const own = this.#admissions.get(socket);
+      const named = this.#lastForwarded.get(socket);
       const isOwnValid = !isDue(own) || this.#apply(verdictOn(own.peer), socket, own.peer);
       if (!isOwnValid || (isDue(named) && verdictOn(named.peer).kind !== "accepted")) {
         socket.destroy();

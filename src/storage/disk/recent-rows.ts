@@ -41,7 +41,8 @@ export function noteWrites(
 ): void {
   if (before >= notedUntil(statements)) return;
   const last = before + entries.length;
-  let [from, length] = [before, 0];
+  let from = before;
+  let length = 0;
   let names: string[] = [];
   for (const { name, seq } of entries) {
     if (name.startsWith(recentPrefix)) {
@@ -50,7 +51,9 @@ export function noteWrites(
     }
     if (length < rowLengthMax && seq < last) continue;
     statements.setMeta.run(keyOf(from), JSON.stringify([seq, ...names]));
-    [from, length, names] = [seq, 0, []];
+    from = seq;
+    length = 0;
+    names = [];
   }
   if (last > recentWritesMin && last % deleteEvery < entries.length) {
     statements.deleteMetaBetween.run(keyOf(0), keyOf(last - recentWritesMin));

@@ -183,7 +183,9 @@ export class SpaceKeeper {
     const isRecent = known !== undefined && nowMs - this.#measuredMs < measureMs;
     if (isRecent && this.#unmeasuredBytes + bytes < known.reserveBytes * measureShare) return known;
     const space = this.measure();
-    [this.#space, this.#measuredMs, this.#unmeasuredBytes] = [space, nowMs, 0];
+    this.#space = space;
+    this.#measuredMs = nowMs;
+    this.#unmeasuredBytes = 0;
     const wantedBytes = this.#wantedBytes(space.reserveBytes, bytes);
     this.#wantedBytesMax = Math.max(this.#wantedBytesMax, wantedBytes);
     const missingBytes = wantedBytes - space.heldBytes;

@@ -129,7 +129,8 @@ export class OrderedNames {
 
   /** The run that holds or should hold a name: the last one that does not start after it. */
   #runOf(name: string): number {
-    let [low, high] = [0, this.#runs.length - 1];
+    let low = 0;
+    let high = this.#runs.length - 1;
     while (low < high) {
       const middle = (low + high + 1) >> 1;
       if (byBytes(this.#runs[middle]?.[0] ?? "", name) <= 0) low = middle;
@@ -140,7 +141,8 @@ export class OrderedNames {
 }
 
 function firstNotBefore(run: readonly string[], name: string): number {
-  let [low, high] = [0, run.length];
+  let low = 0;
+  let high = run.length;
   while (low < high) {
     const middle = (low + high) >> 1;
     if (byBytes(run[middle] ?? "", name) < 0) low = middle + 1;

@@ -81,7 +81,8 @@ async function purgeMessages(
   const read = (cursor?: string) =>
     lockd.queues.purgeMessages({ namespace, queue, cursor }, { signal });
   const damaged: DamagedLetter[] = [];
-  let [purged, inFlight] = [0, 0];
+  let purged = 0;
+  let inFlight = 0;
   const done = () => `deleted ${plural(purged, "message")} of ${namespace}/${queue}`;
   for await (const page of pagesOf(read)) {
     purged += page.purged;

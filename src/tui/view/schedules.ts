@@ -28,7 +28,8 @@ export function scheduleTable(
 ): Table<Schedule> {
   const nowMs = serverNowMs(state);
   const next = (one: Schedule): Span => {
-    const [late, aheadMs] = [lateness(state, one), one.nextAtUnix * 1000 - nowMs];
+    const late = lateness(state, one);
+    const aheadMs = one.nextAtUnix * 1000 - nowMs;
     if (late === undefined) return span(`in ${ageText(aheadMs)}`);
     return span(`${late} ${ageText(-aheadMs)}`, late === "overdue" ? "bad" : "caution");
   };

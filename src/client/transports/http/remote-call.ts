@@ -164,7 +164,8 @@ export class RemoteCall<Result> {
   async #waitInClient(): Promise<void> {
     const { clock } = this.#shared.options;
     const { signal, call, deadlineMs = Infinity } = this.#options.scope;
-    const [outgoing, info] = [this.#outgoing, this.#info];
+    const outgoing = this.#outgoing;
+    const info = this.#info;
     const sinceMs = clock.monotonicMs();
     const endsMs = info.longPoll ? waitEndsMs(info) : info.startedMs + outgoing.pollSeconds * 1_000;
     const isAdmitted = await this.#admission.enter({ signal, deadlineMs, waitEndsMs: endsMs });
@@ -230,7 +231,8 @@ export class RemoteCall<Result> {
 
   #decide(error: unknown): RetryDecision {
     if (!(error instanceof AttemptFailed)) return giveUp(error);
-    const [shared, before] = [this.#shared, this.history];
+    const shared = this.#shared;
+    const before = this.history;
     const result = afterFailure(this.#info, before, error.failure, this.#currentState());
     const { history, decision, retriedError } = result;
     this.history = history;

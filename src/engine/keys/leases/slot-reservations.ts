@@ -45,7 +45,11 @@ export class SlotReservations {
     const { name, owner, waitMs, binding, namespace } = checked;
     const prefix = name.slice(0, -1);
     const waiting: WaitRequest<Reserved> = {
-      ...{ name, slots, owner, waitMs, keyHash: binding?.keyHash },
+      name,
+      slots,
+      owner,
+      waitMs,
+      keyHash: binding?.keyHash,
       attempt: (ahead) => this.#reserve(prefix, slots, ahead),
       onServed: ({ slot }, waiter) =>
         deps.waitQueues().otherProcesses?.reserve(`${prefix}${slot}`, waiter),
@@ -60,7 +64,8 @@ export class SlotReservations {
   async #reserve(prefix: string, slots: number, ahead: Ahead): Promise<Reserved | Blocked> {
     const { keys } = this.#deps;
     let firstToEnd: HeldByOther | undefined;
-    let [isAnyFree, passed] = [false, 0];
+    let isAnyFree = false;
+    let passed = 0;
     for (let first = 1; first <= slots; first += readBatchMax) {
       const length = Math.min(readBatchMax, slots - first + 1);
       const reads = Array.from({ length }, (_, at) => keys.read(`${prefix}${first + at}`));

@@ -53,10 +53,18 @@ export async function wait<Won extends { readonly kind: string }>(
   signal?.throwIfAborted();
   const leavePool = waitQueues.permits.take({ caller: call.caller });
   const { promise, resolve, reject } = Promise.withResolvers<Won | Blocked>();
-  let [isTrying, isLate] = [false, false];
+  let isTrying = false;
+  let isLate = false;
   const waiter: Waiter = {
-    ...{ name, slots, owner, keyHash, reject },
-    ...{ gone: false, isHanded: false, ticket: 0, sinceUnixMs: deps.clock.wallMs() },
+    name,
+    slots,
+    owner,
+    keyHash,
+    reject,
+    gone: false,
+    isHanded: false,
+    ticket: 0,
+    sinceUnixMs: deps.clock.wallMs(),
     attempt: async (ahead) => {
       try {
         isTrying = true;

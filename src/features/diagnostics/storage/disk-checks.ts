@@ -109,7 +109,8 @@ function writeSynced(file: string, text: string): Promise<void> {
 }
 
 async function atomicRename(probe: string): Promise<undefined> {
-  const [from, to] = [path.join(probe, "from"), path.join(probe, "to")];
+  const from = path.join(probe, "from");
+  const to = path.join(probe, "to");
   await writeSynced(to, "old");
   await writeSynced(from, "new");
   await rename(from, to);

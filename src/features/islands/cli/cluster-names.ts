@@ -202,7 +202,9 @@ async function withIslands<Result>(
   const flags = { ...input.flags, ...(cached && { retries: "-1" }) };
   const own = await openAt({ ...lookup, input: { ...input, flags } });
   const islands = new ClusterIslands({
-    ...{ clock: new SystemClock(), home: own.lockd, cached },
+    clock: new SystemClock(),
+    home: own.lockd,
+    cached,
     save: (cluster) => save(input.env, home.endpoints, cluster),
     open: (endpoints) => openAt(lookup, endpoints),
   });

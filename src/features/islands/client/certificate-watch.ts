@@ -69,7 +69,8 @@ class CertificateWatch implements CertificateKeeper {
   check(): void {
     const { clock, credentials } = this.#deps;
     this.#timer ??= CertificateWatch.#checkLater(clock, new WeakRef(this));
-    const [current, nowMs] = [credentials(), clock.wallMs()];
+    const current = credentials();
+    const nowMs = clock.wallMs();
     if (this.#due?.of !== current) this.#due = { of: current, atMs: firstDueMs(current) };
     if (nowMs < this.#due.atMs || Math.abs(nowMs - this.#triedAtMs) < retryMs) return;
     this.#triedAtMs = nowMs;

@@ -163,7 +163,8 @@ export class ClusterIslands<Client extends IslandClient> {
 
   /** The home's status, or a newer one of another island if the home may have missed a change. */
   async #newest(status: IslandsStatus, call: TransportCall): Promise<IslandsStatus> {
-    const [own, known] = [clusterOf(status, 0), this.#known];
+    const own = clusterOf(status, 0);
+    const known = this.#known;
     const isBehind = known?.clusterId === own.clusterId && known.epoch > own.epoch;
     const isOther = (one: { backendHash: string }) => one.backendHash !== status.backendHash;
     const isInTouch = status.islands.some((one) => isOther(one) && one.reachable !== false);

@@ -157,7 +157,8 @@ export interface DistributedDecideOptions extends Pick<DecideOptions, "clock" | 
  */
 export async function decideOverIslands(decision: DistributedDecideOptions): Promise<Outcome> {
   const { clock, parts, txnId, state } = decision;
-  const [over, first] = [new AbortController(), new AbortController()];
+  const over = new AbortController();
+  const first = new AbortController();
   const running: RunningDecision = { ...decision, signal: over.signal, failures: [], first };
   const timer = clock.schedule(decision.msMax, () => over.abort());
   const headStartOver = AbortSignal.any([over.signal, first.signal]);

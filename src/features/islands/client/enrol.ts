@@ -205,7 +205,8 @@ async function requestCertificates(
   request: EnrolRequest,
   keys: readonly KeyObject[],
 ): Promise<Enrolment> {
-  const [endpoint, nowMs] = [`https://${token.address}`, Date.now()];
+  const endpoint = `https://${token.address}`;
+  const nowMs = Date.now();
   const terms = { commonName: newcomerName, nowMs, validForMs: token.expiresAtMs - nowMs };
   const cert = String(await issueSelfSigned(token.key, terms));
   const presents = { cert, key: token.key.export({ type: "pkcs8", format: "pem" }) };

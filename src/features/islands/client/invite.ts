@@ -59,7 +59,8 @@ export async function createFirstIsland(options: {
       const ca = await issueCa({ commonName: "lockd-root", nowMs, validForMs: caValidForMs });
       await saveBundle(at("ca.pem"), [certificateBlock(ca.certificate), keyBlock(ca.key)]);
     }
-    const [ca, keys] = [readCa(at("ca.pem")), [newKey(), newKey()]];
+    const ca = readCa(at("ca.pem"));
+    const keys = [newKey(), newKey()];
     const holder = { role: "server", name, hosts: [host] } as const;
     const issued = await issueEnrolled(ca, holder, keys.map(publicKeyText), nowMs);
     const certificates = { ...issued, ca: String(ca.certificate), revoked: [] };
@@ -81,7 +82,8 @@ export async function createFirstIsland(options: {
 async function replaceLostTcClient(directory: string, name: string, nowMs: number): Promise<void> {
   const file = path.join(directory, "tc-client.pem");
   if (existsSync(file)) return;
-  const [ca, key] = [invitingCa(directory, nowMs), newKey()];
+  const ca = invitingCa(directory, nowMs);
+  const key = newKey();
   const holder = { role: "tc", name, claims: claimsFrom([[wildcard, "rw"]]) } as const;
   const { certificate } = await issueEnrolled(ca, holder, [publicKeyText(key)], nowMs);
   await saveLeafBundle(file, { ca: String(ca.certificate), certificate }, key);
@@ -133,7 +135,8 @@ export async function createInvitation(options: InvitationOptions) {
 }
 
 function invitingCa(directory: string, nowMs: number) {
-  const [file, server] = [path.join(directory, "ca.pem"), path.join(directory, "server.pem")];
+  const file = path.join(directory, "ca.pem");
+  const server = path.join(directory, "server.pem");
   if (!existsSync(file)) {
     const advice =
       "invite on the machine that has it, or put its backup here; for a server of " +

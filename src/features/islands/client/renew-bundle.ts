@@ -62,7 +62,8 @@ export async function renewOrExplain(
 
 function warningOf(credentials: Credentials, problem: string | undefined, nowMs: number) {
   const leaf = new X509Certificate(credentials.tls.cert);
-  const [name, leftMs] = [certificateText(credentials), leaf.validToDate.getTime() - nowMs];
+  const name = certificateText(credentials);
+  const leftMs = leaf.validToDate.getTime() - nowMs;
   // The calls themselves report a certificate that has expired.
   if (leftMs > 0 && leftMs <= expiryWarningMs(leaf)) {
     const why = problem === undefined ? "" : `, and was not renewed (${problem})`;

@@ -36,7 +36,8 @@ export async function saveServerBundles(
   [key, tcKey]: readonly KeyObject[],
   provided: readonly PemBlock[] = [],
 ): Promise<void> {
-  const [old, ca] = [blocksAt(file), new X509Certificate(issued.ca)];
+  const old = blocksAt(file);
+  const ca = new X509Certificate(issued.ca);
   const [active = newRootKey(), ...retired] = [provided, old].flatMap((blocks) =>
     rootKeysIn(blocks, file),
   );
@@ -58,7 +59,8 @@ export async function saveLeafBundle(
   key: KeyObject | undefined,
   more: readonly PemBlock[] = [],
 ): Promise<void> {
-  const [ca, leaf] = [new X509Certificate(issued.ca), new X509Certificate(issued.certificate)];
+  const ca = new X509Certificate(issued.ca);
+  const leaf = new X509Certificate(issued.certificate);
   if (key === undefined || !leaf.checkPrivateKey(key) || !leaf.verify(ca.publicKey)) {
     throw new LockdProtocolError("protocol", `the certificate for ${file} does not fit its key`);
   }

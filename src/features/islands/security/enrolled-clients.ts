@@ -24,7 +24,8 @@ export async function recordEnrolled(directory: string, client: EnrolledClient):
 export function readEnrolled(directory: string): EnrolledClient[] {
   const text = orUndefined(() => readFileSync(fileIn(directory), "utf8")) ?? "";
   const clients: EnrolledClient[] = [];
-  const [serials, sequences] = [new Set<string>(), new Map<string, number>()];
+  const serials = new Set<string>();
+  const sequences = new Map<string, number>();
   for (const line of text.split(/\r?\n/)) {
     const [, serial, name = ""] = /^([0-9a-f]+) (.*)$/.exec(line) ?? [];
     if (serial !== undefined && serials.has(serial)) continue;

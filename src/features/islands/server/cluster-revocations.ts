@@ -165,7 +165,8 @@ export class ClusterRevocations {
   async #withPeer(peers: Peers, endpoint: string, isRoutine: boolean): Promise<undefined> {
     const { clock, ended: signal } = this.#deps;
     const call = { timeoutMs: callTimeoutMs, signal };
-    const [{ digest }, atMs] = [this.#known(), clock.monotonicMs()];
+    const { digest } = this.#known();
+    const atMs = clock.monotonicMs();
     const old = this.#oldServers.get(endpoint);
     if (isRoutine && old?.digest === digest && atMs - old.atMs < oldServerIntervalMs) return;
     try {

@@ -166,10 +166,15 @@ function withNewcomer(
 
 async function renew(request: EnrolRequest, leaf: X509Certificate, deps: IssuerDependencies) {
   const { dns, ips, uris } = altNamesOf(leaf);
-  const [name, serial, nodeId] = [commonNameOf(leaf), serialOf(leaf), nodeIdIn(uris)];
+  const name = commonNameOf(leaf);
+  const serial = serialOf(leaf);
+  const nodeId = nodeIdIn(uris);
   if (nodeId === undefined) return await renewClient(request, leaf, deps);
-  const [keys, { endpoint }] = [keysIn(request, true), addressIn(request)];
-  const [ca, island, nowMs] = [caOf(deps), islandOf(deps), deps.clock.wallMs()];
+  const keys = keysIn(request, true);
+  const { endpoint } = addressIn(request);
+  const ca = caOf(deps);
+  const island = islandOf(deps);
+  const nowMs = deps.clock.wallMs();
   // TLS admits no expired certificate. The server with the CA may renew its own even then.
   if (!leaf.verify(ca.certificate.publicKey)) throw refused("the certificate is from another CA");
   const holder = { role: "server", name, nodeId, hosts: [...dns, ...ips] } as const;
@@ -198,12 +203,14 @@ async function renewClient(request: EnrolRequest, leaf: X509Certificate, deps: I
   const ca = caOf(deps);
   if (!leaf.verify(ca.certificate.publicKey)) throw refused("the certificate is from another CA");
   await revocations.withOwnStore();
-  const [{ denied, suspension }, nowMs] = [certificates.material, clock.wallMs()];
+  const { denied, suspension } = certificates.material;
+  const nowMs = clock.wallMs();
   if (suspension !== undefined) throw refused(suspension);
   if (isRevoked(leaf, denied)) throw refused("the certificate is revoked");
   if (nowMs >= leaf.validToDate.getTime()) throw refused("the certificate has expired");
   const { serial, entryOf } = nextRenewal(leaf, revocations.clients, readEnrolled(directory));
-  const [name, claims] = [commonNameOf(leaf), readClaims(altNamesOf(leaf).uris)];
+  const name = commonNameOf(leaf);
+  const claims = readClaims(altNamesOf(leaf).uris);
   const holder: Holder = {
     role: kindOf(leaf) === "tc-client" ? "tc" : "sdk",
     name,

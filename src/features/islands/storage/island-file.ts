@@ -112,8 +112,10 @@ function parseList(text: string): IslandList {
   if (!Array.isArray(servers)) throw new Error('"servers" must be a list');
   if (!Array.isArray(former)) throw new Error('"former" must be a list');
   const list: IslandList = {
-    ...{ servers: [], revoked: serialsIn(revoked, "revoked") },
-    ...{ left: left === true, invited: invited === true },
+    servers: [],
+    revoked: serialsIn(revoked, "revoked"),
+    left: left === true,
+    invited: invited === true,
     former: former.map(parseServer),
   };
   return servers.map(parseServer).reduce(withServer, list);
@@ -132,7 +134,10 @@ function parseServer(entry: unknown): ListedServer {
   if (epoch !== undefined && typeof epoch !== "number") throw new Error('"epoch" must be a number');
   const name = text("name");
   return {
-    ...{ endpoint, epoch, backendHash: text("backend_hash"), clusterId: text("cluster_id") },
+    endpoint,
+    epoch,
+    backendHash: text("backend_hash"),
+    clusterId: text("cluster_id"),
     name: name === undefined ? undefined : checkIslandName(name, "the name"),
     serials: serialsIn(json.serials, "serials"),
     presented: serialsIn(json.presented, "presented"),

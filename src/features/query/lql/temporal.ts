@@ -40,7 +40,9 @@ const literal = new RegExp(`^${day}(?:[T ]${time}${zone}?)?$`, "i");
 export function parseTemporal(text: string): Temporal | undefined {
   const parts = text.length < temporalLengthMin ? undefined : literal.exec(text)?.groups;
   if (parts === undefined) return undefined;
-  const [year, month, dayOfMonth] = [digitsAt(text, 0, 4), digitsAt(text, 5), digitsAt(text, 8)];
+  const year = digitsAt(text, 0, 4);
+  const month = digitsAt(text, 5);
+  const dayOfMonth = digitsAt(text, 8);
   if (dayOfMonth > daysOfMonth(year, month)) return undefined;
   const day = daysSinceEpoch(year, month, dayOfMonth);
   if (text.length === temporalLengthMin) return { kind: "date", day };

@@ -174,7 +174,8 @@ function ranges(
   kinds: TermKind[],
   termOf: (text: string) => number,
 ) {
-  let [from, to] = [-Number.MAX_VALUE, Number.MAX_VALUE];
+  let from = -Number.MAX_VALUE;
+  let to = Number.MAX_VALUE;
   for (const { operator, text } of bounds) {
     if (operator === "gt" || operator === "gte") from = Math.max(from, termOf(text));
     else to = Math.min(to, termOf(text));

@@ -43,8 +43,18 @@ const replacedOwnerGraceMs = 3_000;
 
 /** Headers that belong to one connection, and those that only this server may set. */
 const unforwardedHeaders: ReadonlySet<string> = new Set([
-  ...["connection", "keep-alive", "proxy-connection", "transfer-encoding", "te", "upgrade"],
-  ...["http2-settings", "expect", "date", forwardedHeader, callerHeader, callerChainHeader],
+  "connection",
+  "keep-alive",
+  "proxy-connection",
+  "transfer-encoding",
+  "te",
+  "upgrade",
+  "http2-settings",
+  "expect",
+  "date",
+  forwardedHeader,
+  callerHeader,
+  callerChainHeader,
 ]);
 
 /** The result of forwarding a request; `unsent` if none of it was sent or read. */

@@ -40,7 +40,10 @@ export function tlsSource(mode: SslMode, options: Options, home: string): () => 
   let current = connectionOptions(mode, files);
   const refresh = (): void => {
     const next = readFiles(mode, options, home);
-    if (!isDeepStrictEqual(next, files)) [files, current] = [next, connectionOptions(mode, next)];
+    if (!isDeepStrictEqual(next, files)) {
+      files = next;
+      current = connectionOptions(mode, next);
+    }
   };
   return () => {
     orUndefined(refresh);

@@ -81,7 +81,8 @@ export async function openTracing(options: TracingOptions): Promise<OtlpTracing 
   const { protocol, url } = endpoint;
   const ignore = (variable: string, reason: string): undefined =>
     void telemetry.warn(sys, "telemetry.variable.ignored", { variable, reason });
-  const [form, off] = ["it must be name=value,name=value", ", so tracing is off"];
+  const form = "it must be name=value,name=value";
+  const off = ", so tracing is off";
   const headerValues: string[] = [];
   for (const variable of ["OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"]) {
     const text = process.env[variable]?.trim() ?? "";

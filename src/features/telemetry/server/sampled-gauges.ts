@@ -157,7 +157,8 @@ function setSecurityGauges(metrics: LockdMetrics, sources: GaugeSources): void {
   const expiry = metrics.gauge("lockd.certificate.expiry.timestamp_seconds");
   const warning = metrics.gauge("lockd.certificate.warning.timestamp_seconds");
   for (const kind of ["server", "ca"] as const) {
-    const [labels, endsAtMs] = [{ lockd_certificate_kind: kind }, certificates[`${kind}EndsAtMs`]];
+    const labels = { lockd_certificate_kind: kind };
+    const endsAtMs = certificates[`${kind}EndsAtMs`];
     expiry.set(labels, endsAtMs / 1000);
     warning.set(labels, Math.floor((endsAtMs - certificates[`${kind}WarningMs`]) / 1000));
   }

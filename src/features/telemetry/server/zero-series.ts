@@ -34,8 +34,16 @@ const valuesOfCounter: Readonly<Record<string, typeof valuesOf>> = {
   "lockd.storage.retries": { lockd_storage_operation: ["create", "get", "list", "delete"] },
   "lockd.storage.operations": {
     lockd_storage_operation: [
-      ...["apply", "get", "getMany", "list", "scan", "changes"],
-      ...["getStream", "putStream", "deleteStream", "listStreams"],
+      "apply",
+      "get",
+      "getMany",
+      "list",
+      "scan",
+      "changes",
+      "getStream",
+      "putStream",
+      "deleteStream",
+      "listStreams",
     ],
     lockd_storage_result: results,
   },

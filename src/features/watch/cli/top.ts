@@ -100,7 +100,8 @@ class TableScreen {
 
   readonly #draw = async (): Promise<void> => {
     // The last column stays empty: clearing the rest of a full line erases its last character.
-    const [columns, rows] = [(process.stdout.columns || 80) - 1, process.stdout.rows || 24];
+    const columns = (process.stdout.columns || 80) - 1;
+    const rows = process.stdout.rows || 24;
     if (this.#shown === undefined) return;
     const failure =
       this.#failure === undefined ? [] : wrapText(`! ${this.#failure}`, Math.max(1, columns));

@@ -104,7 +104,8 @@ export class PollStream {
 
   async *#poll(): AsyncGenerator<ChangeDraft> {
     const { store, clock, filter, ended } = this.#deps;
-    [this.#earlier, this.#seen] = [this.#seen, new Map()];
+    this.#earlier = this.#seen;
+    this.#seen = new Map();
     for await (const page of filteredRecords(this.#deps, filter)) {
       for (const { name, record } of page) {
         if (ended()) return;

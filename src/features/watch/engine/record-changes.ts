@@ -33,7 +33,8 @@ type ChangeSubject = ReturnType<typeof subjectOf>;
 /** Splits `k/<namespace>/<key>`. */
 export function subjectOf(recordName: string, atUnixMs: number) {
   const slash = recordName.indexOf("/", 2);
-  const [namespace, key] = [recordName.slice(2, slash), recordName.slice(slash + 1)];
+  const namespace = recordName.slice(2, slash);
+  const key = recordName.slice(slash + 1);
   return { atUnixMs, namespace, key };
 }
 

@@ -81,12 +81,15 @@ export function checkpointSegment(file: string, rows: SqliteRows): void {
   const { entries, frameEnds, buffer } = readSegment(file);
   const { freeBytes: free, heldBytes } = diskSpaceOf(path.dirname(rows.path));
   const walBytesMax = (free + heldBytes) / 4;
-  let [from, at, walBytes] = [0, 0, 0];
+  let from = 0;
+  let at = 0;
+  let walBytes = 0;
   for (const end of frameEnds) {
     for (; at < end; at += 1) walBytes += walBytesPerEntry + (entries[at]?.bytes?.length ?? 0);
     if (walBytes < walBytesMax && end < entries.length) continue;
     rows.writeEntries(entries.slice(from, end), entries[end - 1]?.seq ?? 0);
-    [from, walBytes] = [end, 0];
+    from = end;
+    walBytes = 0;
   }
   freeBytes(buffer);
 }

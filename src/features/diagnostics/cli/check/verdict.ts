@@ -76,7 +76,8 @@ export function judge(check: string, probed: ProbeResult, thresholds: Thresholds
 }
 
 function judgeMetric(metric: Metric, { warning, critical }: Thresholds) {
-  const [warn, crit] = [warning.get(metric.name), critical.get(metric.name)];
+  const warn = warning.get(metric.name);
+  const crit = critical.get(metric.name);
   const alerts = (range: Range | undefined): boolean =>
     range !== undefined && isAlert(range, metric.value);
   const found: CheckStatus = alerts(crit) ? "CRITICAL" : alerts(warn) ? "WARNING" : "OK";

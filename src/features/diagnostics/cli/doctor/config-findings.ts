@@ -29,9 +29,26 @@ import { isOpenToOthers } from "../../../../security/key-file-mode.ts";
 
 /** Valid keys under `client:`. */
 const clientKeys = [
-  ...["server", "store", "island", "islands", "bundle", "disable_mtls", "timeout"],
-  ...["close_timeout", "keepalive_timeout", "drain_aware_shutdown", "log_level", "log_output"],
-  ...["retries", "endpoint_shuffle", "tui", "wire", "postgres", "tls_cert", "tls_key", "tls_ca"],
+  "server",
+  "store",
+  "island",
+  "islands",
+  "bundle",
+  "disable_mtls",
+  "timeout",
+  "close_timeout",
+  "keepalive_timeout",
+  "drain_aware_shutdown",
+  "log_level",
+  "log_output",
+  "retries",
+  "endpoint_shuffle",
+  "tui",
+  "wire",
+  "postgres",
+  "tls_cert",
+  "tls_key",
+  "tls_ca",
 ];
 
 /** Limit on the `.pem` files checked in the configuration directory. */

@@ -52,7 +52,8 @@ export async function runTransfers(
   report: (transfers: Transfers) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  let [committed, interrupted] = [0, 0];
+  let committed = 0;
+  let interrupted = 0;
   let sum: number | undefined;
   let known = new Map<TransferIsland, number>();
   while (!signal.aborted) {

@@ -36,7 +36,8 @@ export async function connectClient(
   if (token.kind !== "client") throw new UsageError("this token is a server's; use lockd tc join");
   const directory = configDirectory(env);
   // A damaged file or a wrong address is refused before the token is used up.
-  const [before, namedUrls] = [readContexts(env), serverUrls(named)];
+  const before = readContexts(env);
+  const namedUrls = serverUrls(named);
   const inviter = `https://${token.address}`;
   const fileFor = (enrolment: Enrolment) => placeFor(enrolment, token, directory, before).file;
   const enrolment = await enrolClient({ directory, token, fileFor, signal });

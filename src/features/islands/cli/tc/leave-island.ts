@@ -99,7 +99,8 @@ function depart(
 ): Promise<DepartResult> {
   const clock = new SystemClock();
   const endMs = clock.monotonicMs() + waitMs;
-  let [contested, isNoted] = [0, false];
+  let contested = 0;
+  let isNoted = false;
   const policy: RetryPolicy = (error) => {
     const { code, detail } = describeFailure(error);
     const isLate = clock.monotonicMs() + pollMs > endMs;

@@ -126,9 +126,16 @@ export class ClusterViews {
 function voteOnlySummary(txnId: string, votedAtMs: number): api.TxnSummary {
   const votedAtUnix = toSeconds(votedAtMs);
   return {
-    ...{ txnId, state: "pending", participants: [], tcTerm: 0, inDoubt: true, shared: true },
+    txnId,
+    state: "pending",
+    participants: [],
+    tcTerm: 0,
+    inDoubt: true,
+    shared: true,
     createdAtUnix: birthOf(txnId),
-    ...{ updatedAtUnix: votedAtUnix, expiresAtUnix: votedAtUnix, inDoubtSinceUnix: votedAtUnix },
+    updatedAtUnix: votedAtUnix,
+    expiresAtUnix: votedAtUnix,
+    inDoubtSinceUnix: votedAtUnix,
   };
 }
 

@@ -62,7 +62,11 @@ export function explainDistributed(request: Inquiry): api.TxnExplanation {
     ...end.story,
   ];
   return {
-    ...{ txnId, state, participants, createdAtUnix, story },
+    txnId,
+    state,
+    participants,
+    createdAtUnix,
+    story,
     record: state !== "pending" && end.waitsFor === undefined ? "finished" : "recorded",
     decidedAtUnix: state === "pending" ? undefined : decidedAtUnix,
     expiresAtUnix: expiresAtUnix ?? 0,

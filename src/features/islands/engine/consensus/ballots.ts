@@ -12,7 +12,8 @@ export const firstBallot: Ballot = [0];
 export const noVote: Vote<never> = { promised: firstBallot };
 
 export function compareBallots(one: Ballot, other: Ballot): number {
-  const [tag, otherTag] = [one[1] ?? "", other[1] ?? ""];
+  const tag = one[1] ?? "";
+  const otherTag = other[1] ?? "";
   return one[0] - other[0] || Number(tag > otherTag) - Number(tag < otherTag);
 }
 

@@ -99,8 +99,11 @@ export class FailureDetector {
   #use(endpoint: string): Peer {
     const known = this.#peers.get(endpoint);
     const peer = known ?? {
-      ...{ usedAtMs: 0, isSilent: false, suspectedUntilMs: -Infinity },
-      ...{ roundTripMs: 0, lastRoundTripMs: 0 },
+      usedAtMs: 0,
+      isSilent: false,
+      suspectedUntilMs: -Infinity,
+      roundTripMs: 0,
+      lastRoundTripMs: 0,
     };
     peer.usedAtMs = this.#deps.clock.monotonicMs();
     if (known !== undefined) return peer;

@@ -90,7 +90,10 @@ export class Island implements api.Islands {
     });
     const services: IslandServices = {
       ...options,
-      ...{ clock, random, backendHash, retentionMs },
+      clock,
+      random,
+      backendHash,
+      retentionMs,
       acceptor: this.acceptor,
       ended: this.#ending.signal,
       acceptorState: () => this.#acceptorState ?? notStarted(),
@@ -111,7 +114,10 @@ export class Island implements api.Islands {
     const proposer = new Proposer({ ...services, directory, onOutdated });
     const reconfigurer = new Reconfigurer({ ...services, directory, proposer });
     const reconciler = new MembershipReconciler({
-      ...{ ...services, directory, proposer, reconfigurer },
+      ...services,
+      directory,
+      proposer,
+      reconfigurer,
       addWitness: (config) => this.#operator.addWitness(config, options.witness),
       departures: () => this.#departures,
     });
@@ -124,7 +130,10 @@ export class Island implements api.Islands {
     this.#admission = new Admission(services, () => transactions.undecidedIds());
     this.#operator = new OperatorChanges({ ...services, directory, reconfigurer, reconciler });
     this.#departures = new Departures({
-      ...{ ...services, directory, proposer, operator: this.#operator },
+      ...services,
+      directory,
+      proposer,
+      operator: this.#operator,
       undecidedIds: () => transactions.undecidedIds(),
       leasedIds: () => deps.leased.distributedIds(deps.keys.nowMs()),
     });
@@ -313,7 +322,9 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
     backendHash: own,
     name: node.islandName,
     selfEndpoint: node.self,
-    ...{ config, joinsFrom, votesFrom },
+    config,
+    joinsFrom,
+    votesFrom,
     leaderEndpoint: leader?.endpoint,
     term: leader?.term,
     leaderExpiresAtMs: leader?.expiresAtMs,

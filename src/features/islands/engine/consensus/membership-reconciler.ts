@@ -107,7 +107,8 @@ export class MembershipReconciler {
         if (!ended.aborted) this.#warnOnce("tc.voters.waiting", { error: String(error) });
         return true;
       });
-      [this.#reported, this.#problems] = [this.#problems, new Set()];
+      this.#reported = this.#problems;
+      this.#problems = new Set();
       await pause(clock, roundMs.least, ended);
       await pause(clock, isBusy ? roundMs.busy : roundMs.idle, this.#sleep.signal);
     }

@@ -17,8 +17,15 @@ const nobody = {
 export const noCluster: Cluster = {
   members: async () => ({ endpoints: [], updatedAtMs: undefined, ...nobody }),
   registry: async () => ({ backends: [], updatedAtMs: undefined }),
-  ...{ announce: refuse, leave: refuse, leader: refuse, register: refuse, unregister: refuse },
-  ...{ acquireLead: refuse, renewLead: refuse, releaseLead: refuse, revoke: refuse },
+  announce: refuse,
+  leave: refuse,
+  leader: refuse,
+  register: refuse,
+  unregister: refuse,
+  acquireLead: refuse,
+  renewLead: refuse,
+  releaseLead: refuse,
+  revoke: refuse,
 };
 
 export function noIslands(backendHash: string, votes: VoteRecords): Islands {
@@ -36,8 +43,15 @@ export function noIslands(backendHash: string, votes: VoteRecords): Islands {
       };
       return { ...nobody, ...noLeader, ...own };
     },
-    ...{ vote: refuse, book: refuse, standing: refuse, admit: refuse, close: refuse },
-    ...{ nameVoters: refuse, remove: refuse, recover: refuse },
-    ...{ depart: refuse, recordDeparture: refuse },
+    vote: refuse,
+    book: refuse,
+    standing: refuse,
+    admit: refuse,
+    close: refuse,
+    nameVoters: refuse,
+    remove: refuse,
+    recover: refuse,
+    depart: refuse,
+    recordDeparture: refuse,
   };
 }

@@ -223,7 +223,9 @@ export class Proposer {
     const needed = majorityOf(voters);
     const islands = voters.filter(({ store }) => store === undefined);
     const witnesses = voters.filter(({ store }) => store !== undefined);
-    let [yes, no, isOver] = [0, 0, false];
+    let yes = 0;
+    let no = 0;
+    let isOver = false;
     let afterRefusal: ScheduledCall | undefined;
     const count = (isGranted: boolean, isFinal: boolean): void => {
       if (isGranted) yes += 1;

@@ -100,7 +100,8 @@ export function dueVoters(
     config.named === true ? config.voters : config.islands.map((backendHash) => ({ backendHash }));
   const voters = new Set<Voter>();
   for (const address of addresses) {
-    const [own, heir] = [current(address), heirOf(address)];
+    const own = current(address);
+    const heir = heirOf(address);
     const voter = own && heir && !voters.has(heir) ? heir : own;
     if (voter !== undefined) voters.add(voter);
   }

@@ -135,7 +135,10 @@ export class Revocations {
       if (islandList && !isOwn) await this.revoke({ ...island, serials: revoked });
       const behind = others.filter((_, at) => revoked.some((one) => !lists[at]?.includes(one)));
       return {
-        ...{ revoked, holdsCa, isCaGone, unconfirmed: behind.map(({ endpoint }) => endpoint) },
+        revoked,
+        holdsCa,
+        isCaGone,
+        unconfirmed: behind.map(({ endpoint }) => endpoint),
         shared: known.filter((one) => used.includes(one)),
         unproven: unused.filter((one) => !revoked.includes(one)),
       };

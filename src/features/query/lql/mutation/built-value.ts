@@ -161,7 +161,8 @@ function integerSum(current: string, delta: string): string {
   if (current.length > int64LengthMax || delta.length > int64LengthMax) {
     throw overflow(current, delta);
   }
-  const [a, b] = [BigInt(current), BigInt(delta)];
+  const a = BigInt(current);
+  const b = BigInt(delta);
   const sum = a + b;
   for (const value of [a, b, sum]) {
     if (BigInt.asIntN(64, value) !== value) throw overflow(current, delta);

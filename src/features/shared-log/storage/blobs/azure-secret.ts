@@ -65,14 +65,16 @@ export async function entraId({ label }: AzureAccess): Promise<AzureSecret> {
     const why = code.endsWith("MODULE_NOT_FOUND") ? fix : message;
     throw failure("invalid_store", `${label}: ${noCredentials}; ${why}`);
   }
-  let [endsAt, fetchedAt] = [0, 0];
+  let endsAt = 0;
+  let fetchedAt = 0;
   let fetching: Promise<void> | undefined;
   const fetchToken = async ({ signal: abortSignal }: RequestProgress): Promise<void> => {
     const token = await credential.getToken(scope, { abortSignal }).catch((error: Error) => {
       const why = `${error.name}: ${error.message}`.replace(/\s+/g, " ").slice(0, 1_500);
       throw new NoResponseError(why);
     });
-    [secret.value, endsAt] = [token?.token ?? "", token?.expiresOnTimestamp ?? 0];
+    secret.value = token?.token ?? "";
+    endsAt = token?.expiresOnTimestamp ?? 0;
   };
   const refresh = async (signal?: AbortSignal): Promise<void> => {
     const now = Date.now();

@@ -48,7 +48,8 @@ export class BucketAgents {
   }
 
   #newAgent(isSecure: boolean, proxy: URL | undefined): http.Agent {
-    const [options, connecting] = [this.#options, this.#connecting];
+    const options = this.#options;
+    const connecting = this.#connecting;
     if (proxy === undefined) return new (isSecure ? https : http).Agent(options);
     const Base = (isSecure ? HttpsProxyAgent : HttpProxyAgent) as typeof HttpsProxyAgent<string>;
     const agent = new (class extends Base {

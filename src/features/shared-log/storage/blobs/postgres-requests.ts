@@ -23,7 +23,8 @@ export type Lane = keyof typeof connectionsMax;
 const connectMsMax = 60_000;
 
 /** SQLSTATEs. */
-const [noTable, noKey] = ["42P01", "42P10"];
+const noTable = "42P01";
+const noKey = "42P10";
 export const denied = "42501";
 const wrongPassword = "28P01";
 /** too_many_connections and cannot_connect_now. */

@@ -216,7 +216,9 @@ export class S3Blobs implements Blobs {
   /** The enabled lifecycle rules that apply to objects in these folders. */
   async #rules(folders: readonly string[], signal: AbortSignal | undefined) {
     const { output } = await this.#request({
-      ...{ verb: "lifecycle", root: "LifecycleConfiguration", signal },
+      verb: "lifecycle",
+      root: "LifecycleConfiguration",
+      signal,
       command: () =>
         new sdk.GetBucketLifecycleConfigurationCommand({ Bucket: this.location.bucket }),
       expected: ({ error }) => error?.Code === "NoSuchLifecycleConfiguration",
@@ -237,7 +239,10 @@ export class S3Blobs implements Blobs {
       Objects: names.map((name) => ({ Key: this.location.prefix + name })),
     };
     const { status, output } = await this.#request({
-      ...{ verb: "delete", root: "DeleteResult", stallMs: 60_000, signal },
+      verb: "delete",
+      root: "DeleteResult",
+      stallMs: 60_000,
+      signal,
       command: () => new sdk.DeleteObjectsCommand({ Bucket: this.location.bucket, Delete }),
       // A timeout or an expired token is a 400 too, and says nothing about the service.
       expected: (response) =>
@@ -257,7 +262,8 @@ export class S3Blobs implements Blobs {
     const attempt = async (
       progress: RequestProgress,
     ): Promise<ParsedResponse<Output> & { shouldRetry: boolean }> => {
-      const [key, { region }] = [await keys.current(), location];
+      const key = await keys.current();
+      const { region } = location;
       const response = await this.#send(request, progress);
       const code = response.error?.Code;
       location.region = rightRegionOf(response) ?? location.region;

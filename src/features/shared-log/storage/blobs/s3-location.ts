@@ -55,7 +55,15 @@ export async function s3Location(url: S3Url, settings: BlobSettings) {
   const kmsKeyId = (mode !== "AES256" && keyId) || undefined;
   if (/[^ -~]/.test(kmsKeyId ?? "")) throw refuse("the KMS key id holds a line break or the like");
   return {
-    ...{ kind, label, bucket, prefix, region, env, files, ignored, refuse },
+    kind,
+    label,
+    bucket,
+    prefix,
+    region,
+    env,
+    files,
+    ignored,
+    refuse,
     /** Undefined if the SDK chooses the host. */
     url: endpoint,
     chosenBy: chosen?.source,

@@ -51,7 +51,8 @@ export async function logChecks(
   const endsMs = requests.clock.monotonicMs() + msMax;
   const text = `${blobs.label} did not respond in time`;
   const limited = (delayMs: number) => requests.deadline(delayMs, text, options.signal);
-  const [first, whole] = [limited(msMax * checksShare), limited(msMax)];
+  const first = limited(msMax * checksShare);
+  const whole = limited(msMax);
   try {
     const stored = new StoredLog(node);
     const run = { requests, stored, leaseMs, signal: first.signal };

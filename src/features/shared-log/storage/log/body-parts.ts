@@ -51,13 +51,15 @@ export async function writeParts(
   const failing = new AbortController();
   const signal = AbortSignal.any([upload.signal, failing.signal]);
   const sums: number[] = [];
-  let [size, count] = [0, 0];
+  let size = 0;
+  let count = 0;
   let filling = new PartBuffer(memory);
   let sending: Promise<void> | undefined;
   const send = async (): Promise<void> => {
     await sending;
     signal.throwIfAborted();
-    const [part, name] = [filling, partName(id, count++)];
+    const part = filling;
+    const name = partName(id, count++);
     filling = new PartBuffer(memory);
     upload.onPart();
     sending = part

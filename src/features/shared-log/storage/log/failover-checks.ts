@@ -99,7 +99,8 @@ export class FailoverChecks {
   }
 
   async #confirm(frame: KnownFrame): Promise<boolean> {
-    const [requests, signal] = [this.#requests, this.#signal];
+    const requests = this.#requests;
+    const signal = this.#signal;
     const name = numberedName(framePrefix, frame.number);
     const attempt = (): Promise<boolean> => requests.confirm(stillHas(frame), signal);
     const isThere = await requests.withRetries("confirm", name, { signal }, attempt);

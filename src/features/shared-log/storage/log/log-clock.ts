@@ -50,7 +50,8 @@ export class LogClock implements Clock {
   /** The store's clock showed `at` at some moment between `sentUpMs` and now. */
   observeStoreTime(at: number, sentUpMs: number): void {
     const upMs = this.upMs();
-    const [least, most] = [at - upMs, at + resolutionMs - sentUpMs];
+    const least = at - upMs;
+    const most = at + resolutionMs - sentUpMs;
     const lastUpMs = this.#observedUpMs;
     this.#observedUpMs = upMs;
     if (lastUpMs === undefined) {

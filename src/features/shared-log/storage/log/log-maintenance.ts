@@ -164,7 +164,9 @@ export async function listCheckpoints(
   requestOptions: RequestOptions,
 ): Promise<ListedCheckpoints> {
   const numbers: number[] = [];
-  let [at, newest, firstRetained] = [Infinity, 0, 0];
+  let at = Infinity;
+  let newest = 0;
+  let firstRetained = 0;
   for await (const page of requests.pages(checkpointPrefix, requestOptions)) {
     at = Math.min(at, page.at);
     for (const { name, written } of page.blobs) {

@@ -218,7 +218,8 @@ class WriteQueue {
     };
     for (const [name, bytes] of this.deferredWrites) write(name, bytes);
     const results: ApplyResult[] = [];
-    let [size, needsFrame] = [0, false];
+    let size = 0;
+    let needsFrame = false;
     let encryptionMetadata: string | undefined;
     for (const queued of this.#queued) {
       size += queued.bytes;

@@ -220,7 +220,8 @@ export class Forwarder {
         if (!canGoOn) await this.#waitForWork(startMs, searchAtMs);
       } catch (error) {
         if (!signal.aborted) this.#warn(error);
-        [isReachable, searchAtMs] = [false, startMs];
+        isReachable = false;
+        searchAtMs = startMs;
         await pause(clock, retryMs, signal);
       }
     }

@@ -271,7 +271,8 @@ async function fillRows(file: string, batches: AsyncIterable<RowValues>): Promis
   const db = openPrivate(file, { timeout: 0 });
   try {
     const insert = prepareForFilling(db);
-    const [many, one] = [insert(rowsAtOnce), insert(1)];
+    const many = insert(rowsAtOnce);
+    const one = insert(1);
     let sinceYield = 0;
     for await (const values of batches) {
       for (let at = 0; at < values.length; ) {
