@@ -82,6 +82,8 @@ export class LiveQueue {
   isComplete = false;
   readonly #scanner: QueueScanner;
   #scanning: Promise<void> | undefined;
+  /** A write had an unknown outcome after the last scan began, so that scan may have missed it. */
+  #isScanOutdated = false;
   /** Calls that wait to scan from the head, and so must not join a scan that reads ahead. */
   #scansWanted = 0;
   /** Calls that are about to choose in a turn. They were served before those that still wait. */
@@ -166,6 +168,7 @@ export class LiveQueue {
   /** A write with unknown outcome may have created a message, so memory may be incomplete. */
   markIncomplete(): void {
     this.isComplete = false;
+    this.#isScanOutdated = true;
     if (this.#isWatched()) this.#rescan();
   }
 
@@ -309,9 +312,10 @@ export class LiveQueue {
   }
 
   async #scan(readsAhead: boolean): Promise<void> {
+    this.#isScanOutdated = false;
     await this.#scanner.read(readsAhead);
     this.storeErrors.ofScan = undefined;
-    this.isComplete = this.#ports.store.capabilities.exclusive;
+    this.isComplete = this.#ports.store.capabilities.exclusive && !this.#isScanOutdated;
     this.#notify();
     this.serve();
   }

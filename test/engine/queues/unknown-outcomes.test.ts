@@ -5,9 +5,9 @@
 import { expect, test } from "vitest";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
-import { type ApplyResult, StoreFailure, type WriteBatch } from "../../../src/ports/store.ts";
+import { type ApplyResult, type ObjectPage, StoreFailure, type WriteBatch } from "../../../src/ports/store.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
-import type { ManualClock } from "../../support/manual-clock.ts";
+import { type ManualClock, settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
@@ -18,6 +18,17 @@ class CutStore extends ScriptedStore {
   isCut = false;
 
   cutsNext = false;
+
+  /** The next scan reads at once, but returns only when this resolves. */
+  scanEnds: Promise<void> | undefined;
+
+  override async scan(...words: Parameters<ScriptedStore["scan"]>): Promise<ObjectPage> {
+    const { scanEnds } = this;
+    this.scanEnds = undefined;
+    const page = await super.scan(...words);
+    await scanEnds;
+    return page;
+  }
 
   override async apply(plan: WriteBatch): Promise<ApplyResult> {
     const result = await super.apply(plan);
@@ -69,6 +80,19 @@ async function deadLetter(engine: Engine, group?: string): Promise<string> {
   await engine.queues.nack(identityOf(delivery));
   return messageId;
 }
+
+test("a message is delivered although the queue's first scan has just passed it", async () => {
+  const given = fixture();
+  const { engine, store } = given;
+  const scanEnds = Promise.withResolvers<void>();
+  store.scanEnds = scanEnds.promise;
+  const taken = take(engine);
+  await settled();
+  expect(store.scanEnds).toBeUndefined();
+  await unheard(given, () => engine.queues.enqueue({ queue }, Buffer.from("x")));
+  scanEnds.resolve();
+  expect(await taken).toMatchObject({ queue });
+});
 
 test("a redriven message is delivered", async () => {
   const given = fixture();
