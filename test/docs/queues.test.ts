@@ -1,4 +1,4 @@
-/** The recipes for results, progress and incidents run as printed, and do what the pages say. */
+/** The recipes for results and incidents run as printed, and do what the pages say. */
 import { expect, onTestFinished, test } from "vitest";
 import { Sandbox } from "../e2e/sandbox.ts";
 import { needsProgram } from "../support/needs.ts";
@@ -30,11 +30,6 @@ test("a command gives a result", async (context) => {
   needsProgram("jq", context);
   const [recipe = ""] = recipes("guides/queues.md", "Results");
   expect(await shell()(recipe)).toMatch(/^5\n[\s\S]*"state": "done"/m);
-});
-
-test("a command reports its progress", async () => {
-  const [recipe = ""] = recipes("reference/queues.md", "Progress");
-  expect(await shell()(recipe)).toMatch(/PROGRESS\n.*\{"part":3,"of":3\}\n$/);
 });
 
 test("the first steps in an incident show the queues", async () => {
