@@ -1,4 +1,4 @@
-/** The transcript at the top of docs/operations/islands.md runs as printed, and prints that. */
+/** The transcripts of docs/operations/islands.md run in order, and print what the page shows. */
 import { writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "vitest";
@@ -12,7 +12,8 @@ import { shellBlocks } from "./documented-commands.ts";
 import { pages } from "./pages.ts";
 
 const page = pages().get("docs/operations/islands.md") ?? "";
-const [, transcript = ""] = /```console\n(.*?)```/s.exec(page) ?? [];
+const transcript = [...page.matchAll(/```console\n(.*?)```/gs)].map(([, text]) => text).join("");
+const transfer = shellBlocks(page).find((block) => block.includes("lockd mutate")) ?? "";
 
 /** Hides what differs between runs: tokens, hashes, counters, leader, version and column widths. */
 function normalised(text: string): string {
@@ -38,7 +39,7 @@ test("the transcript", { timeout: 240_000 }, async (context) => {
     AWS_EC2_METADATA_DISABLED: "true",
   });
   const { eu, us, pc } = machines;
-  writeFileSync(path.join(sandbox.directory, "transfer.sh"), shellBlocks(page)[0] ?? "");
+  writeFileSync(path.join(sandbox.directory, "transfer.sh"), transfer);
   const steps = transcript
     .replaceAll("eu.example.org:9341", eu.address)
     .replaceAll("us.example.org:9341", us.address)

@@ -1,8 +1,10 @@
-/** The recipes of docs/guides/postgresql.md, and applications to put around them. */
+/** The recipes on the pages about transactions, and applications to put around them. */
 import { expect } from "vitest";
 import { pages } from "./pages.ts";
 
-const page = pages().get("docs/guides/postgresql.md") ?? "";
+const page = ["docs/guides/transactions.md", "docs/reference/transactions.md"]
+  .map((name) => pages().get(name))
+  .join("\n");
 const blocks = [...page.matchAll(/```ts\n([\s\S]*?)```/g)].map(([, code = ""]) => code);
 
 export function block(words: string): string {

@@ -1,4 +1,4 @@
-/** The recipes for ORMs in docs/guides/postgresql.md compile and run as printed. */
+/** The recipes for ORMs on the pages about transactions compile and run as printed. */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";

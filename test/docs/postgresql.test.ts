@@ -12,7 +12,7 @@ import { until } from "../support/until.ts";
 import { pages } from "./pages.ts";
 
 const root = path.join(import.meta.dirname, "../..");
-const page = ["docs/guides/postgresql.md", "docs/operations/databases.md"]
+const page = ["docs/guides/transactions.md", "docs/reference/transactions.md"]
   .map((name) => `\n${pages().get(name)}`)
   .join("");
 
@@ -63,7 +63,7 @@ test("from a shell: the order becomes a row and a mail, and nothing waits", asyn
   const first = await sandbox.runScript(recipe("From a shell"));
   expect(first.code, first.stderr).toBe(0);
   expect(first.stdout).toMatch(/\{"item":"tea"\}\nthank you for buying tea$/);
-  const second = await sandbox.runScript(recipe("The database beside lockd"));
+  const second = await sandbox.runScript(recipe("Running the database"));
   expect(second.code, second.stderr).toBe(0);
   expect(second.stdout).toContain("no old outcome rows");
 });

@@ -1,21 +1,19 @@
 /**
- * Every shell block of docs/guides/transactions.md runs, in the page's order, and does what it
- * says.
+ * The shell blocks of the guide and the reference on transactions run in order, and do what they
+ * say. Those that need a database run in postgresql.test.ts.
  */
-import { readFileSync } from "node:fs";
-import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Sandbox } from "../e2e/sandbox.ts";
+import { shellBlocks } from "./documented-commands.ts";
+import { pages } from "./pages.ts";
 
-const page = readFileSync(
-  path.join(import.meta.dirname, "../../docs/guides/transactions.md"),
-  "utf8",
-);
-const blocks = [...page.matchAll(/```sh\n([\s\S]*?)```/g)].map(([, block = ""]) => block);
+const blocks = ["docs/guides/transactions.md", "docs/reference/transactions.md"]
+  .flatMap((name) => shellBlocks(pages().get(name) ?? ""))
+  .filter((block) => !block.includes("--postgres"));
 
 /** The expected end of each block's output. */
 const endings = [
-  /"balance": 80/,
+  /"balance": 80[\s\S]*20 for bert$/,
   /ended with 3\n[\s\S]*"balance": 80/,
   /"balance": 110/,
   /PENDING[\s\S]*q\/mails\/msg\/\S+ {2}staged[\s\S]*state=commit\n[\s\S]*mails/,
