@@ -77,4 +77,5 @@ test.each(nodeMajors)("Node.js %s runs the command and the library itself", asyn
   expect(versionOfCommand()).toEqual([user.run("node --version").stdout.trim(), ""]);
   await user.runFirstExample();
   expect(user.tryLibrary()).toEqual({ status: 0, stdout: "", stderr: "" });
+  await user.runTypedWorker();
 });

@@ -94,9 +94,21 @@ export class User {
   async runFirstExample(folderOfLockd = "", backupSteps = ""): Promise<void> {
     this.write("backup.sh", `#!/bin/bash\necho "holding $LOCKD_KEY"\n${backupSteps}\n`);
     this.write("send-mail.sh", '#!/bin/sh\necho "sent $(cat)"\n');
+    const output = await this.#runUntilSent(readmeBlock("sh"), folderOfLockd);
+    assert.match(output, /^holding backup$.*^sent \{"to":"ada@example.org"\}$/ms);
+  }
+
+  /** Runs the README's typed worker, which also waits for jobs until it is stopped. */
+  async runTypedWorker(): Promise<void> {
+    this.write("worker.mts", readmeBlock("ts", "defineQueue"));
+    assert.match(await this.#runUntilSent("node worker.mts"), /^sent to ada@example.org$/m);
+  }
+
+  /** What a script has printed when it reports a mail as sent, or ends. */
+  async #runUntilSent(script: string, folderOfLockd = ""): Promise<string> {
     const env = { ...this.#env, PATH: [folderOfLockd, this.#env.PATH].filter(Boolean).join(":") };
     const options = { cwd: this.project, env, detached: true };
-    const shell = spawn("/bin/sh", ["-ec", readmeBlock("sh")], options);
+    const shell = spawn("/bin/sh", ["-ec", script], options);
     const closed = once(shell, "close");
     let output = "";
     for (const stream of [shell.stdout, shell.stderr]) {
@@ -110,12 +122,13 @@ export class User {
       if (shell.exitCode === null && shell.pid !== undefined) process.kill(-shell.pid, "SIGTERM");
       await closed;
     }
-    assert.match(output, /^holding backup$.*^sent \{"to":"ada@example.org"\}$/ms);
+    return output;
   }
 
   /** Runs the README's program, on a store in the home. */
   tryLibrary(): Outcome {
-    this.write("program.js", readmeBlock("ts").replace("/tmp/my-app", `${this.home}/my-app`));
+    const store = "/tmp/my-app";
+    this.write("program.js", readmeBlock("ts", store).replace(store, `${this.home}/my-app`));
     return this.try("node program.js");
   }
 
@@ -134,10 +147,12 @@ export function pack(directory: string): string {
   return path.join(directory, name ?? "");
 }
 
-function readmeBlock(language: string): string {
+/** The first block in that language that contains these words. */
+function readmeBlock(language: string, words = ""): string {
   const readme = readFileSync(path.join(root, "README.md"), "utf8");
-  const [, block] = new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, "ms").exec(readme) ?? [];
-  assert.ok(block, `the README has no ${language} block`);
+  const blocks = readme.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, "gms"));
+  const block = [...blocks].map(([, code = ""]) => code).find((code) => code.includes(words));
+  assert.ok(block, `the README has no ${language} block with "${words}"`);
   return block;
 }
 
