@@ -80,7 +80,7 @@ function indexPage(pages: ReadonlyMap<string, readonly ManifestCommand[]>): stri
     "# Commands",
     "",
     "Every command with its flags, exit codes and JSON. `lockd help COMMAND` has most of it;",
-    "for everyday use the [cheat sheet](../../guides/cheatsheet.md) is shorter.",
+    "for everyday use the [cheat sheet](../cheatsheet.md) is shorter.",
     "",
     "`lockd client COMMAND` is another spelling of `lockd COMMAND`.",
     "",

@@ -46,7 +46,7 @@ type Notes = Readonly<Record<number, string>>;
 /** Additional exit codes, and more specific meanings, by command. */
 const notesByCommand: Readonly<Record<string, Notes>> = {
   acquire: {
-    4: "`--if-not-exists` and the key has a state, or the transaction is decided already",
+    4: "`--if-not-exists` and the key exists, or the transaction is decided already",
     5: busy,
     ...interrupted,
   },
@@ -164,7 +164,11 @@ const notesByCommand: Readonly<Record<string, Notes>> = {
   "txn:explain": { 3: "no such transaction is recorded" },
   "txn:replay": { 3: "no such transaction is recorded" },
   doctor: { 1: "a check failed; with `--strict`, also a warning" },
-  "fence:check": { 6: "a newer token was seen: the content stays as it is" },
+  "fence:check": {
+    4: "the fence file has seen tokens of another key",
+    6: "a newer token was seen: the content stays as it is",
+    8: "the fence file could not be read or written; nothing was changed",
+  },
   "verify:store": { 11: "a check failed" },
 };
 

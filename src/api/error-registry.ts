@@ -541,7 +541,7 @@ export const errorRegistry = {
   ),
   invalid_schedule: rejected(
     "the name, cron expression, time zone, payload or an option of a schedule is wrong",
-    "see docs/guides/schedules.md for cron expressions and time zones",
+    "see docs/reference/queues.md for cron expressions and time zones",
   ),
   schedule_not_found: notFound("there is no such schedule", "list them with `lockd schedule ls`"),
   message_settled: localFailure(

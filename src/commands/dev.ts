@@ -22,6 +22,7 @@ export default class Dev extends BaseCommand {
   ];
   static override flags = {
     ...dashboardFlags,
+    readonly: Flags.boolean({ description: "change nothing in the dashboard" }),
     listen: Flags.string({
       default: "127.0.0.1:9341",
       description: "address of the server, or of the first island",

@@ -13,7 +13,8 @@ import { freePort } from "../../examples/support/free-port.ts";
 import own from "../../package.json" with { type: "json" };
 import { openLockd } from "../../src/index.ts";
 import { drain } from "../features/sql/client/outbox-set-up.ts";
-import { serviceScript, servicesHome } from "../support/services.ts";
+import { announceInstallation } from "../support/announce.ts";
+import { install, servicesHome } from "../support/services.ts";
 import { until } from "../support/until.ts";
 import { pages } from "./pages.ts";
 
@@ -52,12 +53,12 @@ async function shell(cwd: string, script: string): Promise<string> {
 }
 
 beforeAll(async () => {
-  await promisify(execFile)(serviceScript, ["install", "pnpm"]);
+  await install("pnpm");
   await shell(root, `npm pack --ignore-scripts --silent --pack-destination "${home}"`);
 });
 afterAll(() => rmSync(home, { recursive: true, force: true }));
 
-async function newProject(install: string, packages: readonly string[]) {
+async function newProject(installer: string, packages: readonly string[]) {
   const parent = mkdtempSync(path.join(home, "user-"));
   const project = path.join(parent, "project");
   const store = `disk://${parent}/store`;
@@ -67,7 +68,8 @@ async function newProject(install: string, packages: readonly string[]) {
     writeFileSync(file, text.replace("disk:///tmp/my-app", store));
   };
   write("package.json", '{"private":true}');
-  await shell(project, `${install} --ignore-scripts ../../lockd-*.tgz ${packages.join(" ")}`);
+  announceInstallation(`the packed file with ${packages.join(", ")}`);
+  await shell(project, `${installer} --ignore-scripts ../../lockd-*.tgz ${packages.join(" ")}`);
   return { parent, project, store, write };
 }
 
@@ -90,16 +92,16 @@ async function serve(folder: string): Promise<string> {
   return url;
 }
 
-describe.for(Object.entries(installers))("under %s", ([, install]) => {
+describe.for(Object.entries(installers))("under %s", ([, installer]) => {
   test("esbuild bundles the guide's first program", async () => {
-    const { project, write } = await newProject(install, [esbuild]);
+    const { project, write } = await newProject(installer, [esbuild]);
     write("app.ts", block("reports/daily"));
     expect(await shell(project, block("npx esbuild"))).toBe("run 1\n");
   });
 
   test("esbuild puts lockd into the bundle if SQLite is a direct dependency", async () => {
     const sqlite = `better-sqlite3@${own.dependencies["better-sqlite3"]}`;
-    const { project, write } = await newProject(install, [esbuild, sqlite]);
+    const { project, write } = await newProject(installer, [esbuild, sqlite]);
     const [, flag = ""] = /`(--external:\S+)` instead/.exec(page) ?? [];
     write("app.ts", block("reports/daily"));
     const script = block("npx esbuild").replace(/--external:\S+/, flag);
@@ -107,7 +109,7 @@ describe.for(Object.entries(installers))("under %s", ([, install]) => {
   });
 
   test("the standalone output of Next.js enqueues to a disk store", async () => {
-    const { parent, project, store, write } = await newProject(install, next);
+    const { parent, project, store, write } = await newProject(installer, next);
     for (const name of ["lib/lockd.js", "app/mails/route.js"]) write(name, block(`// ${name}`));
     write("next.config.mjs", block("// next.config.mjs").replace("{", '{ output: "standalone",'));
     await shell(project, "node_modules/.bin/next build");

@@ -38,7 +38,7 @@ test("no page expects an eval to notice an empty queue", () => {
 });
 
 test("the cheat sheet has every everyday command", () => {
-  const lines = shellBlocks(all.get("docs/guides/cheatsheet.md") ?? "").flatMap(lockdCommands);
+  const lines = shellBlocks(all.get("docs/reference/cheatsheet.md") ?? "").flatMap(lockdCommands);
   const ids = new Set(lines.map(commandIdOf));
   const known = ["run", "acquire", "keepalive", "release", "status", "get", "update", "mutate"];
   known.push("remove", "describe", "edit", "enqueue", "work", "dequeue", "ack", "nack", "extend");

@@ -1,32 +1,55 @@
-/** The recipe at the top of a page runs as printed, in an empty directory without a server. */
+/** The recipe that opens a page or a section runs as printed, in an empty directory. */
 import { expect, onTestFinished, test } from "vitest";
 import { Sandbox } from "../e2e/sandbox.ts";
-import { shellBlocks } from "./documented-commands.ts";
-import { pages } from "./pages.ts";
+import { recipe } from "./recipe.ts";
 
-const all = pages();
+interface Recipe {
+  readonly page: string;
+  readonly heading?: string;
+  readonly output: RegExp;
+}
 
-/** Each page with what its first shell block must print. Other pages have tests of their own. */
-const outputs: readonly (readonly [page: string, output: RegExp])[] = [
-  ["guides/attachments.md", /letter\.txt\t14\t.*\ndear customer\n$/],
-  ["guides/concepts.md", /"status": "paid"/],
-  ["guides/connecting.md", /default\/orders {2}FREE[\s\S]*lockd-e2e-\w+\/store/],
-  ["guides/queries.md", /"orders\/17"[\s\S]*"doc":\{"status":"open","total":120\}/],
-  ["guides/queues.md", /default +jobs +1 [\s\S]*\{"id": 7\}$/],
-  ["guides/run.md", /^one at a time\nthree keys\n$/],
-  ["guides/schedules.md", /outcome=created[\s\S]*nightly +0 3 \* \* \* +Europe\/Berlin +reports/],
-  ["guides/shell.md", /"released": true/],
-  ["guides/watching.md", /committed +default\/jobs\/1 +version 1/],
-  ["guides/work.md", /mail to ada@example\.org\n$/],
-  ["operations/encryption.md", /"card": "4111"/],
-  ["reference/lql.md", /"orders\/17"/],
+/** The recipes that need no server, with what they must print. Others have tests of their own. */
+const recipes: readonly Recipe[] = [
+  { page: "guides/concepts.md", output: /"status": "paid"/ },
+  { page: "guides/connecting.md", output: /default\/orders {2}FREE[\s\S]*lockd-e2e-\w+\/store/ },
+  { page: "guides/run.md", output: /^one at a time\nthree keys\n$/ },
+  { page: "guides/run.md", heading: "Acquire and release by hand", output: /"released": true/ },
+  { page: "guides/state.md", output: /"count": 1/ },
+  {
+    page: "guides/state.md",
+    heading: "Attachments",
+    output: /letter\.txt\t14\t.*\ndear customer\n$/,
+  },
+  {
+    page: "guides/state.md",
+    heading: "Queries",
+    output: /"orders\/17"[\s\S]*"doc":\{"status":"open","total":120\}/,
+  },
+  { page: "guides/queues.md", output: /default +jobs +1 [\s\S]*\{"id": 7\}$/ },
+  {
+    page: "guides/queues.md",
+    heading: "Run a command for each message",
+    output: /mail to ada@example\.org\n$/,
+  },
+  {
+    page: "guides/queues.md",
+    heading: "Schedules",
+    output: /outcome=created[\s\S]*nightly +0 3 \* \* \* +Europe\/Berlin +reports/,
+  },
+  {
+    page: "guides/watching.md",
+    heading: "Follow events",
+    output: /committed +default\/jobs\/1 +version 1/,
+  },
+  { page: "reference/security.md", heading: "Encryption at rest", output: /"card": "4111"/ },
+  { page: "reference/lql.md", output: /"orders\/17"/ },
 ];
 
-test.each(outputs)("%s", async (page, output) => {
+test.each(recipes)("$page prints $output", async ({ page, heading, output }) => {
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.remove());
-  const [recipe = ""] = shellBlocks(all.get(`docs/${page}`) ?? "");
-  const { code, stdout, stderr } = await sandbox.runScript(recipe);
+  const { code, stdout, stderr } = await sandbox.runScript(recipe(page, heading));
   expect(code, stderr).toBe(0);
   expect(stdout).toMatch(output);
 });

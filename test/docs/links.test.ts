@@ -1,5 +1,5 @@
 /** Every relative link in the docs leads to an existing file and heading. */
-import { existsSync, readFileSync, statSync } from "node:fs";
+import { existsSync, globSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { pages } from "./pages.ts";
@@ -63,6 +63,18 @@ test.each([...all])("%s names only project files that exist", (_, page) => {
   expect(missing).toEqual([]);
 });
 
+test("help, errors, comments and deployment files name only pages that exist", () => {
+  const files = globSync("{src,scripts,bin,deploy,devenv}/**/*.{ts,tsx,js,cjs,yml,yaml,json,env}", {
+    cwd: root,
+  });
+  const named = files.flatMap((file) => {
+    const text = readFileSync(path.join(root, file), "utf8");
+    return [...text.matchAll(/\bdocs\/[\w/-]+\.md(#[\w-]+)?/g)].map(([link]) => ({ file, link }));
+  });
+  expect(named).not.toEqual([]);
+  expect(named.filter(({ link }) => faultOf("README.md", link) !== undefined)).toEqual([]);
+});
+
 test("every page is linked from some other", () => {
   const linked = new Set<string>();
   for (const [from, page] of all) {
@@ -78,5 +90,5 @@ test("every page is linked from some other", () => {
 test("dead links and headings are noticed", () => {
   expect(faultOf("README.md", "docs/nowhere.md")).toContain("there is no docs/nowhere.md");
   expect(faultOf("docs/guides/run.md", "#no-such-heading")).toContain("no such heading");
-  expect(faultOf("docs/guides/work.md", "run.md#self-fencing")).toBeUndefined();
+  expect(faultOf("docs/guides/queues.md", "run.md#commit-and-rollback")).toBeUndefined();
 });

@@ -1,17 +1,9 @@
 /**
- * The transactions of docs/guides/work.md and docs/guides/run.md run, and do what the pages say.
+ * The transactions of docs/guides/queues.md and docs/guides/run.md run, and do what the pages say.
  */
-import { readFileSync } from "node:fs";
-import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Sandbox } from "../e2e/sandbox.ts";
-
-/** The first shell block below the heading. */
-function recipe(file: string, heading: string): string {
-  const page = readFileSync(path.join(import.meta.dirname, "../../docs", file), "utf8");
-  const section = page.slice(page.indexOf(`\n## ${heading}\n`));
-  return /```sh\n([\s\S]*?)```/.exec(section)?.[1] ?? "";
-}
+import { recipe } from "./recipe.ts";
 
 let sandbox: Sandbox;
 beforeAll(() => {
@@ -27,18 +19,20 @@ test("run: two keys are changed and the mail is sent", async () => {
 });
 
 test("work: the key is changed and the parcel sent", async () => {
-  const { code, stdout } = await sandbox.runScript(recipe("guides/work.md", "Exactly once"));
+  const { code, stdout } = await sandbox.runScript(recipe("guides/queues.md", "Exactly once"));
   expect(code).toBe(0);
   expect(stdout).toMatch(/"wrapped": 1[\s\S]*tea, wrapped$/);
   expect((await sandbox.run(["queue", "ls", "--json"])).stdout).toBe("[]\n");
 });
 
 test("work: a command that hangs becomes a dead letter", async () => {
-  const { code, stdout } = await sandbox.runScript(recipe("guides/work.md", "Commands that hang"));
+  const { code, stdout } = await sandbox.runScript(
+    recipe("guides/queues.md", "Commands that hang"),
+  );
   expect([code, stdout]).toEqual([0, expect.stringContaining("longer than its limit of 1s")]);
 });
 
 test("work: a dead letter shows what its command wrote to stderr", async () => {
-  const { stderr } = await sandbox.runScript(recipe("guides/work.md", "Why a command failed"));
+  const { stderr } = await sandbox.runScript(recipe("guides/queues.md", "Why a command failed"));
   expect(stderr).toMatch(/last error:\n {2}detail: exit status 1\n {2}stderr: cat: .*missing\.csv/);
 });

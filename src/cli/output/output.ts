@@ -84,7 +84,8 @@ export async function writeList(
 /** Reports a list's unreadable entries on stderr, to keep stdout parseable. */
 export function noteDamaged(damaged: readonly (readonly [id: string, detail: string])[]): void {
   for (const [id, detail] of damaged) note(`damaged: ${id} cannot be read (${detail})`);
-  if (damaged.length > 0) note("next: see lockd verify store, and docs/operations/server.md");
+  if (damaged.length === 0) return;
+  note("next: see lockd verify store, and docs/reference/troubleshooting.md");
 }
 
 /** Writes one line to stderr, even if the text has newlines. */

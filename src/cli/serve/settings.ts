@@ -143,7 +143,10 @@ const settings = {
   "default-ttl": ["30s", "lease time when the caller names none"],
   "max-ttl": ["30m", "longest lease time; longer ones are clamped"],
   "acquire-block": ["60s", "how long an acquire waits when the caller sets no limit"],
-  "drain-grace": ["10s", "time held leases get to finish at shutdown; 0s for none"],
+  "drain-grace": [
+    "10s",
+    "time held leases get at shutdown, up to 80 % of its timeout; 0s for none",
+  ],
   "shutdown-timeout": ["10s", "timeout of the whole shutdown; 0s for no limit"],
   "body-idle-timeout": [
     "",

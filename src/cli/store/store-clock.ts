@@ -8,7 +8,7 @@ const offsetMsMax = 2_000;
 
 export const clockAdvice =
   "correct the clocks of the machines (timedatectl set-ntp true); if they are right, " +
-  'see "The store\'s clock is wrong" in docs/operations/troubleshooting.md';
+  'see "The store\'s clock is wrong" in docs/reference/troubleshooting.md';
 
 /** The store's clock showed `nowUnixMs` at some moment of a call. */
 export interface ClockSample {

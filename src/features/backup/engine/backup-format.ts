@@ -1,5 +1,5 @@
 /**
- * The backup file, format 1; `docs/decisions/0013-backup-format.md` describes it for those
+ * The backup file, format 1; `docs/reference/formats.md` describes it for those
  * who write a reader of their own.
  *
  *     preamble:  0  "LOCKDBAK"    8  format version (u32 LE)    12  zero (4 bytes)

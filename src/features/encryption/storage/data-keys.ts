@@ -4,7 +4,7 @@
  *     0  0x89    1  "V" for a value, "B" for a body    2  format version    3  1 if compressed
  *     4  id of the root key (8 bytes)    12  the data key, wrapped by that root key (40 bytes)
  *
- * `docs/decisions/0019-encryption-at-rest.md` has the whole format.
+ * `docs/reference/formats.md` has the whole format.
  */
 import {
   createCipheriv,

@@ -8,7 +8,7 @@
  *    Stores commit last, so that no message is delivered before all rows are visible.
  *
  * The rows come first so that whoever finds a prepared participant can wait for their primary keys,
- * and so for the outcome (docs/guides/postgresql.md).
+ * and so for the outcome (docs/reference/transactions.md).
  */
 import { failure, LockdApiError, LockdError } from "../../../api/errors.ts";
 import type { Outcome } from "../../../api/islands.ts";
