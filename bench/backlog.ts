@@ -25,7 +25,8 @@ interface Totals {
 }
 
 async function totalsOf(workers: readonly ChildProcess[]): Promise<Totals> {
-  let [jobs, cpuMs] = [0, 0];
+  let jobs = 0;
+  let cpuMs = 0;
   for (const worker of workers) {
     worker.send("totals");
     const [one] = (await once(worker, "message")) as [Totals];

@@ -103,8 +103,14 @@ for (let round = 0; round < roundCount; round += 1) {
 }
 
 const head = [
-  ...["", `${calls.toLocaleString("en")} calls`, "succeeded, worst round", "seconds"],
-  ...["new connections", "client's peak memory, MiB", "CPU, s", "CPU, ratio"],
+  "",
+  `${calls.toLocaleString("en")} calls`,
+  "succeeded, worst round",
+  "seconds",
+  "new connections",
+  "client's peak memory, MiB",
+  "CPU, s",
+  "CPU, ratio",
 ];
 const lines = builds.flatMap(({ title, rounds }) => linesOf(title, rounds));
 console.log(markdownTable([head, ...lines], 2));

@@ -63,7 +63,8 @@ async function putDocuments(store: Store, count: number, version: number): Promi
 
 /** Milliseconds on the clock and of CPU, of all threads. */
 async function timed(run: () => Promise<unknown>): Promise<{ ms: number; cpuMs: number }> {
-  const [from, cpu] = [performance.now(), process.cpuUsage()];
+  const from = performance.now();
+  const cpu = process.cpuUsage();
   await run();
   const { user, system } = process.cpuUsage(cpu);
   return { ms: performance.now() - from, cpuMs: (user + system) / 1000 };

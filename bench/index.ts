@@ -54,7 +54,8 @@ async function showAgainstScan({ documents, engine }: IndexedDocuments): Promise
   for (const [name, selector] of Object.entries(queries)) {
     const lookUp = (): Promise<number> => hitsOf(engine, selector, "index");
     const scan = (): Promise<number> => hitsOf(engine, selector, "scan");
-    const [byIndex, byScan] = [await lookUp(), await scan()];
+    const byIndex = await lookUp();
+    const byScan = await scan();
     if (byIndex !== byScan) throw new Error(`${name}: ${byIndex} by index, ${byScan} by scan`);
     const indexUs = await microseconds(lookUp, byIndex > hits ? 100 : 2_000);
     const scanUs = await microseconds(scan, 3);

@@ -134,7 +134,8 @@ async function cluster(): Promise<void> {
   await sites.untilJoined();
   const { leaderEndpoint, islands } = await sites.client(0).islands.status({});
   const at = leaderEndpoint === sites.site(0).url ? 0 : 1;
-  const [leader, other] = [sites.client(at), sites.client(1 - at)];
+  const leader = sites.client(at);
+  const other = sites.client(1 - at);
   const [dying, surviving] = at === 0 ? servers : [servers[1], servers[0]];
   const voters = islands.map(({ backendHash }) => ({ backendHash }));
   await leader.islands.nameVoters({ voters: [...voters, { store: sites.witnessUrl }] });

@@ -17,7 +17,8 @@ const stalls = monitorEventLoopDelay();
 stalls.enable();
 
 async function measured<T>(title: string, work: () => Promise<T>): Promise<T> {
-  const [fromMs, cpu] = [performance.now(), process.cpuUsage()];
+  const fromMs = performance.now();
+  const cpu = process.cpuUsage();
   stalls.reset();
   const result = await work();
   const { user, system } = process.cpuUsage(cpu);
@@ -48,7 +49,8 @@ async function fill(store: Store, count: number): Promise<void> {
 }
 
 async function body(store: Store, mebibytes: number): Promise<void> {
-  const [name, chunk] = [`b/${randomUUID()}`, randomBytes(64 * 1024)];
+  const name = `b/${randomUUID()}`;
+  const chunk = randomBytes(64 * 1024);
   async function* source(): AsyncGenerator<Uint8Array> {
     for (let count = 0; count < mebibytes * 16; count += 1) yield chunk;
   }

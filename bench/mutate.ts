@@ -50,7 +50,9 @@ try {
   for (let round = 0; round < rounds / 2; round += 1) {
     times.wild.push(await timed(() => mutate("/rows[]/n=2")));
   }
-  const [raw, step, wild] = [median(times.put), median(times.step), median(times.wild)];
+  const raw = median(times.put);
+  const step = median(times.step);
+  const wild = median(times.wild);
   const speed = (ms: number): string => `${(document.length / 1000 / ms).toFixed(0)} MB/s`;
   console.log(
     `${(document.length / 1e6).toFixed(1)} MB: /count++ ${speed(step)}, ` +

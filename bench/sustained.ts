@@ -53,7 +53,8 @@ async function compare(
   service: Service,
   prepare: (used: Subject) => Promise<unknown>,
 ) {
-  const [fresh, used] = [await start(service), await start(service)];
+  const fresh = await start(service);
+  const used = await start(service);
   await fresh.runAll();
   await prepare(used);
   const results = orders.map((order) => ({ order, rounds: [] as Round[] }));

@@ -126,19 +126,28 @@ async function leaveBehind(directory: string): Promise<void> {
   const { lease, staged } = pattern;
   if (lease === undefined || staged === undefined) throw new Error("nothing staged");
   const put = (name: string, bytes: Uint8Array) => ({
-    ...{ kind: "put" as const, name, bytes, when: { kind: "any" as const } },
+    kind: "put" as const,
+    name,
+    bytes,
+    when: { kind: "any" as const },
   });
   const stepsOf = (number: number) => {
     const txnId = random.xid();
     const keys = [`r${number}a`, `r${number}b`];
     const isPending = number % 2 === 0;
     const record: TxnRecord = {
-      ...{ txnId, state: isPending ? "pending" : "commit", tcTerm: 0 },
+      txnId,
+      state: isPending ? "pending" : "commit",
+      tcTerm: 0,
       participants: keys.map((key) => ({
-        ...{ backendHash: "", namespace: "default", key, applied: false },
+        backendHash: "",
+        namespace: "default",
+        key,
+        applied: false,
       })),
       expiresAtMs: isPending ? nowMs - 10_000 : nowMs + 86_400_000,
-      ...{ createdAtMs: nowMs - 60_000, updatedAtMs: nowMs - 60_000 },
+      createdAtMs: nowMs - 60_000,
+      updatedAtMs: nowMs - 60_000,
       decidedAtMs: isPending ? 0 : nowMs,
     };
     const key = {

@@ -55,10 +55,19 @@ function awaited(key: string, waits: Readonly<Record<string, number>>): StatusRe
 
 function letter(seconds: number, lastError: string) {
   return {
-    ...{ namespace: "default", queue: "emails", messageId: String(seconds), lastError },
-    ...{ attempts: 5, failureAttempts: 5, maxAttempts: 5, attributes: {}, correlationId: "" },
-    ...{ enqueuedAtUnix: 0, diedAtUnix: nowMs / 1000 - seconds },
-    ...{ payloadContentType: "", payloadBytes: 0 },
+    namespace: "default",
+    queue: "emails",
+    messageId: String(seconds),
+    lastError,
+    attempts: 5,
+    failureAttempts: 5,
+    maxAttempts: 5,
+    attributes: {},
+    correlationId: "",
+    enqueuedAtUnix: 0,
+    diedAtUnix: nowMs / 1000 - seconds,
+    payloadContentType: "",
+    payloadBytes: 0,
   };
 }
 

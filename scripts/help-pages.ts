@@ -40,7 +40,8 @@ function filled(words: readonly string[], first: string, indent: number, end = "
   for (const word of words) {
     if (gap !== "" && line.length + 1 + word.length + end.length > helpWidth) {
       lines.push(line + end);
-      [line, gap] = [" ".repeat(indent), ""];
+      line = " ".repeat(indent);
+      gap = "";
     }
     line += gap + word;
     gap = " ";
@@ -80,8 +81,20 @@ function flagTable(id: string, flags: readonly ManifestFlag[]): string[] {
 
 /** The settings of a server that most operators come across. */
 const everydaySettings = new Set([
-  ...["store", "listen", "bootstrap", "bundle", "disable-mtls", "ha", "self", "join"],
-  ...["default-ttl", "max-ttl", "drain-grace", "metrics-listen", "log-level", "restored"],
+  "store",
+  "listen",
+  "bootstrap",
+  "bundle",
+  "disable-mtls",
+  "ha",
+  "self",
+  "join",
+  "default-ttl",
+  "max-ttl",
+  "drain-grace",
+  "metrics-listen",
+  "log-level",
+  "restored",
 ]);
 
 /** Whether the short page only names a flag: few need it, or it is a second way to say a thing. */

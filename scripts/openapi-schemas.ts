@@ -70,7 +70,10 @@ export class Schemas {
       const { isDefined, type } = this.#comments.valueOf(owner, row.name);
       const isSent = isDefined && !omitEmpty && !optional;
       return {
-        ...{ ...row, part, type, description: this.#comments.of(owner, row.name, rows) },
+        ...row,
+        part,
+        type,
+        description: this.#comments.of(owner, row.name, rows),
         isRequired: required || (part === "response" && isSent),
       };
     });

@@ -61,7 +61,8 @@ function shown(value: number): string {
 /** The median, and the range if there is one. */
 function spread(values: readonly number[]): string {
   if (values.length === 0) return "";
-  const [least, most] = [shown(Math.min(...values)), shown(Math.max(...values))];
+  const least = shown(Math.min(...values));
+  const most = shown(Math.max(...values));
   return least === most ? least : `${shown(median(values))} (${least}–${most})`;
 }
 
@@ -90,7 +91,8 @@ export function medianCell(values: readonly number[], unit = ""): string {
 
 /** The median of the rounds, and their range if there is one. */
 export function rangeCell(values: readonly number[], unit = ""): string {
-  const [least, most] = [rounded(Math.min(...values)), rounded(Math.max(...values))];
+  const least = rounded(Math.min(...values));
+  const most = rounded(Math.max(...values));
   const range = values.length === 0 || least === most ? "" : ` (${least}–${most})`;
   return `${medianCell(values, unit)}${range}`;
 }
@@ -123,7 +125,8 @@ export function figureLines(row: Row, rounds: readonly Round[]): string[][] {
 /** A ratio is taken within each round. */
 export function ratiosOf({ of, to }: Comparison, rounds: readonly Round[]): number[] {
   return rounds.flatMap((round) => {
-    const [own, baseline] = [round[of]?.value, to === undefined ? 1 : round[to]?.value];
+    const own = round[of]?.value;
+    const baseline = to === undefined ? 1 : round[to]?.value;
     return own === undefined || baseline === undefined ? [] : own / baseline;
   });
 }

@@ -94,7 +94,8 @@ async function callEtcd(connection: HttpConnection, route: string, body: object)
 
 /** Callers that share a lease would share the lock, so each has its own. */
 const etcdLock: OpenCounter = async (url, callers) => {
-  const [name, stateKey] = [btoa(`locks/${key}`), btoa(key)];
+  const name = btoa(`locks/${key}`);
+  const stateKey = btoa(key);
   const sessions = await Promise.all(
     Array.from({ length: callers }, async () => {
       const connection = new HttpConnection(url);

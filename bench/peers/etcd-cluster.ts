@@ -23,15 +23,27 @@ const freeUrl = async (): Promise<string> => `http://127.0.0.1:${await freePort(
 export async function startEtcdCluster(): Promise<readonly EtcdMember[]> {
   const planned = [];
   for (const name of ["a", "b", "c"]) {
-    const [url, peerUrl] = [await freeUrl(), await freeUrl()];
+    const url = await freeUrl();
+    const peerUrl = await freeUrl();
     planned.push({ name, url, peerUrl, proxy: await TcpProxy.before(peerUrl) });
   }
   const all = planned.map(({ name, proxy }) => `${name}=${proxy.url}`).join();
   return planned.map(({ name, url, peerUrl, proxy }) => {
     const words = [
-      ...["--name", name, "--data-dir", scratchDirectory(), "--initial-cluster", all],
-      ...["--listen-client-urls", url, "--advertise-client-urls", url],
-      ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", proxy.url],
+      "--name",
+      name,
+      "--data-dir",
+      scratchDirectory(),
+      "--initial-cluster",
+      all,
+      "--listen-client-urls",
+      url,
+      "--advertise-client-urls",
+      url,
+      "--listen-peer-urls",
+      peerUrl,
+      "--initial-advertise-peer-urls",
+      proxy.url,
     ];
     return { url, proxy, child: owned(spawn("etcd", words, { stdio: "ignore" })) };
   });

@@ -67,7 +67,9 @@ const release = "return redis.call('del',KEYS[1]) end";
 
 /** The recipe of Redis' manual: SET NX PX, GET, SET, compare-and-delete. */
 const redis = overLines(async (connection, key, round) => {
-  const [lock, state, token] = [`lock:${key}`, `state:${key}`, `${key}-${round}`];
+  const lock = `lock:${key}`;
+  const state = `state:${key}`;
+  const token = `${key}-${round}`;
   assert.equal(await connection.send(command("SET", lock, token, "NX", "PX", "30000")), "+OK\r\n");
   assertRead(await connection.send(command("GET", state)), round);
   assert.equal(await connection.send(command("SET", state, `${round + 1}${pad}`)), "+OK\r\n");

@@ -123,11 +123,22 @@ export async function pgbench(server: Measured, options: LoadOptions): Promise<F
   const saved = (): number => Number(sql(server.url, "select sum(saved) from lease"));
   const cpu = () => ({ server: server.cpuMicros(), load: cpuMicrosOf(process.pid).children });
   const words = [
-    ...[...at(server.url), "-n", "-M", "prepared", "-f", path.join(server.url, "cycle.sql")],
-    ...["-c", String(options.connections), "-j", "2", "-T", String(Math.ceil(options.seconds))],
+    ...at(server.url),
+    "-n",
+    "-M",
+    "prepared",
+    "-f",
+    path.join(server.url, "cycle.sql"),
+    "-c",
+    String(options.connections),
+    "-j",
+    "2",
+    "-T",
+    String(Math.ceil(options.seconds)),
     "postgres",
   ];
-  const [savedBefore, before] = [saved(), cpu()];
+  const savedBefore = saved();
+  const before = cpu();
   const printed = await outputOf(
     spawn(tool("pgbench"), words, { stdio: ["ignore", "pipe", "inherit"] }),
   );

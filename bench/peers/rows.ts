@@ -21,7 +21,8 @@ function roundOf(values: Readonly<Record<string, number>>): Round {
   return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, { value }]));
 }
 
-const [redisForPackages, postgresForPackages] = [withPackages(redis), withPackages(postgres)];
+const redisForPackages = withPackages(redis);
+const postgresForPackages = withPackages(postgres);
 
 /** lockd, served and embedded, against other libraries. The target is a ratio to the first one. */
 function everyday(own: CycleName, atLeast: number, peers: Readonly<Record<string, Contender>>) {
@@ -200,7 +201,8 @@ export const rows: Readonly<Record<string, Row>> = {
     title: "`lockd run` with its watchdog, inline, as PSS: lower beside other Node.js processes",
     unit: "MB a lock",
     measure: async () => {
-      const [alone, many] = [await heldMemory(1), await heldMemory(20)];
+      const alone = await heldMemory(1);
+      const many = await heldMemory(20);
       const shares = { alone: alone.pssMegabytes, "one-of-20": many.pssMegabytes };
       return [roundOf({ ...shares, private: alone.anonymousMegabytes })];
     },

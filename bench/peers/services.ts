@@ -101,8 +101,18 @@ export const echo: Service = () =>
 export const redis = installed(
   "redis-server",
   ({ port }, directory) => [
-    ...["--bind", host, "--port", port, "--dir", directory, "--save", ""],
-    ...["--appendonly", "yes", "--appendfsync", "always"],
+    "--bind",
+    host,
+    "--port",
+    port,
+    "--dir",
+    directory,
+    "--save",
+    "",
+    "--appendonly",
+    "yes",
+    "--appendfsync",
+    "always",
   ],
   { question: "PING\r\n", reply: /PONG/ },
 );
@@ -118,9 +128,18 @@ export const etcd = installed(
   async ({ origin }, directory) => {
     const peer = (await freeUrl()).origin;
     return [
-      ...["--data-dir", directory, "--initial-cluster", `default=${peer}`],
-      ...["--listen-client-urls", origin, "--advertise-client-urls", origin],
-      ...["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer],
+      "--data-dir",
+      directory,
+      "--initial-cluster",
+      `default=${peer}`,
+      "--listen-client-urls",
+      origin,
+      "--advertise-client-urls",
+      origin,
+      "--listen-peer-urls",
+      peer,
+      "--initial-advertise-peer-urls",
+      peer,
     ];
   },
   { question: "GET /health HTTP/1.0\r\n\r\n", reply: /"health":"true"/ },

@@ -56,7 +56,8 @@ export async function commitBoth(
   for (const key of keys) {
     const who = `"owner":"bench","ttl_seconds":30,"block_seconds":-1,"txn_id":"${txnId}"`;
     const { body } = expectOk(await connection.post("/v1/acquire", `{"key":"${key}",${who}}`));
-    const [leaseId, token] = [field(body, "lease_id"), field(body, "fencing_token")];
+    const leaseId = field(body, "lease_id");
+    const token = field(body, "fencing_token");
     const fence = `X-Fencing-Token: ${token}\r\n`;
     const headers = `X-Lease-ID: ${leaseId}\r\nX-Txn-ID: ${txnId}\r\n${fence}`;
     expectOk(await connection.post(`/v1/update?key=${key}`, state, headers));

@@ -62,7 +62,8 @@ class Turns {
   async measure(seconds: number): Promise<Figures> {
     const endMs = performance.now() + seconds * 1000;
     const times: number[] = [];
-    let [turns, outOfOrder] = [0, 0];
+    let turns = 0;
+    let outOfOrder = 0;
     for (; performance.now() < endMs || times.length === 0; turns += 1) {
       await sleep(gapMs * (1 + Math.random()));
       const holder = this.#holders.shift() ?? assert.fail("nobody holds");

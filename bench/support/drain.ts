@@ -9,7 +9,8 @@ import { takeAndAck } from "./queue-cycles.ts";
 import { byStreams } from "./queue-streams.ts";
 
 const [url = "", how, queue = "", words, clients] = process.argv.slice(2);
-const [total, count] = [Number(words), Number(clients)];
+const total = Number(words);
+const count = Number(clients);
 
 async function byDequeue(): Promise<number> {
   let left = total;

@@ -32,9 +32,15 @@ export function compileSlowSyncs(delayMs: number): SlowSyncs {
   const counter = path.join(directory, "counter");
   writeFileSync(counter, Buffer.alloc(8));
   execFileSync("cc", [
-    ...["-shared", "-fPIC", "-O2", "-o", library],
-    ...[`-DDELAY_NS=${Math.round(delayMs * 1e6)}L`, `-DCOUNTER=${JSON.stringify(counter)}`],
-    ...[path.join(import.meta.dirname, "slow-syncs.c"), "-ldl"],
+    "-shared",
+    "-fPIC",
+    "-O2",
+    "-o",
+    library,
+    `-DDELAY_NS=${Math.round(delayMs * 1e6)}L`,
+    `-DCOUNTER=${JSON.stringify(counter)}`,
+    path.join(import.meta.dirname, "slow-syncs.c"),
+    "-ldl",
   ]);
   // PostgreSQL may run as another user.
   for (const file of [directory, library]) chmodSync(file, 0o755);

@@ -9,7 +9,8 @@ import { clientOf } from "../peers/library-loads.ts";
 
 const lanes = 64;
 const client = await clientOf(process.argv[2] ?? "");
-const [jobs, backlog] = [queueOf(client, "jobs", lanes), queueOf(client, "backlog", lanes)];
+const jobs = queueOf(client, "jobs", lanes);
+const backlog = queueOf(client, "backlog", lanes);
 const rounds = Array<number>(lanes).fill(0);
 let added = 0;
 

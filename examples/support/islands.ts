@@ -37,9 +37,20 @@ export async function twoIslands(directory: string, use: Use): Promise<[Island, 
   const island = (name: keyof typeof urls): Island => {
     const url = urls[name];
     const words = [
-      ...["serve", "--store", `disk://${path.join(directory, name)}`, "--bundle", pem(name)],
-      ...["--listen", new URL(url).host, "--self", url, "--join", Object.values(urls).join()],
-      ...["--tc-allow-default-ca", "--log-level", "error"],
+      "serve",
+      "--store",
+      `disk://${path.join(directory, name)}`,
+      "--bundle",
+      pem(name),
+      "--listen",
+      new URL(url).host,
+      "--self",
+      url,
+      "--join",
+      Object.values(urls).join(),
+      "--tc-allow-default-ca",
+      "--log-level",
+      "error",
     ];
     const start = (): Program => use(new Program(lockdProgram, words, env));
     const server = start();

@@ -92,7 +92,8 @@ export function codeLines({ tree }: SourceModule): number {
   const lineAt = (position: number): number => tree.getLineAndCharacterOfPosition(position).line;
   const visit = (node: ts.Node): void => {
     if (ts.isImportDeclaration(node) || ts.isExportDeclaration(node)) return;
-    const [first, last] = [lineAt(node.getStart(tree)), lineAt(node.getEnd())];
+    const first = lineAt(node.getStart(tree));
+    const last = lineAt(node.getEnd());
     lines.add(first).add(last);
     // Any other line of code holds the start or the end of a node.
     if (ts.isTemplateLiteral(node)) for (let line = first; line < last; line += 1) lines.add(line);

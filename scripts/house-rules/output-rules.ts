@@ -28,8 +28,15 @@ const otherLineFiles = new Set([
 
 /** Functions whose result has no line break that a user could have supplied. */
 const safeCalls = new Set([
-  ...["asLines", "columns", "table", "plainText", "escapeControls"],
-  ...["JSON.stringify", "printJson", "exportLine", "unsetLine"],
+  "asLines",
+  "columns",
+  "table",
+  "plainText",
+  "escapeControls",
+  "JSON.stringify",
+  "printJson",
+  "exportLine",
+  "unsetLine",
 ]);
 
 export function outputFindings(modules: readonly SourceModule[]): Finding[] {

@@ -66,6 +66,8 @@ describe("an error that cannot be serialized", () => {
 
 test("a truncated text never ends in half an emoji", () => {
   expect([beginningOf("a🤖b", 2), beginningOf("a🤖b", 3), beginningOf("a", 2)]).toEqual([
-    ...["a", "a🤖", "a"],
+    "a",
+    "a🤖",
+    "a",
   ]);
 });

@@ -40,11 +40,9 @@ describe("which Node.js", () => {
 
   test("else the first new enough one on the PATH, run only if it has no version header", () => {
     const script = sandbox.install("lockd");
-    const [old, silent, other] = [
-      sandbox.node("old", "old"),
-      sandbox.node("silent", "new"),
-      sandbox.node("other", "new"),
-    ];
+    const old = sandbox.node("old", "old");
+    const silent = sandbox.node("silent", "new");
+    const other = sandbox.node("other", "new");
     const { pid, startedPid } = sandbox.report([script], {
       folders: ["/nowhere", old, silent, other],
     });

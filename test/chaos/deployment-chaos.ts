@@ -96,8 +96,10 @@ export async function runDeploymentChaos(rounds: number): Promise<string> {
   const port = await freePort();
   const server = startServer(path.join(directory, "served"), port);
   const exited = once(server, "exit");
-  const [endpoints, store] = [`http://127.0.0.1:${port}`, `disk://${directory}/inline`];
-  const [client, inline] = [createClient({ endpoints }), await openLockd({ store })];
+  const endpoints = `http://127.0.0.1:${port}`;
+  const store = `disk://${directory}/inline`;
+  const client = createClient({ endpoints });
+  const inline = await openLockd({ store });
   try {
     await until(() => countIn(client, "jobs"));
     const wireOf = (at: number) => ({ endpoints, wire: at % 2 === 0 ? "announced" : "never" });

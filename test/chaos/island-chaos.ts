@@ -40,7 +40,8 @@ export async function runIslandChaos(options: IslandChaosOptions): Promise<strin
   const rng = new Rng(options.seed);
   const cluster = await Cluster.start(options.cluster);
   const load = new IslandLoad(cluster, rng, options.pauseMs ?? 0);
-  let [count, keepFiles] = [0, true];
+  let count = 0;
+  let keepFiles = true;
   /** Transfers must continue after every fault. */
   const waitForProgress = async (): Promise<void> => {
     const enough = load.confirmed.size + rng.between(5, 30);

@@ -124,7 +124,8 @@ export class IslandLoad {
     const first = rng.pick(this.#sites);
     const second = rng.pick(this.#sites.filter((site) => site !== first));
     const kind = rng.pick([0, 1] as const);
-    const [fromKey, toKey] = [rng.pick(accountKeys), rng.pick(accountKeys)];
+    const fromKey = rng.pick(accountKeys);
+    const toKey = rng.pick(accountKeys);
     const transfer = { amount, from: `${fromKey}@${first.name}`, to: `${toKey}@${second.name}` };
     // All transfers lock in the order of the islands' names, so that none waits for another for
     // ever.

@@ -143,7 +143,8 @@ async function killAndStart(shop: OrderShop, victims: readonly Victim[]): Promis
 async function killAtRandom(shop: OrderShop, { kills, log }: OrderChaosOptions) {
   const killed = new Map<string, number>();
   for (let round = 1; round <= kills; round += 1) {
-    const [worker, checkout] = [randomInt(2), checkouts[0] + randomInt(2)];
+    const worker = randomInt(2);
+    const checkout = checkouts[0] + randomInt(2);
     const single: [string, Victim[]][] = [
       ["PostgreSQL", ["postgres"]],
       ["the server", ["server"]],

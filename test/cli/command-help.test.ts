@@ -109,7 +109,8 @@ test("the global flags, the variables and the exit codes have pages of their own
 
 test("headings are bold only on a terminal that wants styles", () => {
   // Like a terminal, /dev/null is a character device.
-  const [device, file] = [openSync("/dev/null", "r"), openSync(import.meta.filename, "r")];
+  const device = openSync("/dev/null", "r");
+  const file = openSync(import.meta.filename, "r");
   const text = "USAGE\n  lockd COMMAND\n";
   expect(styledFor(device, text, { TERM: "xterm" })).toBe(
     text.replace("USAGE", "\x1b[1m$&\x1b[22m"),

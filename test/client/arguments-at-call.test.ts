@@ -15,7 +15,8 @@ async function opened() {
 function sendReusing(enqueue: (payload: object, options: object) => Promise<unknown>) {
   const user = { id: 0 };
   const options = { attributes: { user }, priority: 0 };
-  const [small, large] = [Buffer.alloc(1), Buffer.alloc(20_000)];
+  const small = Buffer.alloc(1);
+  const large = Buffer.alloc(20_000);
   const sent = [1, 2, 3].flatMap((id) => {
     user.id = id;
     return [{ user }, small.fill(`${id}`), large.fill(`${id}`)].map((one) => enqueue(one, options));

@@ -154,7 +154,8 @@ it("the lease of a message's state ends with the message's, also after an extens
 });
 
 it("a process whose clock is far behind leaves a short lease its time", async () => {
-  const [ahead, behind] = [testEngine(), testEngine()];
+  const ahead = testEngine();
+  const behind = testEngine();
   await ahead.clock.advance(60_100);
   await behind.clock.advance(950);
   await ahead.engine.acquire({ ...mine, ttlSeconds: 0.5, exact: true });

@@ -18,7 +18,8 @@ async function holderOf(claims: Record<string, Perm>) {
 const terms = { owner: "w", ttlMs: 600_000 };
 
 test("the overview and the events cover what the certificate may read", async () => {
-  const [user, admin] = [await holderOf({ a: "r", b: "w" }), await holderOf({ ALL: "rw" })];
+  const user = await holderOf({ a: "r", b: "w" });
+  const admin = await holderOf({ ALL: "rw" });
   const events = user.observation.events()[Symbol.asyncIterator]();
   expect((await events.next()).value).toMatchObject({ kind: "ready" });
   for (const namespace of ["b", "a"]) await admin.acquire({ ...terms, namespace, key: "k" });

@@ -26,10 +26,19 @@ import { txnWatchCases } from "./txn-watch-cases.ts";
 
 /** The groups with a case that queries, mutates or watches. Every other group must pass. */
 const needFeatures = new Set([
-  ...[queryCases, eligibilityCases, namespaceCases, queryTxnCases, selectorCases],
-  ...[mutateCases, mutateRaceCases, txnMutateCases],
-  ...[overviewCases, changeCases, txnWatchCases],
-  ...[exactKeyCases, observedModifyCases],
+  queryCases,
+  eligibilityCases,
+  namespaceCases,
+  queryTxnCases,
+  selectorCases,
+  mutateCases,
+  mutateRaceCases,
+  txnMutateCases,
+  overviewCases,
+  changeCases,
+  txnWatchCases,
+  exactKeyCases,
+  observedModifyCases,
 ]);
 
 /** The API lists these four calls of the core under `queries` and `observation`. */

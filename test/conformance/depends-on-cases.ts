@@ -37,7 +37,8 @@ export function dependsOnCases(current: () => Store): void {
   test("of two concurrent batches that depend on each other's absence, one wins", async () => {
     const store = current();
     const pairs = Array.from({ length: 10 }, async () => {
-      const [a, b] = [fresh(), fresh()];
+      const a = fresh();
+      const b = fresh();
       const batches = [[dependent(a, absent, b)], [dependent(b, absent, a)]];
       const results = await Promise.all(batches.map((batch) => store.apply(batch)));
       return results.map(({ kind }) => kind).sort();

@@ -20,7 +20,12 @@ export async function addQueueStates({ namespace, lockd }: Dataset): Promise<voi
     const key = `q/${queue}/state/${messageId}`;
     await lockd.update({ namespace, key, ...state }, json({ n: 1 }));
     await lockd.queues.nack({
-      ...{ ...at, messageId, leaseId, fencingToken, txnId, metaEtag },
+      ...at,
+      messageId,
+      leaseId,
+      fencingToken,
+      txnId,
+      metaEtag,
       stateLeaseId: state.leaseId,
       stateFencingToken: state.fencingToken,
     });

@@ -108,7 +108,8 @@ export function modifyCases(fixture: LockdFixture): void {
   });
 
   test("modify: a state may be null, large, small again, and removed", async () => {
-    const [client, key] = [newClient(), freshKey()];
+    const client = newClient();
+    const key = freshKey();
     let before: unknown;
     const long = ["x".repeat(8_000), "é".repeat(4_095), "é".repeat(4_096), "x".repeat(70_000)];
     for (const state of [null, ...long, 0, ""]) {
@@ -123,7 +124,8 @@ export function modifyCases(fixture: LockdFixture): void {
   });
 
   test("modify: attachments stay, and so does the hiding from queries", async () => {
-    const [client, key] = [newClient(), freshKey()];
+    const client = newClient();
+    const key = freshKey();
     await client.withLease(key, longLease, async (lease) => {
       await lease.save({ n: 1 }, { queryHidden: true });
       await lease.attachments.attach({ name: "a", body: "text" });
@@ -135,7 +137,8 @@ export function modifyCases(fixture: LockdFixture): void {
   });
 
   test("modify: an exact namespace keeps the case of its keys", async () => {
-    const [client, namespace] = [newClient(), freshKey("n").replace("/", "-")];
+    const client = newClient();
+    const namespace = freshKey("n").replace("/", "-");
     await fixture.lockd.queries.setNamespaceConfig({ namespace, keys: "exact" });
     for (const key of ["Ann", "ann", "Ann", "Ann"]) await count(client, key, namespace);
     expect(await client.load("Ann", { namespace })).toEqual({ n: 3 });
@@ -145,7 +148,8 @@ export function modifyCases(fixture: LockdFixture): void {
 
 export function observedModifyCases(fixture: LockdFixture): void {
   test("modify: queries and change streams see the commit", async () => {
-    const [key, namespace] = [freshKey(), freshKey("n").replace("/", "-")];
+    const key = freshKey();
+    const namespace = freshKey("n").replace("/", "-");
     const client = clientOver(() => fixture.lockd, {});
     const reader = await ChangeReader.ready(fixture, { namespace, key });
     await client.modify(key, () => ({ n: 1 }), { namespace });

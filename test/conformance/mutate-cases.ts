@@ -229,7 +229,8 @@ export function mutateRaceCases(fixture: LockdFixture): void {
 export function txnMutateCases(fixture: LockdFixture): void {
   test("mutations and metadata take part like states", async () => {
     const txnId = systemRandom().xid();
-    const [a, b] = [await fixture.acquire({ txnId }), await fixture.acquire({ txnId })];
+    const a = await fixture.acquire({ txnId });
+    const b = await fixture.acquire({ txnId });
     await fixture.lockd.mutate({ ...addressOf(a), mutations: ["/n=3"] });
     await fixture.lockd.updateMetadata({ ...addressOf(b), queryHidden: true });
     const { participants } = await fixture.lockd.transactions.explain({ txnId });

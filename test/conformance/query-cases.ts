@@ -344,7 +344,8 @@ export async function endsWithLastMatch(dataset: Dataset): Promise<void> {
   for (const key of ["b", "d", "f", "g"]) await dataset.commit(key, { wanted: false });
   const keys = ["a", "c", "e"];
   for (const limit of [2, 3, 4]) {
-    const [shown, isCut] = [keys.slice(0, limit), limit < keys.length];
+    const shown = keys.slice(0, limit);
+    const isCut = limit < keys.length;
     const page = await dataset.query("/wanted=true", { limit, refresh: "wait_for" });
     expect([page.keys, page.cursor !== undefined]).toEqual([shown, isCut]);
     expect(page.metadata).toMatchObject({ query_candidates_matched: String(shown.length) });

@@ -33,7 +33,9 @@ export function batchCases(fixture: LockdFixture): void {
     const request = { queue: q.queue, messages: given };
     const { messages } = await q.queues.enqueueMany(request, { correlationId: "call" });
     expect(messages.map(({ payloadBytes }) => payloadBytes)).toEqual([5, 6, 5, 3, 2]);
-    const [urgent, first, last] = [await q.take(), await q.take(), await q.take()];
+    const urgent = await q.take();
+    const first = await q.take();
+    const last = await q.take();
     expect([urgent, first, last]).toMatchObject([
       { messageId: messages[3]?.messageId, correlationId: "own", maxAttempts: 2 },
       { messageId: messages[0]?.messageId, correlationId: "call", visibilityTimeoutSeconds: 600 },
@@ -69,7 +71,8 @@ export function batchCases(fixture: LockdFixture): void {
     const q = new QueueFixture(fixture);
     const send = (messages: BatchMessage[], correlationId?: string) =>
       q.queues.enqueueMany({ queue: q.queue, messages, idempotencyKey: "k" }, { correlationId });
-    const [a, b] = [message("a"), message("b", { attributes: { user: { id: 1 } } })];
+    const a = message("a");
+    const b = message("b", { attributes: { user: { id: 1 } } });
     const first = await send([a, b], "first");
     const changes: Partial<BatchMessage>[] = [
       { payload: Buffer.from("c") },
@@ -166,7 +169,8 @@ export function ackBatchCases(fixture: LockdFixture): void {
   test("a batch of acks removes all of its messages, or none", async () => {
     const q = new QueueFixture(fixture);
     for (const text of "ab") await q.put(text);
-    const [one, other] = [await q.take(), await q.take()];
+    const one = await q.take();
+    const other = await q.take();
     const ack = async (...messages: (typeof one)[]) =>
       q.queues.ackMany?.({ queue: q.queue, messages });
     const mismatch = "queue_message_lease_mismatch";

@@ -95,7 +95,8 @@ export function cancelCases(fixture: LockdFixture): void {
   });
 
   test("a cancel rolls back the whole transaction of a delivery", async () => {
-    const [q, out] = [new QueueFixture(fixture), new QueueFixture(fixture)];
+    const q = new QueueFixture(fixture);
+    const out = new QueueFixture(fixture);
     const txnId = random.xid();
     const { messageId } = await q.put("job");
     const held = await q.take({ txnId });

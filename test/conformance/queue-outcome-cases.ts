@@ -144,7 +144,8 @@ export function outcomeCases(fixture: LockdFixture): void {
     await queues.nack({ ...identityOf(await q.take()), lastError: { detail: "refused" } });
     const lastError = { previous: { detail: "refused" } };
     expect(await finished(dead)).toMatchObject({ state: "dead", lastError });
-    const [first, behind] = [await q.put("", { group: "g" }), await q.put("", { group: "g" })];
+    const first = await q.put("", { group: "g" });
+    const behind = await q.put("", { group: "g" });
     await queues.cancel({ queue, messageId: behind.messageId });
     expect([await finished(first), (await finished(behind))?.state]).toEqual([
       undefined,

@@ -27,7 +27,8 @@ export function snapshotCases(current: () => Store): void {
   const fresh = (): string => `s/${randomBytes(8).toString("hex")}`;
 
   test("a snapshot has all that was acknowledged, and nothing that came later", async () => {
-    const [store, prefix] = [current(), fresh()];
+    const store = current();
+    const prefix = fresh();
     const names = Array.from({ length: 8 }, (_, at) => `${prefix}/${at}`);
     await Promise.all(names.map((name) => store.apply([put(name, "before")])));
     await store.apply([{ kind: "delete", name: `${prefix}/7`, when: any }]);
@@ -42,10 +43,12 @@ export function snapshotCases(current: () => Store): void {
   });
 
   test("a body that is deleted while a snapshot is read stays in it", async () => {
-    const [store, name] = [current(), fresh()];
+    const store = current();
+    const name = fresh();
     const bytes = randomBytes(300_000);
     await store.putStream(name, chunksOf(bytes, 65_536));
-    const [one, other] = [await store.snapshot(), await store.snapshot()];
+    const one = await store.snapshot();
+    const other = await store.snapshot();
     await store.deleteStream(name);
     expect(await store.getStream(name)).toBeUndefined();
     expect((await streamBytes(one, name))?.equals(bytes)).toBe(true);
@@ -57,7 +60,8 @@ export function snapshotCases(current: () => Store): void {
   });
 
   test("a snapshot ends while bodies are deleted", async () => {
-    const [store, prefix] = [current(), fresh()];
+    const store = current();
+    const prefix = fresh();
     const names = Array.from({ length: 400 }, (_, at) => `${prefix}/${at}`);
     for (const name of names) await store.putStream(name, chunksOf(randomBytes(9), 9));
     let isOver = false;
@@ -74,7 +78,8 @@ export function snapshotCases(current: () => Store): void {
   });
 
   test("no snapshot has half of a write batch, whatever is written meanwhile", async () => {
-    const [store, prefix] = [current(), fresh()];
+    const store = current();
+    const prefix = fresh();
     const accounts = ["a", "b", "c"].map((name) => `${prefix}/${name}`);
     let isOver = false;
     const write = async (): Promise<void> => {

@@ -62,7 +62,8 @@ export function stagedBatchCases(fixture: LockdFixture): void {
 
   test("a staged batch appears with the commit, once and in order, or never", async () => {
     for (const state of ["commit", "rollback"] as const) {
-      const [q, txn] = [new QueueFixture(fixture), new Txn(fixture)];
+      const q = new QueueFixture(fixture);
+      const txn = new Txn(fixture);
       const { txnId } = txn;
       const request = { queue: q.queue, messages: batch("bc", { group: "g" }), txnId };
       await txn.send(q, "a", { group: "g" });
@@ -82,7 +83,8 @@ export function stagedBatchCases(fixture: LockdFixture): void {
   });
 
   test("a staged batch finds committed, staged and its own dedupe keys", async () => {
-    const [q, txn] = [new QueueFixture(fixture), new Txn(fixture)];
+    const q = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
     const committed = await q.put("a", { dedupeKey: "a" });
     const staged = await txn.send(q, "b", { dedupeKey: "b" });
     const messages = [..."abcc"].flatMap((text) => batch(text, { dedupeKey: text }));
@@ -153,7 +155,8 @@ export function stagedMessageCases(fixture: LockdFixture): void {
 
   test("two queues and no lease: both messages or none", async () => {
     for (const state of ["commit", "rollback"] as const) {
-      const [one, other] = [new QueueFixture(fixture), new QueueFixture(fixture)];
+      const one = new QueueFixture(fixture);
+      const other = new QueueFixture(fixture);
       const txn = new Txn(fixture);
       await txn.send(one, "one");
       await txn.send(other, "other");
@@ -166,7 +169,8 @@ export function stagedMessageCases(fixture: LockdFixture): void {
 
   test("consume, transform, produce: an ack commits it all, a nack none of it", async () => {
     for (const settle of ["ack", "nack"] as const) {
-      const [input, output] = [new QueueFixture(fixture), new QueueFixture(fixture)];
+      const input = new QueueFixture(fixture);
+      const output = new QueueFixture(fixture);
       await input.put("raw");
       const txn = new Txn(fixture);
       const { txnId } = txn;
@@ -217,7 +221,8 @@ export function stagedMessageCases(fixture: LockdFixture): void {
   test("a delay and a time to live count from the commit", async () => {
     await withGrowingTime(async (seconds) => {
       const ttlSeconds = 3 * seconds;
-      const [late, short] = [new QueueFixture(fixture), new QueueFixture(fixture)];
+      const late = new QueueFixture(fixture);
+      const short = new QueueFixture(fixture);
       const txn = new Txn(fixture);
       // Without a lease, the transaction would stay open only for the default TTL.
       await fixture.acquire({ txnId: txn.txnId });
@@ -333,7 +338,8 @@ export function stagedMessageCases(fixture: LockdFixture): void {
 
   test("of two transactions with one key the first to commit sends its message", async () => {
     const queue = new QueueFixture(fixture);
-    const [one, other] = [new Txn(fixture), new Txn(fixture)];
+    const one = new Txn(fixture);
+    const other = new Txn(fixture);
     expect((await one.send(queue, "one", { dedupeKey: "k" })).duplicate).toBe(false);
     expect((await other.send(queue, "other", { dedupeKey: "k" })).duplicate).toBe(false);
     await other.send(queue, "beside");
@@ -357,7 +363,8 @@ export function stagedMessageCases(fixture: LockdFixture): void {
 
   test("an open transaction holds up no group; the order within one is kept", async () => {
     const queue = new QueueFixture(fixture);
-    const [open, txn] = [new Txn(fixture), new Txn(fixture)];
+    const open = new Txn(fixture);
+    const txn = new Txn(fixture);
     await open.send(queue, "open", { group: "g" });
     await txn.send(queue, "t1", { group: "g" });
     await queue.put("p1", { group: "g" });

@@ -43,7 +43,10 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
     });
 
     test("getMany returns the same as single gets, in the requested order", async () => {
-      const [quoted, plain, gone, never] = [`${fresh()}"\\é\u{1f512}`, fresh(), fresh(), fresh()];
+      const quoted = `${fresh()}"\\é\u{1f512}`;
+      const plain = fresh();
+      const gone = fresh();
+      const never = fresh();
       await store.apply([put(quoted, "q"), put(plain, randomBytes(20_000)), put(gone, "x")]);
       await store.apply([{ kind: "delete", name: gone, when: any }]);
       const names = [plain, gone, quoted, never, plain];
@@ -101,7 +104,8 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
     });
 
     test("a write batch's steps see each other; a failed step undoes them all", async () => {
-      const [a, b] = [fresh(), fresh()];
+      const a = fresh();
+      const b = fresh();
       const applied = await store.apply([
         put(a, "1", absent),
         { kind: "delete", name: a, when: any },

@@ -38,7 +38,8 @@ export function txnApplyCases(fixture: LockdFixture): void {
     const older = transactions.apply("commit", { ...without, tcTerm: 4 });
     expect(await refusal(older)).toBe("tc_term_stale");
     expect(await transactions.apply("commit", { ...without, tcTerm: 6 })).toEqual({
-      ...{ txnId, state: "commit" },
+      txnId,
+      state: "commit",
     });
     const other = transactions.apply("rollback", { ...without, tcTerm: 6 });
     expect(await refusal(other)).toBe("txn_conflict");

@@ -73,10 +73,8 @@ export function txnCommitCases(fixture: LockdFixture): void {
 
   test("releasing one key commits all; releasing the others changes nothing", async () => {
     const txnId = freshTxn();
-    const [a, b] = [
-      await staged(fixture, txnId, { k: "a" }),
-      await staged(fixture, txnId, { k: "b" }),
-    ];
+    const a = await staged(fixture, txnId, { k: "a" });
+    const b = await staged(fixture, txnId, { k: "b" });
     expect(await fixture.publicText(a.key)).toBeUndefined();
     expect(await fixture.lockd.release(addressOf(a))).toEqual({ released: true });
     expect([await fixture.publicText(a.key), await fixture.publicText(b.key)]).toEqual([
@@ -91,7 +89,8 @@ export function txnCommitCases(fixture: LockdFixture): void {
 
   test("rolling one key back rolls all back, and all are free at once", async () => {
     const txnId = freshTxn();
-    const [a, b] = [await staged(fixture, txnId), await staged(fixture, txnId)];
+    const a = await staged(fixture, txnId);
+    const b = await staged(fixture, txnId);
     await fixture.lockd.release({ ...addressOf(a), rollback: true });
     expect([await fixture.publicText(a.key), await fixture.publicText(b.key)]).toEqual([
       undefined,
@@ -108,7 +107,8 @@ export function txnCommitCases(fixture: LockdFixture): void {
 
   test("releasing a key that changed nothing decides nothing", async () => {
     const txnId = freshTxn();
-    const [a, b] = [await staged(fixture, txnId), await held(fixture, txnId)];
+    const a = await staged(fixture, txnId);
+    const b = await held(fixture, txnId);
     await fixture.lockd.release(addressOf(b));
     expect(await isFree(fixture, b.key)).toBe(true);
     expect(await fixture.lockd.transactions.replay({ txnId })).toEqual({ txnId, state: "pending" });
@@ -154,7 +154,8 @@ export function txnCommitCases(fixture: LockdFixture): void {
   test("a staged attachment is public after the commit, gone after a rollback", async () => {
     for (const rollback of [true, false]) {
       const txnId = freshTxn();
-      const [a, b] = [await held(fixture, txnId), await staged(fixture, txnId)];
+      const a = await held(fixture, txnId);
+      const b = await staged(fixture, txnId);
       const { attachments } = fixture.lockd;
       await attachments.attach({ ...addressOf(a), name: "f" }, Buffer.from("hello"));
       const listed = async () =>
@@ -167,7 +168,8 @@ export function txnCommitCases(fixture: LockdFixture): void {
 
   test("a fused update commits the whole transaction", async () => {
     const txnId = freshTxn();
-    const [a, b] = [await staged(fixture, txnId), await held(fixture, txnId)];
+    const a = await staged(fixture, txnId);
+    const b = await held(fixture, txnId);
     const done = await fixture.lockd.update({ ...addressOf(b), release: "commit" }, json({ n: 2 }));
     expect(done).toMatchObject({ released: true, newVersion: 1 });
     expect(await fixture.publicText(a.key)).toBe(`{"by":"${txnId}"}`);
@@ -292,7 +294,8 @@ export function txnDecisionCases(fixture: LockdFixture): void {
 
   test("deciding again changes nothing", async () => {
     const txnId = freshTxn();
-    const [a, b] = [await staged(fixture, txnId), await staged(fixture, txnId)];
+    const a = await staged(fixture, txnId);
+    const b = await staged(fixture, txnId);
     const participants = [a, b].map(({ namespace, key }) => ({ namespace, key }));
     for (let round = 0; round < 5; round += 1) {
       await fixture.lockd.transactions.decide({ txnId, state: "commit", participants });

@@ -185,7 +185,9 @@ export function stagedUniqueKeyCases(fixture: LockdFixture): void {
   const commit = (txnId: string) => fixture.lockd.transactions.decide({ txnId, state: "commit" });
 
   test("the commit decides whether a unique key is taken", async () => {
-    const [q, early, late] = [new QueueFixture(fixture), xid(), xid()];
+    const q = new QueueFixture(fixture);
+    const early = xid();
+    const late = xid();
     // A staged message alone keeps its transaction open for only 30 s.
     const open = { state: "pending", expiresAtUnix: Math.floor(Date.now() / 1_000) + 600 };
     for (const txnId of [early, late]) await fixture.lockd.transactions.decide({ txnId, ...open });
@@ -199,7 +201,8 @@ export function stagedUniqueKeyCases(fixture: LockdFixture): void {
   });
 
   test("a commit replaces once, however often it is applied", async () => {
-    const [q, txnId] = [new QueueFixture(fixture), xid()];
+    const q = new QueueFixture(fixture);
+    const txnId = xid();
     const { messageId } = await q.put("a", unique);
     const messages = [..."bc"].map((text) => ({ payload: Buffer.from(text), ...replace }));
     await q.queues.enqueueMany({ queue: q.queue, messages, txnId });
@@ -213,7 +216,8 @@ export function stagedUniqueKeyCases(fixture: LockdFixture): void {
   });
 
   test("a large payload in a transaction replaces a message under its own id", async () => {
-    const [q, txnId] = [new QueueFixture(fixture), xid()];
+    const q = new QueueFixture(fixture);
+    const txnId = xid();
     await q.put("a", unique);
     const { messageId } = await q.put(large("b"), { ...replace, txnId });
     await commit(txnId);
@@ -221,7 +225,8 @@ export function stagedUniqueKeyCases(fixture: LockdFixture): void {
   });
 
   test("a job can enqueue its own unique key in the transaction that acks it", async () => {
-    const [q, txnId] = [new QueueFixture(fixture), xid()];
+    const q = new QueueFixture(fixture);
+    const txnId = xid();
     await q.put("a", unique);
     // Staged first, so that the commit meets it while the job still holds the key.
     await q.put("again", { ...unique, txnId });

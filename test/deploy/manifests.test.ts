@@ -10,7 +10,8 @@ type Workload = { template?: Template; jobTemplate?: { spec: Workload } };
 
 const variables = [
   ...serverSettings.map(([name]) => `LOCKD_${name.toUpperCase().replaceAll("-", "_")}`),
-  ...["LOCKD_CONFIG_DIR", "LOCKD_CACHE_DIR"],
+  "LOCKD_CONFIG_DIR",
+  "LOCKD_CACHE_DIR",
 ];
 
 describe.each(["bundles.yaml", "cert-manager.yaml"])("with %s", (certificates) => {

@@ -37,7 +37,8 @@ export async function installedProgram(): Promise<string> {
 export async function imageFiles(): Promise<string> {
   const folder = await madeOnce("image", (within) => {
     announceInstallation("the packages of the image");
-    const [stage, app] = [path.join(within, "src"), path.join(within, "app")];
+    const stage = path.join(within, "src");
+    const app = path.join(within, "app");
     const [, ...copies] = instructions("COPY").filter((line) => line !== ". .");
     for (const name of ["package.json", "package-lock.json", ".npmrc"]) {
       cpSync(path.join(root, name), path.join(stage, name));

@@ -139,7 +139,8 @@ test("a second server counts as started, makes backups, and takes over", async (
   const s3 = await S3Server.start();
   context.onTestFinished(() => s3.stop());
   const bucket = { ...s3.env, LOCKD_STORE: s3.awsUrl("lockd") };
-  const [a, b] = [await machine("a", bucket), await machine("b", bucket)];
+  const a = await machine("a", bucket);
+  const b = await machine("b", bucket);
   const invitation = (await a.run(first)).trim().split("\n").at(-1);
   const owner = await a.serve();
   await succeeds(sandbox.runScript(`${invitation}\nlockd run k -- lockd set /n=1`));

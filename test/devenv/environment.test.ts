@@ -95,7 +95,9 @@ describe("as processes", () => {
       const spans = collector.spans.filter(({ traceId }) => url === `/api/v3/traces/${traceId}`);
       response.writeHead(spans.length > 0 ? 200 : 404).end(JSON.stringify(spans));
     });
-    const [listen, metrics, traces] = [await freePort(), await freePort(), await freePort()];
+    const listen = await freePort();
+    const metrics = await freePort();
+    const traces = await freePort();
     jaeger.listen(traces, "127.0.0.1");
     context.onTestFinished(() => void jaeger.close());
     const env = {
@@ -122,7 +124,10 @@ describe("as processes", () => {
         `--bundle=${path.join(out, client)}`,
         `--metrics=http://${env.LOCKD_METRICS_LISTEN}`,
         `--jaeger=http://127.0.0.1:${traces}`,
-        ...["--prometheus=", "--grafana=", "--islands=", "--wait=120"],
+        "--prometheus=",
+        "--grafana=",
+        "--islands=",
+        "--wait=120",
       ]);
     const [writer, stranger] = await Promise.all([assure("client-1.pem"), assure("client-4.pem")]);
     expect(writer, writer.stderr + server.stderr()).toMatchObject({ code: 0 });

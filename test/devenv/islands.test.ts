@@ -15,7 +15,8 @@ test("a transaction commits on both, and the page's commands work", async (conte
   const sandbox = new Sandbox();
   context.onTestFinished(() => sandbox.remove());
   const at = (name: string): string => path.join(sandbox.directory, name);
-  const [a, b] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+  const a = `127.0.0.1:${await freePort()}`;
+  const b = `127.0.0.1:${await freePort()}`;
   const local = (text: string): string =>
     text.replace(/(lockd|127\.0\.0\.1):9341/g, a).replace(/lockd-b:9341|127\.0\.0\.1:9342/g, b);
   const { services } = parse(local(textOf("docker-compose.yaml")), { merge: true });

@@ -131,8 +131,13 @@ a subscription or watch | client/transports/http/silence-limits idleStreamMsMax
 
 /** In the units of the constants; bits are a property of the number types, and have none. */
 const units: Readonly<Record<string, number>> = {
-  ...{ KiB: 2 ** 10, MiB: 2 ** 20, TiB: 2 ** 40 },
-  ...{ s: 1_000, min: 60, days: 86_400, "%": 0.01 },
+  KiB: 2 ** 10,
+  MiB: 2 ** 20,
+  TiB: 2 ** 40,
+  s: 1_000,
+  min: 60,
+  days: 86_400,
+  "%": 0.01,
 };
 
 function numbersIn(cell: string): number[] {

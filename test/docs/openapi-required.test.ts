@@ -107,7 +107,9 @@ function fieldsOf({ parameters = [], requestBody }: Call): Field[] {
     requestBody?.content?.["application/json"]?.schema,
   );
   const inBody = Object.entries(properties).map(([name, schema]) => ({
-    ...{ name, schema, in: "body" },
+    name,
+    schema,
+    in: "body",
     required: required?.includes(name) === true,
   }));
   return [...inBody, ...parameters];

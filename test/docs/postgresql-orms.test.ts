@@ -175,8 +175,14 @@ test("all recipes compile strictly", async () => {
   const files = Object.entries(programs).map(([name, text]) => fileOf(name, text));
   const types = path.join(root, "node_modules/@types");
   const compilerOptions = {
-    ...{ strict: true, noEmit: true, skipLibCheck: true, module: "nodenext", target: "esnext" },
-    ...{ types: ["node"], typeRoots: [types], paths: { pg: [`${types}/pg/index.d.ts`] } },
+    strict: true,
+    noEmit: true,
+    skipLibCheck: true,
+    module: "nodenext",
+    target: "esnext",
+    types: ["node"],
+    typeRoots: [types],
+    paths: { pg: [`${types}/pg/index.d.ts`] },
   };
   const config = path.join(folder ?? "", "tsconfig.json");
   writeFileSync(config, JSON.stringify({ compilerOptions, files }));

@@ -12,7 +12,8 @@ function newSandbox(): Sandbox {
 }
 
 test("one command starts a server; a copied file and the printed command connect", async () => {
-  const [here, there] = [newSandbox(), newSandbox()];
+  const here = newSandbox();
+  const there = newSandbox();
   const etc = path.join(here.directory, "etc");
   const store = `disk://${path.join(here.directory, "data")}`;
   const words = ["--bootstrap", etc, "--store", store, "--listen", "127.0.0.1:0"];

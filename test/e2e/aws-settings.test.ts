@@ -6,7 +6,8 @@ import { ownS3 } from "../support/test-blobs.ts";
 import { Sandbox } from "./sandbox.ts";
 
 test("a host that a variable chooses is named once, and is a store of its own", async (context) => {
-  const [one, other] = [await ownS3(context), await ownS3(context)];
+  const one = await ownS3(context);
+  const other = await ownS3(context);
   const sandbox = new Sandbox();
   context.onTestFinished(() => sandbox.remove());
   const cache = path.join(sandbox.directory, "cache");

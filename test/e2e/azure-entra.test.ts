@@ -25,10 +25,8 @@ test("a command signs in with Entra ID, or says why it cannot", async (context) 
   const ca = await TestCa.make();
   const leaf = await ca.leaf({ usages: ["serverAuth"], hosts: ["127.0.0.1"] });
   const pem = `${leaf.certificate}${leaf.key.export({ type: "pkcs8", format: "pem" })}`;
-  const [pemFile, caFile] = [
-    path.join(sandbox.directory, "tls"),
-    path.join(sandbox.directory, "ca"),
-  ];
+  const pemFile = path.join(sandbox.directory, "tls");
+  const caFile = path.join(sandbox.directory, "ca");
   writeFileSync(pemFile, pem);
   writeFileSync(caFile, `${ca.issued.certificate}`);
 

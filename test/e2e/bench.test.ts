@@ -46,7 +46,10 @@ test("inline: every measurement is compared with raw synced writes", async () =>
     expect(report).toMatchObject({ clients: 2, seconds: 0.2, place: sandbox.storeUrl });
     expect(report.yardsticks.map((one: { name: string }) => one.name)).toEqual(["synced_write"]);
     expect(report.measures.map((one: { name: string }) => one.name)).toEqual([
-      ...["lease", "update", "queue", "txn"],
+      "lease",
+      "update",
+      "queue",
+      "txn",
     ]);
     for (const measure of report.measures) {
       expect(measure.count).toBeGreaterThan(0);

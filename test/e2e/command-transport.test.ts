@@ -12,7 +12,8 @@ const store = path.join(sandbox.directory, "owned");
 const config = path.join(sandbox.directory, "never.yaml");
 let seen: string[] = [];
 
-const [overTcp, overSocket] = [refusing(), refusing()];
+const overTcp = refusing();
+const overSocket = refusing();
 
 function refusing() {
   return createServer((_request, response) => {

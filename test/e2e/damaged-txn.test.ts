@@ -11,7 +11,8 @@ let damaged: string;
 /** Records two transactions and truncates the record of one. */
 beforeAll(async () => {
   sandbox = new Sandbox();
-  [whole, damaged] = [await recorded("a"), await recorded("b")];
+  whole = await recorded("a");
+  damaged = await recorded("b");
   const db = new Database(path.join(sandbox.directory, "config", "store", "lockd.db"));
   const { changes } = db
     .prepare("UPDATE objects SET bytes = substr(bytes, 1, 30) WHERE name = ?")

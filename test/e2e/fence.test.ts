@@ -48,7 +48,8 @@ test("new content from a file and from standard input; nothing is left beside it
   const late = await sandbox.run([...words, "3", "--replace", "-"], { input: "late" });
   expect([late.code, readFileSync(file, "utf8")]).toEqual([6, "from stdin"]);
   expect(readdirSync(directory).filter((name) => name.startsWith("report"))).toEqual([
-    ...["report", "report.fence"],
+    "report",
+    "report.fence",
   ]);
 });
 

@@ -69,7 +69,8 @@ describe.skipIf(process.platform !== "linux")("on Linux", () => {
   });
 
   test("a full pipe stays blocking, and holds up neither a server nor its log", async () => {
-    const [pipe, socket] = [path.join(sandbox.directory, "log"), path.join(sandbox.directory, "s")];
+    const pipe = path.join(sandbox.directory, "log");
+    const socket = path.join(sandbox.directory, "s");
     execFileSync("mkfifo", [pipe]);
     const filling = openSync(pipe, constants.O_RDWR | constants.O_NONBLOCK);
     expect(() => {

@@ -29,7 +29,8 @@ async function expectData(us: Machine): Promise<void> {
 
 /** Replaces the island's certificates by ones that expired a month ago. */
 async function expire(machine: Machine, name: string, issuer: Machine): Promise<void> {
-  const [ca, keys] = [readCa(at(issuer, "ca.pem")), [newKey(), newKey()]];
+  const ca = readCa(at(issuer, "ca.pem"));
+  const keys = [newKey(), newKey()];
   const holder = { role: "server", name, hosts: ["127.0.0.1"] } as const;
   const thenMs = Date.now() - 395 * 24 * 3_600_000;
   const issued = await issueEnrolled(ca, holder, keys.map(publicKeyText), thenMs);

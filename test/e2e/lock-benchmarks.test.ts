@@ -41,8 +41,15 @@ test("a lost update ends the measurement, also if it is the last", async () => {
 
 test("the rows that need no other service run, and a missing build is named", async () => {
   const { stdout } = await promisify(execFile)(process.execPath, [
-    ...["--no-warnings", script, "contended-syncs", "directory-turns", "other-build"],
-    ...["--only=save-and-release,key-2", "--rounds=1", "--seconds=0.1", "--warm-up=0.1"],
+    "--no-warnings",
+    script,
+    "contended-syncs",
+    "directory-turns",
+    "other-build",
+    "--only=save-and-release,key-2",
+    "--rounds=1",
+    "--seconds=0.1",
+    "--warm-up=0.1",
     `--other-build=${import.meta.dirname}`,
   ]);
   expect(stdout).toMatch(/contended-syncs +save-and-release +[1-9]\.\d\d +≤/);

@@ -82,7 +82,8 @@ describe("three islands", { timeout }, () => {
    * without it, or elect another, the commit rightly waits for nobody, and the case is repeated.
    */
   async function underOneLeader(name: string, run: (key: string) => Promise<void>): Promise<void> {
-    const [{ term }, leaderless] = [await cluster.leader(), logged("txn.tc.leaderless")];
+    const { term } = await cluster.leader();
+    const leaderless = logged("txn.tc.leaderless");
     try {
       await run(name);
     } catch (error) {
@@ -160,7 +161,8 @@ describe("three islands", { timeout }, () => {
 
   test("`txn commit ID` and a call with the cluster's id need no leader", async () => {
     const { leader, one, two } = await roles();
-    const [first, second] = [await stage([one, two]), await stage([one, two])];
+    const first = await stage([one, two]);
+    const second = await stage([one, two]);
     cluster.network.cut([...one.servers, ...two.servers], leader.servers, "reset");
     const { txn, tc } = clientOf(one);
     await expect(txn.commit({ txnId: first })).rejects.toMatchObject({ code: "tc_not_leader" });

@@ -59,7 +59,8 @@ class Racer {
 
   /** Takes a task and a lock, writes an entry, and gives both up. @throws Killed */
   async round(): Promise<void> {
-    const [seen, name] = [this.#seen, `lock-${this.#rng.below(2)}`];
+    const seen = this.#seen;
+    const name = `lock-${this.#rng.below(2)}`;
     this.#rounds += 1;
     const taken = await this.#call("take_task", { wait_seconds: 1 });
     const id = taskIdOf(taken.text);

@@ -19,7 +19,8 @@ test.for([
   async ([line, query]) => {
     const sandbox = newSandbox();
     const words = [...line.split(" "), "--store", sandbox.storeUrl + query];
-    const [first, second] = [await sandbox.run(words), await sandbox.run(words)];
+    const first = await sandbox.run(words);
+    const second = await sandbox.run(words);
     expect(second.code).toBe(0);
     expect(first).toEqual({
       ...second,

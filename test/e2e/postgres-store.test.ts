@@ -25,7 +25,8 @@ test("a store moves into PostgreSQL and out again, without its password", async 
 
 test("no command shows the password, and neither does a server", async (context) => {
   const { database, sandbox, run, serve } = await sandboxWithDatabase(context);
-  const [store, env] = [["--store", database.url], { LOCKD_STORE: database.url }];
+  const store = ["--store", database.url];
+  const env = { LOCKD_STORE: database.url };
   await run(0, ["context", "add", "db", ...store]);
   await run(0, ["txn", "begin", ...store]);
   for (const words of [

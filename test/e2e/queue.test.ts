@@ -49,9 +49,14 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect(enqueued.stdout).toMatch(/^message_id=[0-9a-f-]{36} attempts=0 max_attempts=5\n$/);
     const env = await dequeued("hand");
     expect(Object.keys(env)).toEqual([
-      ...["LOCKD_QUEUE_NAMESPACE", "LOCKD_QUEUE_NAME", "LOCKD_QUEUE_MESSAGE_ID"],
-      ...["LOCKD_QUEUE_LEASE", "LOCKD_QUEUE_FENCING_TOKEN", "LOCKD_QUEUE_META_ETAG"],
-      ...["LOCKD_QUEUE_PAYLOAD_PATH", "LOCKD_QUEUE_TXN_ID"],
+      "LOCKD_QUEUE_NAMESPACE",
+      "LOCKD_QUEUE_NAME",
+      "LOCKD_QUEUE_MESSAGE_ID",
+      "LOCKD_QUEUE_LEASE",
+      "LOCKD_QUEUE_FENCING_TOKEN",
+      "LOCKD_QUEUE_META_ETAG",
+      "LOCKD_QUEUE_PAYLOAD_PATH",
+      "LOCKD_QUEUE_TXN_ID",
     ]);
     const file = env.LOCKD_QUEUE_PAYLOAD_PATH ?? "";
     expect(readFileSync(file, "utf8")).toBe("payload\0bytes");
@@ -67,7 +72,9 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
   test("an empty queue: exit 5 and nothing on stdout; exit 0 in the long form", async () => {
     const empty = await run(["dequeue", "-q", "empty", "--block", "nowait"]);
     expect(empty).toEqual({
-      ...{ code: 5, stdout: "", stderr: "no messages available (try again later)\n" },
+      code: 5,
+      stdout: "",
+      stderr: "no messages available (try again later)\n",
     });
     const long = ["client", "queue", "dequeue", "-q", "empty", "--block", "nowait"];
     expect(await run(long)).toMatchObject({ code: 0, stdout: "" });
@@ -105,7 +112,8 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect([readFileSync(file, "utf8"), toFile.stderr]).toEqual(["one", ""]);
     const toStdout = await run(["dequeue", "target", "-o", "-", "--block", "5m"]);
     expect([toStdout.stdout, toStdout.stderr]).toEqual([
-      ...["two", expect.stringContaining("export LOCKD_QUEUE_MESSAGE_ID=")],
+      "two",
+      expect.stringContaining("export LOCKD_QUEUE_MESSAGE_ID="),
     ]);
   });
 
@@ -151,7 +159,9 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     ]);
     const wrong = await run(["enqueue", "bulk", "--jsonl", "-"], { input: '{"payload":"a"}\n{\n' });
     expect([wrong.code, wrong.stdout, wrong.stderr]).toEqual([
-      ...[2, "", expect.stringMatching(/line 2: not JSON: .*\n(.*\n)*enqueued=1 failed=1/)],
+      2,
+      "",
+      expect.stringMatching(/line 2: not JSON: .*\n(.*\n)*enqueued=1 failed=1/),
     ]);
     const both = ["enqueue", "bulk", "--jsonl", "-", "-d", "x"];
     expect((await run(both)).code).toBe(2);
@@ -314,14 +324,16 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     );
     const shown = await run(["queue", "dlq", "show", "dead", first, "-o", "-"]);
     expect([shown.stdout, JSON.parse(shown.stderr)]).toMatchObject([
-      ...["one", { message_id: first, failure_attempts: 1, payload_bytes: 3 }],
+      "one",
+      { message_id: first, failure_attempts: 1, payload_bytes: 3 },
     ]);
     const redriven = await run(["queue", "dlq", "redrive", "dead", first]);
     expect(redriven.stdout).toBe("redriven=1\n");
     const back = JSON.parse((await run(["dequeue", "dead", "--block", "5m", "--json"])).stdout);
     expect(back).toMatchObject({ attempts: 1, failure_attempts: 0 });
     expect(await run(["queue", "dlq", "purge", "dead", "--all"])).toMatchObject({
-      ...{ code: 2, stderr: expect.stringContaining("--yes") },
+      code: 2,
+      stderr: expect.stringContaining("--yes"),
     });
     expect((await run(["queue", "dlq", "purge", "dead", second, "--yes"])).stdout).toBe(
       "purged=1\n",

@@ -51,7 +51,12 @@ const words = ["queue", "dlq", "redrive", "jobs", "--all"];
 test("lines of JSON with the server's own counts, then the result", async () => {
   dead = 1_000;
   const { code, stdout, stderr } = await sandbox.run([
-    ...[...words, "-s", url, "--progress", "json", "--json"],
+    ...words,
+    "-s",
+    url,
+    "--progress",
+    "json",
+    "--json",
   ]);
   expect([code, JSON.parse(stdout)]).toEqual([0, { redriven: 1_000 }]);
   const lines = stderr.trim().split("\n");

@@ -78,7 +78,8 @@ const lockedOut = releasesBefore("0.4.0");
 test.each(releases.slice(lockedOut.length))(
   "release %s goes on above the token of a deleted key, also after restoring a backup",
   async (release) => {
-    const [sandbox, program] = [newSandbox(), await programOf(release)];
+    const sandbox = newSandbox();
+    const program = await programOf(release);
     const old = (...words: string[]) => sandbox.runProgram([...program, ...words]);
     const server = stopAtEnd(await sandbox.serve([...serving, "--sweeper-interval=100ms"]));
     const target = ["--server", server.url, "--disable-mtls"];
@@ -101,7 +102,8 @@ test.each(releases.slice(lockedOut.length))(
 
 describe.each(lockedOut)("release %s", (release) => {
   test.each(["plain", "encrypted", "shared log"])("refuses a store that is %s", async (kind) => {
-    const [sandbox, program] = [newSandbox(), await programOf(release)];
+    const sandbox = newSandbox();
+    const program = await programOf(release);
     const old = (...words: string[]) => sandbox.runProgram([...program, ...words]);
     const urlOf = (name: string) =>
       `disk://${sandbox.directory}/${name}${kind === "shared log" ? "?shared=1" : ""}`;
@@ -126,7 +128,8 @@ describe.each(lockedOut)("release %s", (release) => {
   });
 
   test("its server is too old for a retention, and its store stays as it was", async () => {
-    const [sandbox, program] = [newSandbox(), await programOf(release)];
+    const sandbox = newSandbox();
+    const program = await programOf(release);
     const words = ["serve", "--store", sandbox.storeUrl, "--listen=127.0.0.1:0", ...serving];
     const server = stopAtEnd(sandbox.startProgram([...program, ...words]));
     await server.waitForStderr('"network":"unix"');

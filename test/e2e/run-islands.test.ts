@@ -8,7 +8,8 @@ import { Sandbox } from "./sandbox.ts";
 test("keys and messages on two islands commit or roll back together", async (context) => {
   const sites = await IslandSites.make(context, { count: 2, ownCas: true });
   await sites.startAll({ "tc-require-spiffe": "true" });
-  const [eu, us] = [sites.site(0), sites.site(1)];
+  const eu = sites.site(0);
+  const us = sites.site(1);
   const sandbox = new Sandbox();
   context.onTestFinished(() => sandbox.remove());
   const named = { eu, us };

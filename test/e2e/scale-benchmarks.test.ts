@@ -45,8 +45,12 @@ test("a ratio is the median of the rounds' own ratios, and a missed target is na
 test("several processes run on PostgreSQL, with statements and claims counted", async (context) => {
   needsProgram("/usr/lib/postgresql/*/bin/initdb", context);
   const printed = await outputOf("processes.ts", [
-    ...["--only=serverless,other", `--other-build=${import.meta.dirname}`, "--processes=2"],
-    ...["--seconds=0.1", "--warm-up=0.1", "--jobs=20"],
+    "--only=serverless,other",
+    `--other-build=${import.meta.dirname}`,
+    "--processes=2",
+    "--seconds=0.1",
+    "--warm-up=0.1",
+    "--jobs=20",
   ]);
   expect(printed).toContain(`skipped: no lockd is built in ${import.meta.dirname};`);
   expect(printed).toMatch(/^\| statements for a lock \| [1-9]/m);

@@ -27,20 +27,16 @@ function issue(role: "server" | "sdk") {
 
 /** Each side trusts only the root, so the other must present the intermediate. */
 function mount(box: Sandbox, name: string, leaf: CertifiedKey, { key = leaf.key, ca = root } = {}) {
-  const [version, link] = [
-    mkdtempSync(`${box.directory}/..`.concat(name)),
-    `${box.directory}/${name}`,
-  ];
+  const version = mkdtempSync(`${box.directory}/..`.concat(name));
+  const link = `${box.directory}/${name}`;
   writeFileSync(`${version}/tls.crt`, `${leaf.certificate}${issuing.certificate}`);
   writeFileSync(`${version}/tls.key`, key.export({ type: "pkcs8", format: "pem" }));
   writeFileSync(`${version}/ca.crt`, String(ca.certificate));
   symlinkSync(version, `${link}.new`);
   renameSync(`${link}.new`, link);
-  const [tlsCertPath, tlsKeyPath, tlsCaPath] = [
-    `${link}/tls.crt`,
-    `${link}/tls.key`,
-    `${link}/ca.crt`,
-  ];
+  const tlsCertPath = `${link}/tls.crt`;
+  const tlsKeyPath = `${link}/tls.key`;
+  const tlsCaPath = `${link}/ca.crt`;
   const flags = ["--tls-cert", tlsCertPath, "--tls-key", tlsKeyPath, "--tls-ca", tlsCaPath];
   return { flags, options: { tlsCertPath, tlsKeyPath, tlsCaPath } };
 }
@@ -93,7 +89,9 @@ test.concurrent("commands use the three files, and the key file", async (context
 test.concurrent("server and clients follow renewed files without a signal", async (context) => {
   const { expect } = context;
   const { box, at, server, url } = await served(context.onTestFinished);
-  const [old, renewed, next] = [await issue("sdk"), await issue("sdk"), await issue("server")];
+  const old = await issue("sdk");
+  const renewed = await issue("sdk");
+  const next = await issue("server");
   const { flags, options } = mount(box, "client", old);
   const warnings: string[] = [];
   const logger = { debug() {}, info() {}, error() {}, warn: (one: string) => warnings.push(one) };

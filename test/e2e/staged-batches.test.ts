@@ -31,7 +31,8 @@ async function stagesOnly(lockd: Lockd): Promise<void> {
 async function sentTwice(endpoints: string, wire: "first" | "never"): Promise<unknown[]> {
   const lockd = new HttpLockd({ endpoints, wire });
   onTestFinished(() => lockd.close());
-  const [queue, payload] = [wire, Buffer.from("x")];
+  const queue = wire;
+  const payload = Buffer.from("x");
   const single = () => lockd.queues.enqueue({ queue, sourceId: "a" }, payload);
   const batch = async () =>
     (await lockd.queues.enqueueMany({ queue, messages: [{ payload, sourceId: "b" }] })).messages[0];
@@ -76,9 +77,7 @@ test.each(currentAndReleases)("with a server of %s", async (release) => {
   }
   await using bySocket = await openLockd({ store });
   await stagesOnly(bySocket);
-  const [http, webSocket] = [
-    await sentTwice(endpoints, "never"),
-    await sentTwice(endpoints, "first"),
-  ];
+  const http = await sentTwice(endpoints, "never");
+  const webSocket = await sentTwice(endpoints, "first");
   expect({ http, webSocket }).toEqual(sourceIds[release]);
 });

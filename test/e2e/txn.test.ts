@@ -130,7 +130,8 @@ describe.concurrent("txn", () => {
       "--json",
     ];
     const again = [...words, "--idempotency-key", "0123456789abcdef-mine"];
-    const [first, second] = [await sandbox.run(again), await sandbox.run(again)];
+    const first = await sandbox.run(again);
+    const second = await sandbox.run(again);
     const lease = (text: string) => (JSON.parse(text) as { lease_id: string }).lease_id;
     expect(lease(second.stdout)).toBe(lease(first.stdout));
     expect((await sandbox.run(words)).code).toBe(5);

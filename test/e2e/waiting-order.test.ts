@@ -58,7 +58,8 @@ function waitingCommands() {
   const lines = (name: string) => readFileSync(at(name), "utf8").trim().split("\n");
   /** All have run once, and in this order, except that one who has stalled may have been passed. */
   const expectTurns = (names: readonly string[]): void => {
-    const [ran, stalled] = [lines("ran"), lines("stalled")];
+    const ran = lines("ran");
+    const stalled = lines("stalled");
     expect(ran.toSorted()).toEqual(names.toSorted());
     const passed = names.filter((name, place) =>
       names.slice(place + 1).some((later) => ran.indexOf(later) < ran.indexOf(name)),

@@ -48,10 +48,8 @@ describe.concurrent.each(transports)("%s", (transport) => {
   // Comes first, because it waits for one lease after another while the other tests run.
   test("two queues in a chain: each message once, over several kills", async () => {
     // The second queue has messages of its own, so that both are worked on from the start.
-    const [early, late] = [
-      ["one", "two", "three"],
-      ["four", "five"],
-    ];
+    const early = ["one", "two", "three"];
+    const late = ["four", "five"];
     for (const name of early) await lockd("enqueue", "chain-a", "-d", name);
     for (const name of late) await lockd("enqueue", "chain-b", "-d", name);
     const names = [...early, ...late];

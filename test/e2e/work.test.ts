@@ -193,7 +193,13 @@ describe.concurrent("when signalled to stop", () => {
     const file = path.join(sandbox.directory, "twice.log");
     await enqueue("twice", "x");
     const working = sandbox.start([
-      ...["work", "twice", "--close-timeout", "10m", "--", "./beat.sh", file],
+      "work",
+      "twice",
+      "--close-timeout",
+      "10m",
+      "--",
+      "./beat.sh",
+      file,
     ]);
     await waitForHeartbeats(file);
     working.child.kill("SIGINT");

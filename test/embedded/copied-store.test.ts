@@ -19,7 +19,8 @@ function program(context: TestContext, store: string, blobs: Blobs) {
 
 /** A running server, and a copy of its bucket that lacks nothing, not even the objects' times. */
 async function copiedBucket(context: TestContext) {
-  const [original, copy] = [new Fleet(context), new Fleet(context)];
+  const original = new Fleet(context);
+  const copy = new Fleet(context);
   const server = await original.start();
   await until(() => original.blobs.objects.has("checkpoint/000000000000002"));
   for (const [name, object] of original.blobs.objects) copy.blobs.objects.set(name, object);
@@ -66,7 +67,8 @@ test.for([
 ] as const)(
   "a %s link to the socket in a copied directory is not used",
   async ([, link], context) => {
-    const [fleet, directory] = [new Fleet(context), await storeDirectory()];
+    const fleet = new Fleet(context);
+    const directory = await storeDirectory();
     const server = await fleet.start({ store: `disk://${directory}` });
     await localLockd(directory).lockd.acquire({ ...request, key: "first" });
     const copy = await storeDirectory();

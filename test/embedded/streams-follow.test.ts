@@ -22,9 +22,13 @@ async function openTestStore(): Promise<TestStore> {
   const directory = await storeDirectory();
   const client = clientOver(() => localLockd(directory).lockd, {});
   const producer = clientOver(() => localLockd(directory).lockd, {});
-  const [sent, got]: [string[], string[]] = [[], []];
+  const sent: string[] = [];
+  const got: string[] = [];
   return {
-    ...{ directory, client, sent, got },
+    directory,
+    client,
+    sent,
+    got,
     async send(count) {
       for (let n = 0; n < count; n += 1) {
         sent.push(String(sent.length));

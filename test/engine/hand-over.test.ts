@@ -18,7 +18,8 @@ import {
   waitFor,
 } from "./waiting-steps.ts";
 
-const [txnId, otherTxnId] = ["000000000000000000v0", "000000000000000000vg"];
+const txnId = "000000000000000000v0";
+const otherTxnId = "000000000000000000vg";
 const state = Buffer.from('{"n":1}');
 
 type Ending = (engine: Engine, lease: AcquireResult) => Promise<unknown>;
@@ -260,7 +261,8 @@ describe.each(stores)("a hand-over that meets a fault of %s", (_name, exclusive)
 
 test("a repeat at another engine gets the lease, also from behind that one's waiters", async () => {
   const store = new ScriptedStore({ exclusive: false });
-  const [one, other] = [testEngine({ store }), testEngine({ store })];
+  const one = testEngine({ store });
+  const other = testEngine({ store });
   const { holder, first } = await contended(one, { idempotencyKey });
   await waitFor(other.engine, "third");
   const written = delayWrite(store);

@@ -30,7 +30,8 @@ function fixture(exclusive = true) {
     await clock.advance(0);
     store.clock = clock;
     store.pages = 0;
-    let [longest, isOver] = [0, false];
+    let longest = 0;
+    let isOver = false;
     const { schedule } = Object.getPrototypeOf(clock) as ManualClock;
     const paused: (() => void)[] = [];
     clock.schedule = (delayMs, run) =>

@@ -39,7 +39,8 @@ test("release reports the loss after another process has opened the store", asyn
 test("release reports the loss after its transaction was rolled back", async () => {
   const tested = testEngine();
   const { engine } = tested;
-  const [a, b] = [await staged(tested, "a", txnId), await staged(tested, "b", txnId)];
+  const a = await staged(tested, "a", txnId);
+  const b = await staged(tested, "b", txnId);
   expect(await engine.release({ ...a, rollback: true })).toEqual(released);
   expect(await engine.release({ ...a, rollback: true })).toEqual(released);
   expect(await engine.release(b)).toEqual(lost);

@@ -173,7 +173,8 @@ class Stage {
     const { name, by, txnId, args } = asked;
     switch (verb) {
       case "enqueue": {
-        const [group, dedupeKey] = [args.get("group"), args.get("key")];
+        const group = args.get("group");
+        const dedupeKey = args.get("key");
         const maxAttempts = Number(args.get("attempts") ?? 5);
         const request = { queue, group, dedupeKey, txnId, maxAttempts };
         const { duplicate } = await queues.enqueue(request, Buffer.from(name));

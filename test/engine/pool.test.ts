@@ -6,7 +6,8 @@ import { ManualClock, settled } from "../support/manual-clock.ts";
 import { testEngine } from "../support/test-engine.ts";
 
 const as = (identity: string): LockdCall => ({ caller: { identity, require: () => {} } });
-const [a, b] = [as("a"), as("b")];
+const a = as("a");
+const b = as("b");
 const poolOf = (size: number) => new Pool({ size, what: "things", code: "overloaded" });
 
 /** Takes permits until the pool refuses. */

@@ -19,7 +19,8 @@ import {
 /** Two engines on one store, and a registry whose entries never expire. */
 function twoEngines() {
   const store = new ScriptedStore({ exclusive: false });
-  const [clock, random] = [new ManualClock(), countingRandom()];
+  const clock = new ManualClock();
+  const random = countingRandom();
   const entries = new Map<() => void, readonly ListedWaiter[]>();
   const waiterRegistry: OpenWaiterRegistry = (woken) => ({
     publish: (waiters) => void entries.set(woken, waiters),
@@ -102,7 +103,8 @@ describe("two engines with a waiter registry", () => {
 
   test("a free slot goes to the older waiter, and a second one to the younger", async () => {
     const { one, two, clock, published } = twoEngines();
-    const [first, second] = [await hold(one, { key: "s/1" }), await hold(one, { key: "s/2" })];
+    const first = await hold(one, { key: "s/1" });
+    const second = await hold(one, { key: "s/2" });
     const older = await published(awaitSlot(two, "older"));
     const younger = await published(awaitSlot(one, "younger"));
     await one.release(second);
@@ -116,7 +118,8 @@ describe("two engines with a waiter registry", () => {
 
   test.each(["slow", "gone"])("a slot is left to a %s caller for a while", async (caller) => {
     const { one, two, clock, entries, published } = twoEngines();
-    const [first, second] = [await hold(one, { key: "s/1" }), await hold(one, { key: "s/2" })];
+    const first = await hold(one, { key: "s/1" });
+    const second = await hold(one, { key: "s/2" });
     const older = await published(awaitSlot(two, "older"));
     const younger = await published(awaitSlot(one, "younger"));
     await one.release(second);
@@ -170,7 +173,8 @@ describe.each(stores)("waiting for a slot on %s", (_name, exclusive) => {
 
   test("an offer that is not taken goes to the next waiter within 3 s", async () => {
     const { engine, clock, first } = await allHeld();
-    const [frozen, next] = [await awaitSlot(engine, "frozen"), await awaitSlot(engine, "next")];
+    const frozen = await awaitSlot(engine, "frozen");
+    const next = await awaitSlot(engine, "next");
     await engine.release(first);
     await clock.advance(2_400);
     expect([frozen.result, next.result]).toEqual([{ slot: 1 }, undefined]);

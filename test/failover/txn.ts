@@ -65,7 +65,8 @@ export class Txn {
 
   async save(island: Island): Promise<void> {
     const lease = await this.acquire(island);
-    const [{ lockd }, attachment] = [island, this.#attachment];
+    const { lockd } = island;
+    const attachment = this.#attachment;
     await this.#stage.repeat(() => lockd.update(lease, Buffer.from(this.#state)));
     if (attachment === undefined) return;
     await this.#stage.repeat(() =>

@@ -45,7 +45,8 @@ function damage(store: Store, what: string): void {
 export function empty(store: Store): void {
   if (!mayBeDamaged(store)) return;
   damage(store, "is emptied");
-  [store.votes, store.held] = [new Map(), new Set()];
+  store.votes = new Map();
+  store.held = new Set();
   if (store.simulation.keeps("storeId")) store.change(undefined, () => store.openIn(undefined));
 }
 
@@ -71,7 +72,8 @@ export function restore(original: Store, backup: Backup, isBeside: boolean): voi
   const store = isBeside && address.store === undefined ? new Store(simulation, name) : original;
   if (store !== original) simulation.stores.push(store);
   damage(store, store === original ? "is set back to its backup" : "is served from its backup too");
-  [store.votes, store.held] = [new Map(backup.votes), new Set(backup.held)];
+  store.votes = new Map(backup.votes);
+  store.held = new Set(backup.held);
   const { acceptorState } = backup;
   const isOnly = !simulation.keeps("oldCopy") && address.store === undefined;
   store.change(undefined, () =>
@@ -151,7 +153,8 @@ export function recover(home: Store): void {
   simulation.kill(({ title }) => !["", "late vote", "late page"].includes(title));
   for (const store of simulation.stores) store.crash();
   for (const store of stores.filter((one) => !survivors.includes(one))) {
-    [store.isOverruled, store.isExcused] = [true, true];
+    store.isOverruled = true;
+    store.isExcused = true;
   }
   simulation.recoveries += 1;
   simulation.note(() => `an operator recovers from ${survivors.map(({ name }) => name).join(" ")}`);

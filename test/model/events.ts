@@ -94,6 +94,9 @@ function eventsOf(simulation: Simulation, txns: number) {
       const [store, backup] = rng.pick([...backups]);
       restore(store, backup, rng.chance(0.3));
     },
-    ...{ empty, lose, recover, bringBack },
+    empty,
+    lose,
+    recover,
+    bringBack,
   };
 }

@@ -47,7 +47,8 @@ export class Judge {
   }
 
   successor(next: VoterConfig): void {
-    const [key, text] = [`${next.clusterId} ${next.epoch}`, configText(next)];
+    const key = `${next.clusterId} ${next.epoch}`;
+    const text = configText(next);
     const before = this.#successors.get(key) ?? text;
     this.#successors.set(key, text);
     this.#configs.push(next);

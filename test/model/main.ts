@@ -38,7 +38,8 @@ function parsed() {
 }
 
 const { values, positionals } = parsed();
-const [runs, seed] = [Number(values.runs), Number(values.seed)];
+const runs = Number(values.runs);
+const seed = Number(values.seed);
 if (![runs, seed].every((one) => Number.isSafeInteger(one) && one > 0)) {
   refuse("--runs and --seed take a whole number above 0");
 }

@@ -136,7 +136,8 @@ export class Simulation {
   run(): void {
     for (let next = this.#earliest(); next !== undefined; next = this.#earliest()) {
       const process = next;
-      [this.now, this.#title] = [process.dueAt, process.title];
+      this.now = process.dueAt;
+      this.#title = process.title;
       this.steps += 1;
       const { done, value } = process.steps.next();
       if (done === true) this.kill((one) => one === process);

@@ -48,7 +48,8 @@ test("the time since boot is read only when wall and steady clock diverge", () =
 });
 
 test("two clocks on one machine agree on the time and the boot", () => {
-  const [one, other] = [new SystemClock().read(), new SystemClock().read()];
+  const one = new SystemClock().read();
+  const other = new SystemClock().read();
   expect(other.upMs - one.upMs).toBeLessThan(1_000);
   expect(other.upMs).toBeGreaterThanOrEqual(one.upMs);
   expect(other.boot).toBe(one.boot);

@@ -37,7 +37,8 @@ test("any 12 bytes come back, in the right form, and sort as their bytes do", ()
   const twelve = fc.uint8Array({ minLength: 12, maxLength: 12 });
   fc.assert(
     fc.property(twelve, twelve, (a, b) => {
-      const [textA, textB] = [encodeXid(a), encodeXid(b)];
+      const textA = encodeXid(a);
+      const textB = encodeXid(b);
       expect(isXid(textA)).toBe(true);
       expect(Buffer.compare(bytesOf(textA), a)).toBe(0);
       expect(Math.sign(textA < textB ? -1 : textA > textB ? 1 : 0)).toBe(Buffer.compare(a, b));
@@ -63,7 +64,9 @@ test("100 000 ids have the form, never repeat and always rise", () => {
 describe("clocks", () => {
   test("a counter that wraps inside one second borrows the next", () => {
     const ids = source(() => 5_000, 0xff_fffe);
-    const [a, b, c] = [ids.next(), ids.next(), ids.next()];
+    const a = ids.next();
+    const b = ids.next();
+    const c = ids.next();
     expect([a < b, b < c]).toEqual([true, true]);
     const secondOf = (id: string) => bytesOf(id).readUInt32BE(0);
     expect([a, b, c].map(secondOf)).toEqual([5, 6, 6]);

@@ -45,7 +45,8 @@ export async function rotate(
 ): Promise<{ ran: (Step & Outcome)[]; left: Step[] }> {
   const ran: (Step & Outcome)[] = [];
   const left: Step[] = [];
-  let [tookMinutes, expectedMinutes] = [0, 0];
+  let tookMinutes = 0;
+  let expectedMinutes = 0;
   for (const step of steps) {
     // Machines differ in speed, and the steps so far show how slow this one is.
     const slowdown = tookMinutes > expectedMinutes ? tookMinutes / expectedMinutes : 1;

@@ -82,7 +82,10 @@ test("responding without checking the access rule is a bug, and nothing is sent"
   server.removeAllListeners("request");
   server.on("request", (request, response) => {
     const exchange = new Exchange({
-      ...{ request, response, correlationId: "c", search: "" },
+      request,
+      response,
+      correlationId: "c",
+      search: "",
       server: {
         draining: false,
         cluster: noCluster,

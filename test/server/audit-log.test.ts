@@ -150,7 +150,8 @@ test("payloads, attributes and passwords stay out of the log", async () => {
 
 test("each client's refusals are bounded, and the rest is counted", async () => {
   const { server, lines, clock, http2 } = await tlsFixture();
-  const [noisy, quiet] = [await ca.client({ a: "r" }), await ca.client({ b: "r" })];
+  const noisy = await ca.client({ a: "r" });
+  const quiet = await ca.client({ b: "r" });
   const client = http2(presenting(noisy));
   const flood = (count: number) =>
     Promise.all(Array.from({ length: count }, () => client.ask(purge, invoices)));

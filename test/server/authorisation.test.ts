@@ -139,7 +139,8 @@ test("a refusal names the certificate, the namespace and what is lacking", async
 });
 
 test("a request without a namespace is one for the default namespace", async () => {
-  const [home, away] = [clientOf(await ca.client({ default: "r" })), clientOf(holders.member)];
+  const home = clientOf(await ca.client({ default: "r" }));
+  const away = clientOf(holders.member);
   for (const [lockd, code] of [
     [home, "allowed"],
     [away, "namespace_forbidden"],
@@ -228,7 +229,8 @@ describe("a transaction", () => {
   });
 
   test("is neither joined nor ended by a holder that lacks one of its namespaces", async () => {
-    const [member, admin] = [clientOf(holders.member), clientOf(holders.admin)];
+    const member = clientOf(holders.member);
+    const admin = clientOf(holders.admin);
     const txnId = random.xid();
     const own = { namespace: "n", key: txnId, queue: txnId, owner: "w", txnId };
     const body = Buffer.from("{}");
@@ -270,7 +272,8 @@ describe("a transaction", () => {
   });
 
   test("is in the overview only of those who named all its namespaces", async () => {
-    const [own, ofBoth] = [await staged("n"), await staged("a", "n")];
+    const own = await staged("n");
+    const ofBoth = await staged("a", "n");
     const { transactions } = await clientOf(holders.reader).observation.overview({
       namespaces: ["n"],
     });
@@ -279,10 +282,8 @@ describe("a transaction", () => {
   });
 });
 
-const [own, trusted] = [
-  { isOwnCa: true, isTcTrusted: false },
-  { isOwnCa: false, isTcTrusted: true },
-];
+const own = { isOwnCa: true, isTcTrusted: false };
+const trusted = { isOwnCa: false, isTcTrusted: true };
 
 test.each<[TestTls["rules"], typeof own, Record<string, string>]>([
   [{}, own, { user: "", coordinator: "", server: "" }],

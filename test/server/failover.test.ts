@@ -32,7 +32,8 @@ function directoryOf(context: TestContext): string {
 
 test("a standby names the owner and the rest of its lease, and stays healthy", async (context) => {
   const fleet = new Fleet(context);
-  const [first, second] = [await fleet.start(), await fleet.start()];
+  const first = await fleet.start();
+  const second = await fleet.start();
   fleet.skip(leaseMs / 2);
   const refused = await acquire(second, "k");
   expect(refused).toMatchObject(passive);
@@ -80,7 +81,8 @@ test("a clean stop hands over without a drain, and redirects waiters", async (co
 
 test("an owner that stood still is passive, and can own again", async (context) => {
   const fleet = new Fleet(context);
-  const [first, second] = [await fleet.start(), await fleet.start()];
+  const first = await fleet.start();
+  const second = await fleet.start();
   await acquire(first, "k");
   const waiting = acquire(first, "k", 3_000);
   const stream = new RawConnection(first.url);
@@ -183,7 +185,8 @@ test("takeover: 2 s after a stop, lease and 2 s after a kill", async (context) =
   const clock = new VirtualMachine();
   const fleet = new Fleet(context, clock);
   const settings = { "ha-lease-ttl": "10s", "qrf-disabled": "true" };
-  const [first, second] = [await fleet.start(settings), await fleet.start(settings)];
+  const first = await fleet.start(settings);
+  const second = await fleet.start(settings);
   const before = second.link.gets;
   await clock.advance(30_000);
   expect([first.isActive(), second.isActive()]).toEqual([true, false]);
@@ -211,7 +214,8 @@ test("a server under the owner's --self owns the store at once", async (context)
 test("a server displaced by one of its name logs it, and stays a standby", async (context) => {
   const fleet = new Fleet(context);
   const self = "http://127.0.0.1:1";
-  const [first, second] = [await fleet.start({ self }), await fleet.start({ self })];
+  const first = await fleet.start({ self });
+  const second = await fleet.start({ self });
   expect(await acquire(first, "k")).toMatchObject(passive);
   await until(() => first.said("ha.self.duplicate").length === 1);
   expect((await acquire(second, "k")).status).toBe(200);
@@ -283,8 +287,10 @@ test.for(["log", "disk"])("a standby of another CA warns, once (%s)", async (kin
     return fleet.start({ ...store, ...(pem && { bundle }), "disable-storage-encryption": "true" });
   };
   const warningsOf = async (pem?: string) => (await start(pem)).said("ha.ca.mismatch");
-  const [ca, next] = [await TestCa.make(), await TestCa.make()];
-  const [ours, theirs] = [(await ca.server()).pem, (await next.server()).pem];
+  const ca = await TestCa.make();
+  const next = await TestCa.make();
+  const ours = (await ca.server()).pem;
+  const theirs = (await next.server()).pem;
   await start(ours);
   const advice = expect.stringContaining("lockd auth new server");
   expect(await warningsOf(theirs)).toMatchObject([{ level: "warn", advice }]);
@@ -297,7 +303,8 @@ test.for(["log", "disk"])("a standby of another CA warns, once (%s)", async (kin
 
 test("on a disk the standby waits for the lock, then takes the socket", async (context) => {
   const directory = directoryOf(context);
-  const [fleet, store] = [new Fleet(context), `disk://${directory}`];
+  const fleet = new Fleet(context);
+  const store = `disk://${directory}`;
   const socket = path.join(directory, "lockd.sock");
   const first = await fleet.start({ store });
   const { ino } = statSync(socket);

@@ -81,7 +81,8 @@ test("a full disk fails no health check, and is reported until a write works", a
 
 test("the metrics listener tells the owner from a standby, and writes nothing", async (context) => {
   const fleet = new Fleet(context);
-  const [owner, standby] = [await start(context, fleet), await start(context, fleet)];
+  const owner = await start(context, fleet);
+  const standby = await start(context, fleet);
   const forwarder = await start(context, fleet, { ha: "concurrent" });
   expect(await owner.probes()).toEqual([200, 200, 200]);
   expect(await standby.probes()).toEqual([200, 200, 503]);

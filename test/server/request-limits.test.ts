@@ -232,7 +232,8 @@ describe("the bodies of one certificate together", () => {
 
   test("wait for a Brotli decoder, and hold up no other certificate", async () => {
     const fixture = await tlsFixture();
-    const [slow, other] = [fixture.http2(), fixture.http2(tenant)];
+    const slow = fixture.http2();
+    const other = fixture.http2(tenant);
     const body = packed('{"namespace":"own"}');
     const unfinished = Array.from({ length: 8 }, () => slow.begin("/v1/query", brotli));
     for (const { stream } of unfinished) stream.write(body.subarray(0, 1));

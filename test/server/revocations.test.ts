@@ -34,9 +34,11 @@ const hungUp = { message: expect.stringContaining("lockd auth revoke --list") };
 
 test("owner, standby and later servers all refuse a revoked client", async (context) => {
   const { ca, server, as, settings } = await site(context);
-  const [lost, other] = [await ca.client(), await ca.client()];
+  const lost = await ca.client();
+  const other = await ca.client();
   const fleet = new Fleet(context);
-  const [owner, standby] = [await fleet.start(settings), await fleet.start(settings)];
+  const owner = await fleet.start(settings);
+  const standby = await fleet.start(settings);
   const connected = as(lost, owner);
   await connected.status({ key: "k" });
   await as(server, standby).revocations.add({ serials: [lost.serial] });
@@ -65,7 +67,8 @@ test("a restore adds the backup's revocations to the store's own", async (contex
   const { ca, as, settings } = await site(context);
   const lost = await ca.client();
   const start = () => new Fleet(context).start(settings);
-  const [old, spare] = [await start(), await start()];
+  const old = await start();
+  const spare = await start();
   await old.lockd.revocations.add({ serials: [lost.serial] });
   await spare.lockd.revocations.add({ serials: ["0"] });
   await spare.lockd.backups.restore({}, await old.lockd.backups.save({}));
@@ -81,7 +84,8 @@ test.for(["first", "never"] as const)(
     const store = `disk://${path.dirname(settings.bundle)}/store`;
     const fleet = new Fleet(context);
     const start = () => fleet.start({ ...settings, store, ha: "failover" });
-    const [owner, standby] = [await start(), await start()];
+    const owner = await start();
+    const standby = await start();
     await owner.lockd.revocations.add({ serials: [lost.serial] });
     // A standby cannot read a directory, so it still accepts the certificate.
     await expect(as(lost, standby, wire).status({ key: "k" })).rejects.toMatchObject({
@@ -103,12 +107,14 @@ const repairAdvice = expect.stringContaining("lockd auth revoke --repair");
 
 test("a running owner reports a damaged list, and repairs it without loss", async (context) => {
   const { ca, server, as, settings } = await site(context);
-  const [lost, other] = [await ca.client(), await ca.client({ ALL: "rw" })];
+  const lost = await ca.client();
+  const other = await ca.client({ ALL: "rw" });
   const reads = vi.spyOn(MemoryStore.prototype, "get");
   const owner = await new Fleet(context).start({ bundle: settings.bundle, store: "mem://" });
   const store = reads.mock.contexts[0] as Store;
   reads.mockRestore();
-  const [{ revocations }, lockd] = [as(server, owner), as(other, owner)];
+  const { revocations } = as(server, owner);
+  const lockd = as(other, owner);
   await revocations.add({ serials: [lost.serial] });
   await damage(store);
   const { findings } = await probeServer(lockd, { namespace: undefined, write: false }, {});

@@ -37,7 +37,8 @@ function site(context: TestContext) {
 test("an SVID gets its rights from the file, and a refusal names the line", async (context) => {
   const { write, start, as } = site(context);
   const file = write("rights", `${id("worker")} orders=r\n`);
-  const [owner, worker] = [await start("a", { "rights-file": file }), await svid("worker")];
+  const owner = await start("a", { "rights-file": file });
+  const worker = await svid("worker");
   const ask = (namespace: string) => as(worker, owner).status({ key: "k", namespace });
   await ask("orders");
   const line = `${id("worker")} orders=r,billing=r`;
@@ -113,7 +114,8 @@ test.for(["cn:a", "cn:a orders", "cn:a orders=x", 'cn:"a b" a=r', '"cn:a a=r', "
 
 test("an incomplete file gives no certificate its own rights back", async (context) => {
   const { write, start, as } = site(context);
-  const [first, narrowing] = ["cn:other a=r\n", "cn:narrow orders=rw\n"];
+  const first = "cn:other a=r\n";
+  const narrowing = "cn:narrow orders=rw\n";
   const owner = await start("a", { "rights-file": write("rights", first + narrowing) });
   const uris = ["spiffe://lockd/sdk/narrow", "lockd://ns/ALL?perm=rw"];
   const client = await ca.leaf({ commonName: "narrow", uris });

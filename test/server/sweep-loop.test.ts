@@ -28,7 +28,9 @@ test.each([
     {
       sweep: { intervalMs, idleMsMin: 1_000, opsMax, runtimeMsMax: 30_000 },
       ownership: { served: { engine, isRestoring: () => false } },
-      ...{ clock, telemetry: silentTelemetry, idleMs: () => idleMs },
+      clock,
+      telemetry: silentTelemetry,
+      idleMs: () => idleMs,
     },
     ended.signal,
   );

@@ -73,9 +73,21 @@ export class Cluster {
       { length },
       (_, number) =>
         new SimNode({
-          ...{ name: `n${number}`, number: number + 1, truth: this.stored, exclusive },
-          ...{ isEncrypted, retentionSeconds, queuePageSize, registry },
-          ...{ scheduler, faults, trace, healed, clockFaults, mutant, log },
+          name: `n${number}`,
+          number: number + 1,
+          truth: this.stored,
+          exclusive,
+          isEncrypted,
+          retentionSeconds,
+          queuePageSize,
+          registry,
+          scheduler,
+          faults,
+          trace,
+          healed,
+          clockFaults,
+          mutant,
+          log,
           rng: rng.fork(`node ${number}`),
           onPoint: () => {},
         }),
@@ -189,7 +201,9 @@ export class Cluster {
   summary() {
     const { trace, faults } = this.#deps;
     return {
-      ...{ traceHash: trace.hash, trace: trace.lines, faults: faults.counts },
+      traceHash: trace.hash,
+      trace: trace.lines,
+      faults: faults.counts,
       operations: this.network.operations.length,
       storeCalls: this.nodes.reduce((sum, node) => sum + node.storeCalls, 0),
     };

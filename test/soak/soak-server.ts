@@ -26,10 +26,22 @@ export class SoakServer {
 
   constructor(directory: string, port: number) {
     const settings = [
-      ...["--store", `disk://${directory}`, "--listen", `127.0.0.1:${port}`],
-      ...["--sweeper-interval", `${sweepIntervalMs}ms`, "--idle-sweep-grace", `${sweepGraceMs}ms`],
-      ...["--idle-sweep-max-ops", "1000000", "--log-level", "error"],
-      ...["--default-ttl", "4s", "--max-ttl", `${maxTtlSeconds}s`],
+      "--store",
+      `disk://${directory}`,
+      "--listen",
+      `127.0.0.1:${port}`,
+      "--sweeper-interval",
+      `${sweepIntervalMs}ms`,
+      "--idle-sweep-grace",
+      `${sweepGraceMs}ms`,
+      "--idle-sweep-max-ops",
+      "1000000",
+      "--log-level",
+      "error",
+      "--default-ttl",
+      "4s",
+      "--max-ttl",
+      `${maxTtlSeconds}s`,
     ];
     const args = ["--expose-gc", "--no-warnings", "--import", probe, program, "serve", ...settings];
     this.#child = spawn(process.execPath, args, {

@@ -38,7 +38,8 @@ export async function leftIn(directory: string): Promise<readonly string[]> {
 /** Enqueues delete expired dedupe keys gradually, so there may be as many expired as live ones. */
 function expiredKeysIn({ objects }: StoreContent): readonly string[] {
   const nowMs = Date.now();
-  let [live, expired] = [0, 0];
+  let live = 0;
+  let expired = 0;
   for (const { name, bytes } of objects) {
     if (!name.startsWith(dedupePrefix)) continue;
     if (isForgettable(dedupeCodec.decode(name, bytes).value, nowMs)) expired += 1;

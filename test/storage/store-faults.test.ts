@@ -10,7 +10,8 @@ import { ManualClock } from "../support/manual-clock.ts";
 
 /** A store whose first write has failed, as all further ones do. */
 async function failing(kind: StoreFailureKind) {
-  const [clock, inner] = [new ManualClock(), new MemoryStore()];
+  const clock = new ManualClock();
+  const inner = new MemoryStore();
   const log = { frame: 1, checkpoint: 0, owner: undefined, ownedUntilMs: 0, behindMs: 0 };
   const standby = { place: { kind: "memory" } as const, status: vi.fn((): LogStatus => log) };
   const faults = new StoreFaults({ standby, clock, telemetry: silentTelemetry });

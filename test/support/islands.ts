@@ -171,8 +171,13 @@ export class Islands extends IslandNetwork {
     const node = new ServerNode({
       ...(islandName === undefined ? {} : { islandName, islandList: this.list(name) }),
       certificates: () => ({ presented: this.#options.presented?.(name) }),
-      ...{ ...ports, fanOut, leaseMs, hooks: hooks?.(name) },
-      ...{ self: endpointOf(name), join: join(name).map(endpointOf), nodeId: `node-${name}` },
+      ...ports,
+      fanOut,
+      leaseMs,
+      hooks: hooks?.(name),
+      self: endpointOf(name),
+      join: join(name).map(endpointOf),
+      nodeId: `node-${name}`,
     });
     this.#lives.set(name, { node, ports, death });
     if (!isOwned && !passive) await this.takeOver(name);
@@ -204,17 +209,27 @@ export class Islands extends IslandNetwork {
     };
     const engine = new Engine({
       meter: new RecordingMeter(),
-      ...{ ...ports, store: storeWith(inner, { apply }) },
-      ...{ defaultNamespace: "default", jsonBytesMax: 1024 * 1024, acquireBlockSeconds: 60 },
-      ...{ defaultTtlSeconds: 300, maxTtlSeconds: 1_800 },
+      ...ports,
+      store: storeWith(inner, { apply }),
+      defaultNamespace: "default",
+      jsonBytesMax: 1024 * 1024,
+      acquireBlockSeconds: 60,
+      defaultTtlSeconds: 300,
+      maxTtlSeconds: 1_800,
       ...this.#options.engine,
       transactions: {
         ...this.#options.engine?.transactions,
         backendHash: (this.#options.hash ?? hashOf)(name),
       },
       island: {
-        ...{ node: life.node, peers, openWitness, fanOut, forgetIntervalMs: 300_000 },
-        ...{ place: hashOf(name), isRestored: false, ...this.#options.island?.(name) },
+        node: life.node,
+        peers,
+        openWitness,
+        fanOut,
+        forgetIntervalMs: 300_000,
+        place: hashOf(name),
+        isRestored: false,
+        ...this.#options.island?.(name),
       },
     });
     await engine.startIsland(islandCode);

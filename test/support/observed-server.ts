@@ -28,7 +28,8 @@ export async function startObservedServer(
     readonly flags?: SettingFlags;
   } = {},
 ): Promise<ObservedServer> {
-  const [clock, random] = [new SystemClock(), systemRandom()];
+  const clock = new SystemClock();
+  const random = systemRandom();
   const addresses: string[] = [];
   const told = options.telemetry ?? silentTelemetry;
   const observers = await openObservers({

@@ -46,7 +46,8 @@ export async function turnOnTls(server: PostgresServer, db: TestDatabase, direct
     issueLeaf(ca, { commonName, usages: [usage], hosts: [], uris: [], ...validity() });
   const own = await leaf("127.0.0.1", "serverAuth");
   const client = await leaf("certified", "clientAuth");
-  const [revoking, harmless] = [await revocationList(ca, own), await revocationList(ca, client)];
+  const revoking = await revocationList(ca, own);
+  const harmless = await revocationList(ca, client);
   const files = {
     "ca.crt": certOf(ca),
     "other.crt": certOf(stranger),

@@ -37,11 +37,9 @@ describe("what is issued", () => {
     await run("auth:new:ca", "--key-type", "p256");
     await run("auth:new:server");
     await run("auth:new:client", "--key-type", "ed25519");
-    const [ca, server, client] = [
-      readCa(at("ca.pem")),
-      readServer(at("server.pem")),
-      readClient(at("client.pem")),
-    ];
+    const ca = readCa(at("ca.pem"));
+    const server = readServer(at("server.pem"));
+    const client = readClient(at("client.pem"));
     expect([ca, server, client].map(({ key }) => keyTypeOf(key))).toEqual([
       "p256",
       "p256",
@@ -134,7 +132,8 @@ describe("what is issued", () => {
   test("the issuer's name has the CA's own bytes, which some programs compare", async () => {
     await issue("ca", "--cn", "team-a");
     const name = (tag: number) => Buffer.from([tag, 6, ...Buffer.from("team-a")]);
-    const [utf8, printable] = [name(0x0c), name(0x13)];
+    const utf8 = name(0x0c);
+    const printable = name(0x13);
     const ca = readCa(at("ca.pem"));
     const der = ca.certificate.raw
       .toString("hex")

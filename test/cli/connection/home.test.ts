@@ -49,7 +49,8 @@ test("a config file that links to nothing is not passed over", async () => {
 });
 
 test("a second store under sudo, or in a missing home, is named", () => {
-  const [own, alice] = [path.join(top, "root"), path.join(top, "alice")];
+  const own = path.join(top, "root");
+  const alice = path.join(top, "alice");
   expect(homeStoreWarning({ HOME: own })).toContain("does not exist");
   mkdirSync(own);
   const sudo = { HOME: own, SUDO_UID: "1000", SUDO_USER: "alice", SUDO_HOME: alice };

@@ -71,7 +71,8 @@ describe.each([1, 2, 3, 5, 1000])("a stream in chunks of %i bytes", (size) => {
 describe("edit", () => {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-edit-"));
   afterAll(() => rmSync(directory, { recursive: true }));
-  const [file, note] = [path.join(directory, "doc.json"), path.join(directory, "note")];
+  const file = path.join(directory, "doc.json");
+  const note = path.join(directory, "note");
   const edited = async (before: Buffer, mutation: string): Promise<Buffer> => {
     writeFileSync(file, before);
     await editDocument(file, mutationWords([mutation], "allow").mutations);
@@ -153,8 +154,14 @@ describe("lines of messages", () => {
   async function enqueued(bytes: Buffer, size: number): Promise<string[]> {
     const payloads: string[] = [];
     const { error } = await bulkEnqueue(pieces(bytes, size), {
-      ...{ name: "f", address: { queue: "q" }, defaults: {}, call: {}, parallel: 1 },
-      ...{ continueOnError: false, done: async () => {}, failed: () => {} },
+      name: "f",
+      address: { queue: "q" },
+      defaults: {},
+      call: {},
+      parallel: 1,
+      continueOnError: false,
+      done: async () => {},
+      failed: () => {},
       queues: {
         enqueue: async (_request, payload) => {
           payloads.push(Buffer.from(payload as Uint8Array).toString());

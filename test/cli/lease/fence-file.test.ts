@@ -90,7 +90,8 @@ test("all names of a file have one fence file", async () => {
 });
 
 test("a dangling link has the fence file that its target will have", async () => {
-  const [link, far] = [path.join(directory, "link"), path.join(directory, "far")];
+  const link = path.join(directory, "link");
+  const far = path.join(directory, "far");
   symlinkSync("report.json", link);
   symlinkSync(link, far);
   const { fenceFile } = await checkFence({ file: far, token: 3 }, now);
@@ -155,7 +156,8 @@ test("ten processes with mixed tokens: the file's tokens only ever go up", async
   expect(seen).toEqual([...seen].sort((a, b) => a - b));
   const highest = Math.max(
     ...Array.from({ length: processes * rounds }, (_, n) => {
-      const [at, round] = [Math.floor(n / rounds), n % rounds];
+      const at = Math.floor(n / rounds);
+      const round = n % rounds;
       return 1 + ((round * 7 + at * 5) % 40);
     }),
   );

@@ -18,16 +18,22 @@ test("control characters and bidirectional overrides become question marks", () 
 
 test("the owner of a key is one line of its status", () => {
   const text = statusText({
-    ...{ namespace: "default", key: "k", held: true, owner: evil, leaseId: "l", txnId: "t" },
-    ...{
-      fencingToken: 1,
-      version: 0,
-      metadata: {},
-      stateEtag: undefined,
-      staged: false,
-      waiters: 0,
-    },
-    ...{ acquiredAtUnix: 1, expiresAtUnix: 2, remainingMs: 1_000, updatedAtUnix: 1 },
+    namespace: "default",
+    key: "k",
+    held: true,
+    owner: evil,
+    leaseId: "l",
+    txnId: "t",
+    fencingToken: 1,
+    version: 0,
+    metadata: {},
+    stateEtag: undefined,
+    staged: false,
+    waiters: 0,
+    acquiredAtUnix: 1,
+    expiresAtUnix: 2,
+    remainingMs: 1_000,
+    updatedAtUnix: 1,
   });
   expect(text).toMatch(harmless);
   expect(text.split("\n").filter((line) => line.startsWith("state"))).toEqual([]);

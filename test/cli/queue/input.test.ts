@@ -35,8 +35,13 @@ describe("queue and delivery", () => {
 
   test("a delivery comes from the environment; what is missing is named", () => {
     expect(deliveryInput({}, delivered)).toMatchObject({
-      ...{ queue: "jobs", messageId: "m", leaseId: "l", metaEtag: "e", fencingToken: 3 },
-      ...{ stateLeaseId: undefined, stateFencingToken: undefined },
+      queue: "jobs",
+      messageId: "m",
+      leaseId: "l",
+      metaEtag: "e",
+      fencingToken: 3,
+      stateLeaseId: undefined,
+      stateFencingToken: undefined,
     });
     for (const name of Object.keys(delivered).filter((name) => !name.endsWith("SPACE"))) {
       const without = { ...delivered, [name]: "" };
@@ -59,7 +64,10 @@ describe("queue and delivery", () => {
 describe("message options", () => {
   test("attributes: --attr splits at commas, --attr-json does not, names are required", () => {
     expect(attributesInput(["a=1, b = two ", "c="], ['d={"x":[1,2]}'])).toEqual({
-      ...{ a: "1", b: "two", c: "", d: { x: [1, 2] } },
+      a: "1",
+      b: "two",
+      c: "",
+      d: { x: [1, 2] },
     });
     expect(attributesInput([], [])).toBeUndefined();
     expect(() => attributesInput(["novalue"], [])).toThrow(/--attr "novalue"/);
@@ -69,7 +77,10 @@ describe("message options", () => {
 
   test("durations are rounded up; deliveries are limited by default", () => {
     expect(enqueueOptionsOf({ delay: "1500ms", ttl: "1m" })).toMatchObject({
-      ...{ delaySeconds: 2, ttlSeconds: 60, maxDeliveries: 100, maxAttempts: undefined },
+      delaySeconds: 2,
+      ttlSeconds: 60,
+      maxDeliveries: 100,
+      maxAttempts: undefined,
     });
     expect(enqueueOptionsOf({ "max-deliveries": "0" }).maxDeliveries).toBe(0);
   });
@@ -88,7 +99,8 @@ describe("a JSONL line", () => {
     ]);
     const json = read({ payload: { id: 1 } });
     expect([textOf(json.payload), json.messageOptions.payloadContentType]).toEqual([
-      ...['{"id":1}', "application/json"],
+      '{"id":1}',
+      "application/json",
     ]);
     expect(textOf(read({ payload_base64: "AAH/" }).payload)).toBe(
       Buffer.from([0, 1, 255]).toString(),
@@ -172,9 +184,14 @@ describe("bulk", () => {
       return result;
     };
     const summary = await bulkEnqueue(source(...lines), {
-      ...{ name: "list", address: { queue: "q" }, defaults: {}, call: { signal } },
+      name: "list",
+      address: { queue: "q" },
+      defaults: {},
+      call: { signal },
       queues: { enqueue: queues.enqueue.bind(queues), enqueueMany },
-      ...{ parallel: 1, continueOnError, done: async () => void printed++ },
+      parallel: 1,
+      continueOnError,
+      done: async () => void printed++,
       failed: (line) => void failures.push(line),
     }).catch((thrown: unknown) => ({ thrown }));
     const page = await queues.dequeue({ queue: "q", owner: "w", pageSize: 64, waitSeconds: -1 });
@@ -214,7 +231,10 @@ describe("bulk", () => {
 
   test("sends lines in batches, and each message has its own correlation id", async () => {
     expect(await bulk(false, [...many, ""])).toMatchObject({
-      ...{ enqueued: 300, printed: 300, batches: [250, 50], ids: 64 },
+      enqueued: 300,
+      printed: 300,
+      batches: [250, 50],
+      ids: 64,
     });
   });
 
@@ -232,14 +252,19 @@ describe("bulk", () => {
     const stop = new AbortController();
     const options = { accident: () => stop.abort("interrupted"), signal: stop.signal };
     expect(await bulk(false, many, options)).toMatchObject({
-      ...{ thrown: "interrupted", printed: 250, batches: [250] },
+      thrown: "interrupted",
+      printed: 250,
+      batches: [250],
     });
   });
 
   test("enqueues in order and stops at the first failure", async () => {
     const lines = [line("a"), line("b"), line("bad"), line("c")];
     expect(await bulk(false, lines)).toMatchObject({
-      ...{ enqueued: 2, failed: 1, payloads: ["a", "b"], failures: [3] },
+      enqueued: 2,
+      failed: 1,
+      payloads: ["a", "b"],
+      failures: [3],
       error: expect.objectContaining({ code: "invalid_queue_option" }),
     });
   });
@@ -255,7 +280,10 @@ describe("bulk", () => {
   test("with continueOnError it reports every failure and returns the first", async () => {
     const lines = [line("a"), "{", line("bad"), line("c")];
     expect(await bulk(true, lines)).toMatchObject({
-      ...{ enqueued: 2, failed: 2, payloads: ["a", "c"], failures: [2, 3] },
+      enqueued: 2,
+      failed: 2,
+      payloads: ["a", "c"],
+      failures: [2, 3],
       error: expect.objectContaining({
         code: "usage",
         message: expect.stringMatching(/^list, line 2:/),

@@ -9,12 +9,25 @@ import { deliveryJson, deliveryLines, settledLines } from "../../../src/cli/queu
 import { mayRetry } from "../../../src/client/queue/reconnect.ts";
 
 const delivery: Delivery = {
-  ...{ namespace: "shop", queue: "jobs", messageId: "m", correlationId: "c" },
-  ...{ attempts: 1, maxAttempts: 5, failureAttempts: 0, attributes: {} },
-  ...{ notVisibleUntilUnix: 30, visibilityTimeoutSeconds: 30 },
-  ...{ payloadContentType: "text/plain", payloadBytes: 2, payload: new Uint8Array(2) },
-  ...{ leaseId: "l", leaseExpiresAtUnix: 30, fencingToken: 7 },
-  ...{ txnId: "t", metaEtag: "e", state: undefined },
+  namespace: "shop",
+  queue: "jobs",
+  messageId: "m",
+  correlationId: "c",
+  attempts: 1,
+  maxAttempts: 5,
+  failureAttempts: 0,
+  attributes: {},
+  notVisibleUntilUnix: 30,
+  visibilityTimeoutSeconds: 30,
+  payloadContentType: "text/plain",
+  payloadBytes: 2,
+  payload: new Uint8Array(2),
+  leaseId: "l",
+  leaseExpiresAtUnix: 30,
+  fencingToken: 7,
+  txnId: "t",
+  metaEtag: "e",
+  state: undefined,
 };
 const state = { etag: "s", leaseId: "sl", leaseExpiresAtUnix: 30, fencingToken: 3, txnId: "t" };
 
@@ -47,13 +60,29 @@ describe("a delivery", () => {
   test("as JSON has a fixed set of fields, the state fields only with a state", () => {
     const json = JSON.parse(JSON.stringify(deliveryJson(delivery, "/p")));
     expect(Object.keys(json)).toEqual([
-      ...["namespace", "queue", "message_id", "attempts", "failure_attempts", "max_attempts"],
-      ...["visibility_timeout_secs", "not_visible_until_unix", "lease_id"],
-      ...["lease_expires_at_unix", "fencing_token", "meta_etag", "cursor", "payload_path"],
-      ...["payload_content_type", "payload_bytes", "txn_id", "correlation_id"],
+      "namespace",
+      "queue",
+      "message_id",
+      "attempts",
+      "failure_attempts",
+      "max_attempts",
+      "visibility_timeout_secs",
+      "not_visible_until_unix",
+      "lease_id",
+      "lease_expires_at_unix",
+      "fencing_token",
+      "meta_etag",
+      "cursor",
+      "payload_path",
+      "payload_content_type",
+      "payload_bytes",
+      "txn_id",
+      "correlation_id",
     ]);
     expect(deliveryJson({ ...delivery, state }, "/p")).toMatchObject({
-      ...{ state_lease_id: "sl", state_fencing_token: 3, state_etag: "s" },
+      state_lease_id: "sl",
+      state_fencing_token: 3,
+      state_etag: "s",
       state_lease_expires_at_unix: 30,
     });
   });

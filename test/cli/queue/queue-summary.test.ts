@@ -6,8 +6,14 @@ import { lostPayloadLines } from "../../../src/cli/queue/queue-output.ts";
 import { checkedQueues } from "../../../src/client/queue/bulk-calls.ts";
 
 const summary = (queue: string, lostPayloads?: number): QueueSummary => ({
-  ...{ namespace: "n", queue, ready: 1, delayed: 0, inFlight: 0, dead: 0 },
-  ...{ oldestAgeSeconds: 1, lostPayloads },
+  namespace: "n",
+  queue,
+  ready: 1,
+  delayed: 0,
+  inFlight: 0,
+  dead: 0,
+  oldestAgeSeconds: 1,
+  lostPayloads,
 });
 
 test("a line for each queue that lost some", () => {

@@ -40,7 +40,12 @@ export async function fillWithEveryRecord(
 ): Promise<Records> {
   const records: Records = {
     namespaces: ["default", "exact", "retained"],
-    ...{ keys: [], attachments: [], queues: [], messages: [], letters: [], transactions: [] },
+    keys: [],
+    attachments: [],
+    queues: [],
+    messages: [],
+    letters: [],
+    transactions: [],
     finished: [],
   };
   const filler = new Filler(lockd, records);

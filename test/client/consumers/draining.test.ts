@@ -23,7 +23,8 @@ const aborted = (signal: AbortSignal): Promise<unknown> =>
 async function busyWorker(config: Omit<ConsumerConfig, "queue">, signal?: AbortSignal) {
   const fixture = queueFixture();
   for (const text of ["a", "b"]) await fixture.client.enqueue("q", text, { maxAttempts: 1 });
-  const [errors, signals]: [unknown[], AbortSignal[]] = [[], []];
+  const errors: unknown[] = [];
+  const signals: AbortSignal[] = [];
   const handler = (context: ConsumerContext): unknown => {
     signals.push(context.signal);
     return config.handler(context);

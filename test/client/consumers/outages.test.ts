@@ -26,7 +26,8 @@ describe("a consumer", () => {
   ] as const)("warns if %s acks a job that may have given up: %s", async (end, heeds, codes) => {
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     const { client } = queueFixture();
-    const [started, finished] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const started = Promise.withResolvers<void>();
+    const finished = Promise.withResolvers<void>();
     await client.enqueue("q", "job");
     const handler = async (context: ConsumerContext): Promise<void> => {
       started.resolve();
@@ -105,7 +106,8 @@ describe("a consumer", () => {
 
 describe("a command", () => {
   function outagesOf() {
-    const [clock, onOutage] = [new ManualClock(0), vi.fn()];
+    const clock = new ManualClock(0);
+    const onOutage = vi.fn();
     const outages = new Outages({ clock, onOutage, random: { fraction: () => 0.5 } });
     return { clock, onOutage, outages };
   }
@@ -145,7 +147,10 @@ describe("a command", () => {
     vi.spyOn(SystemClock.prototype, "monotonicMs").mockImplementation(nowMs);
     const printing = printDeliveries({ subscribe } as unknown as Queues, {
       take: { queue: "q", owner: "w", waitSeconds: -1 },
-      ...{ max: Infinity, ack: false, payloadDirectory: undefined, say() {} },
+      max: Infinity,
+      ack: false,
+      payloadDirectory: undefined,
+      say() {},
       signal: AbortSignal.timeout(20_000),
     });
     await expect(printing).rejects.toBe(away);

@@ -92,7 +92,8 @@ it.each(["withLease", "acquireForUpdate"] as const)(
 
 it("an abort during an ack or a commit by id is marked", async () => {
   const { client, lockd } = sessionFixture();
-  const [first, second] = [new AbortController(), new AbortController()];
+  const first = new AbortController();
+  const second = new AbortController();
   const aborting = (stop: AbortController) => async (): Promise<never> => {
     stop.abort();
     throw stop.signal.reason;

@@ -269,7 +269,8 @@ describe("acquireForUpdate", () => {
       const { client, lockd, clock } = sessionFixture();
       const refused = new LockdTransportError("transport", "connection refused");
       lockd.fail(call, refused).fail("release", refused, 3 + lostReleaseRetries);
-      const [ttlMs, startedMs] = [600_000, clock.monotonicMs()];
+      const ttlMs = 600_000;
+      const startedMs = clock.monotonicMs();
       const update = client.acquireForUpdate({ ...request, ttlMs }, async (context) => {
         await context.save((await context.loadOr(0)) + 1);
       });

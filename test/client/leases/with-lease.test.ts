@@ -126,7 +126,8 @@ describe("withLease", () => {
   ])("close() frees the key and commits nothing: %o", async ({ heeds, releaseSessions }) => {
     const { client, clock, lockd } = sessionFixture();
     vi.spyOn(lockd, "close").mockResolvedValue();
-    const [saved, goOn] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const saved = Promise.withResolvers<void>();
+    const goOn = Promise.withResolvers<void>();
     const call = client.withLease("k", async (lease) => {
       await lease.save("half");
       saved.resolve();

@@ -16,7 +16,8 @@ const weekdays = ["*", "*/1", "*/2", "0-6", "1-7", "1-5"];
 test.each(days.flatMap((day) => weekdays.map((weekday) => [day, weekday] as const)))(
   "day %s, weekday %s: a warning just if cron differs, with an expression that does not",
   async (day, weekday) => {
-    const [byDay, byWeekday] = [await daysOf(`0 0 ${day} * *`), await daysOf(`0 0 * * ${weekday}`)];
+    const byDay = await daysOf(`0 0 ${day} * *`);
+    const byWeekday = await daysOf(`0 0 * * ${weekday}`);
     const needsBoth = day.startsWith("*") || weekday.startsWith("*");
     const matches = needsBoth ? "every" : "some";
     const inCron = dates.filter((at) => [byDay, byWeekday][matches]((some) => some.includes(at)));

@@ -83,12 +83,10 @@ test("a refused message ends the call: those before it are stored, and none afte
   const f = queueFixture();
   const given = numbered(600).with(253, { payload: "bad", priority: 101 });
   await expect(f.client.enqueueMany("q", given)).rejects.toMatchObject({
-    ...{
-      name: "LockdApiError",
-      code: "invalid_queue_option",
-      outcomeUnknown: false,
-      enqueued: 253,
-    },
+    name: "LockdApiError",
+    code: "invalid_queue_option",
+    outcomeUnknown: false,
+    enqueued: 253,
   });
   expect(await drain(f)).toHaveLength(253);
 });

@@ -19,7 +19,8 @@ interface Request {
 function slowClient(options: SessionOptions = {}) {
   const { engine, clock } = testEngine();
   const queues: Queues = engine.queues;
-  const [enqueue, enqueueMany] = [queues.enqueue.bind(queues), queues.enqueueMany.bind(queues)];
+  const enqueue = queues.enqueue.bind(queues);
+  const enqueueMany = queues.enqueueMany.bind(queues);
   const onItsWay: Request[] = [];
   const travel = (payloads: readonly unknown[], signal: AbortSignal | undefined) => {
     const letters = payloads.map((payload) => String(payload)[0]).join("");

@@ -126,7 +126,8 @@ test("wait outlasts a retry and an outage, and fails with the job's error", asyn
 
 test("wait ends at a cancel, its timeout, its signal, and when the client closes", async () => {
   const { client, clock, put } = await keeping();
-  const [id, cancelled] = [await put(), await put()];
+  const id = await put();
+  const cancelled = await put();
   const abort = new AbortController();
   const waits = [
     client.queues.wait("q", cancelled),

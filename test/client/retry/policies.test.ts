@@ -83,9 +83,18 @@ const clients = {
 } satisfies Record<string, RetrySettings>;
 
 const release: ServerCallInfo = {
-  ...{ settings, changes: true, repeatable: true, persistent: false, onlyStages: false },
-  ...{ repeatableUntilMs: undefined, longPoll: undefined, startedMs: 0, deadlineMs: undefined },
-  ...{ attemptLimitMs: 15_000, preferEndpoint: undefined, backoff: undefined },
+  settings,
+  changes: true,
+  repeatable: true,
+  persistent: false,
+  onlyStages: false,
+  repeatableUntilMs: undefined,
+  longPoll: undefined,
+  startedMs: 0,
+  deadlineMs: undefined,
+  attemptLimitMs: 15_000,
+  preferEndpoint: undefined,
+  backoff: undefined,
 };
 
 const calls = {
@@ -104,7 +113,10 @@ const calls = {
 } satisfies Record<string, ServerCallInfo>;
 
 const now: CurrentState = {
-  ...{ nowMs: 0, body: "replayable", isClosing: false, pollSecondsMax: Infinity },
+  nowMs: 0,
+  body: "replayable",
+  isClosing: false,
+  pollSecondsMax: Infinity,
   random: { fraction: () => 0.5 },
   health: { statusOf: () => "serving", isServing: () => true },
 };

@@ -235,7 +235,9 @@ export class RetryInterpreter {
   }
 
   async #call(verb: string, args: Map<string, string>): Promise<string[]> {
-    const [clock, opened, run] = [this.#clock, this.#opened, calls[verb]];
+    const clock = this.#clock;
+    const opened = this.#opened;
+    const run = calls[verb];
     if (opened === undefined || run === undefined) throw new Error(`cannot run ${verb}`);
     this.#lines = [];
     this.#network.isAcquiring = verb === "acquire";

@@ -35,7 +35,8 @@ describe("retry", () => {
   });
 
   test("ends a pause with the reason of an abort", async () => {
-    const [clock, abort] = [new ManualClock(), new AbortController()];
+    const clock = new ManualClock();
+    const abort = new AbortController();
     const options = { clock, signal: abort.signal, policy: () => retryAfter(100) };
     const retrying = retry(failUntil(2), options);
     await settled();

@@ -31,11 +31,29 @@ const probeKinds = new Set(["down", "silent", "node_passive", "502"]);
 
 /** One object with the required fields of every response. */
 const success = {
-  ...{ namespace: "default", key: "k", owner: "w", lease_id: "c5v9d0sl70b3m3q8ndg0", version: 1 },
-  ...{ fencing_token: 7, waiters: 1 },
-  ...{ new_version: 2, new_state_etag: "e2", bytes: 2, released: true, removed: true },
-  ...{ queue: "q", message_id: "m1", meta_etag: "e1", duplicate: false, acked: true, changed: 1 },
-  ...{ queues: [], held: false, available: true, kind: "ready", at_unix_ms: 1 },
+  namespace: "default",
+  key: "k",
+  owner: "w",
+  lease_id: "c5v9d0sl70b3m3q8ndg0",
+  version: 1,
+  fencing_token: 7,
+  waiters: 1,
+  new_version: 2,
+  new_state_etag: "e2",
+  bytes: 2,
+  released: true,
+  removed: true,
+  queue: "q",
+  message_id: "m1",
+  meta_etag: "e1",
+  duplicate: false,
+  acked: true,
+  changed: 1,
+  queues: [],
+  held: false,
+  available: true,
+  kind: "ready",
+  at_unix_ms: 1,
 };
 
 const pair =
@@ -128,7 +146,9 @@ export class ScriptedNetwork {
     if (error !== undefined) return { status: error.status, body: JSON.stringify(error) };
     if (/^\d+$/.test(kind)) return { status: Number(kind), body: "<h1>Proxy</h1>" };
     const headers = {
-      ...{ "content-type": "multipart/related; boundary=b", etag: "e1", "x-key-version": "1" },
+      "content-type": "multipart/related; boundary=b",
+      etag: "e1",
+      "x-key-version": "1",
       ...(kind === "replayed" && { "x-idempotent-replay": "true" }),
     };
     if (name === "dequeue" || name === "subscribe") {

@@ -243,7 +243,8 @@ describe("a call that waits in the client", () => {
     stall.isOn = true;
     const cancel = (timeoutMs: number) => failureOf(client.queues.cancel("q", "m", { timeoutMs }));
     const sent = times(places, () => cancel(1_000));
-    const [early, late] = [cancel(300), times(places, () => cancel(1_100))];
+    const early = cancel(300);
+    const late = times(places, () => cancel(1_100));
     await until(() => stall.calls === places);
     await clock.advance(300);
     expect(await early).toMatchObject({ code: "timeout", outcomeUnknown: false });
@@ -344,7 +345,8 @@ describe("a call that waits in the client", () => {
 
   test("is known not to have committed a transaction when its time runs out", async () => {
     const { client, clock, fill, stall } = await served();
-    const [staged, filled] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const staged = Promise.withResolvers<void>();
+    const filled = Promise.withResolvers<void>();
     const call = failureOf(
       client.transaction(async (tx) => {
         await (await tx.acquire("k")).save(1);

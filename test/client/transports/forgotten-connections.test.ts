@@ -22,7 +22,8 @@ async function setUp(options: HttpLockdOptions) {
     await relay.close();
     await server.stop();
   });
-  const [seen, forgotten] = [new Set<Socket>(), new Set<Socket>()];
+  const seen = new Set<Socket>();
+  const forgotten = new Set<Socket>();
   const traffic = { request: "", response: "" };
   relay.decide = (direction, chunk, client) => {
     seen.add(client);

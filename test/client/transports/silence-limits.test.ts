@@ -56,8 +56,13 @@ async function uploadEndsAfterMs(pieces: number, probed: AttemptResult): Promise
     { dispatch: ({ body }) => take(body), close: async () => {}, destroy: async () => {} },
     { method: "POST", path: "/", headers: [], body: Buffer.alloc(pieces * mebibyte) },
     {
-      ...{ clock, silence, signal: undefined, limitMs: undefined, limitCoversStream: false },
-      ...{ collectBytesMax: 0, mayStream: false },
+      clock,
+      silence,
+      signal: undefined,
+      limitMs: undefined,
+      limitCoversStream: false,
+      collectBytesMax: 0,
+      mayStream: false,
     },
   ).then(() => clock.monotonicMs() - startedMs);
   await clock.advance(300_000);

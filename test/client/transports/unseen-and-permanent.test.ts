@@ -72,7 +72,9 @@ describe.each(["first", "never"] as const)("with wire %s", (wire) => {
     await until(() => events.length === 4);
     expect(events[0]?.error).toMatchObject({ code: "server_too_old" });
     expect(await client.queues.show("q", events[0]?.message?.messageId ?? "")).toMatchObject({
-      ...{ state: "delayed", failureAttempts: 1, lastError: { message: "550" } },
+      state: "delayed",
+      failureAttempts: 1,
+      lastError: { message: "550" },
     });
   });
 });

@@ -19,7 +19,8 @@ afterAll(async () => {
 
 test("a body that throws commits no change whose response it has not seen yet", async () => {
   const update = server.lockd.update.bind(server.lockd);
-  const [staged, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const staged = Promise.withResolvers<void>();
+  const released = Promise.withResolvers<void>();
   const slow = vi.spyOn(server.lockd, "update").mockImplementation(async (...args) => {
     const result = await update(...args);
     staged.resolve();
@@ -135,8 +136,13 @@ describe("messages", () => {
 
 describe("the protocol", () => {
   const lease = (key: string) => ({
-    ...{ namespace: "default", key, owner: "w", lease_id: "d3kq0ls2v1g0005fn5g0" },
-    ...{ txn_id: "d3kq0ls2v1g0005fn5gg", expires_at_unix: 4_000_000_000, fencing_token: 1 },
+    namespace: "default",
+    key,
+    owner: "w",
+    lease_id: "d3kq0ls2v1g0005fn5g0",
+    txn_id: "d3kq0ls2v1g0005fn5gg",
+    expires_at_unix: 4_000_000_000,
+    fencing_token: 1,
   });
 
   test("a cut commit is sent again; a cut acquire reuses its idempotency key", async () => {

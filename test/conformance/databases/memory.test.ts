@@ -5,7 +5,8 @@ import { type Duty, duties } from "../../support/memory-database-pool.ts";
 import { describeCases, servedStore } from "./fixtures.ts";
 import { memoryFixtures } from "./memory-fixture.ts";
 
-const [shop, billing] = [memoryFixtures("shop"), memoryFixtures("billing")];
+const shop = memoryFixtures("shop");
+const billing = memoryFixtures("billing");
 
 describeCases("a decider, inline", deciderCases(shop.decider));
 describeCases("a further database, inline", furtherCases(billing.further, shop.decider));

@@ -86,7 +86,8 @@ async function ownerAndStandby(): Promise<StoreFixture> {
     };
     return { ...running, kill, url: /"address":"(http:[^"]+)"/.exec(running.stderr())?.[1] ?? "" };
   };
-  const [owner, standby] = [await serve(true), await serve(false)];
+  const owner = await serve(true);
+  const standby = await serve(false);
   const transport = new HttpLockd({ ...patient, endpoints: [owner.url, standby.url] });
   return {
     transport,

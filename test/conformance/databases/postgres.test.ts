@@ -8,7 +8,8 @@ import { isSlow, postgresFixtures } from "./postgres-fixture.ts";
 
 beforeEach(async (context) => void (await sharedPostgres(context)));
 
-const [shop, billing] = [postgresFixtures(sharedPostgres), postgresFixtures(sharedPostgres)];
+const shop = postgresFixtures(sharedPostgres);
+const billing = postgresFixtures(sharedPostgres);
 const isQuick = (one: { readonly title: string }): boolean => !isSlow(one);
 /** The transport makes no difference to an adapter, and `postgres-long.test.ts` has the rest. */
 const overHttp = ["X1", "X10", "X13", "X16"];

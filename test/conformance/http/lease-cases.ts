@@ -237,7 +237,8 @@ export function httpHoldingCases(http: HttpFixture): void {
     async (_case, rollback) => {
       const { response } = await http.lease();
       const { txn_id } = response.json;
-      const [a, b] = [await http.lease({ txn_id }), await http.lease({ txn_id })];
+      const a = await http.lease({ txn_id });
+      const b = await http.lease({ txn_id });
       for (const lease of [a, b]) await http.update(lease, "1");
       expect((await http.release(a, { rollback })).json).toEqual({ released: true });
       for (const { key } of [a, b]) {

@@ -142,7 +142,8 @@ class CleanUpFixture extends LockdFixture {
 }
 
 async function writeStates(fixture: CleanUpFixture): Promise<void> {
-  const [key, removed] = [freshKey(), freshKey()];
+  const key = freshKey();
+  const removed = freshKey();
   await fixture.commit(key, large("overwritten"));
   const replaced = await stage(fixture, large("staged and replaced"), { key });
   await fixture.lockd.update(
@@ -195,7 +196,9 @@ async function writeMessages(fixture: CleanUpFixture): Promise<void> {
 async function writeTransactions(fixture: CleanUpFixture): Promise<void> {
   const decide = (txnId: string, state: string) =>
     fixture.lockd.transactions.decide({ txnId, state });
-  const [undone, pending, queue] = [random.xid(), random.xid(), new QueueFixture(fixture)];
+  const undone = random.xid();
+  const pending = random.xid();
+  const queue = new QueueFixture(fixture);
   await stage(fixture, large("transaction, rolled back"), { txnId: undone });
   await queue.put(large("message, rolled back"), { txnId: undone });
   await decide(undone, "rollback");
@@ -210,7 +213,8 @@ async function writeTransactions(fixture: CleanUpFixture): Promise<void> {
 
 /** Leaves an upload whose record was never written, and returns a key whose lease will expire. */
 async function crashWhileWriting(fixture: CleanUpFixture): Promise<string> {
-  const [abandoned, lease] = [await stage(fixture, large("expired")), await fixture.acquire()];
+  const abandoned = await stage(fixture, large("expired"));
+  const lease = await fixture.acquire();
   const crashed = fixture.crashAfterUpload();
   fixture.lockd.update(addressOf(lease), json(large("uploaded at the crash"))).catch(() => {});
   await crashed;

@@ -64,7 +64,8 @@ function failOnce(
   let [left, connection]: [number, unknown?] = [0];
   proxy.decide = (direction, chunk, client) => {
     if (direction === "request" && chunk.includes(` /v1/${at.route}`)) {
-      [left, connection] = [at.bytes ?? 0, client];
+      left = at.bytes ?? 0;
+      connection = client;
     }
     if (client !== connection || direction !== at.direction || proxy.faults > 0) return undefined;
     left -= chunk.length;
@@ -261,7 +262,8 @@ function storeFaultCases(root: SharedStore): void {
     test(`counts exactly while ${name} loses writes and their responses`, async (context) => {
       const store = storeBelow(root);
       const real = await blobsOf(store);
-      let [writes, isFaulty] = [0, false];
+      let writes = 0;
+      let isFaulty = false;
       const faults = ["lose response", undefined, "lose request", undefined] as const;
       const blobs = faultyBlobs(real, (verb) =>
         isFaulty && verb === "create" ? faults[writes++ % faults.length] : undefined,
@@ -269,7 +271,8 @@ function storeFaultCases(root: SharedStore): void {
       const { lockd, close } = await open(store, { blobs });
       context.onTestFinished(() => close().finally(() => real.close()));
       const fixture = Object.assign(new LockdFixture(), { lockd });
-      const [key, client] = [freshKey(), createClient({ ...patient, transport: lockd })];
+      const key = freshKey();
+      const client = createClient({ ...patient, transport: lockd });
       await fixture.commit(key, { n: 0 });
       isFaulty = true;
       await Promise.all([1, 2, 3].map(() => client.acquireForUpdate(requestFor(key), increment)));

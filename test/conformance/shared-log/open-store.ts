@@ -42,7 +42,8 @@ export async function openServer(
     { env: { ...env, LOCKD_CACHE_DIR: temporaryDirectory() } },
   );
   const errors: object[] = [];
-  let [sweeps, hasBug] = [0, false];
+  let sweeps = 0;
+  let hasBug = false;
   const telemetry = telemetryOf((level) => (_sys, event, fields) => {
     if (level === "error") errors.push({ event, ...fields });
     if (event === "sweeper.summary" && fields?.complete === true) sweeps += 1;

@@ -31,7 +31,9 @@ type RecoveryCase = (fixture: LockdFixture, endpoint: string) => Promise<() => P
 
 const cases: Record<string, RecoveryCase> = {
   async "a lease is still held, and its holder commits what it had staged"(fixture) {
-    const [key, before, staged] = [freshKey(), large("before"), large("staged")];
+    const key = freshKey();
+    const before = large("before");
+    const staged = large("staged");
     await fixture.commit(key, before);
     const lease = await stage(fixture, staged, { key });
     return async () => {
@@ -68,7 +70,8 @@ const cases: Record<string, RecoveryCase> = {
   },
 
   async "an attachment is whole"(fixture) {
-    const [lease, body] = [addressOf(await fixture.acquire()), large("attached")];
+    const lease = addressOf(await fixture.acquire());
+    const body = large("attached");
     await fixture.lockd.attachments.attach({ ...lease, name: "a" }, json(body));
     await fixture.lockd.release(lease);
     return async () => {
@@ -111,10 +114,12 @@ const cases: Record<string, RecoveryCase> = {
   },
 
   async "a message in flight stays with its consumer, or comes again when that is gone"(fixture) {
-    const [queue, abandoned] = [new QueueFixture(fixture), large("abandoned")];
+    const queue = new QueueFixture(fixture);
+    const abandoned = large("abandoned");
     for (const text of ["done", "kept", abandoned, "waiting"]) await queue.put(text);
     await queue.ack(await queue.take());
-    const [kept, lost] = [await queue.take(), await queue.take()];
+    const kept = await queue.take();
+    const lost = await queue.take();
     await Promise.all([textOf(kept), textOf(lost)]);
     return async () => {
       expect(await textOf(await queue.take())).toBe("waiting");
@@ -145,7 +150,8 @@ const cases: Record<string, RecoveryCase> = {
     // The retries have to outlast the restart.
     const client = createClient({ ...patient, endpoints, failureRetries: -1 });
     const request = { key: freshKey(), owner: "w", ttlMs: 600_000, waitMs: "forever" } as const;
-    let [count, countMax] = [0, Infinity];
+    let count = 0;
+    let countMax = Infinity;
     const counting = (async () => {
       for (; count < countMax; count += 1) {
         await client.acquireForUpdate(request, async (lease) => {
@@ -164,7 +170,9 @@ const cases: Record<string, RecoveryCase> = {
 
 /** Two states and a message. */
 async function stagedTransaction(fixture: LockdFixture) {
-  const [txnId, queue, texts] = [random.xid(), new QueueFixture(fixture), [large("txn"), "1"]];
+  const txnId = random.xid();
+  const queue = new QueueFixture(fixture);
+  const texts = [large("txn"), "1"];
   const leases = await Promise.all(texts.map((text) => stage(fixture, text, { txnId })));
   await queue.put("sent", { txnId });
   const keys = leases.map(({ key }) => key);
@@ -247,7 +255,8 @@ export function describeRecovery(store: SharedStore): void {
     let endpoints: string;
     beforeAll(async () => {
       const proxy = await TcpProxy.before();
-      [server, endpoints] = [new RestartingServer(store, proxy), proxy.url];
+      server = new RestartingServer(store, proxy);
+      endpoints = proxy.url;
       const lockd = new HttpLockd({ ...patient, endpoints });
       fixture.lockd = lockd;
       await server.start();

@@ -12,7 +12,8 @@ const address = { namespace, key: "orders/7" };
 const txnId = "d0000000000000000010";
 
 /** The spellings by which an acquire takes each of the two. */
-const [short, long] = ["orders/7", "/orders/7"];
+const short = "orders/7";
+const long = "/orders/7";
 
 /** The lease, under the text that names both keys. */
 async function take(engine: Engine, key: string, fields = {}): Promise<AcquireResult> {

@@ -213,7 +213,8 @@ describe("two processes", () => {
     const apply = store.apply.bind(store);
     let arrive = (): ReturnType<typeof apply> => Promise.reject(new Error("nothing was sent"));
     store.apply = async (batch) => {
-      [store.apply, arrive] = [apply, () => apply(batch)];
+      store.apply = apply;
+      arrive = () => apply(batch);
       return { kind: "unknown", cause: new Error("no response yet") };
     };
     expect(await lock(engine, "k")).toBe(1);

@@ -87,7 +87,8 @@ test("an enqueue delivers to a worker whose ack is being written", async () => {
 
 test("an ack without a read still sees what another process has done", async () => {
   const { store, worker, ack } = await queueWith("ab", { exclusive: false, cheapConflicts: true });
-  const [first, second] = [await worker(), await worker()];
+  const first = await worker();
+  const second = await worker();
   const before = store.gets;
   await ack([first]);
   expect(store.gets).toBe(before);
@@ -97,7 +98,8 @@ test("an ack without a read still sees what another process has done", async () 
 
 test("a message twice, or in a transaction, is refused", async () => {
   const { worker, ack, counts } = await queueWith("abc");
-  const [plain, joined] = [await worker(), await worker({ txnId: "9m4e2mr0ui3e8a215n4g" })];
+  const plain = await worker();
+  const joined = await worker({ txnId: "9m4e2mr0ui3e8a215n4g" });
   await expect(ack([plain, plain])).rejects.toThrow("only once");
   await expect(ack([plain, joined])).rejects.toThrow(/messages\[1\]: .* in a transaction/);
   await expect(ack(Array(65).fill(plain))).rejects.toThrow("at most 64");
@@ -106,7 +108,8 @@ test("a message twice, or in a transaction, is refused", async () => {
 
 test("the error of a batch names the position of the message that is at fault", async () => {
   const { clock, worker, ack } = await queueWith("ab");
-  const [long, short] = [await worker(), await worker({ visibilityTimeoutSeconds: 1 })];
+  const long = await worker();
+  const short = await worker({ visibilityTimeoutSeconds: 1 });
   const at = (code: string) => ({ code, detail: expect.stringMatching(/^messages\[1\]: /) });
   for (const wrong of [{ messageId: "none" }, { leaseId: "other" }]) {
     const refused = ack([long, { ...short, ...wrong }]);

@@ -16,10 +16,15 @@ function twoEngines() {
   const clock = new ManualClock();
   const engine = () =>
     new Engine({
-      ...{ clock, random: countingRandom(), telemetry: silentTelemetry },
+      clock,
+      random: countingRandom(),
+      telemetry: silentTelemetry,
       store: new MemoryStore({ backend }),
-      ...{ defaultNamespace: "default", jsonBytesMax: 1024 * 1024 },
-      ...{ defaultTtlSeconds: 30, maxTtlSeconds: 1800, acquireBlockSeconds: 60 },
+      defaultNamespace: "default",
+      jsonBytesMax: 1024 * 1024,
+      defaultTtlSeconds: 30,
+      maxTtlSeconds: 1800,
+      acquireBlockSeconds: 60,
     });
   return { clock, one: engine(), other: engine() };
 }

@@ -6,8 +6,15 @@ import { keyVerdict } from "../../../src/engine/queues/groups-and-dedupe.ts";
 const times = { decidedAtMs: 1_000, windowEndMs: 1_100 };
 
 const held = (untilMs: number, enteredMs: number) => ({
-  ...{ writeId: "w", messageId: "other", untilMs, enteredMs, maxAttempts: 5, notVisibleUntilMs: 0 },
-  ...{ visibilitySeconds: undefined, payloadBytes: 0, correlationId: "c" },
+  writeId: "w",
+  messageId: "other",
+  untilMs,
+  enteredMs,
+  maxAttempts: 5,
+  notVisibleUntilMs: 0,
+  visibilitySeconds: undefined,
+  payloadBytes: 0,
+  correlationId: "c",
 });
 
 test.each([

@@ -76,8 +76,10 @@ function processOn(inner: Store, clock: ManualClock) {
 
 /** `here` has read a queue of delayed messages, which `there` has written. */
 async function fixture(kind: keyof typeof stores = "memory") {
-  const [open, clock] = [await stores[kind](), new ManualClock()];
-  const [here, there] = [processOn(await open(), clock), processOn(await open(), clock)];
+  const open = await stores[kind]();
+  const clock = new ManualClock();
+  const here = processOn(await open(), clock);
+  const there = processOn(await open(), clock);
   const delayed = await there.put(backlog, () => tomorrow);
   expect(await here.take()).toBeUndefined();
   here.cost.records = 0;

@@ -44,7 +44,8 @@ describe.each([true, false])("exclusive: %s", (exclusive) => {
     ["in a transaction", inTransaction],
   ])("an ack %s succeeds without its result, and says so", async (_, request) => {
     const { queues, take, finished, stateAndResult, refuse, warnings } = await setUp(exclusive);
-    const [first, second] = [await take(request()), await take(request())];
+    const first = await take(request());
+    const second = await take(request());
     refuse("data", "entry");
     expect(await queues.ack({ ...first, result: 1 })).toMatchObject({ resultDropped: true });
     refuse();
@@ -69,7 +70,9 @@ describe.each([true, false])("exclusive: %s", (exclusive) => {
 
   test("a batch of acks succeeds without its results", async () => {
     const { queues, take, stateAndResult, refuse, warnings } = await setUp(exclusive);
-    const [first, second, third] = [await take(), await take(), await take()];
+    const first = await take();
+    const second = await take();
+    const third = await take();
     refuse("data", "entry");
     expect(await queues.ackMany({ queue, messages: [first] })).toEqual({ next: [] });
     const messages = [{ ...second, result: 1 }, third];
@@ -80,7 +83,8 @@ describe.each([true, false])("exclusive: %s", (exclusive) => {
 
   test("a result that was staged in time is kept, unless a later one is dropped", async () => {
     const { engine, queues, take, stateAndResult, refuse } = await setUp(exclusive);
-    const [kept, outdated] = [await take(inTransaction()), await take(inTransaction())];
+    const kept = await take(inTransaction());
+    const outdated = await take(inTransaction());
     await queues.extend({ ...kept, result: "early" });
     const { metaEtag } = await queues.extend({ ...outdated, result: "early" });
     refuse("data", "entry");
@@ -98,7 +102,8 @@ describe.each([true, false])("exclusive: %s", (exclusive) => {
     ["in a transaction", inTransaction],
   ])("a nack %s counts, without its last error", async (_, request) => {
     const { engine, queues, take, finished, refuse } = await setUp(exclusive);
-    const [retried, dead] = [await take(request()), await take(request())];
+    const retried = await take(request());
+    const dead = await take(request());
     refuse("data", "entry");
     const lastError = "e".repeat(8_000);
     await queues.nack({ ...identityOf(retried), lastError });

@@ -15,7 +15,8 @@ const queue = "jobs";
 const txnId = "00000000000000000tg0";
 
 function twoProcesses(exclusive = false) {
-  const [clock, store] = [new ManualClock(), new ScriptedStore({ exclusive })];
+  const clock = new ManualClock();
+  const store = new ScriptedStore({ exclusive });
   const start = () => testEngine({ store, clock, random: systemRandom() }).engine;
   const one = start();
   const configure = async (change: object) => {
@@ -203,7 +204,8 @@ test.each([true, false])(
   async (exclusive) => {
     const { clock, store, one, other, configure } = twoProcesses(exclusive);
     const early = [...(await put(one, 500)), ...(await put(one, 100, { group: "g" }))];
-    const [delivered, acked] = [[] as string[], new Set<string>()];
+    const delivered = [] as string[];
+    const acked = new Set<string>();
     const work = async (engine: Engine, pauseMs: number) => {
       for (;;) {
         const delivery = await take(engine, { waitSeconds: 20 });

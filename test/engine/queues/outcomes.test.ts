@@ -16,7 +16,8 @@ const asked = { queue, owner: "w", waitSeconds: -1 };
 const gone = { code: "outcome_not_found" };
 
 function processes(exclusive = false) {
-  const [clock, store] = [new ManualClock(), new ScriptedStore({ exclusive })];
+  const clock = new ManualClock();
+  const store = new ScriptedStore({ exclusive });
   const start = () => testEngine({ store, clock, random: systemRandom() }).engine;
   const worker = start();
   const operator = exclusive ? worker : start();
@@ -70,7 +71,8 @@ test.each(Object.entries(deliveries))("%s obeys another process's setting", asyn
 
 test.each([true, false])("an ack obeys the setting of its time; exclusive: %s", async (sole) => {
   const { worker, keep, stored } = processes(sole);
-  const [first, second] = [await take(worker), await take(worker)];
+  const first = await take(worker);
+  const second = await take(worker);
   await keep(60);
   await worker.queues.ack(identityOf(first));
   await keep(0);
@@ -83,7 +85,8 @@ test.each([true, false])("without the setting, no job reads it; exclusive: %s", 
   await worker.queues.ack(identityOf(await take(worker)));
   const names: string[] = [];
   const get = store.objects.get.bind(store.objects);
-  const [apply, isApplying] = [store.apply.bind(store), { now: false }];
+  const apply = store.apply.bind(store);
+  const isApplying = { now: false };
   store.objects.get = (name) => {
     if (!isApplying.now) names.push(name);
     return get(name);
@@ -102,7 +105,8 @@ test.each([true, false])("without the setting, no job reads it; exclusive: %s", 
 test("the acks of one process do not wait for each other to read the setting", async () => {
   const { store, worker, keep, stored } = processes();
   await keep(60);
-  const [slow, quick] = [await take(worker), await take(worker)];
+  const slow = await take(worker);
+  const quick = await take(worker);
   store.scripts.push({ kind: "wait", until: new Promise(() => {}) });
   void worker.queues.ack(identityOf(slow));
   await settled();

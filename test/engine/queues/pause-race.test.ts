@@ -54,7 +54,8 @@ const paths: Record<string, (queues: Queues) => Promise<() => Promise<unknown>>>
 };
 
 function processes(exclusive: boolean) {
-  const [clock, store] = [new ManualClock(), new ScriptedStore({ exclusive })];
+  const clock = new ManualClock();
+  const store = new ScriptedStore({ exclusive });
   const start = () => testEngine({ store, clock, random: systemRandom() }).engine;
   const consumer = start();
   const operator = exclusive ? consumer : start();

@@ -34,7 +34,12 @@ test("all messages are counted, not only those that a scan has loaded", async ()
   // A staged message is not counted.
   await given.put({ txnId: "0000000000000000000g" });
   expect(await summary(given)).toMatchObject({
-    ...{ namespace: "default", queue, ready: 299, delayed: 7, inFlight: 1, dead: 0 },
+    namespace: "default",
+    queue,
+    ready: 299,
+    delayed: 7,
+    inFlight: 1,
+    dead: 0,
     oldestAgeSeconds: 0,
     workers: 1,
   });
@@ -43,7 +48,8 @@ test("all messages are counted, not only those that a scan has loaded", async ()
 
 test("counts reflect other processes' writes, whatever was in memory", async () => {
   const store = new ScriptedStore({ exclusive: false });
-  const [here, there] = [fixture(store), fixture(store)];
+  const here = fixture(store);
+  const there = fixture(store);
   for (let at = 0; at < 20; at += 1) await here.put();
   expect(await summary(here)).toMatchObject({ ready: 20 });
   const taken = await there.queues.dequeue({ queue, owner: "w", waitSeconds: -1, pageSize: 2 });
@@ -152,7 +158,8 @@ test("a message that has become due meanwhile is counted as ready", async () => 
 
 test("a queue whose jobs have all failed in another process has no oldest age", async () => {
   const store = new ScriptedStore({ exclusive: false });
-  const [here, there] = [fixture(store), fixture(store)];
+  const here = fixture(store);
+  const there = fixture(store);
   for (let at = 0; at < 6; at += 1) await here.put();
   for (let at = 0; at < 6; at += 1) {
     // This scan learns of ready messages beyond the first page, where the next scan will stop.

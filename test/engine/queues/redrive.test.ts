@@ -40,9 +40,15 @@ function fixture(exclusive = false) {
   const random = countingRandom();
   const engine = () =>
     new Engine({
-      ...{ clock, random, store, telemetry: silentTelemetry },
-      ...{ defaultNamespace: "default", jsonBytesMax: 1024 * 1024 },
-      ...{ defaultTtlSeconds: 30, maxTtlSeconds: 1800, acquireBlockSeconds: 60 },
+      clock,
+      random,
+      store,
+      telemetry: silentTelemetry,
+      defaultNamespace: "default",
+      jsonBytesMax: 1024 * 1024,
+      defaultTtlSeconds: 30,
+      maxTtlSeconds: 1800,
+      acquireBlockSeconds: 60,
     });
   return { store, clock, engine: engine(), other: engine() };
 }

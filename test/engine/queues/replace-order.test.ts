@@ -93,7 +93,8 @@ describe.each([true, false])("exclusive: %s", (exclusive) => {
 
   test("if the later replace is in flight, its payload runs again after the commit", async () => {
     const { queues, prepare, put, take, drain, warnings } = setUp(exclusive);
-    const [first, second] = [await prepare(large("a")), await prepare("b")];
+    const first = await prepare(large("a"));
+    const second = await prepare("b");
     await put("new");
     const running = (await take()) as Delivery;
     await first();

@@ -14,7 +14,8 @@ const unique = "cart";
 const minute = { delaySeconds: 60 };
 
 function setUp(exclusive: boolean) {
-  const [clock, store] = [new ManualClock(), new ScriptedStore({ exclusive })];
+  const clock = new ManualClock();
+  const store = new ScriptedStore({ exclusive });
   const start = () => testEngine({ store, clock, random: systemRandom() }).engine;
   return { clock, store, engine: start(), start };
 }

@@ -118,7 +118,8 @@ test("processes that race, one with a slow clock, send an occurrence once", asyn
     return testEngine({ store, clock, random: systemRandom() }).engine;
   };
   const clock = new ManualClock();
-  const [slow, engines] = [open(new ManualClock()), [1, 2, 3, 4].map(() => open(clock))];
+  const slow = open(new ManualClock());
+  const engines = [1, 2, 3, 4].map(() => open(clock));
   const { nextAtUnix } = await slow.schedules.add(hourly);
   await clock.advance(nextAtUnix * 1000 - clock.wallMs());
   const outcomes = await Promise.all(engines.map((engine) => refusal(take(engine))));

@@ -5,7 +5,8 @@ import { systemRandom } from "../../../src/platform/random.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
-const [queue, txnId] = ["mails", "0000000000000000000g"];
+const queue = "mails";
+const txnId = "0000000000000000000g";
 const payload = Buffer.from("x");
 const request = { queue, txnId, idempotencyKey: "k", messages: [{ payload }, { payload }] };
 

@@ -5,7 +5,12 @@
 import { expect, test } from "vitest";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
-import { type ApplyResult, type ObjectPage, StoreFailure, type WriteBatch } from "../../../src/ports/store.ts";
+import {
+  type ApplyResult,
+  type ObjectPage,
+  StoreFailure,
+  type WriteBatch,
+} from "../../../src/ports/store.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import { type ManualClock, settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";

@@ -33,7 +33,11 @@ test.for(["giveBack", "nack"])("%s restores the due time and the last error", as
   expect(messages[0]).toMatchObject({ attempts: 1, failureAttempts: 1, lastError: "550" });
   const page = await queues.dequeue({ ...ask, pageSize: 5 });
   expect(page.map(({ payload }) => Buffer.from(payload as Uint8Array).toString())).toEqual([
-    ...["at 1 s", "retried", "at 3 s", "delayed", "at 5 s"],
+    "at 1 s",
+    "retried",
+    "at 3 s",
+    "delayed",
+    "at 5 s",
   ]);
 });
 

@@ -16,10 +16,8 @@ function twoProcesses(cheapConflicts = true) {
   const start = () => {
     const options = { bytesMax: 10_000, isPermanent: true, keepsGuess: () => true };
     const kind = new RecordKind(codec, options);
-    const [ref, other] = [
-      { kind, name: "r", acceptsGuess: true },
-      { kind, name: "other", acceptsGuess: true },
-    ];
+    const ref = { kind, name: "r", acceptsGuess: true };
+    const other = { kind, name: "other", acceptsGuess: true };
     const change = (decide: (count: number) => Decision<number>) =>
       records.change((view) => decide(view.read(ref) ?? 0));
     const countUp = () =>

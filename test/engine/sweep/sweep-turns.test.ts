@@ -21,7 +21,8 @@ const orphan = `p/default/${queue}/00000000-0000-7000-8000-0000000000ff`;
 
 function fixture() {
   const store = new ScriptedStore({ exclusive: false });
-  const [clock, random] = [new ManualClock(), countingRandom()];
+  const clock = new ManualClock();
+  const random = countingRandom();
   /** A new process, which knows only what is in the store. */
   const command = (): Engine => testEngine({ store, clock, random }).engine;
   const count = (prefix: string): number =>

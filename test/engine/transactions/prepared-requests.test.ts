@@ -92,7 +92,8 @@ describe("a request with a decider", () => {
     const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     await fixture.elected();
     const engine = fixture.engine("a1");
-    const [shared, local] = [{ txnId: fixture.txnId() }, { txnId: fixture.txnId() }];
+    const shared = { txnId: fixture.txnId() };
+    const local = { txnId: fixture.txnId() };
     await fixture.run(hold(engine, "s", { ...shared, txnLocal: false, ttlSeconds: 600 }));
     for (const txnLocal of [undefined, false]) {
       const request = { ...shared, ...named("s"), txnLocal };

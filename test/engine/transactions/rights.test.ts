@@ -10,7 +10,8 @@ const txnId = "d0000000000000000010";
 const body = Buffer.from("{}");
 const forbidden = { code: "namespace_forbidden" };
 const owner = "o";
-const [teamA, teamB] = [callWith({ a: "rw" }), callWith({ b: "rw" })];
+const teamA = callWith({ a: "rw" });
+const teamB = callWith({ b: "rw" });
 const mine = { namespace: "a", queue: "q" };
 const theirs = { namespace: "b", queue: "q" };
 

@@ -23,8 +23,11 @@ class RecordedLogs {
         this.lines.push({ level: name, event, fields });
       };
     return {
-      ...{ trace: level("trace"), debug: level("debug"), info: level("info") },
-      ...{ warn: level("warn"), error: level("error") },
+      trace: level("trace"),
+      debug: level("debug"),
+      info: level("info"),
+      warn: level("warn"),
+      error: level("error"),
     };
   }
 
@@ -117,8 +120,11 @@ test("every line names its transaction", async () => {
     [txnOf(6), "rollback"],
   ]);
   expect(decided[0]).toMatchObject({
-    ...{ participants: "default/a@here default/b@here", participant_count: 2, tc_term: 0 },
-    ...{ expires_at: expect.any(Number), duration_ms: expect.any(Number) },
+    participants: "default/a@here default/b@here",
+    participant_count: 2,
+    tc_term: 0,
+    expires_at: expect.any(Number),
+    duration_ms: expect.any(Number),
   });
   expect(logs.of("txn.lease.resolved")).toHaveLength(1);
   expect(logs.of("txn.replay.complete")).toMatchObject([

@@ -24,8 +24,13 @@ function withRecords(count: number, fields: Partial<TxnRecord>, shared = true): 
   const store = new ScriptedStore({ exclusive: !shared });
   for (let number = 1; number <= count; number += 1) {
     const record: TxnRecord = {
-      ...{ txnId: idOf(number), state: "commit", tcTerm: 0 },
-      ...{ expiresAtMs: 9e12, createdAtMs: 1000, updatedAtMs: 1000, decidedAtMs: 1000 },
+      txnId: idOf(number),
+      state: "commit",
+      tcTerm: 0,
+      expiresAtMs: 9e12,
+      createdAtMs: 1000,
+      updatedAtMs: 1000,
+      decidedAtMs: 1000,
       participants: [{ backendHash: "", namespace: "default", key: `k${number}`, applied: false }],
       ...fields,
     };

@@ -100,7 +100,8 @@ test("beyond its retention an id counts as unknown", async () => {
 
 test("a decision made by another process on the store is seen", async () => {
   const store = new ScriptedStore({ exclusive: false });
-  const [one, other] = [testEngine({ store }), testEngine({ store })];
+  const one = testEngine({ store });
+  const other = testEngine({ store });
   await one.engine.release({ ...(await staged(one, "a")), rollback: true });
   expect((await acquire(other, "a")).txnId).not.toBe(txnId);
 });

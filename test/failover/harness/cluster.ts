@@ -259,11 +259,17 @@ export class Cluster {
         ...(options.nodeOptions ?? []),
       ],
       flags: [
-        ...["--listen", new URL(url).host, "--self", url],
-        ...["--tc-client-bundle", this.bundles.coordinator],
-        ...["--tc-allow-default-ca", "--tc-require-spiffe"],
+        "--listen",
+        new URL(url).host,
+        "--self",
+        url,
+        "--tc-client-bundle",
+        this.bundles.coordinator,
+        "--tc-allow-default-ca",
+        "--tc-require-spiffe",
         // All callers have one address here, and a busy machine must not make servers shed load.
-        ...["--no-connguard-enabled", "--qrf-disabled"],
+        "--no-connguard-enabled",
+        "--qrf-disabled",
         ...(options.flags ?? []),
       ],
       env: {

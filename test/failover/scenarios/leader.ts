@@ -20,10 +20,8 @@ async function expectBareRefusal(stage: Stage, at: Island): Promise<void> {
 
 export async function leaderDiesWithPending(stage: Stage): Promise<void> {
   const { cluster, leader, follower, lasting } = stage;
-  const [committed, rolledBack] = [
-    await Txn.staged(stage, lasting),
-    await Txn.staged(stage, lasting),
-  ];
+  const committed = await Txn.staged(stage, lasting);
+  const rolledBack = await Txn.staged(stage, lasting);
   await leader.server.kill();
   await expectBareRefusal(stage, follower);
   const meanwhile = await Txn.staged(stage, stage.others);

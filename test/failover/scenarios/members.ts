@@ -42,7 +42,8 @@ export async function registryWithMemberDown(stage: Stage): Promise<void> {
   const registry = cluster.client(leader.server.url, leader.server.bundle).cluster;
   // No transaction names these backends, so nothing is ever sent to their endpoint.
   const pair = () => ({ backendHash: stage.newId(), endpoint: leader.server.url });
-  const [old, fresh] = [pair(), pair()];
+  const old = pair();
+  const fresh = pair();
   const expectEverywhere = async (expected: typeof old): Promise<void> => {
     for (const { name, lockd } of cluster.running) {
       const hashes = (await lockd.cluster.registry({})).backends.map((one) => one.backendHash);

@@ -29,7 +29,8 @@ export async function islandRestarts(stage: Stage): Promise<void> {
   const { cluster, leader, follower } = stage;
   const { lockd } = follower;
   const both = [leader.island, follower];
-  const [decided, pending] = [await Txn.staged(stage, both), await Txn.staged(stage, both)];
+  const decided = await Txn.staged(stage, both);
+  const pending = await Txn.staged(stage, both);
   const queue = new Queue(stage, follower);
   await queue.send(decided);
   const local = new Txn(stage, { isLocal: true });
@@ -72,7 +73,8 @@ export async function ownerDiesAfterDecision(stage: Stage, options: QueueCase): 
   const { state, hasState = false, isMixed = false } = options;
   const prepare = async (isLocal: boolean) => {
     const txn = new Txn(stage, { isLocal });
-    const [input, output] = [new Queue(stage, follower, { hasState }), new Queue(stage, follower)];
+    const input = new Queue(stage, follower, { hasState });
+    const output = new Queue(stage, follower);
     const delivery = await input.sendAndTake(txn);
     if (isMixed) await Promise.all([txn.save(follower), output.send(txn)]);
     if (isMixed && !isLocal) await txn.save(leader.island);

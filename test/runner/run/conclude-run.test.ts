@@ -64,8 +64,12 @@ async function begin(onDecide: (state: string, run: () => Promise<unknown>) => P
   const conclude = (overrides: Partial<SupervisionResult> = {}): Promise<number> =>
     concludeRun(
       {
-        ...{ transaction, leases, clock, closeTimeoutMs: 5_000 },
-        ...{ commits: (code) => code === 0, say: (text) => void output.push(text) },
+        transaction,
+        leases,
+        clock,
+        closeTimeoutMs: 5_000,
+        commits: (code) => code === 0,
+        say: (text) => void output.push(text),
       },
       { ...supervised, ...overrides },
     );

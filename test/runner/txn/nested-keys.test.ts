@@ -13,7 +13,10 @@ const directory = mkdtempSync(path.join(tmpdir(), "lockd-nested-"));
 const txnId = "000000000000000000v0";
 const file = path.join(directory, `${txnId}.keys`);
 const line = keyLine({
-  ...{ namespace: "default", key: "k", leaseId: "000000000000000001v0", fencingToken: 1 },
+  namespace: "default",
+  key: "k",
+  leaseId: "000000000000000001v0",
+  fencingToken: 1,
   ttlSeconds: 3,
 });
 let nested: NestedKeys;

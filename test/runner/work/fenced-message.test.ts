@@ -22,12 +22,25 @@ beforeEach(() => {
 
 function deliveryOf(seconds: number): Delivery {
   return {
-    ...{ namespace: "default", queue: "jobs", messageId: "m", correlationId: "c" },
-    ...{ attempts: 1, maxAttempts: 5, failureAttempts: 0, attributes: {} },
-    ...{ notVisibleUntilUnix: 0, visibilityTimeoutSeconds: seconds },
-    ...{ payloadContentType: "text/plain", payloadBytes: 0, payload: new Uint8Array(0) },
-    ...{ leaseId: "l", leaseExpiresAtUnix: wallMs / 1000 + seconds, fencingToken: 1 },
-    ...{ txnId: "t", metaEtag: "e1", state: undefined },
+    namespace: "default",
+    queue: "jobs",
+    messageId: "m",
+    correlationId: "c",
+    attempts: 1,
+    maxAttempts: 5,
+    failureAttempts: 0,
+    attributes: {},
+    notVisibleUntilUnix: 0,
+    visibilityTimeoutSeconds: seconds,
+    payloadContentType: "text/plain",
+    payloadBytes: 0,
+    payload: new Uint8Array(0),
+    leaseId: "l",
+    leaseExpiresAtUnix: wallMs / 1000 + seconds,
+    fencingToken: 1,
+    txnId: "t",
+    metaEtag: "e1",
+    state: undefined,
   };
 }
 

@@ -34,17 +34,31 @@ async function commandOf(
   overrides: { readonly ageMs?: number } = {},
 ): Promise<{ command: MessageCommand; pids: number[] }> {
   const delivery = {
-    ...{ namespace: "default", queue: "jobs", messageId: "m", correlationId: "c" },
-    ...{ attempts: 1, maxAttempts: 5, failureAttempts: 0, attributes: {} },
-    ...{ notVisibleUntilUnix: 0, visibilityTimeoutSeconds: 30 },
-    ...{ payloadContentType: "text/plain", payloadBytes: 0, payload },
-    ...{ leaseId: `lease-${Math.random()}`, leaseExpiresAtUnix: 0, fencingToken: 1 },
-    ...{ txnId: "t", metaEtag: "e1", state: undefined },
+    namespace: "default",
+    queue: "jobs",
+    messageId: "m",
+    correlationId: "c",
+    attempts: 1,
+    maxAttempts: 5,
+    failureAttempts: 0,
+    attributes: {},
+    notVisibleUntilUnix: 0,
+    visibilityTimeoutSeconds: 30,
+    payloadContentType: "text/plain",
+    payloadBytes: 0,
+    payload,
+    leaseId: `lease-${Math.random()}`,
+    leaseExpiresAtUnix: 0,
+    fencingToken: 1,
+    txnId: "t",
+    metaEtag: "e1",
+    state: undefined,
   };
   let sentAt = clock.nowMs();
   const stale = new RunClock({ steadyMs: () => sentAt, bootMs: undefined });
   const deps = {
-    ...{ queues: { extend: never, ack: never, nack: never }, clock: stale },
+    queues: { extend: never, ack: never, nack: never },
+    clock: stale,
     termGraceMs: undefined,
   };
   sentAt -= overrides.ageMs ?? 0;

@@ -7,7 +7,9 @@ import { type CommandEnd, settlementOf } from "../../../src/runner/work/message-
 
 describe("what becomes of a message", () => {
   const ended = (overrides: Partial<CommandEnd>): CommandEnd => ({
-    ...{ exitCode: 0, stopped: undefined, cancelled: false },
+    exitCode: 0,
+    stopped: undefined,
+    cancelled: false,
     ...overrides,
   });
 
@@ -37,26 +39,47 @@ describe("what becomes of a message", () => {
 
 describe("the environment of a command", () => {
   const delivery: Delivery = {
-    ...{ namespace: "shop", queue: "jobs", messageId: "m-1", correlationId: "c" },
-    ...{ attempts: 2, maxAttempts: 5, failureAttempts: 1, attributes: { a: 1 } },
-    ...{ notVisibleUntilUnix: 0, visibilityTimeoutSeconds: 30 },
-    ...{ payloadContentType: "text/plain", payloadBytes: 0, payload: new Uint8Array(0) },
-    ...{ leaseId: "lease", leaseExpiresAtUnix: 30, fencingToken: 7 },
-    ...{ txnId: "txn", metaEtag: "e1", state: undefined },
+    namespace: "shop",
+    queue: "jobs",
+    messageId: "m-1",
+    correlationId: "c",
+    attempts: 2,
+    maxAttempts: 5,
+    failureAttempts: 1,
+    attributes: { a: 1 },
+    notVisibleUntilUnix: 0,
+    visibilityTimeoutSeconds: 30,
+    payloadContentType: "text/plain",
+    payloadBytes: 0,
+    payload: new Uint8Array(0),
+    leaseId: "lease",
+    leaseExpiresAtUnix: 30,
+    fencingToken: 7,
+    txnId: "txn",
+    metaEtag: "e1",
+    state: undefined,
   };
   const mode = { kind: "server", endpoints: "http://h:1", source: "" } as const;
   const env = {
-    ...{ PATH: "/bin", LOCKD_RUN_LEASES: "outer", LOCKD_CLIENT_KEY: "of-the-outer-run" },
-    ...{ LOCKD_QUEUE_STATE_LEASE: "of-another-message" },
+    PATH: "/bin",
+    LOCKD_RUN_LEASES: "outer",
+    LOCKD_CLIENT_KEY: "of-the-outer-run",
+    LOCKD_QUEUE_STATE_LEASE: "of-another-message",
   };
 
   test("names the delivery and nothing of an outer run or an earlier message", () => {
     const made = markedEnvironment(workEnvironment(delivery, "/tmp/p", { mode, env }), ["lease"]);
     expect(made).toMatchObject({
-      ...{ PATH: "/bin", LOCKD_RUN_LEASES: "outer:lease", LOCKD_CLIENT_SERVER: "http://h:1" },
-      ...{ LOCKD_QUEUE_NAME: "jobs", LOCKD_QUEUE_MESSAGE_ID: "m-1", LOCKD_QUEUE_LEASE: "lease" },
-      ...{ LOCKD_QUEUE_FENCING_TOKEN: "7", LOCKD_QUEUE_PAYLOAD_PATH: "/tmp/p" },
-      ...{ LOCKD_QUEUE_ATTEMPTS: "2", LOCKD_QUEUE_ATTRIBUTES: '{"a":1}' },
+      PATH: "/bin",
+      LOCKD_RUN_LEASES: "outer:lease",
+      LOCKD_CLIENT_SERVER: "http://h:1",
+      LOCKD_QUEUE_NAME: "jobs",
+      LOCKD_QUEUE_MESSAGE_ID: "m-1",
+      LOCKD_QUEUE_LEASE: "lease",
+      LOCKD_QUEUE_FENCING_TOKEN: "7",
+      LOCKD_QUEUE_PAYLOAD_PATH: "/tmp/p",
+      LOCKD_QUEUE_ATTEMPTS: "2",
+      LOCKD_QUEUE_ATTRIBUTES: '{"a":1}',
     });
     expect(made).not.toHaveProperty("LOCKD_CLIENT_KEY");
     expect(made).not.toHaveProperty("LOCKD_QUEUE_STATE_LEASE");
@@ -66,9 +89,12 @@ describe("the environment of a command", () => {
     const state = { etag: "s", leaseId: "sl", leaseExpiresAtUnix: 30, fencingToken: 3, txnId: "x" };
     const made = workEnvironment({ ...delivery, state }, "/tmp/p", { mode, env });
     expect(made).toMatchObject({
-      ...{ LOCKD_CLIENT_KEY: "q/jobs/state/m-1", LOCKD_CLIENT_LEASE: "sl" },
-      ...{ LOCKD_CLIENT_FENCING_TOKEN: "3", LOCKD_CLIENT_TXN_ID: "x" },
-      ...{ LOCKD_QUEUE_STATE_LEASE: "sl", LOCKD_QUEUE_STATE_FENCING_TOKEN: "3" },
+      LOCKD_CLIENT_KEY: "q/jobs/state/m-1",
+      LOCKD_CLIENT_LEASE: "sl",
+      LOCKD_CLIENT_FENCING_TOKEN: "3",
+      LOCKD_CLIENT_TXN_ID: "x",
+      LOCKD_QUEUE_STATE_LEASE: "sl",
+      LOCKD_QUEUE_STATE_FENCING_TOKEN: "3",
     });
   });
 });

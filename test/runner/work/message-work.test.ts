@@ -52,7 +52,9 @@ async function workOn(scenario: Scenario): Promise<MessageWork> {
       return {
         leaseExpiresAtUnix: Math.floor(Date.now() / 1000) + extendBySeconds,
         visibilityTimeoutSeconds: extendBySeconds,
-        ...{ metaEtag: "e2", stateLeaseExpiresAtUnix: undefined, correlationId: "c" },
+        metaEtag: "e2",
+        stateLeaseExpiresAtUnix: undefined,
+        correlationId: "c",
       };
     },
     ack: async () => {
@@ -65,18 +67,33 @@ async function workOn(scenario: Scenario): Promise<MessageWork> {
     },
   };
   const delivery = {
-    ...{ namespace: "default", queue: "jobs", messageId: "m", correlationId: "c" },
-    ...{ attempts: scenario.attempts ?? 1, maxAttempts: 5, failureAttempts: 0, attributes: {} },
-    ...{ notVisibleUntilUnix: 0, visibilityTimeoutSeconds: visibilitySeconds },
-    ...{ payloadContentType: "text/plain", payloadBytes: 0 },
+    namespace: "default",
+    queue: "jobs",
+    messageId: "m",
+    correlationId: "c",
+    attempts: scenario.attempts ?? 1,
+    maxAttempts: 5,
+    failureAttempts: 0,
+    attributes: {},
+    notVisibleUntilUnix: 0,
+    visibilityTimeoutSeconds: visibilitySeconds,
+    payloadContentType: "text/plain",
+    payloadBytes: 0,
     payload: scenario.payload ?? Buffer.from("x"),
     leaseId: `lease${Math.random()}`.replace(".", ""),
-    ...{ leaseExpiresAtUnix: 0, fencingToken: 1, txnId: "t", metaEtag: "e1", state: undefined },
+    leaseExpiresAtUnix: 0,
+    fencingToken: 1,
+    txnId: "t",
+    metaEtag: "e1",
+    state: undefined,
   };
   const timing = { clock, termGraceMs: 200 };
   const held = await FencedMessage.prepare({ queues, ...timing }, delivery, clock.nowMs());
   const deps = {
-    ...{ command: scenario.command, directory, clock, watchdog },
+    command: scenario.command,
+    directory,
+    clock,
+    watchdog,
     commandEnvironment: () => process.env,
     linger: scenario.linger ?? { ms: 100, graceMs: 100 },
     nackDelayMs: 4_000,

@@ -59,7 +59,8 @@ test.each([
 ])("the job is done and no file is left: %j", async (given) => {
   const { script, result, inTransaction, warnings = 0, keepSeconds = 60 } = given;
   const { engine: lockd } = testEngine({ random: systemRandom() });
-  const [queue, { queues }] = ["q", lockd];
+  const queue = "q";
+  const { queues } = lockd;
   await queues.configure({ queue, keepSeconds });
   const { messageId } = await queues.enqueue({ queue }, Buffer.of());
   const transaction = inTransaction
@@ -70,14 +71,18 @@ test.each([
   const output: string[] = [];
   const say = (text: string): void => void output.push(text);
   const deps = {
-    ...{ queues, clock, directory, watchdog, say, warn: say, command: ["sh", "-ec", script] },
-    ...{
-      commandEnvironment: () => process.env,
-      linger: { ms: 600_000, graceMs: 200 },
-      termGraceMs: 200,
-      nackDelayMs: 0,
-      maxDeliveries: 1,
-    },
+    queues,
+    clock,
+    directory,
+    watchdog,
+    say,
+    warn: say,
+    command: ["sh", "-ec", script],
+    commandEnvironment: () => process.env,
+    linger: { ms: 600_000, graceMs: 200 },
+    termGraceMs: 200,
+    nackDelayMs: 0,
+    maxDeliveries: 1,
   };
   const held = await FencedMessage.prepare(deps, delivery, clock.nowMs(), transaction);
   await new MessageWork(deps, held).done;

@@ -82,8 +82,12 @@ async function begin(overrides: Partial<Scenario> = {}) {
   const { txnId } = transaction;
   const sentAt = clock.nowMs();
   const [delivery] = await queues.dequeue({
-    ...{ queue: "in", owner: "w", waitSeconds: -1, visibilityTimeoutSeconds: 600 },
-    ...{ txnId, txnBound: true },
+    queue: "in",
+    owner: "w",
+    waitSeconds: -1,
+    visibilityTimeoutSeconds: 600,
+    txnId,
+    txnBound: true,
   });
   if (delivery === undefined) throw new Error("nothing to take");
   const lease = await engine.acquire({ key: "k", owner: "w", txnId, ttlSeconds: 60 });
@@ -100,10 +104,15 @@ async function begin(overrides: Partial<Scenario> = {}) {
   const work = (command: readonly string[]) =>
     new MessageWork(
       {
-        ...{ command, directory, clock: watchClock, watchdog },
+        command,
+        directory,
+        clock: watchClock,
+        watchdog,
         commandEnvironment: () => process.env,
         linger: { ms: 600_000, graceMs: 200 },
-        ...{ nackDelayMs: 4_000, maxDeliveries: 3, say: (text: string) => void output.push(text) },
+        nackDelayMs: 4_000,
+        maxDeliveries: 3,
+        say: (text: string) => void output.push(text),
       },
       held,
     );

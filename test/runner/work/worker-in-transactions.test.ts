@@ -43,15 +43,27 @@ async function workOn(max: number, ...[inTransaction, lost]: [boolean, number]):
     },
   });
   const worker = new Worker({
-    ...{ clock, termGraceMs: 200, watchdog, directory },
-    ...{ queues, lockd: engine, inTransaction, command: ["true"] },
+    clock,
+    termGraceMs: 200,
+    watchdog,
+    directory,
+    queues,
+    lockd: engine,
+    inTransaction,
+    command: ["true"],
     take: { queue: "in", owner: "w" },
     commandEnvironment: () => process.env,
     linger: { ms: 600_000, graceMs: 200 },
     limits: {
-      ...{ concurrency: 1, max, idleExitMs: Infinity, closeTimeoutMs: 1_000, termGraceMs: 200 },
+      concurrency: 1,
+      max,
+      idleExitMs: Infinity,
+      closeTimeoutMs: 1_000,
+      termGraceMs: 200,
     },
-    ...{ nackDelayMs: undefined, maxDeliveries: Infinity, say: () => {} },
+    nackDelayMs: undefined,
+    maxDeliveries: Infinity,
+    say: () => {},
   });
   await worker.run();
 }

@@ -26,7 +26,9 @@ beforeEach(() => {
   directory = mkdtempSync(path.join(tmpdir(), "lockd-worker-"));
   watchdog = new Watchdog(clock);
   ({ engine } = testEngine({ random: systemRandom() }));
-  [requests, output, refusals] = [[], [], []];
+  requests = [];
+  output = [];
+  refusals = [];
 });
 afterEach(async () => {
   watchdog.close();
@@ -57,13 +59,21 @@ function worker(
     ...overrides,
   };
   return new Worker({
-    ...{ clock, termGraceMs: 200, watchdog, directory, command },
-    ...{ queues, lockd: engine, inTransaction: false },
+    clock,
+    termGraceMs: 200,
+    watchdog,
+    directory,
+    command,
+    queues,
+    lockd: engine,
+    inTransaction: false,
     take: { queue: "in", owner: "w" },
     commandEnvironment: () => process.env,
     linger: { ms: 600_000, graceMs: 200 },
     limits: { ...limits, termGraceMs: 200 },
-    ...{ nackDelayMs: undefined, maxDeliveries: Infinity, say: (text) => void output.push(text) },
+    nackDelayMs: undefined,
+    maxDeliveries: Infinity,
+    say: (text) => void output.push(text),
     ...more,
   });
 }

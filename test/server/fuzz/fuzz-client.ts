@@ -68,7 +68,8 @@ export class FuzzClient {
   }
 
   async #byFrame(operation: AnyOperation, values: Json): Promise<Outcome> {
-    const [rng, drawer] = [this.#rng, this.#drawer];
+    const rng = this.#rng;
+    const drawer = this.#drawer;
     if (this.#socket?.readyState !== WebSocket.OPEN) {
       this.#socket = new WebSocket(`${this.#url}/v1/wire`, "lockd.1", this.#tls as object);
       await once(this.#socket, "open");
@@ -105,7 +106,8 @@ export class FuzzClient {
     const { method, path, headers, body } = this.#encoded(operation, values);
     const sent = `${method} ${path} ${JSON.stringify(headers)} ${body}`;
     return new Promise((resolve) => {
-      let [status, text] = [0, ""];
+      let status = 0;
+      let text = "";
       const read = (response: Readable): void =>
         void response.on("data", (chunk) => (text += chunk));
       let call: Pick<Readable, "destroy" | "on">;

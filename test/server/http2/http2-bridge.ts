@@ -22,7 +22,8 @@ export async function startHttp2Bridge(lockd: ServedLockd) {
   const onBug = (error: Error): never => {
     throw error;
   };
-  const [clock, random] = [new SystemClock(), systemRandom()];
+  const clock = new SystemClock();
+  const random = systemRandom();
   const router = new Router({
     lockd,
     featureRoutes,

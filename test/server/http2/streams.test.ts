@@ -57,7 +57,8 @@ describe("a client that leaves", () => {
 
   test("by closing the connection ends all its waits and streams", async () => {
     const fixture = await tlsFixture();
-    const [staying, leaving] = [fixture.http2(), fixture.http2()];
+    const staying = fixture.http2();
+    const leaving = fixture.http2();
     await hold(staying);
     leaving.send("/v1/acquire", waiting);
     await once(leaving.send("/v1/x/events").stream, "response");
@@ -225,7 +226,8 @@ describe("a connection", () => {
 
   test("is closed after eleven idle minutes, but not during a wait", async () => {
     const fixture = await tlsFixture();
-    const [idle, busy] = [fixture.http2(), fixture.http2()];
+    const idle = fixture.http2();
+    const busy = fixture.http2();
     await hold(idle);
     busy.send("/v1/acquire", waiting);
     await untilWaiters(idle, 1);

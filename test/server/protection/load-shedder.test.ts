@@ -117,7 +117,8 @@ describe("limits that the operator chose", () => {
   test("a delayed call is dropped as soon as its caller leaves", async () => {
     const { lockd, clock } = shedding({ "qrf-cpu-hard-limit": "85" }, overloaded);
     await clock.advance(200);
-    const [timers, left] = [clock.scheduled, new AbortController()];
+    const timers = clock.scheduled;
+    const left = new AbortController();
     const acquire = () => lockd.acquire({ key: "a", owner: "me" }, { waitSignal: left.signal });
     const call = acquire();
     left.abort(new Error("gone"));
@@ -129,9 +130,11 @@ describe("limits that the operator chose", () => {
 
   test("a drain ends all delays, and there are no new ones", async () => {
     const { lockd, clock, take } = shedding({ "qrf-cpu-hard-limit": "85" }, overloaded);
-    const [a, b] = [await take("a"), await take("b")];
+    const a = await take("a");
+    const b = await take("b");
     await clock.advance(200);
-    const [release, acquire] = [lockd.release(a), take("c")];
+    const release = lockd.release(a);
+    const acquire = take("c");
     lockd.beginDrain(8_000);
     await expect(acquire).rejects.toMatchObject({ code: "shutdown_draining" });
     expect(await isOver(Promise.all([release, lockd.release(b)]))).toBe(true);
@@ -252,13 +255,11 @@ test("the log has the limits once, each change of state, and a sample now and th
   const sample = { level: "trace", sys: "control.lsf.observer", event: "lockd.lsf.sample" };
   expect(lines).toMatchObject([
     {
-      ...{
-        level: "info",
-        sys,
-        event: "lockd.qrf.limits",
-        lock_inflight: undefined,
-        max_wait: "5000ms",
-      },
+      level: "info",
+      sys,
+      event: "lockd.qrf.limits",
+      lock_inflight: undefined,
+      max_wait: "5000ms",
       query_inflight: "soft 9, hard 9",
       cpu_percent: "soft 50, hard 85 when backed up",
     },

@@ -39,7 +39,9 @@ function statusAfter(
 }
 
 describe("the state", () => {
-  const [hard, soft, idle] = [{ lock: 20 }, { lock: 10 }, {}];
+  const hard = { lock: 20 };
+  const soft = { lock: 10 };
+  const idle = {};
 
   test.each<[QrfState, string]>([
     ["disengaged", "engaged soft_arm disengaged disengaged"],
@@ -156,10 +158,8 @@ describe("the delay", () => {
 
   test("is the whole base where the limits give no scale", () => {
     const options = { limits: { ...limits, lock: { soft: 10, hard: 0 } }, delaysMs };
-    const [recovering, armed] = [
-      statusAfter("engaged", [{}, {}, {}]),
-      statusAfter("recovery", [{ lock: 10 }]),
-    ];
+    const recovering = statusAfter("engaged", [{}, {}, {}]);
+    const armed = statusAfter("recovery", [{ lock: 10 }]);
     expect(delayMsOf("lock", recovering, reading({}), options)).toBe(200);
     expect(delayMsOf("lock", armed, reading({ lock: 10 }), options)).toBe(50);
   });

@@ -266,7 +266,9 @@ describe("as time goes by", () => {
   test("a revocation ends the connections and waits of that certificate only", async () => {
     const fixture = await tlsFixture();
     const doomed = presenting(await ca.client({ ALL: "rw" }, { commonName: "doomed" }));
-    const [kept, waiting, idle] = [fixture.http2(), fixture.http2(doomed), fixture.http1(doomed)];
+    const kept = fixture.http2();
+    const waiting = fixture.http2(doomed);
+    const idle = fixture.http1(doomed);
     await kept.ask("/v1/acquire", { key: "k", owner: "holder" });
     const wait = waiting.send("/v1/acquire", { key: "k", owner: "w", block_seconds: 600 });
     idle.say(health);
@@ -302,7 +304,8 @@ describe("as time goes by", () => {
   test("a connection ends when its certificate does", async () => {
     const fixture = await tlsFixture();
     const brief = await ca.client({}, { validForMs: 150_000 });
-    const [ending, staying] = [fixture.http2(presenting(brief)), fixture.http2()];
+    const ending = fixture.http2(presenting(brief));
+    const staying = fixture.http2();
     await Promise.all([ending.ask("/healthz"), staying.ask("/healthz")]);
     await fixture.clock.advance(
       brief.certificate.validToDate.getTime() - fixture.clock.wallMs() - 1,

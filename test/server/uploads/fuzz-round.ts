@@ -83,7 +83,8 @@ class Holder {
     if (outcome === "whole") assert.equal(received, refusal ?? "done");
     else if (outcome !== "unheard")
       assert.notEqual(received, "done", "half a body was acknowledged");
-    const [before, after] = [this.#view, this.#with(write)];
+    const before = this.#view;
+    const after = this.#with(write);
     const outcomes = { whole: [after], unheard: [before, after], reset: [before], short: [before] };
     await this.#look(refusal === undefined ? outcomes[outcome] : [before]);
     this.#client.note(

@@ -19,8 +19,13 @@ const chosen = new RegExp(process.env.FUZZ_STORES ?? "^a (disk|log in memory)$")
 
 /** What the usual run must reach, so that it cannot pass by doing nothing. */
 const covered = [
-  ...["whole: staged", "reset: kept", "short: kept", "ending: unheardCommit"],
-  ...["one rival won", "a waiter quit", "a late upload was refused"],
+  "whole: staged",
+  "reset: kept",
+  "short: kept",
+  "ending: unheardCommit",
+  "one rival won",
+  "a waiter quit",
+  "a late upload was refused",
 ];
 
 type Open = (context: TestContext, directory: string) => Promise<FuzzedStore>;

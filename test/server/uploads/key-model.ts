@@ -34,7 +34,8 @@ export class KeyModel {
   granted(token: number): void {
     assert(!this.#isHeld, "the key has two holders");
     assert(token > this.#token, `fencing token ${token} follows ${this.#token}`);
-    [this.#token, this.#isHeld] = [token, true];
+    this.#token = token;
+    this.#isHeld = true;
   }
 
   /** The key was read while nothing is staged. */

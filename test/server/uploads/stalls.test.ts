@@ -151,7 +151,8 @@ test("a client that reads no response cannot keep its stalled upload, or finish 
   const { http2, lease, clock, openCalls, server } = await fixture("HTTP/2");
   const client = http2();
   await new Promise((resolve) => client.session.settings({ initialWindowSize: 0 }, resolve));
-  const [finished, silent] = [client.begin(upload, lease), client.begin(upload, lease)];
+  const finished = client.begin(upload, lease);
+  const silent = client.begin(upload, lease);
   await until(() => openCalls() === 2);
   while (finished.status !== 408) await clock.advance(1_000);
   finished.stream.end("late");

@@ -23,11 +23,9 @@ export interface DatabaseMutant {
   readonly plan: Plan;
 }
 
-const [sql, participants, recovery] = [
-  "features/sql/client/sql-transaction",
-  "features/sql/client/participants",
-  "features/sql/client/recovery",
-];
+const sql = "features/sql/client/sql-transaction";
+const participants = "features/sql/client/participants";
+const recovery = "features/sql/client/recovery";
 const running = "client/txn/running-transaction";
 const decide = "engine/transactions/decide/decide-txn";
 const applier = "engine/transactions/apply/participant-applier";
@@ -54,8 +52,10 @@ const shop = (stores: Role["stores"], further: Role["further"]): Role => ({
   further,
 });
 
-const [oneStore, twoStores] = [shop(["east"], []), shop(["east", "west"], [])];
-const [oneFurther, twoFurther] = [shop(["east"], ["stock"]), shop(["east"], ["stock", "ledger"])];
+const oneStore = shop(["east"], []);
+const twoStores = shop(["east", "west"], []);
+const oneFurther = shop(["east"], ["stock"]);
+const twoFurther = shop(["east"], ["stock", "ledger"]);
 
 /**
  * The response to a `COMMIT` is lost. Before its program looks the outcome up, another one finishes

@@ -34,7 +34,10 @@ export class Program extends SimProgram implements Caller {
     const { scheduler, hasWrongClocks, isHealed } = stage;
     const rng = stage.rng.fork(name);
     super(scheduler, hasWrongClocks && !isHealed ? rng.between(-5_000, 5_000) : 0);
-    [this.#stage, this.name, this.role, this.rng] = [stage, name, role, rng];
+    this.#stage = stage;
+    this.name = name;
+    this.role = role;
+    this.rng = rng;
   }
 
   /** Opens everything, as a program does at its start. */

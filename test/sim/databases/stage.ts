@@ -128,22 +128,33 @@ export class Stage {
     this.code = code;
     const scheduler = new Scheduler(rng.fork("ties"));
     const trace = new Trace(isTraced);
-    const [exclusive, clockFaults] = [rng.chance(0.6), rng.chance(0.3) && !plan];
+    const exclusive = rng.chance(0.6);
+    const clockFaults = rng.chance(0.3) && !plan;
     const retentionSeconds = rng.pick([15, 86_400]);
     // All the faults of every simulation at full rate would leave few transactions to commit.
     const rates = [...drawFaults(rng.fork("rates"), { exclusive, clockFaults })];
     const damping = plan ? 0 : rng.pick([0.1, 0.3, 1]);
     const damped = rates.map(([kind, rate]) => [kind, rate < 1 ? rate * damping : 1] as const);
     const faults = new Faults(rng.fork("faults"), new Map(damped));
-    [this.scheduler, this.trace, this.faults] = [scheduler, trace, faults];
+    this.scheduler = scheduler;
+    this.trace = trace;
+    this.faults = faults;
     this.hasWrongClocks = clockFaults;
     this.remembersOutcomes = retentionSeconds > 15 && !clockFaults;
     this.plan = plan ?? drawTroubles(rng.fork("plan"));
     this.troubles = new Faults(rng.fork("troubles"), this.plan.rates);
     this.links = new Links<Reply>({ scheduler, faults, rng: rng.fork("links") }, { kind: "lost" });
     const common = {
-      ...{ scheduler, trace, faults, exclusive, clockFaults, retentionSeconds },
-      ...{ healed: this.#healed.promise, Engine: code.Engine, mutant: undefined, onPoint() {} },
+      scheduler,
+      trace,
+      faults,
+      exclusive,
+      clockFaults,
+      retentionSeconds,
+      healed: this.#healed.promise,
+      Engine: code.Engine,
+      mutant: undefined,
+      onPoint() {},
     };
     this.stores = byName(storeNames, (store, index) => {
       const truth = new StoreTruth();

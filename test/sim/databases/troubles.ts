@@ -32,8 +32,17 @@ export type Trouble = keyof typeof onTheWay | StepTrouble;
 
 /** The steps of a commit and of recovery: a statement of the database, or a call to a store. */
 const steps = [
-  ...["sql", "write rows", "prepare", "commit", "outcome", "forget"],
-  ...["commit prepared", "list prepared", "decide pending", "decide commit", "list"],
+  "sql",
+  "write rows",
+  "prepare",
+  "commit",
+  "outcome",
+  "forget",
+  "commit prepared",
+  "list prepared",
+  "decide pending",
+  "decide commit",
+  "list",
 ];
 
 export interface Troubles {

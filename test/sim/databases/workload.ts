@@ -57,7 +57,8 @@ export async function transact(stage: Stage, program: Program): Promise<Attempt[
 }
 
 export function consume(stage: Stage, program: Program): void {
-  const [client, database] = [program.clients.get("east"), program.opened.get("east")];
+  const client = program.clients.get("east");
+  const database = program.opened.get("east");
   if (client === undefined || database === undefined) return;
   const hangs = program.rng.fork("hangs");
   /** Hangs with all of its work done. It returns just after the limit, much later, or never. */

@@ -56,5 +56,7 @@ const emptiedMeanwhile: Play = {
 export const departurePlays = {
   lostParticipant: absentParticipant(undefined),
   returningParticipant: absentParticipant(40_000),
-  ...{ formerMember, leavingVoter, emptiedMeanwhile },
+  formerMember,
+  leavingVoter,
+  emptiedMeanwhile,
 };

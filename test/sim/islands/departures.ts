@@ -49,7 +49,8 @@ export class Departures {
 
   /** One attempt to remove the islands that are gone from the cluster of `server`. */
   async removeGone(server: Server): Promise<void> {
-    const [stage, operator] = [this.#stage, this.#operator];
+    const stage = this.#stage;
+    const operator = this.#operator;
     for (const gone of stage.servers) {
       const { name } = gone;
       const config = operator.configOf(server);

@@ -107,7 +107,8 @@ export async function audit(stage: Stage, transfers: readonly Transfer[]): Promi
         if (!accounts.includes(part.lease.key)) return true;
         return amounts.has(name) === commits && receipts.has(name) === (commits && part.hasReceipt);
       }
-      const [isThere, times] = [amounts.has(part.messageId), takings(part.messageId)];
+      const isThere = amounts.has(part.messageId);
+      const times = takings(part.messageId);
       if (part.kind === "sent") return times + Number(isThere) === Number(commits);
       return !(commits && isThere);
     };

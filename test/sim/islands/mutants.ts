@@ -18,23 +18,17 @@ export interface IslandMutant {
   readonly patches: readonly Patch[];
 }
 
-const [ballots, acceptor, proposer] = [
-  "features/islands/engine/consensus/ballots",
-  "features/islands/engine/consensus/acceptor",
-  "features/islands/engine/consensus/proposer",
-];
-const [state, reconfiguration, admission] = [
-  "features/islands/engine/consensus/acceptor-state",
-  "features/islands/engine/consensus/reconfiguration",
-  "features/islands/engine/consensus/admission",
-];
+const ballots = "features/islands/engine/consensus/ballots";
+const acceptor = "features/islands/engine/consensus/acceptor";
+const proposer = "features/islands/engine/consensus/proposer";
+const state = "features/islands/engine/consensus/acceptor-state";
+const reconfiguration = "features/islands/engine/consensus/reconfiguration";
+const admission = "features/islands/engine/consensus/admission";
 const watermarks = "features/islands/engine/consensus/watermarks";
 const resolutions = "features/islands/engine/commit/resolutions";
-const [router, leaderCalls, fanOut] = [
-  "features/islands/engine/commit/distributed-router",
-  "features/islands/engine/commit/leader-calls",
-  "features/islands/engine/commit/fan-out",
-];
+const router = "features/islands/engine/commit/distributed-router";
+const leaderCalls = "features/islands/engine/commit/leader-calls";
+const fanOut = "features/islands/engine/commit/fan-out";
 
 export const islandMutants: readonly IslandMutant[] = [
   {

@@ -113,7 +113,8 @@ function replacedVoters(decided: Outcome, asked: Outcome): Play {
 const rivalFounders = play({ joins: { a: "abc", b: "bc", c: "bc" } }, async (on) => {
   on.hold("a", "b", "membership");
   on.hold("b", "a");
-  const [bootstrap, poll] = [on.hold("a", "bc", "book"), on.hold("b", "c", "poll")];
+  const bootstrap = on.hold("a", "bc", "book");
+  const poll = on.hold("b", "c", "poll");
   on.hold("abc", "bc", "admit");
   await on.until(() => on.at("a").disk.acceptorState?.config !== undefined);
   poll.open();
@@ -243,6 +244,14 @@ export const plays = {
   slowNaming: staleForgetting(true),
   arrival: arrival(0),
   lateArrival: arrival(40_000),
-  ...{ race, sameRound, oldCopy, staleVoters, rivalFounders },
-  ...{ lateQuestion, foreignLeader, lateInvitation, forgottenCommit, lateSuccessor },
+  race,
+  sameRound,
+  oldCopy,
+  staleVoters,
+  rivalFounders,
+  lateQuestion,
+  foreignLeader,
+  lateInvitation,
+  forgottenCommit,
+  lateSuccessor,
 };

@@ -52,8 +52,15 @@ export class Server {
     this.disk = new Disk(name, `/${name}`, stage.oracle);
     const truth = (): StoreTruth => this.disk.truth;
     this.node = new SimNode({
-      ...{ name, scheduler, faults, trace, healed, rng: stage.rng.fork(name) },
-      ...{ exclusive: true, clockFaults: layout.hasWrongClocks, mutant: undefined },
+      name,
+      scheduler,
+      faults,
+      trace,
+      healed,
+      rng: stage.rng.fork(name),
+      exclusive: true,
+      clockFaults: layout.hasWrongClocks,
+      mutant: undefined,
       number: name.charCodeAt(0) - 96,
       get truth() {
         return truth();
@@ -112,13 +119,23 @@ export class Server {
     const telemetry = this.#telemetry();
     const peers = network.peersOf(this, clock);
     const membership = new ServerNode({
-      ...{ clock, random, telemetry, peers, fanOut, leaseMs: layout.leaseMs },
-      ...{ self: this.endpoint, join: this.join, nodeId: this.name },
+      clock,
+      random,
+      telemetry,
+      peers,
+      fanOut,
+      leaseMs: layout.leaseMs,
+      self: this.endpoint,
+      join: this.join,
+      nodeId: this.name,
       ...(layout.hasNames && { islandName: this.name, islandList: this.islandList }),
     });
     this.#membership = membership;
     const island = {
-      ...{ peers, fanOut, place: this.disk.place, isRestored: this.isRestored },
+      peers,
+      fanOut,
+      place: this.disk.place,
+      isRestored: this.isRestored,
       node: layout.allLead ? leading(membership, clock) : membership,
       openWitness: async (url: string) => this.#witness(url),
       forgetIntervalMs: layout.forgetIntervalMs,
@@ -147,8 +164,16 @@ export class Server {
     const disk = witnesses.get(url);
     if (disk === undefined) throw new Error(`no such bucket: ${url}`);
     const store = new SimStore({
-      ...{ scheduler, faults, rng, trace, healed, truth: disk.truth, exclusive: false },
-      ...{ process: this.node.process, user: `${this.name} at ${url}`, onPoint: () => {} },
+      scheduler,
+      faults,
+      rng,
+      trace,
+      healed,
+      truth: disk.truth,
+      exclusive: false,
+      process: this.node.process,
+      user: `${this.name} at ${url}`,
+      onPoint: () => {},
     });
     return { store: disk.reached(store, this.name), url, place: disk.place };
   }

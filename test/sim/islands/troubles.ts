@@ -8,7 +8,11 @@ import type { Rng } from "../rng.ts";
 export const fanOuts = {
   short: { timeoutMs: 2_000, attempts: 2, baseDelayMs: 100, multiplier: 2, maxDelayMs: 500 },
   long: {
-    ...{ timeoutMs: 5_000, attempts: 4, baseDelayMs: 100, multiplier: 2, maxDelayMs: 2_000 },
+    timeoutMs: 5_000,
+    attempts: 4,
+    baseDelayMs: 100,
+    multiplier: 2,
+    maxDelayMs: 2_000,
     clientWaitMs: 2_000,
   },
 };

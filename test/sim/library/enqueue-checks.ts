@@ -46,7 +46,8 @@ function checkOrder(oracle: Oracle, name: string, line: readonly Call[]): void {
 }
 
 function hasOvertaken(oracle: Oracle, later: Call, earlier: Call): boolean {
-  const [position, earlierPosition] = [positionOf(oracle, later), positionOf(oracle, earlier)];
+  const position = positionOf(oracle, later);
+  const earlierPosition = positionOf(oracle, earlier);
   if (position < 0) return false;
   const [effect, earlierEffect] = [position, earlierPosition].map(
     (at) => oracle.ledger.effects[at],

@@ -95,10 +95,13 @@ export class Sockets {
   }
 
   #begin(packet: OutgoingPacket, limits: AttemptLimits): WebSocketCall {
-    const [stage, program, node] = [this.#stage, this.#program, this.#node];
+    const stage = this.#stage;
+    const program = this.#program;
+    const node = this.#node;
     const { engine } = node;
     const request: Packet = JSON.parse(`[${stage.nextNumber()},${packet.text}]`);
-    const [id, name] = [request[0], String(request[1])];
+    const id = request[0];
+    const name = String(request[1]);
     const connection = new Connection(stage.network, program.process, node);
     let served: ReturnType<typeof serve> | undefined;
     const channel: CallChannel = {

@@ -222,13 +222,11 @@ export class Incarnation {
     const failovers = this.#failovers;
     return new Callers({
       hasFailedOver: () => simulation.failovers !== failovers,
-      ...{
-        store,
-        catchesUp,
-        replica: this.#node.replica,
-        oracle: simulation.oracle,
-        rng: this.#rng,
-      },
+      store,
+      catchesUp,
+      replica: this.#node.replica,
+      oracle: simulation.oracle,
+      rng: this.#rng,
       violate: (property, text) => simulation.violate(property, `${this.#name}: ${text}`),
       note: (text) => this.#note(text),
       isExcused: () => this.#machine.isMisled && !simulation.setupBug.excusesNobody,

@@ -15,8 +15,13 @@ import { type Patch, patchedCopy } from "../patched-source.ts";
 import { logSources } from "./mutants.ts";
 
 export const product = {
-  ...{ CommandWriter, LogRequests, LogStandby, LogStore, MemoryReplica },
-  ...{ unwrapOutcomeUnknown, openHandle },
+  CommandWriter,
+  LogRequests,
+  LogStandby,
+  LogStore,
+  MemoryReplica,
+  unwrapOutcomeUnknown,
+  openHandle,
 };
 
 export type LogCode = typeof product;

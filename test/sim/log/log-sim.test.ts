@@ -44,7 +44,8 @@ test.each(logMutants)("found within the budget: $name", async (mutant) => {
 });
 
 test("the bank carries out orders on a log, the same way each time", async () => {
-  const [one, other] = [await runBankSeed(4, { log: {} }), await runBankSeed(4, { log: {} })];
+  const one = await runBankSeed(4, { log: {} });
+  const other = await runBankSeed(4, { log: {} });
   expect(one.traceHash).toBe(other.traceHash);
   expect(one.committed).toBeGreaterThan(0);
 });

@@ -85,7 +85,8 @@ export class Oracle {
     this.counts.reads += 1;
     const fits = (version: Version): boolean =>
       keys.every((key, at) => {
-        const [is, read] = [version.get(key), found[at]];
+        const is = version.get(key);
+        const read = found[at];
         return is?.tag === read?.tag && (is?.text ?? "") === textOf(read?.bytes);
       });
     this.#checkRead(`a read of ${found.map((one) => textOf(one?.bytes) || "-")}`, since, fits);
@@ -113,7 +114,8 @@ export class Oracle {
   /** Returns what sets the store and its history back to now. */
   copy(isLive = false): () => void {
     const putBack = this.#bucket.copy(isLive);
-    const [frames, versions] = [[...this.#truth.frames], [...this.#versions]];
+    const frames = [...this.#truth.frames];
+    const versions = [...this.#versions];
     return () => {
       putBack();
       this.#truth.frames.splice(0, Infinity, ...frames);

@@ -326,7 +326,10 @@ export async function runLogSeed(seed: number, options: LogOptions = {}): Promis
   const { violations, trace, truth, oracle, failovers, skips, bucket } = simulation;
   const { frames, ghosts, checkpoints } = truth;
   return {
-    ...{ seed, violations: violations.slice(0, 1), traceHash: trace.hash, trace: trace.lines },
+    seed,
+    violations: violations.slice(0, 1),
+    traceHash: trace.hash,
+    trace: trace.lines,
     counts: {
       frames: frames.length,
       ghosts,

@@ -39,7 +39,9 @@ export class MemoryOutbox {
   #position = 0;
 
   constructor(name: string, scheduler: Scheduler, claimRows: number) {
-    [this.name, this.#scheduler, this.#claimRows] = [name, scheduler, claimRows];
+    this.name = name;
+    this.#scheduler = scheduler;
+    this.#claimRows = claimRows;
   }
 
   /** The committed rows, in their order. */
@@ -76,7 +78,8 @@ export class MemoryOutbox {
   }
 
   insert(transaction: OutboxTransaction, row: OutboxRow): string {
-    const [position, writtenMs] = [`${++this.#position}`, this.#scheduler.now];
+    const position = `${++this.#position}`;
+    const writtenMs = this.#scheduler.now;
     this.#rows.push({ ...row, position, writtenMs, transaction, isCopied: false });
     return transaction.name;
   }

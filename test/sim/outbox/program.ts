@@ -40,7 +40,10 @@ export class Program {
 
   constructor(stage: Stage, name: string, role: Role) {
     const { scheduler, oracle } = stage;
-    [this.#stage, this.name, this.role, this.rng] = [stage, name, role, stage.rng.fork(name)];
+    this.#stage = stage;
+    this.name = name;
+    this.role = role;
+    this.rng = stage.rng.fork(name);
     const offsetMs = this.rng.between(-60_000, 60_000);
     const hardware = new HardwareClock(scheduler, { originMs: 1e6, offsetMs, rate: 1 });
     const clock = new SimClock({ scheduler, hardware, process: this.process });

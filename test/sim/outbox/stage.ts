@@ -56,7 +56,10 @@ export class Stage {
     const damped = rates.map(([fault, rate]) => [fault, rate < 1 ? rate * damping : 1] as const);
     const faults = new Faults(rng.fork("faults"), new Map(damped));
     const troubles = Object.entries(troubleRates).filter(() => rng.chance(0.6));
-    [this.rng, this.code, this.scheduler, this.trace] = [rng, code, scheduler, trace];
+    this.rng = rng;
+    this.code = code;
+    this.scheduler = scheduler;
+    this.trace = trace;
     this.faults = faults;
     this.troubles = new Faults(rng.fork("troubles"), new Map(troubles as [Trouble, number][]));
     this.links = new Links<Reply>({ scheduler, faults, rng: rng.fork("links") }, { kind: "lost" });
@@ -64,7 +67,8 @@ export class Stage {
     this.stores = byName(storeNames, (store, index) => {
       const truth = new StoreTruth();
       const nodes = Array.from({ length: kind.exclusive ? 1 : rng.pick([1, 2]) }, (_, at) => {
-        const [name, number] = [`${store}${at + 1}`, index * 2 + at + 1];
+        const name = `${store}${at + 1}`;
+        const number = index * 2 + at + 1;
         const own = { truth, name, number, rng: rng.fork(name) };
         return new SimNode({ ...common, ...own, mutant: undefined, onPoint() {} });
       });

@@ -23,8 +23,17 @@ export async function seen(delivery: Delivery): Promise<SeenDelivery> {
   const { queue, messageId, leaseId, fencingToken, txnId, metaEtag, attempts } = delivery;
   const { failureAttempts, leaseExpiresAtUnix, visibilityTimeoutSeconds, state } = delivery;
   return {
-    ...{ queue, messageId, leaseId, fencingToken, txnId, metaEtag, attempts, failureAttempts },
-    ...{ leaseExpiresAtUnix, visibilityTimeoutSeconds, state },
+    queue,
+    messageId,
+    leaseId,
+    fencingToken,
+    txnId,
+    metaEtag,
+    attempts,
+    failureAttempts,
+    leaseExpiresAtUnix,
+    visibilityTimeoutSeconds,
+    state,
     payload: payloadText(Buffer.concat(chunks)),
   };
 }

@@ -124,7 +124,11 @@ export class QueueLedger {
     const atMs = this.#scheduler.now;
     if (isMessage && !this.#goneMs.has(messageId)) this.#goneMs.set(messageId, atMs);
     this.removals.push({
-      ...{ kind: isMessage ? "message" : "letter", queue, messageId, atMs, message },
+      kind: isMessage ? "message" : "letter",
+      queue,
+      messageId,
+      atMs,
+      message,
       hasOther: this.#truth.durable.has(nameOf(otherPrefix, at, messageId)),
       payload: this.#payloadOf(message),
     });

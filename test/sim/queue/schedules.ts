@@ -82,7 +82,8 @@ class ScheduleRun {
       const weights = { take: 8, add: 3, other: 2, drop: 3, run: 3 };
       const what = round === 0 ? "add" : rng.weighted(weights);
       const options = rng.pick([{}, { group: "g" }, { ttlMs: 20_000 }, { noOverlap: true }]);
-      const [isFirst, payload] = [rng.chance(0.5), rng.pick(["a", "b"])];
+      const isFirst = rng.chance(0.5);
+      const payload = rng.pick(["a", "b"]);
       await this.#call(rng, async ({ schedules, queues }) => {
         if (what === "add") return schedules.add({ ...kept, ...options, payload });
         if (what === "run")

@@ -86,8 +86,18 @@ export class QueueSimulation {
     const faults = new Faults(rng.fork("faults"), scenario.rates);
     const { exclusive, clockFaults, nodes, isEncrypted, sweeps } = scenario;
     const cluster = new Cluster({
-      ...{ rng, scheduler, faults, trace, exclusive, clockFaults, nodes, isEncrypted, sweeps },
-      ...{ mutant: options.mutant, log: options.log, queuePageSize: scenario.queuePageSize },
+      rng,
+      scheduler,
+      faults,
+      trace,
+      exclusive,
+      clockFaults,
+      nodes,
+      isEncrypted,
+      sweeps,
+      mutant: options.mutant,
+      log: options.log,
+      queuePageSize: scenario.queuePageSize,
       ...(clockFaults ? {} : { retentionSeconds }),
     });
     this.#cluster = cluster;
@@ -138,7 +148,8 @@ export class QueueSimulation {
   }
 
   #dependencies(name: string): ClientDependencies {
-    const [scenario, scheduler] = [this.#scenario, this.#scheduler];
+    const scenario = this.#scenario;
+    const scheduler = this.#scheduler;
     const { nodes, network } = this.#cluster;
     return { name, scenario, nodes, network, scheduler, rng: this.#rng.fork(name) };
   }
@@ -170,7 +181,10 @@ export class QueueSimulation {
     const ledger = this.#ledger;
     return {
       history: new QueueHistory(this.#cluster.network.operations),
-      ...{ ledger, final: this.#final, clockFaults, exclusive },
+      ledger,
+      final: this.#final,
+      clockFaults,
+      exclusive,
       isFaultFree: hasNoServerFaults(this.#scenario) && ledger.restoresMs.size === 0,
     };
   }

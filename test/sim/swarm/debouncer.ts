@@ -63,7 +63,8 @@ export class Debouncer implements Actor {
 
   async #commitLate(): Promise<void> {
     const { scheduler, rng, name } = this.#deps;
-    const [txnId, overtaking] = [simRandom(rng, 0).xid(), `${name}.overtaking`];
+    const txnId = simRandom(rng, 0).xid();
+    const overtaking = `${name}.overtaking`;
     this.#late = { txnId, overtaking };
     const request = { queue, unique, replace: true, maxAttempts: 1_000 };
     const payload = payloadBytes(rng, `${name}.late`);
@@ -139,7 +140,9 @@ export class Debouncer implements Actor {
     }
     const { queue: _, delaySeconds = 0, ...options } = request;
     const messages = [`${text} first`, text].map((one) => ({
-      ...{ ...options, payload: Buffer.from(one), delayMs: delaySeconds * 1_000 },
+      ...options,
+      payload: Buffer.from(one),
+      delayMs: delaySeconds * 1_000,
       sourceId: one,
     }));
     return async (queues, signal) =>

@@ -39,7 +39,9 @@ export class Modifiers implements Actor {
   }
 
   async run(): Promise<void> {
-    const [one, other, holder] = [this.#client(), this.#client(), this.#client()];
+    const one = this.#client();
+    const other = this.#client();
+    const holder = this.#client();
     const modify = (client: LockdClient) => (entry: string) =>
       client.modify<string[]>(key, (list = []) => [...list, entry], { waitMs });
     await Promise.all([
@@ -80,7 +82,8 @@ export class Modifiers implements Actor {
     if (before.lease === undefined && after.fencingToken <= before.fencingToken) {
       cluster.violate("P02 tokens", `${name}: version ${after.version} has no token of its own`);
     }
-    const [id, committer] = [before.lease?.id, after.lastCommit?.leaseId];
+    const id = before.lease?.id;
+    const committer = after.lastCommit?.leaseId;
     if (id === undefined || committer === id || this.#leased.has(`${committer} ${id}`)) return;
     cluster.violate("P01 holder", `${name}: modified while lease ${id} held it`);
   }

@@ -47,7 +47,8 @@ export class Nacker implements Actor {
     for (const { messageId, leaseId, fencingToken } of this.#nacked) {
       const leases = ledger.leases.filter((one) => one.messageId === messageId);
       const at = leases.findIndex(({ message }) => message.lease?.id === leaseId);
-      const [own, next] = [leases[at], leases[at + 1]];
+      const own = leases[at];
+      const next = leases[at + 1];
       if (own === undefined || next?.before === undefined) continue;
       // With a wrong clock, another process may end the lease while the nack rolls back.
       if (clockFaults || ledger.isRestoredBetween(0, next.atMs)) continue;

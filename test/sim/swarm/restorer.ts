@@ -67,8 +67,15 @@ export class Restorer implements Actor {
   #open(truth: StoreTruth): Store {
     const { scheduler, scenario, rng, name } = this.#deps;
     const store = new SimStore({
-      ...{ truth, scheduler, rng, process: this.#process, user: name, exclusive: false },
-      ...{ faults: new Faults(rng, new Map()), trace: new Trace(false), inOrder: true },
+      truth,
+      scheduler,
+      rng,
+      process: this.#process,
+      user: name,
+      exclusive: false,
+      faults: new Faults(rng, new Map()),
+      trace: new Trace(false),
+      inOrder: true,
       onPoint: () => {},
       healed: Promise.resolve(),
     });

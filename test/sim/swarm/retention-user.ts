@@ -78,7 +78,8 @@ export class RetentionUser implements Actor {
     const { scheduler, rng } = this.#deps;
     for (let round = 0; round < 10; round += 1) {
       await scheduler.sleep(rng.between(0, 2_500));
-      const [key, use] = [rng.pick(keys), rng.pick(uses)];
+      const key = rng.pick(keys);
+      const use = rng.pick(uses);
       const id = `${worker}-${round}`.padEnd(16, "_");
       await this.#call({ key, use }, (_queues, _signal, lockd) => useKey(lockd, key, use, id));
     }

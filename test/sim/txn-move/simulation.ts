@@ -56,7 +56,9 @@ export class MoveSimulation {
 
   /** Enqueues the initial messages before faults begin. */
   async prepare(): Promise<void> {
-    const [rng, scheduler, seeded] = [this.#rng, this.#scheduler, this.#seeded];
+    const rng = this.#rng;
+    const scheduler = this.#scheduler;
+    const seeded = this.#seeded;
     const [node] = this.#cluster.nodes;
     if (node === undefined) return;
     for (let number = 0; number < rng.pick([1, 3, 6]); number += 1) {
@@ -78,7 +80,8 @@ export class MoveSimulation {
   async work(): Promise<void> {
     const cluster = this.#cluster;
     cluster.startFaults();
-    const [rng, scheduler] = [this.#rng, this.#scheduler];
+    const rng = this.#rng;
+    const scheduler = this.#scheduler;
     const clients = rng.pick([1, 2, 3, 4]);
     const pauseMs = rng.pick([5, 100, 400]);
     const { nodes, network } = cluster;
@@ -114,7 +117,10 @@ export class MoveSimulation {
     const checked = checkMoves({ moves, found }, this.#seeded, this.#delivered());
     const { traceHash, trace } = cluster.summary();
     return {
-      ...{ seed: this.#seed, traceHash, trace, moves: moves.length },
+      seed: this.#seed,
+      traceHash,
+      trace,
+      moves: moves.length,
       violations: [...cluster.violations, ...checked],
       committed: moves.filter(({ answered }) => answered === "commit").length,
     };

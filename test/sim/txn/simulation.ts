@@ -57,7 +57,8 @@ export class TxnSimulation {
   async work(): Promise<void> {
     const cluster = this.#cluster;
     cluster.startFaults();
-    const [rng, scheduler] = [this.#rng, this.#scheduler];
+    const rng = this.#rng;
+    const scheduler = this.#scheduler;
     const clients = rng.pick([1, 2, 3, 4]);
     const pauseMs = rng.pick([5, 100, 400]);
     const { nodes, network } = cluster;
@@ -96,7 +97,10 @@ export class TxnSimulation {
     cluster.checkOutcomes();
     const { traceHash, trace } = cluster.summary();
     return {
-      ...{ seed: this.#seed, traceHash, trace, attempts: this.#attempts.length },
+      seed: this.#seed,
+      traceHash,
+      trace,
+      attempts: this.#attempts.length,
       violations: [...cluster.violations, ...checkLists(this.#attempts, lists)],
       committed: this.#attempts.filter(({ mark, keys }) =>
         keys.some((key) => lists.get(key)?.includes(mark)),

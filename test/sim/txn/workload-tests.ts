@@ -21,7 +21,8 @@ export function workloadTests<Ran extends Report>(workload: Workload<Ran>): void
   test("the same seed gives the same trace", async () => {
     let committed = 0;
     for (const seed of [3, 8]) {
-      const [one, other] = [await run(seed), await run(seed)];
+      const one = await run(seed);
+      const other = await run(seed);
       expect(one.traceHash).toBe(other.traceHash);
       expect(done(one)).toBeGreaterThan(5);
       committed += one.committed;

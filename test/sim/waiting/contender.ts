@@ -29,7 +29,10 @@ export class Contender {
     return caller.rounds(async (round) => {
       const hasKey = slots !== undefined || rng.chance(0.6);
       const turn: Turn = {
-        ...{ owner: `${name}.${round}`, node: rng.pick(nodes), hasKey, lateMs: Infinity },
+        owner: `${name}.${round}`,
+        node: rng.pick(nodes),
+        hasKey,
+        lateMs: Infinity,
         afterAbort: hasKey ? rng.pick(["abandon", "repeat"]) : "nothing",
       };
       oracle.turns.set(turn.owner, turn);

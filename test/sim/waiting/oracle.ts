@@ -107,7 +107,10 @@ export class Oracle {
     } catch (error) {
       turn.isAborted = signal.aborted;
       // With an idempotency key, a caller that has heard nothing may come back for its lease.
-      if (!signal.aborted || !turn.hasKey) [turn.isOver, turn.goneMs] = [true, this.#scheduler.now];
+      if (!signal.aborted || !turn.hasKey) {
+        turn.isOver = true;
+        turn.goneMs = this.#scheduler.now;
+      }
       if (turn.isHanded) this.#countAbort(turn);
       throw error;
     } finally {

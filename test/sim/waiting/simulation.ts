@@ -28,7 +28,10 @@ function scenarioOf(seed: number) {
   const slots = rng.chance(0.4) ? rng.pick([1, 2, 3]) : undefined;
   const rates = drawFaults(rng, { exclusive, clockFaults: false });
   return {
-    ...{ exclusive, trouble, slots, clients: rng.pick([4, 6, 8]) },
+    exclusive,
+    trouble,
+    slots,
+    clients: rng.pick([4, 6, 8]),
     nodes: exclusive ? 1 : rng.pick([2, 2, 3, 4]),
     rates: trouble === "all" ? rates : new Map<FaultKind, number>(),
   };
@@ -49,11 +52,18 @@ class WaitingSimulation {
     trace.note(0, JSON.stringify({ ...this.#scenario, rates: [...rates.keys()] }));
     const rng = new Rng(seed, "waiting");
     const scheduler = new Scheduler(rng.fork("ties"));
-    [this.#rng, this.#scheduler] = [rng, scheduler];
+    this.#rng = rng;
+    this.#scheduler = scheduler;
     this.registry = new SimWaiterRegistry(scheduler, rng.fork("board"), trouble === "all");
     const store = (inner: Store): Store => withApply(inner, (batch) => this.#apply(inner, batch));
     this.cluster = new Cluster({
-      ...{ rng, scheduler, trace, exclusive, nodes, clockFaults: false, sweeps: false },
+      rng,
+      scheduler,
+      trace,
+      exclusive,
+      nodes,
+      clockFaults: false,
+      sweeps: false,
       faults: new Faults(rng.fork("faults"), rates),
       registry: exclusive ? undefined : this.registry,
       mutant: { name: "", bug: "", ...mutant, store },
@@ -71,8 +81,13 @@ class WaitingSimulation {
     const { clients, slots, trouble } = this.#scenario;
     const contenders = Array.from({ length: clients }, (_, number) => {
       const deps = {
-        ...{ name: `c${number}`, number, nodes: cluster.nodes, network: cluster.network },
-        ...{ scheduler: this.#scheduler, rng: this.#rng.fork(`c${number}`), rounds },
+        name: `c${number}`,
+        number,
+        nodes: cluster.nodes,
+        network: cluster.network,
+        scheduler: this.#scheduler,
+        rng: this.#rng.fork(`c${number}`),
+        rounds,
         // Every other client comes back for the key at once.
         pauseMs: number % 2 === 0 ? 0 : 40,
       };

@@ -14,7 +14,8 @@ function newDirectory(): string {
 
 function watching(directory: string, readVersion: () => number | undefined) {
   const file = path.join(directory, "lockd.db");
-  const [read, changed] = [vi.fn(readVersion), vi.fn()];
+  const read = vi.fn(readVersion);
+  const changed = vi.fn();
   const watcher = new CommitWatcher(file, read, changed);
   onTestFinished(() => watcher.close());
   return { read, changed, writeWal: () => writeFileSync(`${file}-wal`, "frames") };

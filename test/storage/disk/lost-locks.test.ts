@@ -136,7 +136,8 @@ describe("while the program is idle", () => {
   });
 
   test("the locks come back although other connections and threads are idle", async () => {
-    const [store, other] = [await open(), await open()];
+    const store = await open();
+    const other = await open();
     await storeInThread();
     lookWithOtherSqlite();
     await put(store, "ours", "x");

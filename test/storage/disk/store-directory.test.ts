@@ -142,7 +142,8 @@ test("a directory with an escape in its name is not taken for another", async ()
 
 test("a lease is lost with its store, though the key is held in the new one", async () => {
   const store = `disk://${top}/store`;
-  const [first, second] = [new LocalLockd({ store }), new LocalLockd({ store })];
+  const first = new LocalLockd({ store });
+  const second = new LocalLockd({ store });
   onTestFinished(async () => void (await Promise.all([first.close(), second.close()])));
   const request = { key: "k", owner: "me", ttlSeconds: 600, blockSeconds: -1 };
   const lease = await first.acquire(request);
@@ -170,7 +171,8 @@ test("an owner whose directory was moved writes neither there nor in the new one
 test.each(["exclusive", "multi-process"] as const)(
   "a store that is moved back works again (%s)",
   async (accessMode) => {
-    const [here, away] = [path.join(top, "store"), path.join(top, "away")];
+    const here = path.join(top, "store");
+    const away = path.join(top, "away");
     const store = await openStore(`disk://${here}`, { accessMode });
     renameSync(here, away);
     await expect(store.apply([put])).rejects.toMatchObject({ kind: "replaced" });

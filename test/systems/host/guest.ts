@@ -91,18 +91,30 @@ export class Guest implements Disposable {
     // The guest's memory is a file in TMPDIR, and the host's /dev/shm may be too small for it.
     const script = 'mount -t tmpfs -o size=4G none /dev/shm && TMPDIR=/dev/shm exec "$@"';
     return [
-      ...["sh", "-c", script, "sh"],
+      "sh",
+      "-c",
+      script,
+      "sh",
       // Each system call of the guest switches between two processes, which is faster on one core.
-      ...["taskset", "--cpu-list", currentCore()],
-      ...["env", "LD_PRELOAD=../pad-registers.so", `${system}/linux`],
+      "taskset",
+      "--cpu-list",
+      currentCore(),
+      "env",
+      "LD_PRELOAD=../pad-registers.so",
+      `${system}/linux`,
       "mem=3G",
       `ubda=root.cow,${system}/root.img`,
       "ubdb=checkout.cow,../checkout.img",
       ...spareDisks.map((disk) => `${disk}=${disk}`),
       "hostfs=exchange",
       "uml_dir=/dev/shm",
-      ...["con=null", "con0=null,fd:1", "ssl=null"],
-      ...["root=/dev/ubda", "rw", "quiet", "systemd.unit=tests.service"],
+      "con=null",
+      "con0=null,fd:1",
+      "ssl=null",
+      "root=/dev/ubda",
+      "rw",
+      "quiet",
+      "systemd.unit=tests.service",
     ];
   }
 }

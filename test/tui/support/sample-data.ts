@@ -152,10 +152,18 @@ export function sampleKeyDetail(name: string, lines?: readonly string[]): Detail
 
 export function sampleLetter(queue: string, at: number, cause: string): DeadLetter & QueueName {
   return {
-    ...{ namespace: "default", queue, messageId: `0192f0c1-7c1e-7000-8000-00000000000${at}` },
-    ...{ attempts: 5, failureAttempts: 5, maxAttempts: 5, attributes: {}, correlationId: "" },
-    ...{ enqueuedAtUnix: nowSeconds - 900, diedAtUnix: nowSeconds - 300 + at },
-    ...{ payloadContentType: "application/json", payloadBytes: 2 },
+    namespace: "default",
+    queue,
+    messageId: `0192f0c1-7c1e-7000-8000-00000000000${at}`,
+    attempts: 5,
+    failureAttempts: 5,
+    maxAttempts: 5,
+    attributes: {},
+    correlationId: "",
+    enqueuedAtUnix: nowSeconds - 900,
+    diedAtUnix: nowSeconds - 300 + at,
+    payloadContentType: "application/json",
+    payloadBytes: 2,
     lastError: { reason: "max_attempts_exceeded", previous: { detail: cause } },
   };
 }

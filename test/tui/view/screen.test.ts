@@ -92,9 +92,14 @@ describe("on an island", () => {
     return { ...one, storeId: String(at) };
   });
   const well: IslandsStatus = {
-    ...{ backendHash: "eu", selfEndpoint: "https://eu:1", joinsFrom: 0, votesFrom: 0 },
+    backendHash: "eu",
+    selfEndpoint: "https://eu:1",
+    joinsFrom: 0,
+    votesFrom: 0,
     config: { clusterId: "0", epoch: 2, islands: ["eu", "us"], voters, previous: [] },
-    ...{ leaderEndpoint: "https://us:1", term: 9, leaderExpiresAtMs: sampleNowMs + 12_000 },
+    leaderEndpoint: "https://us:1",
+    term: 9,
+    leaderExpiresAtMs: sampleNowMs + 12_000,
     members: ["https://eu:1", "https://us:1"],
     islands: [island("eu"), island("us")],
     witnesses: [{ ...seen, store }],

@@ -50,7 +50,8 @@ describe("failover", () => {
   );
 
   it("tells the caller of a request that was sent in vain, but not of a refused one", async () => {
-    const [a, b] = [await serve([cut]), await serve([ok(described)])];
+    const a = await serve([cut]);
+    const b = await serve([ok(described)]);
     let lost = 0;
     const call: TransportCall = { onLostResponse: () => (lost += 1) };
     await httpLockdAt([await refusingUrl(), a.url, b.url]).describe({ key: "k" }, call);

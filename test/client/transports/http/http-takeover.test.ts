@@ -56,7 +56,8 @@ it("waits neither beyond the caller's limit nor for a lease of minutes", async (
 });
 
 it("stays with the endpoint that serves", async () => {
-  const [a, b] = [await serve(() => passive), await serve(() => described)];
+  const a = await serve(() => passive);
+  const b = await serve(() => described);
   const lockd = httpLockdAt([a.url, b.url]);
   for (let call = 0; call < 3; call += 1) await lockd.describe({ key: "k" });
   expect([a.requests.length, b.requests.length]).toEqual([1, 3]);
@@ -71,7 +72,8 @@ it("returns to a failed endpoint that is back", async () => {
 
 it("takes a waiting acquire from a frozen server to its successor, under one key", async () => {
   const clock = new JumpingClock();
-  const [a, b] = [await serve([hang]), await serve([ok(leaseResponse)])];
+  const a = await serve([hang]);
+  const b = await serve([ok(leaseResponse)]);
   a.readiness = hang;
   const acquiring = httpLockdAt([a.url, b.url], { clock, httpTimeoutMs: 3_600_000 }).acquire(
     waiting,
@@ -88,8 +90,10 @@ it("takes a waiting acquire from a frozen server to its successor, under one key
 
 it("leaves a call at a silent server that nobody has replaced", async () => {
   const clock = new JumpingClock();
-  const [a, b] = [await serve([hang]), await serve(() => passive)];
-  [a.readiness, b.readiness] = [hang, passive];
+  const a = await serve([hang]);
+  const b = await serve(() => passive);
+  a.readiness = hang;
+  b.readiness = passive;
   const stop = new AbortController();
   const lockd = httpLockdAt([a.url, b.url], { clock, httpTimeoutMs: 3_600_000 });
   const failing = failureOf(lockd.acquire(waiting, { signal: stop.signal }));
@@ -103,7 +107,8 @@ it("leaves a call at a silent server that nobody has replaced", async () => {
 });
 
 it("does not spend a long stream on a passive server", async () => {
-  const [a, b] = [await serve([]), await serve([ok(updateResponse)])];
+  const a = await serve([]);
+  const b = await serve([ok(updateResponse)]);
   a.readiness = passive;
   await httpLockdAt([a.url, b.url]).update(lease, once(Buffer.alloc(300_000, "1")));
   expect([a.requests.length, b.requests[0]?.body.length]).toEqual([0, 300_000]);

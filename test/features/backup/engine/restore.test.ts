@@ -42,7 +42,9 @@ describe("keys", () => {
     const before = await engine.describe({ key: "small" });
     expect(await again.describe({ key: "small" })).toEqual(before);
     const { attachment, body } = await again.attachments.retrieve({
-      ...{ key: "small", name: "a.bin", public: true },
+      key: "small",
+      name: "a.bin",
+      public: true,
     });
     expect(attachment).toMatchObject({ size: 200_000, contentType: "a/b" });
     expect((await bytesOf(body)).equals(file)).toBe(true);

@@ -40,7 +40,12 @@ test("clients and seconds are limited", () => {
 test("percentiles and rate", () => {
   const times = Array.from({ length: 100 }, (_, at) => 100 - at);
   expect(loadOf(times, 100, 2_000)).toEqual({
-    ...{ count: 100, perSecond: 50, p50Ms: 51, p95Ms: 96, p99Ms: 100, maxMs: 100 },
+    count: 100,
+    perSecond: 50,
+    p50Ms: 51,
+    p95Ms: 96,
+    p99Ms: 100,
+    maxMs: 100,
   });
   expect(loadOf([], 0, 0)).toMatchObject({ perSecond: 0, maxMs: 0 });
 });

@@ -139,11 +139,9 @@ describe("an encrypted store", () => {
   });
 
   test("refuses each tampered record by name, and serves all others", async () => {
-    const [place, sibling, plain] = [
-      new EncryptedPlace(),
-      new EncryptedPlace(),
-      new EncryptedPlace(),
-    ];
+    const place = new EncryptedPlace();
+    const sibling = new EncryptedPlace();
+    const plain = new EncryptedPlace();
     const bundle = place.bundle("old");
     const tampered = ["flipped", "cut", "swapped", "foreign", "plain"];
     await place.using({ bundle }, async (lockd) => {

@@ -87,7 +87,8 @@ test("a rotation waits anew, and then the old key is not needed", async () => {
 });
 
 test.each(["plaintext", "encrypted"])("a %s backup goes to a log and back", async (kind) => {
-  const [from, to] = [new EncryptedPlace(), new EncryptedPlace()];
+  const from = new EncryptedPlace();
+  const to = new EncryptedPlace();
   const keys = kind === "encrypted" ? { bundle: from.bundle("old") } : {};
   await from.using(keys, fill);
   const backup = await from.using(keys, saved);
@@ -102,7 +103,8 @@ test.each(["plaintext", "encrypted"])("a %s backup goes to a log and back", asyn
 });
 
 test("a restore from a clock that was ahead keeps order and delays, in few frames", async () => {
-  const [from, to] = [new Bucket(), new Bucket()];
+  const from = new Bucket();
+  const to = new Bucket();
   from.aheadMs = 86_400_000;
   const backup = await from.using({}, async (lockd) => {
     await lockd.queues.enqueue({ queue: "q" }, Buffer.from("first"));

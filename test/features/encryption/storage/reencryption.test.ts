@@ -211,7 +211,8 @@ describe("converting a plaintext store", () => {
     await shared.apply([{ kind: "delete", name: "t/gone", when: { kind: "any" } }]);
     await place.using({}, fill);
     await place.using({}, (lockd) => lockd.queries.flushIndex({ mode: "wait" }));
-    const [begun, rest] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const begun = Promise.withResolvers<void>();
+    const rest = Promise.withResolvers<void>();
     async function* slowly(): AsyncGenerator<Uint8Array> {
       yield Buffer.alloc(2_200_000, marker);
       begun.resolve();
@@ -236,7 +237,8 @@ describe("converting a plaintext store", () => {
   test("a process that had it open goes on encrypted if it has the key", async () => {
     const place = new EncryptedPlace();
     const bundle = place.bundle("old");
-    const [keyed, keyless] = [place.open({ defaultBundle: bundle }), place.open()];
+    const keyed = place.open({ defaultBundle: bundle });
+    const keyless = place.open();
     const lease = await keyed.acquire({ key: "a", owner: marker, ttlSeconds: 1_800 });
     await keyless.open();
     const earlier = new Database(path.join(place.store, "lockd.db"));

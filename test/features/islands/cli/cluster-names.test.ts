@@ -28,8 +28,10 @@ test("a client that knows one server uses all islands by name", { timeout: 90_00
   writeFileSync(`${home}/config.yaml`, `client: {server: "${eu.url}", bundle: shop.pem}`);
   const env = { LOCKD_CONFIG_DIR: home, LOCKD_CACHE_DIR: `${home}/cache` };
   const input = (flags: ConnectFlags, more = {}): ConnectInput => ({
-    ...{ flags: { retries: "-1", ...flags }, typed: new Set(Object.keys(flags)) },
-    ...{ env: { ...env, ...more }, retryMode: "always" },
+    flags: { retries: "-1", ...flags },
+    typed: new Set(Object.keys(flags)),
+    env: { ...env, ...more },
+    retryMode: "always",
   });
   const reached = async (connecting: ReturnType<typeof connect>) => {
     const { lockd, mode } = await connecting;
@@ -103,7 +105,9 @@ test("a client that knows one server uses all islands by name", { timeout: 90_00
   // A command under `lockd run` asks nobody for an island on which the run holds a key.
   await us.stop();
   const nested = {
-    ...{ LOCKD_CLIENT_SERVER: eu.url, LOCKD_CLIENT_TXN_ID: "t", LOCKD_CACHE_DIR: `${home}/none` },
+    LOCKD_CLIENT_SERVER: eu.url,
+    LOCKD_CLIENT_TXN_ID: "t",
+    LOCKD_CACHE_DIR: `${home}/none`,
     LOCKD_CLIENT_LEASES: `shop:bert:l:1:t:${encodeURIComponent(us.url)}:us`,
   };
   expect(await reached(connect(input({ island: "us" }, nested)))).toMatchObject(onUs);

@@ -14,7 +14,8 @@ const refusal = (text: string) => ({ code: 2, stderr: expect.stringContaining(te
 
 test("an island changes its storage key, and keeps its certificate and ca.pem", async () => {
   await init();
-  const [before, ca] = [readServer(at("server.pem")), textAt("ca.pem")];
+  const before = readServer(at("server.pem"));
+  const ca = textAt("ca.pem");
   expect(await rotate("ca")).toMatchObject(refusal("lockd auth new server --rotate-storage-key"));
   expect(await rotate("server", "--hosts", "eu")).toMatchObject(refusal("leave out --hosts"));
   expect(await rotate("server")).toMatchObject({ code: 0 });
@@ -31,7 +32,8 @@ test("a server with the storage key of its CA does not change it alone", async (
 
 test("in each change of the CA an island keeps its keys to itself, and its enrolment", async () => {
   await init();
-  const [before, { storageKeys }] = [await inspect("server.pem"), readServer(at("server.pem"))];
+  const before = await inspect("server.pem");
+  const { storageKeys } = readServer(at("server.pem"));
   for (const name of ["second", "third"]) {
     await issue("ca", "--cn", name, "--force");
     const ca = textAt("ca.pem");

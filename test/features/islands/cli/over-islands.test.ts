@@ -81,7 +81,8 @@ test("only the environment's id is known to be local or not, typed or not", () =
 
 test("a new local id does not inherit what was said of the one before", () => {
   const env = { LOCKD_CLIENT_TXN_ISLANDS: "1", LOCKD_CLIENT_TXN_CLUSTER: "c" };
-  const [lease, mode] = [leaseOn("eu", "a"), modeOf("eu")];
+  const lease = leaseOn("eu", "a");
+  const mode = modeOf("eu");
   expect(txnKindVariables(lease, { isKindUnknown: false, mode, name: undefined }, env)).toEqual([
     ["LOCKD_CLIENT_TXN_ISLANDS"],
     ["LOCKD_CLIENT_TXN_CLUSTER"],

@@ -20,7 +20,9 @@ function statusAt(host: string, layout: Layout, config: object = {}): IslandsSta
   });
   const hashes = islands.map(({ backendHash }) => backendHash);
   return {
-    ...{ backendHash: layout[host]?.[1], selfEndpoint: `https://${host}`, islands },
+    backendHash: layout[host]?.[1],
+    selfEndpoint: `https://${host}`,
+    islands,
     config: { clusterId: "one", epoch: 1, islands: hashes, ...config },
   } as unknown as IslandsStatus;
 }

@@ -50,7 +50,8 @@ export async function founded(options: Partial<IslandsOptions> = {}) {
   const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true, ...options });
   const leader = await fixture.elected();
   const other = leader === "a1" ? "b1" : "a1";
-  const [here, there] = [clientOf(fixture, leader), clientOf(fixture, other)];
+  const here = clientOf(fixture, leader);
+  const there = clientOf(fixture, other);
   const runs = { count: 0 };
   const transfer = (last: (tx: Transaction) => unknown = () => {}) =>
     here.client.transaction(

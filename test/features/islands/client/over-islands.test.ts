@@ -99,7 +99,8 @@ describe("the commit", () => {
   test("by its id needs no leader if it names the cluster", async () => {
     const { fixture, leader, there } = await founded();
     const { txn, tc } = there.client;
-    const [txnId, { config }] = [fixture.txnId(), await tc.islands()];
+    const txnId = fixture.txnId();
+    const { config } = await tc.islands();
     fixture.abort(leader);
     await expect(fixture.run(txn.commit({ txnId }))).rejects.toMatchObject({
       code: "tc_not_leader",
@@ -207,7 +208,8 @@ describe("a certificate that may not coordinate", () => {
         caller?.require(permissionsFor(txnCalls.decide, request));
         return await fixture.engine(name).transactions.decide(request, { caller });
       };
-    [here.decide, there.decide] = [decideAt(leader), decideAt(other)];
+    here.decide = decideAt(leader);
+    there.decide = decideAt(other);
     return made;
   }
 

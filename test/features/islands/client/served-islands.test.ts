@@ -15,7 +15,8 @@ test("an ordinary certificate commits keys and messages over two islands", async
     context.onTestFinished(() => client.close());
     return client;
   };
-  const [east, west] = [clientAt(0), clientAt(1)];
+  const east = clientAt(0);
+  const west = clientAt(1);
   await expect(east.tc.leader()).rejects.toMatchObject({ code: "tc_forbidden" });
   await west.enqueue("orders", "5");
   await east.transaction(

@@ -36,7 +36,8 @@ test.each([
 
 test("every wrong, missing or added character of the code is noticed", () => {
   for (let at = terms.address.length + 1; at < text.length; at += 1) {
-    const [before, after] = [text.slice(0, at), text.slice(at + 1)];
+    const before = text.slice(0, at);
+    const after = text.slice(at + 1);
     for (const wrong of [..."0cs9z"].filter((one) => one !== text[at])) {
       expect(() => parseToken(before + wrong + after)).toThrow("the token is mistyped");
     }

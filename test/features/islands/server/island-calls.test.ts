@@ -33,7 +33,11 @@ async function listen(request: unknown): Promise<unknown> {
 
 const face = new Proxy({}, { get: () => listen });
 const lockd = {
-  ...{ cluster: face, islands: face, transactions: face, queues: face, acquire: listen },
+  cluster: face,
+  islands: face,
+  transactions: face,
+  queues: face,
+  acquire: listen,
   queries: { namespaceConfig: async () => ({}) },
   beginDrain: () => {},
 } as unknown as ServedLockd;
@@ -46,8 +50,13 @@ let url = "";
 beforeAll(async () => {
   server = await startServer({
     featureRoutes,
-    ...{ lockd, clock: new SystemClock(), random: systemRandom(), telemetry: silentTelemetry },
-    ...{ drainGraceMs: 0, shutdownTimeoutMs: 0, bodyIdleTimeoutMs: 0 },
+    lockd,
+    clock: new SystemClock(),
+    random: systemRandom(),
+    telemetry: silentTelemetry,
+    drainGraceMs: 0,
+    shutdownTimeoutMs: 0,
+    bodyIdleTimeoutMs: 0,
     listeners: [{ proto: "tcp", host: "127.0.0.1", port: 0 }],
     onBug: (error) => expect.soft(error).toBeUndefined(),
   });
@@ -76,7 +85,8 @@ function sample(name: string, { kind, allowed, of = {} }: Field<unknown>): unkno
 const calls: AnyPlainOperation[] = [
   ...Object.values(clusterCalls),
   ...Object.values(islandCalls),
-  ...[txnCalls.decide, txnCalls.resolve],
+  txnCalls.decide,
+  txnCalls.resolve,
 ];
 
 test.each(calls)("$name arrives whole, and so does its response", async (any) => {

@@ -57,7 +57,8 @@ describe("one server", () => {
   test("commits two keys by the release of one", async (context) => {
     const { lockd, stage, version, post } = await alone(context);
     const txnId = newId();
-    const [a, b] = [await stage("a", txnId), await stage("b", txnId)];
+    const a = await stage("a", txnId);
+    const b = await stage("b", txnId);
     await lockd.release(a);
     await lockd.release(b);
     expect([await version("a"), await version("b")]).toEqual([1, 1]);
@@ -102,7 +103,8 @@ describe("one server", () => {
   });
 
   test("is an island again after a restore", async (context) => {
-    const [source, target] = [await alone(context), await alone(context)];
+    const source = await alone(context);
+    const target = await alone(context);
     await source.lockd.release(await source.stage("a", newId()));
     const backup = Buffer.from(await (await fetch(`${source.url}/v1/x/backup`)).arrayBuffer());
     expect((await call(`${target.url}/v1/x/restore`, { body: backup })).status).toBe(200);
@@ -215,7 +217,8 @@ describe("joining", () => {
 
   test("needs a TC client bundle, a node id and somebody who serves", async (context) => {
     const sites = await IslandSites.make(context, { count: 2 });
-    const [own, other] = [sites.site(0), sites.site(1)];
+    const own = sites.site(0);
+    const other = sites.site(1);
     const error = await sites
       .start(0, { "tc-join": other.url, "tc-fanout-timeout": "10m" })
       .catch((thrown) => thrown);
@@ -238,7 +241,8 @@ describe("joining", () => {
 
   test("trusts a single certificate, and can demand that it is a server's", async (context) => {
     const sites = await IslandSites.make(context, { count: 2, ownCas: true });
-    const [own, other] = [sites.site(0), sites.site(1)];
+    const own = sites.site(0);
+    const other = sites.site(1);
     const { pem, certificate } = await other.ca.server({ uris: [] });
     writeFileSync(`${other.directory}/server.pem`, pem);
     writeFileSync(trustFileOf(own, other.ca), String(certificate));

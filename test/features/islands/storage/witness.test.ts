@@ -54,7 +54,8 @@ test.for(["", "?shared=true"])(
       context.onTestFinished(() => witness.store.close());
       return witness;
     };
-    const [one, other] = [await open(), await open()];
+    const one = await open();
+    const other = await open();
     const put = {
       kind: "put",
       name: "v",
@@ -70,7 +71,8 @@ test.for(["", "?shared=true"])(
 test("a store with encrypted data is no witness", async (context) => {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-witness-"));
   context.onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-  const [url, bundle] = [`disk://${directory}/store`, `${directory}/server.pem`];
+  const url = `disk://${directory}/store`;
+  const bundle = `${directory}/server.pem`;
   writeFileSync(bundle, (await (await TestCa.make()).server()).pem);
   await (await openStore(url, { accessMode: "multi-process", encryption: { bundle } })).close();
   await expect(openWitness(url, { settings })).rejects.toThrow("name an empty place instead");

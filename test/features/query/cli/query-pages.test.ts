@@ -55,7 +55,8 @@ test("a value that is compared with a time but is none is named", async () => {
 });
 
 test("half a character is printed as it is stored", async () => {
-  const [namespace, key] = ["halves", "a"];
+  const namespace = "halves";
+  const key = "a";
   await save(namespace, key, "\ud83e");
   const rows = new QueryPages(queries, { namespace }, 1, {}).documents();
   const target = { file: undefined, directory: undefined, rows: false };

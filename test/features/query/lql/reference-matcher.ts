@@ -104,7 +104,8 @@ function fraction(text: string): { top: bigint; tens: number } | undefined {
 }
 
 function compareNumbers(a: string, b: string): number | undefined {
-  const [x, y] = [fraction(a), fraction(b)];
+  const x = fraction(a);
+  const y = fraction(b);
   if (x === undefined || y === undefined) return undefined;
   const tens = Math.min(x.tens, y.tens);
   const difference = x.top * 10n ** BigInt(x.tens - tens) - y.top * 10n ** BigInt(y.tens - tens);
@@ -208,6 +209,7 @@ function isSame(value: unknown, text: string, withTimes: boolean): boolean {
   if (value instanceof NumberText) return compareNumbers(value.source, text) === 0;
   if (typeof value !== "string") return false;
   if (value === text) return true;
-  const [a, b] = [timeOf(value), timeOf(text)];
+  const a = timeOf(value);
+  const b = timeOf(text);
   return withTimes && a !== undefined && b !== undefined && sameTime(a, b);
 }

@@ -41,7 +41,8 @@ async function found(index: Pick<EncryptedIndex, "find">, text: string): Promise
 
 /** Starts a batch and returns when it waits, in its transaction, for a large state. */
 async function stalledBatch(index: MemoryIndex, records: NamedObject[], signal: AbortSignal) {
-  const [stalled, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<undefined>()];
+  const stalled = Promise.withResolvers<void>();
+  const resumed = Promise.withResolvers<undefined>();
   const openState: OpenState = () => {
     stalled.resolve();
     return resumed.promise;

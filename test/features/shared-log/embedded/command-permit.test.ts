@@ -22,7 +22,8 @@ function machine(context: TestContext) {
   const store = `disk://${root}/store?shared=1`;
   const clock = new ManualClock();
   async function come(where: { store?: string; root?: string; fails?: boolean } = {}) {
-    const [stop, closed] = [new AbortController(), new AbortController()];
+    const stop = new AbortController();
+    const closed = new AbortController();
     const command = { stop, closed, isIn: false, isCrowded: false, behindMs: 0 };
     const url = parseStoreUrl(where.store ?? store) as LogUrl;
     const queue = await waitQueueOf(url, { LOCKD_CACHE_DIR: where.root ?? root });
@@ -65,7 +66,8 @@ test("a permit ends when the opening fails, the log is idle, or after 3 s", asyn
   await come({ fails: true });
   expect(files()).toEqual([]);
   const [idle] = await crowd(atOnce);
-  const [next, last] = [await come(), await come()];
+  const next = await come();
+  const last = await come();
   Object.assign(idle ?? {}, { behindMs: 1_000 });
   await clock.advance(2_500);
   expect([next, last]).toMatchObject([{ isIn: true, isCrowded: false }, { isIn: false }]);
@@ -93,7 +95,8 @@ test("nobody waits beyond 30 s, after an abort, or for a queue that fails", asyn
   writeFileSync(path.join(root, "file"), "");
   expect(await come({ root: path.join(root, "file") })).toMatchObject({ isIn: true });
   await crowd(12 * atOnce);
-  const [last, aborted] = [await come(), await come()];
+  const last = await come();
+  const aborted = await come();
   aborted.stop.abort();
   await clock.advance(29_500);
   expect([last.isIn, aborted.isIn]).toEqual([false, true]);
@@ -114,7 +117,8 @@ test("a program waits for a permit, says so if that took long, and can close", a
       needsPermit: true,
       onNotice: (text) => notices.push(text),
     });
-  const [leaving, staying] = [program(), program()];
+  const leaving = program();
+  const staying = program();
   const left = leaving.status({ key: "k" }).catch(() => {});
   const status = staying.status({ key: "k" });
   await until(() => files().length === 2 * atOnce + 2);

@@ -25,7 +25,8 @@ const turnLocks = `SELECT FROM pg_locks JOIN pg_database ON oid = database
 async function program({ url }: TestDatabase, bundle?: string) {
   const blobs = (await blobsAt(url, { env: {} })) as PostgresBlobs;
   const { turns } = blobs;
-  const [tail, take] = [turns.tail.bind(turns), turns.take.bind(turns)];
+  const tail = turns.tail.bind(turns);
+  const take = turns.take.bind(turns);
   const beforeTurn = vi.fn<() => Promise<unknown>>();
   turns.tail = async (...args) => ({ ...(await tail(...args)), isTurnTaken: true });
   turns.take = async (range, _times, signal) => {
@@ -43,8 +44,10 @@ async function program({ url }: TestDatabase, bundle?: string) {
 }
 
 test("on an encrypted store, turns lose no update and store no plaintext", async (context) => {
-  const [database, bundle] = [await freshDatabase(context), await serverBundle()];
-  const [one, other] = [await program(database, bundle), await program(database, bundle)];
+  const database = await freshDatabase(context);
+  const bundle = await serverBundle();
+  const one = await program(database, bundle);
+  const other = await program(database, bundle);
   const append = async ({ client }: typeof one): Promise<void> => {
     for (let count = 0; count < 10; count += 1) {
       await client.modify<string>("k", (text = "") => `${text}secret`);
@@ -58,8 +61,10 @@ test("on an encrypted store, turns lose no update and store no plaintext", async
 });
 
 test("on an encrypted store, a dequeue chooses its message within the turn", async (context) => {
-  const [database, bundle] = [await freshDatabase(context), await serverBundle()];
-  const [one, other] = [await program(database, bundle), await program(database, bundle)];
+  const database = await freshDatabase(context);
+  const bundle = await serverBundle();
+  const one = await program(database, bundle);
+  const other = await program(database, bundle);
   await other.client.enqueueMany("jobs", [{ payload: "1" }, { payload: "2" }]);
   one.beforeTurn.mockImplementationOnce(() => other.client.dequeue("jobs", worker));
   expect(await (await one.client.dequeue("jobs", worker))?.payload.text()).toBe("2");
@@ -72,7 +77,8 @@ test.for([
   ["commit", "DEFERRED"],
 ])("a full disk at a turn's %s grants nothing, and others go on", async ([, when], context) => {
   const database = await freshDatabase(context);
-  const [one, other] = [await program(database), await program(database)];
+  const one = await program(database);
+  const other = await program(database);
   await database.query(`CREATE FUNCTION lockd.fail() RETURNS trigger LANGUAGE plpgsql
       AS $$ BEGIN RAISE disk_full; END $$;
     CREATE CONSTRAINT TRIGGER no_room AFTER INSERT ON lockd.store INITIALLY ${when} FOR EACH ROW
@@ -91,7 +97,8 @@ test("a turn whose wait for the standby is cancelled confirms nothing", async (c
   const server = await PostgresServer.start(context);
   context.onTestFinished(() => server.stop());
   const database = await server.database();
-  const [one, other] = [await program(database), await program(database)];
+  const one = await program(database);
+  const other = await program(database);
   await setStandbyNames(database, "away");
   // Commits wait only once the checkpointer has read the setting.
   await database.admin("CHECKPOINT");

@@ -86,7 +86,8 @@ async function kill(member: Member): Promise<void> {
 
 test.concurrent("each call sees every write that was acknowledged before it", async (context) => {
   const { blobs } = new Fleet(context);
-  const [{ lockd: a }, { lockd: b }] = [program(context, blobs), program(context, blobs)];
+  const { lockd: a } = program(context, blobs);
+  const { lockd: b } = program(context, blobs);
   for (let permit = 0; permit < 5; permit += 1) {
     const lease = await a.acquire(acquireRequest);
     expect((await b.status(acquireRequest)).leaseId).toBe(lease.leaseId);
@@ -100,7 +101,8 @@ test.concurrent("a cold acquire makes at most six round trips", async (context) 
   const first = program(context, blobs).lockd;
   for (let key = 0; key < 100; key += 1) await first.acquire({ ...acquireRequest, key: `k${key}` });
   await first.close();
-  let [trips, open] = [0, 0];
+  let trips = 0;
+  let open = 0;
   const counting = new Proxy(blobs, {
     get(target, name) {
       const member: unknown = Reflect.get(target, name);
@@ -133,7 +135,8 @@ test.concurrent("a program that has not read the log for hours opens it anew", a
 
 test.concurrent("a lease and a waiter outlast owners that come, stop and die", async (context) => {
   const fleet = new Fleet(context);
-  const [holder, other] = [program(context, fleet.blobs), program(context, fleet.blobs)];
+  const holder = program(context, fleet.blobs);
+  const other = program(context, fleet.blobs);
   const lease = { ...addressOf(await holder.lockd.acquire(acquireRequest)), ttlSeconds: 1_800 };
   const waiting = other.lockd.acquire({ ...acquireRequest, owner: "w2", blockSeconds: 0 });
   const a = await fleet.start();
@@ -181,7 +184,8 @@ test.concurrent("a program without the key waits for the owner's successor", asy
 });
 
 test.concurrent("without key and server, a program ends with a usage error", async (context) => {
-  const [{ blobs }, clock] = [new Fleet(context), new ManualClock()];
+  const { blobs } = new Fleet(context);
+  const clock = new ManualClock();
   await encrypt(context, blobs);
   const asking = program(context, blobs, { clock }).lockd.status(acquireRequest);
   const error = await hurried(clock, asking).catch((thrown) => thrown);
@@ -190,7 +194,8 @@ test.concurrent("without key and server, a program ends with a usage error", asy
 });
 
 test.concurrent("a waiter leaves a frozen owner when the log shows it gone", async (context) => {
-  const [fleet, clock] = [new Fleet(context), new ManualClock()];
+  const fleet = new Fleet(context);
+  const clock = new ManualClock();
   const frozen = await ScriptedServer.start(() => hang);
   context.onTestFinished(() => frozen.close());
   await claimed(context, fleet.blobs, [frozen.url]);
@@ -214,7 +219,8 @@ test.concurrent("a waiter leaves a frozen owner when the log shows it gone", asy
 test.concurrent("a program that keeps losing to others advises a server, once", async (context) => {
   const { blobs } = new Fleet(context);
   const rival = program(context, blobs).lockd;
-  let [losses, keys] = [0, 0];
+  let losses = 0;
+  let keys = 0;
   const create: Blobs["create"] = async (name, body) => {
     if (name.startsWith("log/") && losses-- > 0)
       await rival.acquire({ ...acquireRequest, key: `r${keys++}` });
@@ -301,7 +307,8 @@ test.concurrent("an owner that lives beyond reach is named", async (context) => 
 
 test.concurrent("a watch that is opened while no server serves waits for one", async (context) => {
   const fleet = new Fleet(context);
-  const [a, b] = [await fleet.start(), await fleet.start()];
+  const a = await fleet.start();
+  const b = await fleet.start();
   await kill(a);
   const passive = await ScriptedServer.start(() =>
     failed(503, "node_passive", { retry_after_seconds: 600 }),
@@ -320,7 +327,9 @@ test.concurrent("a watch that is opened while no server serves waits for one", a
 
 test.concurrent("sessions and streams move to the next server", async (context) => {
   const fleet = new Fleet(context);
-  const [a, b, c] = [await fleet.start(), await fleet.start(), await fleet.start()];
+  const a = await fleet.start();
+  const b = await fleet.start();
+  const c = await fleet.start();
   const client = createClient({ endpoints: [a.url, b.url, c.url], httpTimeoutMs: 60_000 });
   context.onTestFinished(() => client.close());
   const session = await client.acquire({ key: "k", owner: "w1", ttlMs: 1_800_000 });

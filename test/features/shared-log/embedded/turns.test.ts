@@ -96,7 +96,8 @@ class Program {
 async function twoPrograms(): Promise<readonly [Program, Program]> {
   const nowMs = Date.now();
   const memory = new MemoryBlobs(() => nowMs);
-  const [one, other] = [new Program(memory), new Program(memory)];
+  const one = new Program(memory);
+  const other = new Program(memory);
   await one.write();
   await other.write();
   return [one, other];

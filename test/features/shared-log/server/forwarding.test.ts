@@ -61,7 +61,8 @@ test("state and queries pass through a standby", async (context) => {
 
 test("a subscription passes through a standby, and ends with its client", async (context) => {
   const fleet = new Fleet(context);
-  const [owner, standby] = [await fleet.start(), await fleet.start({ ha })];
+  const owner = await fleet.start();
+  const standby = await fleet.start({ ha });
   const consumers = (count: number) =>
     until(async () => (await owner.lockd.queues.stats({ queue: "q" })).waitingConsumers === count);
   const body = JSON.stringify({ queue: "q", owner: "w", page_size: 3, wait_seconds: 600 });
@@ -78,7 +79,8 @@ test("a subscription passes through a standby, and ends with its client", async 
 
 test("a wait ends at the owner when its client leaves or stops sending", async (context) => {
   const fleet = new Fleet(context);
-  const [owner, standby] = [await fleet.start(), await fleet.start({ ha })];
+  const owner = await fleet.start();
+  const standby = await fleet.start({ ha });
   await call(`${standby.url}/v1/acquire`, acquiring("k", { ttl_seconds: 1_800 }));
   const { body } = acquiring("k", { block_seconds: 600 });
   const waiters = (count: number) =>
@@ -151,7 +153,8 @@ async function secured(context: TestContext, given?: TestCa) {
   context.onTestFinished(() => rmSync(directory, { recursive: true }));
   const ca = given ?? (await TestCa.make());
   const server = await ca.server();
-  const [bundle, denylist] = [path.join(directory, "server.pem"), path.join(directory, "denied")];
+  const bundle = path.join(directory, "server.pem");
+  const denylist = path.join(directory, "denied");
   writeFileSync(bundle, server.pem, { mode: 0o600 });
   writeFileSync(denylist, "");
   const fleet = new Fleet(context);
@@ -202,7 +205,8 @@ test("a caller's intermediate CAs are forwarded with it", async (context) => {
 
 test("only servers may name a caller, and only a trusted one", async (context) => {
   const { ca, server, owner, standby, as } = await secured(context);
-  const [outsider, admin] = [await ca.client({ other: "rw" }), await ca.client({ ALL: "rw" })];
+  const outsider = await ca.client({ other: "rw" });
+  const admin = await ca.client({ ALL: "rw" });
   const naming = (named: TestBundle | string) => {
     const caller = typeof named === "string" ? named : named.certificate.raw.toString("base64");
     return { ...acquiring("k"), headers: { "x-lockd-caller": caller } };

@@ -101,7 +101,8 @@ describe("a conversion", () => {
   });
 
   test("that dies after retiring the database is finished by a command", async (context) => {
-    const [directory, crashed] = [ownDirectory(context), ownDirectory(context)];
+    const directory = ownDirectory(context);
+    const crashed = ownDirectory(context);
     await filled(directory);
     const onNotice = (event: string): void => {
       if (event.endsWith("converted")) cpSync(directory, crashed, { recursive: true });

@@ -24,7 +24,8 @@ async function forward(error: Error) {
   };
   const deps = { lockd, place: undefined, clock, logger: { warn() {} } };
   await new Forwarder(deps, table as OutboxTable).forwardAll();
-  const [refused, returned] = [outcome?.refused.length, outcome?.returned.length];
+  const refused = outcome?.refused.length;
+  const returned = outcome?.returned.length;
   return { refused, returned, singleCalls: single.mock.calls.length };
 }
 

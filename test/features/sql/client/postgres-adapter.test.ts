@@ -207,7 +207,8 @@ describe("a pool", () => {
   test("that leads to another database writes and answers nothing", async (context) => {
     const database = await shop(context, {});
     const pool = database.pool({ maxUses: 1 });
-    const [adapter, manager] = [await postgresAdapter(pool), await postgresResourceManager(pool)];
+    const adapter = await postgresAdapter(pool);
+    const manager = await postgresResourceManager(pool);
     expect(manager.name).toBe(adapter.decider);
     await adapter.outcome("kept");
     const copy = new TestDatabase(Number(new URL(database.url).port), `${database.name}_copy`);

@@ -36,7 +36,8 @@ async function copyOf(original: TestDatabase): Promise<TestDatabase> {
 
 /** A store on a manual clock, on which nothing is recovered unless a test asks for it. */
 async function setUp(context: TestContext) {
-  const [shop, billing] = [await freshDatabase(context), await freshDatabase(context)];
+  const shop = await freshDatabase(context);
+  const billing = await freshDatabase(context);
   for (const one of [shop, billing]) {
     await one.query("CREATE TABLE orders (item text)");
     await postgresAdapter(one.pool());
@@ -67,7 +68,11 @@ async function setUp(context: TestContext) {
   }
 
   return {
-    ...{ shop, billing, clock, warnings, order },
+    shop,
+    billing,
+    clock,
+    warnings,
+    order,
     mails: async () => (await client.queueStats("mails")).pendingCandidates,
     /** The program dies right after its `COMMIT`. */
     orphan: (database: TestDatabase, further?: TestDatabase) =>
@@ -177,7 +182,8 @@ test("a promoted standby decides, and still refuses a copy", async (context) => 
   await orphan(shop, billing);
   const standby = await (await sharedPostgres(context)).standby();
   context.onTestFinished(() => standby.stop());
-  const [newShop, newBilling] = [shop.at(standby.port), billing.at(standby.port)];
+  const newShop = shop.at(standby.port);
+  const newBilling = billing.at(standby.port);
   await newShop.admin("SELECT pg_promote()");
   expect((await (await recovery(copy, newBilling)).settle()).settled).toEqual([]);
   expect((await (await recovery(newShop, newBilling)).settle()).unsettled).toEqual([]);

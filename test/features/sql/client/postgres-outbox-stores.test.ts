@@ -40,7 +40,8 @@ const on = (directory: string) => (logger: ClientLogger) =>
 test("a row goes only to its own store, even if another has had the same path", async (context) => {
   const database = await freshDatabase(context);
   const directory = temporaryDirectory(context);
-  const [usual, moved] = [`${directory}/store`, `${directory}/moved`];
+  const usual = `${directory}/store`;
+  const moved = `${directory}/moved`;
   const first = await program(context, database, on(usual));
   await first.commitAndDie((t) => first.shop.enqueue(t, "mails", "first", { namespace: "eu" }));
   await first.lockd.close();
@@ -86,7 +87,8 @@ test("on the manual clock of lockd/testing, settle forwards", async (context) =>
 
 test("rows commit while lockd is down, also if it was down at the start", async (context) => {
   const database = await freshDatabase(context);
-  const [port, otherPort] = [await freePort(), await freePort()];
+  const port = await freePort();
+  const otherPort = await freePort();
   const [dead, living, stranger] = await Promise.all(
     [`127.0.0.1:${port}`, `localhost:${port}`, `127.0.0.1:${otherPort}`].map((address) =>
       program(context, database, at(`http://${address}`)),
@@ -129,7 +131,8 @@ test("a missing right sets aside a program's own rows, and no others", async (co
     const { pem } = await ca.client({ [namespace]: "rw" });
     return await program(context, database, at(url, { namespace, bundlePem: pem }));
   };
-  const [shop, blog] = [await as("shop"), await as("blog")];
+  const shop = await as("shop");
+  const blog = await as("blog");
   await shop.commitAndDie((t) => shop.shop.enqueue(t, "mails", "allowed"));
   await blog.inTransaction((t) =>
     blog.shop.enqueue(t, "mails", "forbidden", { namespace: "shop" }),

@@ -11,7 +11,8 @@ import { freshDatabase, postgresPassword, sharedPostgres } from "../../../suppor
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
 test("waiters for a prepared row leave a connection for its commit", async (context) => {
-  const [first, second] = [await freshDatabase(context), await freshDatabase(context)];
+  const first = await freshDatabase(context);
+  const second = await freshDatabase(context);
   await second.query("CREATE TABLE stock AS SELECT 0 AS sold");
   await using lockd = await openLockd({ store: "mem://" });
   const shop = await lockd.postgres(first.pool({ max: 16 }));

@@ -31,7 +31,8 @@ test("a stock server is no further database, and fsync = off is found", async (c
 test("a standby is refused, also by what was opened on its primary", async (context) => {
   const database = await freshDatabase(context);
   const pool = database.pool({ maxUses: 1 });
-  const [adapter, manager] = [await postgresAdapter(pool), await postgresResourceManager(pool)];
+  const adapter = await postgresAdapter(pool);
+  const manager = await postgresResourceManager(pool);
   const standby = await (await sharedPostgres(context)).standby();
   context.onTestFinished(() => standby.stop());
   pool.options.connectionString = database.at(standby.port).url;
@@ -89,7 +90,8 @@ test("sslmode encrypts and verifies as in psql", async (context) => {
   context.onTestFinished(() => server.stop());
   const database = await server.database();
   const data = String((await database.admin("SHOW data_directory"))[0]?.data_directory);
-  const [ca, stranger] = [await TestCa.make(), await TestCa.make("stranger")];
+  const ca = await TestCa.make();
+  const stranger = await TestCa.make("stranger");
   const { pem } = await ca.server({ hosts: ["db.example"] });
   const [root = "", leaf = "", key = ""] = pem.split(/(?=-----BEGIN)/);
   const [other = ""] = (await stranger.client()).pem.split(/(?=-----BEGIN)/);

@@ -61,7 +61,8 @@ test("only a store in the same pool of a pooler is warned of", async (context) =
   const direct = await freshDatabase(context);
   const pooler = await (await sharedPostgres(context)).pooler(context);
   context.onTestFinished(() => pooler.stop());
-  const [pooled, other] = [direct.at(pooler.port), (await freshDatabase(context)).at(pooler.port)];
+  const pooled = direct.at(pooler.port);
+  const other = (await freshDatabase(context)).at(pooler.port);
   const events: string[] = [];
   const logger = { debug() {}, warn: (event: string) => void events.push(event) };
   const warnings = async (store: string, source: object, further?: pg.Pool) => {
@@ -94,7 +95,8 @@ test("of a cycle of waits, only the transaction with the highest id yields", () 
 });
 
 async function twoDatabases(context: TestContext) {
-  const [first, second] = [await freshDatabase(context), await freshDatabase(context)];
+  const first = await freshDatabase(context);
+  const second = await freshDatabase(context);
   for (const one of [first, second]) await one.query("CREATE TABLE stock AS SELECT 0 AS sold");
   const lockd = await openLockd({ store: "mem://" });
   context.onTestFinished(() => lockd.close());

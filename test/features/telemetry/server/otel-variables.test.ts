@@ -125,7 +125,8 @@ test("spans carry the headers and the resource, and no secret is logged", async 
   expect(log()).not.toContain("s3cret");
 });
 
-const [low, high] = [`${"0".repeat(31)}1`, `f${"0".repeat(31)}`];
+const low = `${"0".repeat(31)}1`;
+const high = `f${"0".repeat(31)}`;
 
 test.for([
   ["parentbased_always_off", [high]],
@@ -199,7 +200,8 @@ test.for(protocols)("%s with a private CA, a client key and gzip", async (PROTOC
     const { certificate, key } = await authority.leaf({ usages: [usage], hosts: ["localhost"] });
     return { cert: `${certificate}`, key: `${key.export({ type: "pkcs8", format: "pem" })}` };
   };
-  const [ca, client] = [`${authority.issued.certificate}`, await issue("clientAuth")];
+  const ca = `${authority.issued.certificate}`;
+  const client = await issue("clientAuth");
   const tls = { ...(await issue("serverAuth")), ca, requestCert: true };
   const { url, received } = await startRawCollector(PROTOCOL, context, { tls });
   const log = await served(context, {

@@ -16,7 +16,8 @@ test.each([false, true])(
     new Gauge({ ...common, name: "empty" });
     // How a cluster would combine a metric does not matter here.
     new Gauge({ ...common, name: "own", aggregator: "omit" }).set({ n: 1 }, 2);
-    let [rendered, longest] = [0, 0];
+    let rendered = 0;
+    let longest = 0;
     // Rendering this label takes time.
     const label = (at: number): string =>
       Object.assign(new String(at), {

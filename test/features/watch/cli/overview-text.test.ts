@@ -34,7 +34,12 @@ const overview: Overview = {
   cursor: "x",
   queues: [
     {
-      ...{ namespace: "default", queue: "mail", ready: 5, delayed: 0, inFlight: 12, dead: 1 },
+      namespace: "default",
+      queue: "mail",
+      ready: 5,
+      delayed: 0,
+      inFlight: 12,
+      dead: 1,
       oldestAgeSeconds: 61,
     },
   ],
@@ -47,7 +52,11 @@ const overview: Overview = {
         { namespace: "default", key: "a", backendHash: "", applied: true },
         { namespace: "default", key: "b", backendHash: "", applied: false },
       ],
-      ...{ createdAtUnix: 1, updatedAtUnix: 1, expiresAtUnix: 2, tcTerm: 0, inDoubt: true },
+      createdAtUnix: 1,
+      updatedAtUnix: 1,
+      expiresAtUnix: 2,
+      tcTerm: 0,
+      inDoubt: true,
     },
   ],
   moreTransactions: false,
@@ -140,7 +149,10 @@ test("an event is one line", () => {
     changeLine({
       ...at,
       namespace: "default",
-      ...{ kind: "queue_settled", queue: "mail", messageId: "m1", outcome: "ack" },
+      kind: "queue_settled",
+      queue: "mail",
+      messageId: "m1",
+      outcome: "ack",
     }),
   ).toBe("12:03:04.123Z  settled    default/mail/m1  ack");
 });

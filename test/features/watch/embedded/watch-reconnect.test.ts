@@ -54,7 +54,8 @@ async function readUntil(
 test("commits between two streams are reported by the second", async () => {
   const directory = await mkdtemp(path.join(tmpdir(), "lockd-reconnect-"));
   const store = `disk://${directory}`;
-  const [watcher, beside] = [new LocalLockd({ store }), new LocalLockd({ store })];
+  const watcher = new LocalLockd({ store });
+  const beside = new LocalLockd({ store });
   const seen = { notices: new Map<string, number>(), last: undefined as string | undefined };
   try {
     await commit(beside, "jobs/a");

@@ -38,7 +38,8 @@ test.each([
       const mix = { isDatabase: store === "a database", writers, holders: [] };
       return runFairnessSeed(1, { mix, durationMs: 1_500 * roundTripMs });
     };
-    const [old, now] = [await run(true), await run(false)];
+    const old = await run(true);
+    const now = await run(false);
     expect(now.violations).toEqual([]);
     expect(now.writesPerSecond / old.writesPerSecond).toBeGreaterThan(0.88);
     expect(now.requestsPerWrite / old.requestsPerWrite).toBeLessThan(1.15);

@@ -96,7 +96,8 @@ class FairnessSimulation implements Stage {
     const stores = new Map(await this.#finished(Promise.all(opening)));
     const storeOf = (member: Member) => stores.get(member) ?? assert.fail("it was opened");
     for (const member of members) member.requests = 0;
-    const [fromMs, fromEvents] = [scheduler.now, scheduler.ran];
+    const fromMs = scheduler.now;
+    const fromEvents = scheduler.ran;
     for (const { member, plan } of this.#writers) {
       this.#stopLater(member, plan);
       void member.keepWriting(storeOf(member), plan.thinkMs);

@@ -11,7 +11,8 @@ import {
 } from "../../../../../src/features/diagnostics/cli/doctor/version-findings.ts";
 
 const own = "1.0.0";
-const [owner, standby] = [{ active: true }, { active: false }];
+const owner = { active: true };
+const standby = { active: false };
 const same = { version: own };
 const first = { version: "0.1.0" };
 const ambiguous = "0.3.0 or earlier (all of which report 0.1.0)";

@@ -33,7 +33,8 @@ test("naming one that was never seen is not a usage error", async () => {
 });
 
 test("a list calls it by its name", () => {
-  const [eu, us] = ["a".repeat(64), "b".repeat(64)];
+  const eu = "a".repeat(64);
+  const us = "b".repeat(64);
   const names = new IslandNames(
     [{ name: "us", flag: "island", endpoints: undefined, backendHash: us, hasBundle: false }],
     [{ backendHash: us, endpoints: [] }],

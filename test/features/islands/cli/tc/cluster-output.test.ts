@@ -9,7 +9,8 @@ import {
   warnOfOneVoter,
 } from "../../../../../src/features/islands/cli/tc/cluster-output.ts";
 
-const [eu, us] = ["ab12cd".padEnd(64, "0"), "ab12ef".padEnd(64, "1")];
+const eu = "ab12cd".padEnd(64, "0");
+const us = "ab12ef".padEnd(64, "1");
 const urls = { [eu]: "https://eu:9341", [us]: "https://us:9341" };
 const witness = "aws://bucket/w";
 const seen = { role: "voter", reachable: true, seenAtMs: 1_000, epoch: 2 } as const;
@@ -25,8 +26,14 @@ const voters = [{ backendHash: eu }, { backendHash: us }, { store: witness }].ma
 const config = { clusterId: "c", epoch: 2, islands: [eu, us], voters, previous: [] };
 
 const healthy: IslandsStatus = {
-  ...{ backendHash: eu, selfEndpoint: "https://eu:9341", config, joinsFrom: 0, votesFrom: 0 },
-  ...{ leaderEndpoint: "https://eu:9341", term: 3, leaderExpiresAtMs: 9_000 },
+  backendHash: eu,
+  selfEndpoint: "https://eu:9341",
+  config,
+  joinsFrom: 0,
+  votesFrom: 0,
+  leaderEndpoint: "https://eu:9341",
+  term: 3,
+  leaderExpiresAtMs: 9_000,
   members: Object.values(urls),
   islands: [island(eu), island(us)],
   witnesses: [{ store: witness, ...seen }],

@@ -44,7 +44,8 @@ describe("without faults", () => {
   test("a commit is one vote and one fan-out, and leaves the witness alone", async () => {
     const { fixture, leader, txnId } = await stagedOnTwo();
     await fixture.clock.advance(500);
-    const [calls, witnessed] = [fixture.calls.length, fixture.witness.objects.size];
+    const calls = fixture.calls.length;
+    const witnessed = fixture.witness.objects.size;
     await fixture.engine(leader).transactions.decide({ txnId, state: "commit" });
     expect(fixture.calls.slice(calls).map(({ name }) => name)).toEqual(["tc.vote", "txn.commit"]);
     expect(fixture.witness.objects.size).toBe(witnessed);
@@ -297,7 +298,8 @@ describe("leases and messages", () => {
     "an %s decides for a message sent on another island",
     async (verb) => {
       const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true });
-      const [from, to] = [fixture.engine("b1").queues, fixture.engine("a1").queues];
+      const from = fixture.engine("b1").queues;
+      const to = fixture.engine("a1").queues;
       const txnId = fixture.txnId();
       await from.enqueue({ queue: "in" }, Buffer.from("order"));
       const request = { queue: "in", owner: "test", txnId, txnBound: true, withState: true };
@@ -319,7 +321,8 @@ describe("leases and messages", () => {
       });
       const { leader, other } = await roles(fixture);
       const [sender, holder] = who === "leader" ? [leader, other] : [other, leader];
-      const [txnId, abandoned] = [fixture.txnId(), fixture.txnId()];
+      const txnId = fixture.txnId();
+      const abandoned = fixture.txnId();
       const { queues, transactions } = fixture.engine(sender);
       await stage(fixture, holder, txnId, { ttlSeconds: 40 });
       for (const id of [txnId, abandoned])

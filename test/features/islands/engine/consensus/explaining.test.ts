@@ -166,7 +166,10 @@ describe("explain claims only what it knows", () => {
     const own = await transactions.explain({ ...found, clusterId: status.config?.clusterId });
     const silent = { backendHash: hashOf(leader), failure: "connection reset" };
     const { story } = explainDistributed({
-      ...{ txnId: found.txnId, status, voters: [], nowMs: found.expiresAtUnix * 1000 },
+      txnId: found.txnId,
+      status,
+      voters: [],
+      nowMs: found.expiresAtUnix * 1000,
       islands: [{ backendHash: hashOf(other), found: own }, silent],
     });
     expect(story.at(-1)).toContain("`lockd txn replay` tries that now");
@@ -222,7 +225,10 @@ describe("explain claims only what it knows", () => {
         : one,
     );
     const { story } = explainDistributed({
-      ...{ txnId, status: { ...before, islands: moved }, voters: [], nowMs: 0 },
+      txnId,
+      status: { ...before, islands: moved },
+      voters: [],
+      nowMs: 0,
       islands: [{ backendHash: hashOf(leader), found }, { backendHash: hashOf(other) }],
     });
     expect(story.join("\n")).toContain("does not respond: island island-new has taken its address");

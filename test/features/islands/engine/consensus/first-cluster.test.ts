@@ -142,7 +142,8 @@ describe("an empty store and a cluster that its list does not name", () => {
     expect(await configOf(fixture, "e1")).toBeUndefined();
     await fixture.run(fixture.start("a1"));
     await fixture.clock.advance(30_000);
-    const [first, second] = [await configOf(fixture, "a1"), await configOf(fixture, "e1")];
+    const first = await configOf(fixture, "a1");
+    const second = await configOf(fixture, "e1");
     expect(second?.clusterId).toBeDefined();
     expect(second?.clusterId).toBe(first?.clusterId);
   });

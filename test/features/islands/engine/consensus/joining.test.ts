@@ -134,7 +134,8 @@ describe("rights", () => {
 describe("an id that a server has minted", () => {
   test.each(["a lease", "a delivery"])("for %s is refused on every other island", async (kind) => {
     const { fixture, servers } = await threeIslands();
-    const [home, away] = [fixture.engine(servers.first), fixture.engine(servers.second)];
+    const home = fixture.engine(servers.first);
+    const away = fixture.engine(servers.second);
     const queue = { queue: "q", owner, waitSeconds: -1 };
     for (const engine of [home, away]) await fixture.run(engine.queues.enqueue(queue, body));
     const txnId =

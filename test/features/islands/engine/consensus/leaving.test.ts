@@ -31,7 +31,9 @@ const someRounds = (fixture: Islands) => fixture.clock.advance(6_000);
 async function expectApart(fixture: Islands, server: string, others: readonly string[]) {
   await someRounds(fixture);
   expect(await statusOf(fixture, server)).toMatchObject({
-    ...{ left: "island", members: [endpointOf(server)], leaderEndpoint: endpointOf(server) },
+    left: "island",
+    members: [endpointOf(server)],
+    leaderEndpoint: endpointOf(server),
     config: { islands: [hashOf(server)] },
   });
   for (const other of others) {
@@ -78,7 +80,8 @@ describe("an island that runs", () => {
 
   test("finishes its transactions first, and begins no others", async () => {
     const fixture = await Islands.bootstrapped({ servers: three });
-    const [staged, leased] = [fixture.txnId(), fixture.txnId()];
+    const staged = fixture.txnId();
+    const leased = fixture.txnId();
     await stage(fixture, "c1", staged);
     const lease = await fixture.engine("c1").acquire({ key: "leased", owner: "x", txnId: leased });
     await expect(depart(fixture, "a1", "c1")).rejects.toThrow(`transaction ${staged}, ${leased}`);
@@ -155,7 +158,8 @@ describe("an island that runs", () => {
 describe("an island that is down", () => {
   async function removedWhileDown(options: Partial<IslandsOptions> = {}) {
     const fixture = await Islands.bootstrapped({ servers: three, ...options });
-    const [committed, open] = [fixture.txnId(), fixture.txnId()];
+    const committed = fixture.txnId();
+    const open = fixture.txnId();
     await stage(fixture, "a1", committed, { ttlSeconds: 20 });
     await stage(fixture, "a1", open, { key: "open", ttlSeconds: 20 });
     const lease = await stage(fixture, "b1", committed);
@@ -272,7 +276,8 @@ describe("revocation", () => {
     // A server blocks an address that keeps presenting a revoked certificate.
     expect(fixture.calls.slice(sent).filter(({ from }) => from === "a1")).toEqual([]);
     serial = "new";
-    const [a, b] = [{ endpoint: endpointOf("a1"), name: "a" }, { endpoint: endpointOf("b1") }];
+    const a = { endpoint: endpointOf("a1"), name: "a" };
+    const b = { endpoint: endpointOf("b1") };
     await fixture.list("b1").change((list) => withServer(list, a));
     await fixture.list("a1").change(() => ({ servers: [a, b], revoked: [], invited: true }));
     await fixture.run(fixture.start("a1"));

@@ -20,7 +20,9 @@ import { ScriptedStore } from "../../../../support/scripted-store.ts";
 import { countingRandom } from "../../../../support/test-engine.ts";
 
 const voter = (name: string): Voter => ({ storeId: name, backendHash: name });
-const [a, b, c] = [voter("a"), voter("b"), voter("c")];
+const a = voter("a");
+const b = voter("b");
+const c = voter("c");
 const first = bootstrapConfig([a, b, c]);
 
 function voting({ storeId, backendHash }: Voter) {

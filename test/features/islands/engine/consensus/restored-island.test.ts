@@ -46,7 +46,8 @@ async function listedIn(backup: Buffer): Promise<readonly string[] | undefined> 
 describe("a backup with an undecided transaction", () => {
   test("names it, and so does the restore; local and decided ones are not named", async () => {
     const { fixture, other, txnId } = await cluster();
-    const [local, decided] = [fixture.txnId(), fixture.txnId()];
+    const local = fixture.txnId();
+    const decided = fixture.txnId();
     const engine = fixture.engine(other);
     const lease = await engine.acquire({ key: "own", owner: "x", txnId: local, txnLocal: true });
     await engine.update(lease, Buffer.from("{}"));

@@ -38,7 +38,10 @@ async function cluster({ voters = ["a1", "b1", "c1"] } = {}) {
     return fixture.engine(server).islands.vote({ ...request, next: proposal });
   };
   return {
-    ...{ fixture, config, name, operator },
+    fixture,
+    config,
+    name,
+    operator,
     promise: (server: string) => send(server, { ballot: ballotOf(1) }),
     accept: (server: string) => send(server, { ballot: ballotOf(1), state: next }),
     epoch: async () => (await standingOf("a1")).config?.epoch,
@@ -134,7 +137,8 @@ describe("a change that a majority has accepted, and whose voters do not respond
     await Promise.all(["a1", "b1"].map(accept));
     await fixture.clock.advance(15_000);
     expect(JSON.stringify(fixture.logs)).toContain("run `lockd tc recover`");
-    const [decided, open] = [fixture.txnId(), fixture.txnId()];
+    const decided = fixture.txnId();
+    const open = fixture.txnId();
     await stage(fixture, "c1", open);
     expect(await decide(fixture, "a1", decided, "commit")).toBe("commit");
 

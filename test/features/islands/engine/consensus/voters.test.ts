@@ -165,7 +165,8 @@ describe("an island that was alone", () => {
 
   test("keeps what it has decided, and brings along what it has not", async () => {
     const fixture = await apart();
-    const [decided, open] = [fixture.txnId(), fixture.txnId()];
+    const decided = fixture.txnId();
+    const open = fixture.txnId();
     await stage(fixture, "b1", decided, { key: "decided" });
     await stage(fixture, "b1", open);
     expect(await decide(fixture, "b1", decided, "commit")).toBe("commit");
@@ -224,7 +225,8 @@ describe("old transactions", () => {
 
   test("are refused, then forgotten, and their votes deleted", async () => {
     const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true, ...brief });
-    const [txnId, unused] = [fixture.txnId(), fixture.txnId()];
+    const txnId = fixture.txnId();
+    const unused = fixture.txnId();
     expect(await decide(fixture, "b1", txnId, "commit")).toBe("commit");
     const held = await fixture.engine("b1").acquire({ key: "k", owner: "test", txnId: unused });
     await fixture.clock.advance(140_000);
@@ -265,7 +267,8 @@ describe("old transactions", () => {
 
 test("after a lost majority, what was accepted counts and the rest is asked for", async () => {
   const fixture = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
-  const [accepted, unknown] = [fixture.txnId(), fixture.txnId()];
+  const accepted = fixture.txnId();
+  const unknown = fixture.txnId();
   await stage(fixture, "c1", accepted, { key: "accepted" });
   await stage(fixture, "c1", unknown);
   const { islands } = fixture.engine("c1");

@@ -165,7 +165,8 @@ describe("while the leader is lost", () => {
     const team = callWith({ team: "rw" });
     const take = (key: string) =>
       fixture.engine(two).acquire({ namespace: "team", key, owner: "test", txnId }, team);
-    const [early, late] = [await take("early"), await take("late")];
+    const early = await take("early");
+    const late = await take("late");
     fixture.abort(leader);
     await fixture.run(fixture.engine(two).update(early, Buffer.from("{}"), team));
     await stage(fixture, one, txnId);
@@ -182,7 +183,8 @@ describe("while the leader is lost", () => {
 
   test.each(["ack", "nack"] as const)("an %s decides for another island", async (verb) => {
     const { fixture, leader, one, two, txnId } = await cluster();
-    const [from, to] = [fixture.engine(one).queues, fixture.engine(two).queues];
+    const from = fixture.engine(one).queues;
+    const to = fixture.engine(two).queues;
     fixture.abort(leader);
     await from.enqueue({ queue: "in" }, Buffer.from("order"));
     const request = { queue: "in", owner: "test", txnId, txnBound: true, withState: true };

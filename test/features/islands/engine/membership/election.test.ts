@@ -23,11 +23,9 @@ test("a lone server leads before it serves, and in a higher term after each rest
 
 test("a leader keeps leading for as long as nothing fails", async () => {
   const fixture = await Islands.bootstrapped({ servers: ["a1", "a2", "b1"] });
-  const [leader, logs, writes] = [
-    fixture.leader(),
-    fixture.logs.length,
-    fixture.store("b1").applies,
-  ];
+  const leader = fixture.leader();
+  const logs = fixture.logs.length;
+  const writes = fixture.store("b1").applies;
   for (let ms = 0; ms < 20_000; ms += 250) {
     await fixture.clock.advance(250);
     expect(fixture.leader()).toBe(leader);
@@ -129,7 +127,8 @@ test("nobody leads without its own grant, or in a term that it could not store",
 
 test("a restart of the leader or of its only peer needs no election", async () => {
   const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
-  const [leader, term] = [await fixture.elected(), termOf(fixture, "a1")];
+  const leader = await fixture.elected();
+  const term = termOf(fixture, "a1");
   for (const name of fixture.running) {
     fixture.abort(name);
     await fixture.run(fixture.start(name));
@@ -144,7 +143,8 @@ test.each([3_600_000, -3_600_000])("a clock that is off by %i ms delays nothing"
     servers: three,
     skewMs: (name) => (name === "c1" ? ms : 0),
   });
-  const [leader, term] = [await fixture.elected(), termOf(fixture, "a1")];
+  const leader = await fixture.elected();
+  const term = termOf(fixture, "a1");
   fixture.abort("c1");
   await fixture.run(fixture.start("c1"));
   await fixture.elected(three, 1_000);
@@ -230,7 +230,8 @@ test("terms go on after all have restarted, also without the last leader", async
     await fixture.run(fixture.node(leader).leave({}, asServer(leader)));
     await fixture.node(leader).announce({ selfEndpoint: endpointOf(leader) }, asServer(leader));
   }
-  const [leader, term] = [await fixture.elected(), termOf(fixture, "a1")];
+  const leader = await fixture.elected();
+  const term = termOf(fixture, "a1");
   await fixture.clock.advance(0);
   for (const name of three) fixture.abort(name);
   await fixture.run(
@@ -258,8 +259,14 @@ test("requests for the lease are checked, and a refusal names the leader", async
     node.releaseLead({ leaderId: "x" }),
   ];
   expect(await Promise.all(calls.map((call) => call.catch(({ code }) => code)))).toEqual([
-    ...["missing_candidate_id", "missing_candidate_endpoint", "invalid_endpoint", "invalid_term"],
-    ...["invalid_term", "invalid_ttl", "missing_leader_id", "invalid_term"],
+    "missing_candidate_id",
+    "missing_candidate_endpoint",
+    "invalid_endpoint",
+    "invalid_term",
+    "invalid_term",
+    "invalid_ttl",
+    "missing_leader_id",
+    "invalid_term",
   ]);
   await expect(node.acquireLead(good)).rejects.toMatchObject({
     code: "tc_lease_active",

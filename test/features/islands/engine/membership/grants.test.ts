@@ -10,7 +10,9 @@ function played(story: string): string {
   let verdict: table.Verdict = { next: table.noGrant(1) };
   for (const step of story.split(", ")) {
     const [verb, id = "", term, at = "@0", ttl = "10"] = step.split(" ");
-    const [nowMs, ttlMs, grant] = [Number(at.slice(1)), Number(ttl), verdict.next];
+    const nowMs = Number(at.slice(1));
+    const ttlMs = Number(ttl);
+    const grant = verdict.next;
     const claim = {
       id,
       endpoint: `http://${id}`,

@@ -196,8 +196,10 @@ test("an identity has one endpoint, and comes from the certificate alone", async
     node.leave({}, { caller: { identity: "CN=client", require: () => {} } }),
   ];
   expect(await Promise.all(calls.map((call) => call.catch(({ code }) => code)))).toEqual([
-    ...["missing_self_endpoint", "invalid_self_endpoint"],
-    ...["tc_cluster_identity_missing", "tc_cluster_identity_missing"],
+    "missing_self_endpoint",
+    "invalid_self_endpoint",
+    "tc_cluster_identity_missing",
+    "tc_cluster_identity_missing",
   ]);
 });
 

@@ -26,7 +26,8 @@ test("a change reaches all members, and repeating it changes nothing", async () 
   });
   expect(having(fixture)).toEqual(fixture.running);
   await fixture.clock.advance(1_000);
-  const [list, writes] = [await fixture.node("a1").registry(), fixture.store("a1").applies];
+  const list = await fixture.node("a1").registry();
+  const writes = fixture.store("a1").applies;
   expect(list.backends.map(({ backendHash }) => backendHash)).toEqual([
     "island-a",
     "island-b",
@@ -153,6 +154,9 @@ test("a registration needs a hash and an endpoint", async () => {
   ];
   const calls = wrong.map((one) => node.register({ ...pair, ...one }).catch(({ code }) => code));
   expect(await Promise.all(calls)).toEqual([
-    ...["missing_backend_hash", "invalid_backend_hash", "missing_endpoint", "invalid_endpoint"],
+    "missing_backend_hash",
+    "invalid_backend_hash",
+    "missing_endpoint",
+    "invalid_endpoint",
   ]);
 });

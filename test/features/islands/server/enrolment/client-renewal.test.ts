@@ -22,7 +22,8 @@ test("commands that share a bundle renew it through an island without the CA", a
   // A command finds the issuer among the members, and a server listens before it knows them.
   await until(async () => expect((await lockd.islands.status({})).members).toContain(eu.self));
   const rights = { claims: claimsFrom([["default", "r"]]), isCoordinator: true };
-  const [young, file] = [await enrol("young", 240), await enrol("worker", 250, rights)];
+  const young = await enrol("young", 240);
+  const file = await enrol("worker", 250, rights);
   chmodSync(file, 0o640);
   const before = readClient(file).leaf;
   await until(async () => (await operator(us).clients?.({}))?.clients.length === 2);
@@ -81,7 +82,8 @@ test("a program that makes no more calls renews when that is due", async (contex
 
 test("of the enrolments of a name only the newest renews, also those of 0.3.0", async (context) => {
   const { eu, us, first, enrol, command, operator } = await twoIslands(context);
-  const [old, newest] = [await enrol("dev", 340), await enrol("dev", 345)];
+  const old = await enrol("dev", 340);
+  const newest = await enrol("dev", 345);
   const unlisted = await enrol("dev", 340);
   await first.stop();
   const lines = [old, newest].map((file) => `\n${serialIn(file)} dev`);
@@ -112,7 +114,8 @@ test("a certificate that has expired on an open connection does not renew", asyn
 
 test("while the issuer is away a command warns, and only one in an hour asks", async (context) => {
   const { eu, us, first, enrol, command } = await twoIslands(context);
-  const [file, early] = [await enrol("worker", 340), await enrol("early", 250)];
+  const file = await enrol("worker", 340);
+  const early = await enrol("early", 250);
   await first.stop();
   await us.serve();
   const warned = [expect.stringMatching(/expires at .* not renewed .*no ca\.pem.*lockd connect/)];
@@ -126,7 +129,8 @@ test("while the issuer is away a command warns, and only one in an hour asks", a
 
 test("what cannot be renewed is reported once by client and server", async (context) => {
   const { eu, first, enrol, command } = await twoIslands(context);
-  const [readOnly, inMemory] = [await enrol("read-only", 340), await enrol("in-memory", 340)];
+  const readOnly = await enrol("read-only", 340);
+  const inMemory = await enrol("in-memory", 340);
   chmodSync(readOnly, 0o400);
   expect(await command(readOnly, eu)).toEqual([expect.stringContaining("cannot replace")]);
   await command(readOnly, eu);
@@ -170,7 +174,8 @@ test("a client warns when its CA expires, which no renewal helps", async (contex
 
 test("the metric counts clients that stay away or come back with an old copy", async (context) => {
   const { eu, first, enrol, command, operator } = await twoIslands(context);
-  const [away, file] = [await enrol("away", 340), await enrol("job", 340)];
+  const away = await enrol("away", 340);
+  const file = await enrol("job", 340);
   const count = async (): Promise<number | undefined> => {
     const { clients = [], serials } = (await operator(eu).clients?.({})) ?? {};
     first.expiring?.check(clients, new Set(serials), eu.clock.wallMs());

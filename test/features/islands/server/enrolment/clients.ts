@@ -30,7 +30,8 @@ export class PatientClock extends SkippingClock {
 
 /** Extends the limits that follow no clock of the test: of a renewal, and of a call to a peer. */
 function extendCallLimits(context: TestContext): void {
-  const [timeout, { call }] = [AbortSignal.timeout.bind(AbortSignal), HttpPeers.prototype];
+  const timeout = AbortSignal.timeout.bind(AbortSignal);
+  const { call } = HttpPeers.prototype;
   const renewals = vi.spyOn(AbortSignal, "timeout");
   renewals.mockImplementation((ms) => timeout(patience * ms));
   const calls = vi.spyOn(HttpPeers.prototype, "call");
@@ -55,7 +56,8 @@ async function patientIsland(context: TestContext, name: string): Promise<Machin
 /** The island eu has the CA. Only its server runs. */
 export async function twoIslands(context: TestContext) {
   extendCallLimits(context);
-  const [eu, us] = [await patientIsland(context, "eu"), await patientIsland(context, "us")];
+  const eu = await patientIsland(context, "eu");
+  const us = await patientIsland(context, "us");
   await eu.init(Date.now() - 350 * dayMs);
   const first = await eu.serve();
   await us.join(await eu.invite("island", "us"));
@@ -66,11 +68,15 @@ export async function twoIslands(context: TestContext) {
     return lockd;
   };
   return {
-    ...{ eu, us, first, open },
+    eu,
+    us,
+    first,
+    open,
     operator: (island: Machine) => open(island.at("server.pem"), island).revocations,
     /** Returns the bundle's file. It is issued in the past, as OpenSSL reads the real clock. */
     async enrol(name: string, daysAgo = 0, more: Partial<InvitationOptions> = {}) {
-      const [client, token] = [await machine(context, name), await eu.invite("client", name, more)];
+      const client = await machine(context, name);
+      const token = await eu.invite("client", name, more);
       eu.clock.aheadMs = -daysAgo * dayMs;
       await client.connect(token);
       eu.clock.aheadMs = 0;

@@ -58,7 +58,8 @@ test("an island gets certificates, is listed first, and shares no secret", async
 });
 
 test("a client of a bootstrapped server gets the invitation's rights", async (context) => {
-  const [host, pc] = [await machine(context, "host"), await machine(context, "pc")];
+  const host = await machine(context, "host");
+  const pc = await machine(context, "pc");
   const bundles = { ca: host.at("ca.pem"), server: host.at("server.pem") };
   const clients = { client: host.at("client.pem"), tcClient: host.at("tc-client.pem") };
   const files = { ...bundles, ...clients, denylist: host.at("deny"), config: host.at("config") };
@@ -90,7 +91,8 @@ test("a client of a bootstrapped server gets the invitation's rights", async (co
 
 test("of two machines that race with one token, one gets in", async (context) => {
   const { eu, us } = await invitingIsland(context);
-  const [token, other] = [await eu.invite("island", "us"), await machine(context, "us")];
+  const token = await eu.invite("island", "us");
+  const other = await machine(context, "us");
   const joins = [us, other].map((one) => one.join(token).then(Boolean, ({ code }) => code));
   const results = await Promise.all(joins);
   expect([...results].sort()).toEqual(["invitation_used", true]);
@@ -137,7 +139,8 @@ test("a newcomer sends nothing except to a server of its CA", async (context) =>
   await stranger.init();
   const token = await eu.invite("island", "us");
   // This certificate names the right CA as its issuer, but another key has signed it.
-  const [ca, key] = [{ ...readCa(eu.at("ca.pem")), key: newKey() }, newKey()];
+  const ca = { ...readCa(eu.at("ca.pem")), key: newKey() };
+  const key = newKey();
   const holder = { role: "server", name: "eu", hosts: [] } as const;
   const { certificate } = await issueEnrolled(
     ca,
@@ -166,7 +169,8 @@ test("a newcomer sends nothing except to a server of its CA", async (context) =>
 });
 
 test("a newcomer refuses an island's name that is a path", async (context) => {
-  const [eu, pc] = [await machine(context, "eu"), await machine(context, "pc")];
+  const eu = await machine(context, "eu");
+  const pc = await machine(context, "pc");
   await eu.init();
   const ca = String(readCa(eu.at("ca.pem")).certificate);
   const body = { name: "pc", rights: "", ca, certificate: ca, inviter_name: "x/../../y" };
@@ -186,7 +190,8 @@ test("a refusal leaves the token usable, and a wrong address can be corrected", 
   await expect(eu.join(token, { self: us.self })).rejects.toThrow("belongs to another island");
   await expect(us.join(token, { self: eu.self })).rejects.toThrow("is the address of eu");
   await us.join(token, { self: "https://127.0.0.1:1" });
-  const [first, { storageKeys }] = [serialsOn(us), readServer(us.at("server.pem"))];
+  const first = serialsOn(us);
+  const { storageKeys } = readServer(us.at("server.pem"));
   await us.join(token);
   expect(eu.list().servers.filter(({ name }) => name === "us")).toMatchObject([
     { endpoint: us.self, serials: [...first, ...serialsOn(us)] },
@@ -203,7 +208,8 @@ test("a refusal leaves the token usable, and a wrong address can be corrected", 
 test("a standby gets its island's storage key, and its own node id", async (context) => {
   const { eu, us: standby } = await invitingIsland(context);
   await expect(eu.invite("standby", "ap")).rejects.toThrow("there is no island ap");
-  const [token, owner] = [await eu.invite("standby", "eu"), readServer(eu.at("server.pem"))];
+  const token = await eu.invite("standby", "eu");
+  const owner = readServer(eu.at("server.pem"));
   await expect(standby.join(token)).rejects.toThrow("export-storage-key");
   const wrong = await machine(context, "ap");
   await wrong.init();
@@ -218,7 +224,8 @@ test("a standby gets its island's storage key, and its own node id", async (cont
 
 test("a server that cannot list a newcomer gives it nothing until it can", async (context) => {
   const { eu, us } = await invitingIsland(context);
-  const [token, list] = [await eu.invite("island", "us"), eu.text("islands.json")];
+  const token = await eu.invite("island", "us");
+  const list = eu.text("islands.json");
   rmSync(eu.at("islands.json"));
   mkdirSync(eu.at("islands.json"));
   await expect(us.join(token)).rejects.toMatchObject({ code: "enrolment_refused" });

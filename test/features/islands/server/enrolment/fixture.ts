@@ -62,7 +62,11 @@ export async function machine(context: TestContext, name: string) {
   const text = (file: string): string => readFileSync(at(file), "utf8");
   const clock = new CheckClock();
   return {
-    ...{ directory, self, at, text, clock },
+    directory,
+    self,
+    at,
+    text,
+    clock,
     files: () =>
       readdirSync(directory, { recursive: true, withFileTypes: true })
         .filter((entry) => entry.isFile() && entry.name !== ".lockd.lock")
@@ -72,8 +76,13 @@ export async function machine(context: TestContext, name: string) {
     init: (nowMs = Date.now()) => createFirstIsland({ directory, name, self, nowMs }),
     async serve(settings: Settings = {}) {
       const usual = {
-        ...{ store: "mem://", listen: new URL(self).host, self, "island-name": name },
-        ...{ "tc-allow-default-ca": "true", "tc-require-spiffe": "true", "ha-lease-ttl": "20m" },
+        store: "mem://",
+        listen: new URL(self).host,
+        self,
+        "island-name": name,
+        "tc-allow-default-ca": "true",
+        "tc-require-spiffe": "true",
+        "ha-lease-ttl": "20m",
       };
       const env = { LOCKD_CONFIG_DIR: directory };
       const server = await new Fleet(context, clock).start({ ...usual, ...settings }, { env });
@@ -99,7 +108,8 @@ export async function machine(context: TestContext, name: string) {
 
 /** The island eu, which has the CA, and a second machine. */
 export async function invitingIsland(context: TestContext, settings: Settings = {}) {
-  const [eu, us] = [await machine(context, "eu"), await machine(context, "us")];
+  const eu = await machine(context, "eu");
+  const us = await machine(context, "us");
   await eu.init();
   return { eu, us, server: await eu.serve(settings) };
 }

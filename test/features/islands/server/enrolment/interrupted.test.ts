@@ -66,7 +66,8 @@ test("a second join completes the first, whichever side died", async (context) =
 
 test("a finished enrolment needs neither the server nor a valid token again", async (context) => {
   const { eu, us, server } = await invitingIsland(context);
-  const [island, client] = [await eu.invite("island", "us"), await eu.invite("client", "pc")];
+  const island = await eu.invite("island", "us");
+  const client = await eu.invite("client", "pc");
   const first = [await us.join(island), await us.connect(client)];
   const files = us.files().map(us.text);
   await server.stop();

@@ -29,7 +29,8 @@ import {
 test("it reaches no other route, over any protocol, and as no other caller", async (context) => {
   const { eu } = await invitingIsland(context);
   const tls = await invited(await eu.invite("island", "us"));
-  const [http2, http1] = [eu.http2(tls), new RawConnection(eu.self, tls)];
+  const http2 = eu.http2(tls);
+  const http1 = new RawConnection(eu.self, tls);
   context.onTestFinished(() => void http1.socket.destroy());
   const others = everyRoute
     .map(({ operation: { path, method = "POST" } }) => [method, path] as const)
@@ -73,7 +74,8 @@ test("a server cannot forward it, and a session cannot be resumed", async (conte
 test("a forwarding standby enrols by itself, and forwards nothing for it", async (context) => {
   const eu = await machine(context, "eu");
   await eu.init();
-  const [fleet, launch] = [new Fleet(context), { env: { LOCKD_CONFIG_DIR: eu.directory } }];
+  const fleet = new Fleet(context);
+  const launch = { env: { LOCKD_CONFIG_DIR: eu.directory } };
   const owner = await fleet.start({ ha: "concurrent" }, launch);
   const standby = await fleet.start({ ha: "concurrent", listen: new URL(eu.self).host }, launch);
   const acquire = ["/v1/acquire", { key: "k", owner: "o", block_seconds: -1 }] as const;
@@ -116,14 +118,17 @@ test("while it is open, other certificates are refused as ever", async (context)
 test("a bad request is refused, and the same good one gets the same response", async (context) => {
   const { eu, us } = await invitingIsland(context);
   const token = await eu.invite("island", "us");
-  const [client, good] = [eu.http2(await invited(token)), serverRequest(us.self)];
+  const client = eu.http2(await invited(token));
+  const good = serverRequest(us.self);
   const selves = ["", "http://us", "https://*", "https://0.0.0.0", "https://[::]", "https://us:0"];
   for (const bad of [
     ...[...selves, "https://us/path", "https://me@us", "https://a,b"].map((self) => ({ self })),
     ...["", "zz", good.tc_public_key, publicKeyText(token.key)].map((public_key) => ({
       public_key,
     })),
-    ...[{ tc_public_key: undefined }, { name: "eu" }, { rights: "ALL=rw" }],
+    { tc_public_key: undefined },
+    { name: "eu" },
+    { rights: "ALL=rw" },
   ]) {
     const { json } = await client.ask(enrolPath, { ...good, ...bad });
     expect(json.error, JSON.stringify(bad)).toBe("invalid_body");

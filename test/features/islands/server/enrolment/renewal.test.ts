@@ -24,7 +24,8 @@ const identityOn = (one: Machine) => ({
 });
 
 test("servers renew after two thirds, at whichever island has the CA", async (context) => {
-  const [eu, us] = [await machine(context, "eu"), await machine(context, "us")];
+  const eu = await machine(context, "eu");
+  const us = await machine(context, "us");
   // The certificates are issued in the past, because OpenSSL reads the real clock.
   eu.clock.aheadMs = -250 * dayMs;
   us.clock.aheadMs = -10 * dayMs;
@@ -96,7 +97,8 @@ test("renewed certificates stay listed when the token then moves its server", as
   const { json } = await eu
     .http2(us.presenting("server.pem"))
     .ask(enrolPath, serverRequest(us.self));
-  const [certificate, tcCertificate] = [String(json.certificate), String(json.tc_certificate)];
+  const certificate = String(json.certificate);
+  const tcCertificate = String(json.tc_certificate);
   await us.join(token);
   expect(eu.list().servers.find(({ endpoint }) => endpoint === us.self)?.serials).toEqual(
     expect.arrayContaining(serialsOfIssued({ certificate, tcCertificate })),

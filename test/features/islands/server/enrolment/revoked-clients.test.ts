@@ -10,7 +10,8 @@ import { machine } from "./fixture.ts";
 test("another island cuts the client off before the call returns", async (context) => {
   const { eu, us, enrol, open, operator } = await twoIslands(context);
   await us.serve();
-  const [lost, other] = [await enrol("laptop"), await enrol("desktop")];
+  const lost = await enrol("laptop");
+  const other = await enrol("desktop");
   const connected = open(lost, eu);
   await connected.status({ key: "k" });
   const { unconfirmed } = await operator(us).add({ serials: [serialIn(lost)] });
@@ -80,7 +81,8 @@ test("a backup has the enrolled clients, unless it is of some namespaces", async
 });
 
 test("a standby that enrols a client tells the owner of its store", async (context) => {
-  const [owner, issuer] = [await machine(context, "a"), await machine(context, "b")];
+  const owner = await machine(context, "a");
+  const issuer = await machine(context, "b");
   await issuer.init();
   copyFileSync(issuer.at("server.pem"), owner.at("server.pem"));
   const fleet = new Fleet(context);

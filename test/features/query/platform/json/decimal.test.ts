@@ -8,7 +8,8 @@ import {
 import { fc } from "../../../../support/seeded-fc.ts";
 
 function compare(a: string, b: string): number {
-  const [x, y] = [parsePreciseDecimal(a), parsePreciseDecimal(b)];
+  const x = parsePreciseDecimal(a);
+  const y = parsePreciseDecimal(b);
   if (x === undefined || y === undefined) throw new Error("no number");
   // + 0: a negative zero is a zero.
   return Math.sign(compareDecimals(x, y)) + 0;

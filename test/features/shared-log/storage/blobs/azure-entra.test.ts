@@ -10,7 +10,8 @@ afterEach(() => void vi.useRealTimers());
 
 test("a token is renewed before its end, and used while renewing fails", async () => {
   vi.useFakeTimers({ toFake: ["Date"] });
-  let [asked, isDown] = [0, false];
+  let asked = 0;
+  let isDown = false;
   class DefaultAzureCredential {
     async getToken() {
       asked += 1;

@@ -29,7 +29,8 @@ async function place(context: TestContext) {
     standard_conforming_strings: "off",
     search_path: "nowhere",
   });
-  const [database, schema] = [shared, `s${count++}`];
+  const database = shared;
+  const schema = `s${count++}`;
   const open = async (url = database.url) => {
     const blobs = await blobsAt(`${url}?schema=${schema}`, { env: {} });
     context.onTestFinished(() => blobs.close());
@@ -46,7 +47,8 @@ describeBlobs("PostgreSQL, with odd names", async (context) => {
 
 test("a large body lies in small rows, and any range of it can be read", async (context) => {
   const { database, table, open } = await place(context);
-  const [blobs, mib] = [await open(), 1024 * 1024];
+  const blobs = await open();
+  const mib = 1024 * 1024;
   const body = largeBody(3 * mib + 1);
   await blobs.create("checkpoint/1", body);
   const sizes = await database.query(`SELECT length(body) FROM ${table} ORDER BY start`);

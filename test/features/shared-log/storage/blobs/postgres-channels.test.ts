@@ -66,7 +66,8 @@ test("one process wakes another, also after its session was ended", async (conte
     context.onTestFinished(() => store.close());
     return store;
   };
-  const [writer, waiter] = [await open(), await open()];
+  const writer = await open();
+  const waiter = await open();
   let wakes = 0;
   waiter.log?.notifications?.subscribe("jobs", () => wakes++, 10);
   await until(() => wakes === 1);

@@ -83,7 +83,8 @@ async function dump(database: TestDatabase): Promise<() => Promise<unknown>> {
 
 test("nothing is promised before the synchronous standby has it", async (context) => {
   const { database } = await replicated(context);
-  const [first, second] = [program(database.url), program(database.url)];
+  const first = program(database.url);
+  const second = program(database.url);
   await first.token();
   await second.token();
   const waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
@@ -131,7 +132,8 @@ test("nothing is promised before the synchronous standby has it", async (context
     second.client.tryAcquire("once", { ...long, ifNotExists: true }).catch(String);
   expect(await expectWaits(again, 1)).toContain("already_exists");
   const url = `${database.bareUrl}?prefix=witness`;
-  const [one, other] = [witnesses(database.env), witnesses(database.env)];
+  const one = witnesses(database.env);
+  const other = witnesses(database.env);
   await one.label(url);
   await expectWaits(() => other.at(url).standing({}), 1);
 });

@@ -38,7 +38,8 @@ describe.for([
     const first = await openLockd(store);
     const client = createClient({ ...patient, transport: first.lockd, failureRetries: -1 });
     const request = { key: "n", owner: "w", ttlMs: 600_000, waitMs: "forever" } as const;
-    let [count, isDone] = [0, false];
+    let count = 0;
+    let isDone = false;
     const counting = (async () => {
       for (; !isDone; count += 1) {
         await client.acquireForUpdate(request, async (lease) => {
@@ -150,7 +151,8 @@ test("two islands write to one witness", async (context) => {
 test("a body above the limit of a bytea passes in little memory", async (context) => {
   const { database } = await ownServer(context);
   const blobs = await open(context, database.url);
-  const [chunk, count] = [largeBody(1024 * 1024).whole, 1025];
+  const chunk = largeBody(1024 * 1024).whole;
+  const count = 1025;
   const before = process.memoryUsage().rss;
   let growth = 0;
   async function* chunks(): AsyncGenerator<Uint8Array> {

@@ -29,7 +29,8 @@ async function writers(context: TestContext, isPooled = false) {
     context.onTestFinished(() => blobs.close());
     return blobs as PostgresBlobs;
   };
-  const [one, other] = [await open(), await open()];
+  const one = await open();
+  const other = await open();
   await until(async () => (await one.create(frame(1), x)).made);
   const locks = (granted: boolean) =>
     database.query(`SELECT FROM pg_locks JOIN pg_database ON oid = database

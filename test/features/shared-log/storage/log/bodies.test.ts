@@ -72,7 +72,8 @@ describe("parts", () => {
 
   test("share their memory, and give it back", async () => {
     const memory = { freeBytes: mebibyte };
-    const [first, second] = [new PartBuffer(memory), new PartBuffer(memory)];
+    const first = new PartBuffer(memory);
+    const second = new PartBuffer(memory);
     await first.add(patterned(mebibyte / 2));
     await second.add(patterned(mebibyte / 4));
     expect(memory.freeBytes).toBe(mebibyte / 4);
@@ -141,7 +142,8 @@ describe("clean-up", () => {
 
   timedTest("waits for its own readers and snapshots, however long they take", async (log) => {
     const store = await withBody(log);
-    const [opened, snapshot] = [await store.getStream("b/1"), await store.snapshot()];
+    const opened = await store.getStream("b/1");
+    const snapshot = await store.snapshot();
     await store.deleteStream("b/1");
     await pass(log, 2 * keepMs, store);
     expect(await whole(opened)).toHaveLength(100);
@@ -177,7 +179,8 @@ describe("clean-up", () => {
   timedTest(
     "stops an uploader that stalled, before it can name parts that are gone",
     async (log) => {
-      const [store, stalled] = [await log.command(), await log.command()];
+      const store = await log.command();
+      const stalled = await log.command();
       await stalled.putStream("b/1", chunksOf(patterned(5)));
       await pass(log, dayMs + 2 * stepMs, store, stalled);
       await expect(put(stalled, "k/a", "names b/1")).rejects.toThrow("took so long");
@@ -188,7 +191,8 @@ describe("clean-up", () => {
   timedTest(
     "keeps the parts of an uploader that names them just before it is too late",
     async (log) => {
-      const [store, late] = [await log.command(), await log.command()];
+      const store = await log.command();
+      const late = await log.command();
       await late.putStream("b/1", chunksOf(patterned(5)));
       // The last step finds the orphan; the frame with its tombstone has not been sent yet.
       await pass(log, dayMs + 1, store, late);

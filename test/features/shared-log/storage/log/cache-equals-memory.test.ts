@@ -121,7 +121,8 @@ test.each(seeds)("seed %i", async (seed) => {
       await file.replace({ position: head.position, size: bytes.length }, blocks);
     }
     if (rng.below(25) === 0) {
-      const [snapshot, expected] = [await file.snapshot(), allOf(memory, "", 50)];
+      const snapshot = await file.snapshot();
+      const expected = allOf(memory, "", 50);
       const later = { name: "k/later", bytes: Buffer.of(1), seq: position.seq + 1 };
       for (const replica of [memory, file])
         replica.applyFrame([later], { ...position, seq: later.seq });

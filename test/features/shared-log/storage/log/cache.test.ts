@@ -84,7 +84,8 @@ test("a command uses the file only for a large store, and only if it is free", a
   expect(directoryOf(small)).toBe("in memory");
   await small.close();
   const { log, copy } = await served({ isLarge: true });
-  const [first, second] = [await log.command(), await log.command()];
+  const first = await log.command();
+  const second = await log.command();
   expect([directoryOf(first), directoryOf(second)]).toEqual([copy, "in memory"]);
   expect(await textOf(second, "k/a")).toBe(secret);
   await Promise.all([first.close(), second.close()]);
@@ -224,7 +225,8 @@ describe("while a checkpoint is loaded", () => {
   test("a crash leaves nothing that passes for a cache", async () => {
     const log = new CachedLog();
     const replica = await replicaIn(log.root);
-    let [file, torn] = ["", Buffer.alloc(0)];
+    let file = "";
+    let torn = Buffer.alloc(0);
     const tear = (): void => {
       file = log.files().find((one) => one.endsWith("lockd.db")) ?? "";
       torn = fs.readFileSync(file);
@@ -361,7 +363,8 @@ describe("a command says once that the store wants a server", () => {
     await put(first, "k/more", "");
     await first.close();
     expect(log.notices).toEqual([]);
-    const [cached, inMemory] = [await log.command(), await log.command()];
+    const cached = await log.command();
+    const inMemory = await log.command();
     expect([cached, inMemory].map((one) => one.log?.cache !== undefined)).toEqual([true, false]);
     await Promise.all([cached.close(), inMemory.close()]);
     expect(log.notices).toEqual(["storage.log.wants_server", "storage.log.wants_server"]);
@@ -369,7 +372,8 @@ describe("a command says once that the store wants a server", () => {
 
   test("when it keeps losing to others", async () => {
     const log = new CachedLog();
-    const [rival, loser] = [await log.elsewhere("multi-process"), await log.command()];
+    const rival = await log.elsewhere("multi-process");
+    const loser = await log.command();
     const create = log.blobs.create.bind(log.blobs);
     let losses = 0;
     log.blobs.create = async (name, body) => {

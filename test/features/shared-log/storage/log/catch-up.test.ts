@@ -48,7 +48,8 @@ test("a quiet process needs about as many requests as a new one", async () => {
 });
 
 test.for([1, 2, 3])("it learns of every change and deletion (seed %i)", async (seed) => {
-  const [log, rng] = [new TimedLog(), new Rng(seed)];
+  const log = new TimedLog();
+  const rng = new Rng(seed);
   const [quiet, busy] = await twoCommands(log);
   await log.run(async () => {
     await scribble(quiet, rng, 60);
@@ -80,7 +81,8 @@ test.for([1, 2, 3])("it learns of every change and deletion (seed %i)", async (s
 });
 
 test("the cache of a large store has the same records, also when it is opened again", async () => {
-  const [log, rng] = [new CachedLog(), new Rng(4)];
+  const log = new CachedLog();
+  const rng = new Rng(4);
   const busy = await log.elsewhere("multi-process");
   const noise = Buffer.from(Array.from({ length: 300_000 }, () => rng.below(256)));
   await put(busy, "large", noise);
@@ -112,7 +114,8 @@ test("a snapshot and a download go on", async () => {
     await busy.putStream("body", ReadableStream.from([Buffer.from("whole")]));
     await put(busy, "k/busy", "before");
     await quiet.log.catchUp();
-    const [snapshot, stream] = [await quiet.snapshot(), await quiet.getStream("body")];
+    const snapshot = await quiet.snapshot();
+    const stream = await quiet.getStream("body");
     await writeMany(busy);
     await quiet.log.catchUp();
     expect(String(await joined(stream?.body))).toBe("whole");

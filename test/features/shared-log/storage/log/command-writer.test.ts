@@ -10,9 +10,11 @@ const create: WriteBatch = [
 test("a batch is not refused on a poll that began before it", async () => {
   const log = new TimedLog();
   await log.run(async () => {
-    const [one, other] = [await log.command(0, false), await log.command()];
+    const one = await log.command(0, false);
+    const other = await log.command();
     await one.apply(create);
-    const [asked, answer] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const asked = Promise.withResolvers<void>();
+    const answer = Promise.withResolvers<void>();
     const get = log.blobs.get.bind(log.blobs);
     log.blobs.get = async (name, range) => {
       log.blobs.get = get;

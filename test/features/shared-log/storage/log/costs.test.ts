@@ -115,7 +115,8 @@ test("fifty commands at once are done in five seconds on average", async () => {
 
 test.for([2, 8, 40, 300])("a command %i frames behind asks for few more", async (behind) => {
   const log = new TimedLog();
-  const [reader, writer] = [await log.run(() => log.command()), await log.run(() => log.command())];
+  const reader = await log.run(() => log.command());
+  const writer = await log.run(() => log.command());
   const step = { kind: "put", name: "a", bytes: Buffer.of(1), when: { kind: "any" } } as const;
   await log.run(async () => {
     for (let frame = 0; frame < behind; frame += 1) await writer.apply([step]);

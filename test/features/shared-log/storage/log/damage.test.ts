@@ -103,7 +103,8 @@ test.for([
 });
 
 test("a gap that follows a cache's last frame is refused", async () => {
-  const [log, cache] = [await logOf(2), new MemoryReplica()];
+  const log = await logOf(2);
+  const cache = new MemoryReplica();
   await log.run(() => log.command(0, true, cache));
   await log.run(async () => write(await log.command(), 13));
   withoutFrames(log, 3, 14);
@@ -173,7 +174,8 @@ test("a frame with malformed content under a correct checksum is refused by name
 });
 
 test("a checkpoint with malformed content under correct checksums is refused by name", async () => {
-  const [log, replica] = [await logOf(16), new MemoryReplica()];
+  const log = await logOf(16);
+  const replica = new MemoryReplica();
   await log.run(() => log.command(0, true, replica));
   const { position } = replica;
   for (const parts of [
@@ -196,7 +198,8 @@ test.for(["{", "null", '{"id":"a"}'])("the record %s of a large body is damage",
 });
 
 test("a frame of another store stops the reader", async () => {
-  const [log, other] = [await logOf(3), await logOf(4)];
+  const log = await logOf(3);
+  const other = await logOf(4);
   const second = "log/000000000000003";
   log.blobs.objects.set("log/000000000000004", { bytes: bytesOf(other, second), written: 0 });
   await expectRefused(log, /log\/0+4 does not continue/);

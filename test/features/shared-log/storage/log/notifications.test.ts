@@ -174,7 +174,8 @@ test("a job is not missed, at whichever moment of the consumer's start it arrive
     for (let offsetMs = 0; offsetMs < 12; offsetMs += 0.5) {
       const { log, start, sleep } = notifyingLog();
       const ms = await log.run(async () => {
-        const [writer, waiter] = [await start(), await start()];
+        const writer = await start();
+        const waiter = await start();
         if (isListening) void waiter.queues.dequeue({ queue: "b", owner: "w", waitSeconds: 60 });
         await sleep(2_000);
         await waiter.describe({ key: "a" }).catch(() => {});
@@ -190,7 +191,8 @@ test("a job is not missed, at whichever moment of the consumer's start it arrive
 test("a listener that reconnects looks for what it has missed", async () => {
   const { log, channels, start, sleep } = notifyingLog();
   await log.run(async () => {
-    const [writer, waiter] = [await start(), await start()];
+    const writer = await start();
+    const waiter = await start();
     const waiting = dequeue(waiter);
     await sleep(100);
     for (const connection of channels.connections) connection.drop();
