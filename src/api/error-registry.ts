@@ -252,7 +252,7 @@ export const errorRegistry = {
   ),
   store_corrupt: failed(
     "a stored record is damaged, or from a newer lockd",
-    "use a newer lockd, or restore this key from a backup",
+    "use a newer lockd, or restore a backup into an empty store",
   ),
   // Errors of the library and the command line; no server sends them.
   usage: misuse("the command line is wrong", "see --help"),

@@ -53,7 +53,7 @@ export default class Restore extends BaseCommand {
     await writeResult(flags, countsJson(result), text);
     for (const line of restoreWarnings(result)) note(line);
     if (hasCertificates) {
-      note(`note: revoke again what was revoked after ${moment}; see \`lockd auth revoke --list\``);
+      note(`note: revoke again what was revoked after ${moment}; this store does not know of it`);
     }
     if (created !== undefined) {
       const { store, encryption, log } = created;

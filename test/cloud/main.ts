@@ -1,6 +1,7 @@
 /**
  * `npm run test:cloud -- [aws] [azure] [disk] [postgres] [-t PATTERN]`: the suites of
- * `conformance/shared` on the stores that `.env.aws` and the like name. See docs/internals/testing.md.
+ * `conformance/shared` on the stores that `.env.aws` and the like name.
+ * See docs/internals/testing.md.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";

@@ -41,12 +41,12 @@ test("failed jobs show their error, and all run again after the repair", async (
   const run = shell();
   const [look = "", repeat = ""] = recipes(incidents, "Every job fails");
   const { message_id: id } = JSON.parse(await run("lockd enqueue jobs a --json"));
-  await run(`
-    lockd enqueue jobs b
-    lockd enqueue jobs c --max-attempts 1
-    lockd work jobs --nack-delay 1h --no-wait -- false`);
+  await run("lockd enqueue jobs b");
+  const dying = JSON.parse(await run("lockd enqueue jobs c --max-attempts 1 --json"));
+  await run("lockd work jobs --nack-delay 1h --no-wait -- false");
 
-  expect(await run(look.replace("MESSAGE", id))).toMatch(/RETRYING AFTER\n.*exit status 1/);
+  const shown = await run(look.replace("MESSAGE", id).replace("LETTER", dying.message_id));
+  expect(shown).toMatch(/RETRYING AFTER\n.*exit status 1/);
   await run(repeat.replace("MESSAGE", id));
   const payloads = await run("lockd work jobs --no-wait -- cat");
   expect([...payloads].sort()).toEqual(["a", "b", "c"]);
