@@ -118,14 +118,16 @@ describe.each(["directory", "bucket"])("on a %s", (kind) => {
     writeFileSync(at("etc/config.yaml"), `store: "${storeAt("source")}"\n`);
     writeFileSync(at("backups/lockd-old.backup"), "");
     utimesSync(at("backups/lockd-old.backup"), 0, 0);
-    const missing = await sandbox.runScript(localise(nightly));
+    // Cron does not set -e for the script, as `runScript` does.
+    const asFromCron = `set +e\n${localise(nightly)}`;
+    const missing = await sandbox.runScript(asFromCron);
     expect(missing).toMatchObject({ code: 3, stderr: expect.stringContaining("no store") });
     expect([readdirSync(sandbox.directory).includes("source"), s3.objects.size]).toEqual([
       false,
       0,
     ]);
     await expectSuccess(`lockd queue ls --store '${storeAt("source")}'`);
-    const empty = await sandbox.runScript(localise(nightly));
+    const empty = await sandbox.runScript(asFromCron);
     expect(empty).toMatchObject({ code: 3, stderr: expect.stringContaining("backup is empty") });
     expect(readdirSync(at("backups"))).toEqual(["lockd-old.backup"]);
   });

@@ -39,6 +39,17 @@ test("a standby does not pass itself off as the owner to other islands", async (
   expect((await call(`${standby.url}/v1/tc/standing`, { body: "" })).status).toBe(503);
 });
 
+test("a standby does not pass on a certificate chain that its caller names", async (context) => {
+  const chains: unknown[] = [];
+  const { standby } = await behindImpostor(context, (request, response) => {
+    chains.push(request.headers["x-lockd-caller-chain"]);
+    response.end("{}");
+  });
+  const headers = { "x-lockd-caller-chain": "AAAA" };
+  await call(`${standby.url}/v1/describe?key=k`, { headers });
+  expect(chains).toEqual([undefined]);
+});
+
 test("state and queries pass through a standby", async (context) => {
   const fleet = new Fleet(context);
   const [, standby] = [await fleet.start(), await fleet.start({ ha })];
