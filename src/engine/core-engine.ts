@@ -176,7 +176,10 @@ export class CoreEngine<Transactions extends EngineTransactions = EngineTransact
     const keys: KeyRepository = new KeyRepository(options, {
       changed: (name, before, after) => this.#changed(name, before, after),
       handOver: (name, freeing) => this.#waitQueues.made?.handOver(name, freeing),
-      mayBeHanded: (name) => this.#waitQueues.made?.wake(name),
+      mayHaveChanged: (name, isHandOver) => {
+        this.#leases.made?.mayHaveChanged(name);
+        if (isHandOver) this.#waitQueues.made?.wake(name);
+      },
       garbage: discard,
       resolve: (name, undecided) => this.transactions.resolveLease(name, undecided),
       erased: (name, last) => {

@@ -190,7 +190,7 @@ export class KeyRepository {
       notifyOfKey(this.#ports.store.log?.notifications, name, before, record);
       this.#observer.garbage(unreferenced(next.garbage, record));
     });
-    return handed ? { ...write, unsure: () => this.#observer.mayBeHanded(name) } : write;
+    return { ...write, unsure: () => this.#observer.mayHaveChanged(name, handed !== undefined) };
   }
 
   /**

@@ -67,8 +67,8 @@ export interface Freeing {
 export interface KeyObserver {
   /** The record to write instead of the freed one, if that can grant the key to a waiter. */
   handOver(name: string, freeing: Freeing): KeyRecord | undefined;
-  /** The outcome of a hand-over stays unknown. */
-  mayBeHanded(name: string): void;
+  /** The outcome of a write stays unknown. With `isHandOver`, a waiter may have got the key. */
+  mayHaveChanged(name: string, isHandOver: boolean): void;
   /** A record changed from `before` to `after`, consecutive versions as this process saw them. */
   changed(name: string, before: KeyRecord | undefined, after: KeyRecord): void;
   /** State objects that nothing points at any more. */

@@ -258,7 +258,10 @@ export class LiveQueue {
 
   /** Loads the whole queue if this process is the only writer; otherwise does nothing. */
   async load(): Promise<void> {
-    while (!this.isComplete && this.#ports.store.capabilities.exclusive) await this.#joinScan();
+    if (!this.#ports.store.capabilities.exclusive) return;
+    if (!this.isComplete) await this.#joinScan();
+    // That scan was outdated. The next one begins after this call, so it sees all earlier writes.
+    if (!this.isComplete) await this.#joinScan();
   }
 
   /** Waits for a scan that starts after this call. Does nothing once the queue is complete. */

@@ -99,6 +99,41 @@ test("a message is delivered although the queue's first scan has just passed it"
   expect(await taken).toMatchObject({ queue });
 });
 
+test("a dequeue does not wait for a scan during which no outcome is unknown", async () => {
+  const given = fixture();
+  const { engine, store } = given;
+  let scanEnds = Promise.withResolvers<void>();
+  store.scanEnds = scanEnds.promise;
+  let taken: unknown;
+  void take(engine).then((delivery) => {
+    taken = delivery;
+  });
+  for (let scans = 0; scans < 2; scans += 1) {
+    await settled();
+    await unheard(given, () => engine.queues.enqueue({ queue }, Buffer.from("x")));
+    const { resolve } = scanEnds;
+    scanEnds = Promise.withResolvers<void>();
+    store.scanEnds = scanEnds.promise;
+    resolve();
+  }
+  await settled();
+  expect(taken).toMatchObject({ queue });
+});
+
+test("a lease whose grant had an unknown outcome is in the overview", async () => {
+  const given = fixture();
+  const { engine, store } = given;
+  await engine.observation.overview({});
+  await unheard(given, () => engine.acquire({ key: "k", owner: "o", ttlSeconds: 600 }));
+  store.isCut = true;
+  expect(await engine.observation.overview({})).toMatchObject({ complete: false });
+  store.isCut = false;
+  expect(await engine.observation.overview({})).toMatchObject({
+    leases: [{ key: "k", owner: "o" }],
+    complete: true,
+  });
+});
+
 test("a redriven message is delivered", async () => {
   const given = fixture();
   const messageId = await deadLetter(given.engine);

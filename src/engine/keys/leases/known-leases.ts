@@ -62,6 +62,8 @@ export class KnownLeases {
   #isStopped = false;
   /** Names written while a page is being read; the page may be stale for them. */
   #written: Set<string> | undefined;
+  /** Names whose last write had an unknown outcome, each with a mark of that write. */
+  readonly #unsure = new Map<string, symbol>();
 
   /** `onLease` is given each record from before startup that has a lease. */
   constructor(ports: WalkPorts, onLease?: LeaseListener) {
@@ -76,11 +78,18 @@ export class KnownLeases {
   /** Called after this process wrote a record. */
   note(name: string, record: KeyRecord): void {
     this.#written?.add(name);
+    this.#unsure.delete(name);
     this.#set(name, record, true);
+  }
+
+  /** Called after a write of unknown outcome. The next visit reads the record again. */
+  mayHaveChanged(name: string): void {
+    if (this.#ports.store.capabilities.exclusive) this.#unsure.set(name, Symbol());
   }
 
   erased(name: string): void {
     this.#written?.add(name);
+    this.#unsure.delete(name);
     this.#held.delete(name);
   }
 
@@ -99,8 +108,10 @@ export class KnownLeases {
   async visit(visit: (key: HeldKey) => void): Promise<boolean> {
     if (!this.#ports.store.capabilities.exclusive) return this.#visitStore(visit);
     await this.load();
+    // While the store fails, the known keys are still shown, as an incomplete list.
+    await this.#readUnsure().catch(() => {});
     await this.#forEach(visit);
-    return this.isComplete;
+    return this.isComplete && this.#unsure.size === 0;
   }
 
   /** Removes and returns the expired leases. */
@@ -135,6 +146,16 @@ export class KnownLeases {
       throw error;
     });
     return this.#firstLoad;
+  }
+
+  async #readUnsure(): Promise<void> {
+    for (const [name, mark] of [...this.#unsure]) {
+      const stored = await callStore(() => this.#ports.store.get(name));
+      // A later write has made this read stale.
+      if (this.#unsure.get(name) !== mark) continue;
+      if (stored === undefined) this.erased(name);
+      else this.note(name, decodeRecord(name, stored.bytes).record);
+    }
   }
 
   async #load(): Promise<void> {
