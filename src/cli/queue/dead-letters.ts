@@ -3,18 +3,11 @@
 import { LockdError } from "../../api/errors.ts";
 import { beginningOf, reasonText } from "../../api/last-error.ts";
 import type { LockdCall } from "../../api/lockd.ts";
-import type {
-  DamagedLetter,
-  DeadLetter,
-  DeadLetterChange,
-  QueueAddress,
-  Queues,
-  SkippedLetter,
-} from "../../api/queues.ts";
+import type { DeadLetter, DeadLetterChange, QueueAddress, Queues } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { deadLetterSteps, previewDeadLetters } from "../../client/queue/bulk-calls.ts";
+import { BulkChange } from "../../client/queue/bulk-change.ts";
 import { damagedLetters } from "../../client/queue/message-fields.ts";
-import { withSkippedLetters } from "../../client/queue/skipped-letters.ts";
 import { abortLater } from "../../platform/pause.ts";
 import { isoTime } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";
@@ -129,37 +122,30 @@ export async function changeInSteps(
   const total = chosen?.length ?? (await totalOf(queues, work, call));
   const label = `${kind} ${address.queue}`;
   const progress = new Progress({ label, total, counted }, mode);
-  const damaged: DamagedLetter[] = [];
-  const skipped: SkippedLetter[] = [];
-  const done = { field, total };
-  let count = 0;
+  const change = new BulkChange(address.queue ?? "", counted === "letters" ? counted : "messages");
+  const done = () => ({ field, total, count: change.count });
   progress.start();
   try {
     for await (const step of stepsOf(call)) {
-      count += step.changed;
-      damaged.push(...step.damaged);
-      skipped.push(...(step.skipped ?? []));
-      progress.reach(count);
+      change.add(step.changed, step);
+      progress.reach(change.count);
     }
   } catch (cause) {
     const isOutcomeUnknown =
       call.signal.aborted || (cause instanceof LockdError && cause.outcomeUnknown);
-    if (count === 0 && !isOutcomeUnknown && !stop.aborted) throw cause;
+    if (change.count === 0 && !isOutcomeUnknown && !stop.aborted) throw cause;
     throw new PartialFailure({
-      ...done,
+      ...done(),
       cause,
-      count,
       isOutcomeUnknown,
       isResumable: chosen === undefined,
     });
   } finally {
     progress.stop();
   }
-  const { queue = "" } = address;
-  const what = counted === "letters" ? counted : "messages";
-  const cause = withSkippedLetters(damagedLetters(queue, damaged, what), queue, skipped);
-  if (cause === undefined) return count;
-  throw new PartialFailure({ ...done, cause, count, isOutcomeUnknown: false, isResumable: false });
+  const cause = change.error();
+  if (cause === undefined) return change.count;
+  throw new PartialFailure({ ...done(), cause, isOutcomeUnknown: false, isResumable: false });
 }
 
 /** Yields the result of each call. */

@@ -5,7 +5,6 @@ import type {
   ConfigureRequest,
   DamagedLetter,
   MessageAddress,
-  SkippedLetter,
 } from "../../api/queues.ts";
 import { closedError } from "../../api/transport-call.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
@@ -16,6 +15,7 @@ import { ReadOnceBody } from "../calls/once-body.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { withoutEmpty } from "../calls/results.ts";
 import { deadLetterSteps, purgePage, shownMessage } from "./bulk-calls.ts";
+import { BulkChange } from "./bulk-change.ts";
 import { failureSender } from "./failure-sender.ts";
 import { droppedResultText, shownJob, waitForJob } from "./job-outcomes.ts";
 import { checkedProgress, warnOfDroppedProgress } from "./job-progress.ts";
@@ -24,7 +24,6 @@ import { damagedLetters, visibilityOf } from "./message-fields.ts";
 import type { QueueAdmin } from "./queue-client-types.ts";
 import * as results from "./queue-results.ts";
 import type { MessageIds } from "./queue-types.ts";
-import { withSkippedLetters } from "./skipped-letters.ts";
 
 /** Whole queues, dead letters, and deliveries known only by their ids. */
 export function queueAdmin(client: ClientBase): QueueAdmin {
@@ -49,7 +48,8 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
         yield* page.letters.map(results.deadLetter);
         damaged.push(...page.damaged);
       }
-      throwIfAny(queue, damaged);
+      const error = damagedLetters(queue, damaged);
+      if (error !== undefined) throw error;
     },
 
     async deadLetter(queue, messageId, o) {
@@ -130,10 +130,9 @@ function operatorCalls(client: ClientBase) {
         unknownIfAborted(transportOptions(client, o), (noted) =>
           client.lockd.queues.retry({ ...request, cursor }, noted),
         );
-      const pages = await Array.fromAsync(pagesOf(read));
-      const damaged = pages.flatMap((page) => page.damaged);
-      throwIfAny(queue, damaged, "messages");
-      return pages.reduce((sum, { retried }) => sum + retried, 0);
+      const retry = new BulkChange(queue, "messages");
+      for await (const page of pagesOf(read)) retry.add(page.retried, page);
+      return retry.finish();
     },
 
     async purgeMessages(queue, o) {
@@ -141,14 +140,9 @@ function operatorCalls(client: ClientBase) {
       const request = { ...addressOf(client, queue, o), dryRun, finished };
       const read = (cursor?: string) =>
         purgePage(client.lockd.queues, { ...request, cursor }, transportOptions(client, o));
-      const damaged: DamagedLetter[] = [];
-      let purged = 0;
-      for await (const page of pagesOf(read)) {
-        purged += page.purged;
-        damaged.push(...page.damaged);
-      }
-      throwIfAny(queue, damaged, "messages");
-      return purged;
+      const purge = new BulkChange(queue, "messages");
+      for await (const page of pagesOf(read)) purge.add(page.purged, page);
+      return purge.finish();
     },
   } satisfies Partial<QueueAdmin>;
 }
@@ -208,24 +202,10 @@ function messageOf(client: ClientBase, ids: MessageIds): MessageAddress {
 function changeAll(client: ClientBase, verb: "redrive" | "purge"): QueueAdmin["redrive"] {
   return async (queue, choice, o) => {
     const all = { ...addressOf(client, queue, o), ...choice };
-    const damaged: DamagedLetter[] = [];
-    const skipped: SkippedLetter[] = [];
-    let changed = 0;
+    const letters = new BulkChange(queue, "letters");
     const change = (cursor: string | undefined) =>
       client.lockd.queues[verb]({ ...all, cursor }, transportOptions(client, o));
-    for await (const step of deadLetterSteps(change)) {
-      changed += step.changed;
-      damaged.push(...step.damaged);
-      skipped.push(...(step.skipped ?? []));
-    }
-    const error = withSkippedLetters(damagedLetters(queue, damaged), queue, skipped);
-    if (error !== undefined) throw error;
-    return changed;
+    for await (const step of deadLetterSteps(change)) letters.add(step.changed, step);
+    return letters.finish();
   };
-}
-
-/** Reports damaged letters after all others were handled. @throws store_corrupt */
-function throwIfAny(queue: string, damaged: readonly DamagedLetter[], what?: "messages"): void {
-  const error = damagedLetters(queue, damaged, what);
-  if (error !== undefined) throw error;
 }

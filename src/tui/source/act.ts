@@ -2,10 +2,9 @@
 import { pagesOf } from "../../api/call.ts";
 import { failure } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import type { DamagedLetter, DeadLetterSelection, SkippedLetter } from "../../api/queues.ts";
+import type { DeadLetterSelection } from "../../api/queues.ts";
 import { retryText } from "../../cli/queue/retry.ts";
-import { damagedLetters } from "../../client/queue/message-fields.ts";
-import { withSkippedLetters } from "../../client/queue/skipped-letters.ts";
+import { BulkChange } from "../../client/queue/bulk-change.ts";
 import { describeFailure, plural } from "../../platform/text.ts";
 import type { Action, QueueName } from "./dashboard-source.ts";
 
@@ -37,19 +36,15 @@ async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: Abor
 /** Redrives or purges, page by page, the dead letters that the user confirmed. */
 async function changeLetters(lockd: Lockd, action: LetterChange, signal: AbortSignal) {
   const { namespace, queue, kind, messageId, count, isAtLeast, diedByUnix = Infinity } = action;
-  const skipped: SkippedLetter[] = [];
-  const change = async (which: DeadLetterSelection): Promise<number> => {
+  const letters = new BulkChange(queue, "letters");
+  const change = async (which: DeadLetterSelection): Promise<void> => {
     const step = await lockd.queues[kind]({ namespace, queue, ...which }, { signal });
-    skipped.push(...(step.skipped ?? []));
-    return step.changed;
+    letters.add(step.changed, step);
   };
-  const unlessSkipped = (changed: number): number => {
-    const error = withSkippedLetters(undefined, queue, skipped);
-    if (error !== undefined) throw error;
-    return changed;
-  };
-  if (messageId !== undefined) return unlessSkipped(await change({ messageId }));
-  let changed = 0;
+  if (messageId !== undefined) {
+    await change({ messageId });
+    return letters.finish();
+  }
   let left = isAtLeast ? Infinity : count;
   let cursor: string | undefined;
   do {
@@ -59,17 +54,15 @@ async function changeLetters(lockd: Lockd, action: LetterChange, signal: AbortSi
       .filter(({ diedAtUnix }) => diedAtUnix <= diedByUnix)
       .slice(0, left);
     // Name each by its id: a call for the whole queue would include newer dead letters.
-    const changes = counted.map(({ messageId }) => change({ messageId }).catch(unlessGone));
-    for (const one of await Promise.all(changes)) changed += one;
+    await Promise.all(counted.map(({ messageId }) => change({ messageId }).catch(unlessGone)));
     left -= counted.length;
     cursor = page.cursor;
   } while (cursor !== undefined && left > 0);
-  return unlessSkipped(changed);
+  return letters.finish();
 }
 
-function unlessGone(error: unknown): number {
-  if (describeFailure(error).code === "message_not_found") return 0;
-  throw error;
+function unlessGone(error: unknown): void {
+  if (describeFailure(error).code !== "message_not_found") throw error;
 }
 
 async function purgeMessages(
@@ -80,18 +73,15 @@ async function purgeMessages(
 ): Promise<string> {
   const read = (cursor?: string) =>
     lockd.queues.purgeMessages({ namespace, queue, cursor }, { signal });
-  const damaged: DamagedLetter[] = [];
-  let purged = 0;
+  const purge = new BulkChange(queue, "messages");
   let inFlight = 0;
-  const done = () => `deleted ${plural(purged, "message")} of ${namespace}/${queue}`;
+  const done = () => `deleted ${plural(purge.count, "message")} of ${namespace}/${queue}`;
   for await (const page of pagesOf(read)) {
-    purged += page.purged;
+    purge.add(page.purged, page);
     inFlight += page.inFlight;
-    damaged.push(...page.damaged);
     onProgress(`${done()} so far`);
   }
-  const error = damagedLetters(queue, damaged, "messages");
-  if (error !== undefined) throw error;
+  purge.finish();
   return inFlight === 0 ? done() : `${done()}; left ${inFlight} in flight`;
 }
 
@@ -103,16 +93,13 @@ async function retryAll(
 ): Promise<string> {
   const read = (cursor?: string) =>
     lockd.queues.retry({ namespace, queue, all: true, cursor }, { signal });
-  const damaged: DamagedLetter[] = [];
-  let retried = 0;
-  const done = () => `made ${plural(retried, "message")} of ${namespace}/${queue} due`;
+  const retry = new BulkChange(queue, "messages");
+  const done = () => `made ${plural(retry.count, "message")} of ${namespace}/${queue} due`;
   for await (const page of pagesOf(read)) {
-    retried += page.retried;
-    damaged.push(...page.damaged);
+    retry.add(page.retried, page);
     onProgress(`${done()} so far`);
   }
-  const error = damagedLetters(queue, damaged, "messages");
-  if (error !== undefined) throw error;
+  retry.finish();
   return `${done()} now`;
 }
 
