@@ -5,7 +5,6 @@ import {
   BatchBuilder,
   BatchTooLarge,
   type Decision,
-  put,
   remove,
   type View,
   type Write,
@@ -185,12 +184,13 @@ export class KeyRepository {
     const ended = next.record.lease === undefined ? before?.lease : undefined;
     const handed = ended && this.#observer.handOver(name, { ended, freed: next.record, view });
     const record = handed ?? next.record;
-    const write = put(this.ref(name), record, () => {
+    const done = (): void => {
       this.#observer.changed(name, before, record);
       notifyOfKey(this.#ports.store.log?.notifications, name, before, record);
       this.#observer.garbage(unreferenced(next.garbage, record));
-    });
-    return { ...write, unsure: () => this.#observer.mayHaveChanged(name, handed !== undefined) };
+    };
+    const unsure = (): void => this.#observer.mayHaveChanged(name, handed !== undefined);
+    return { ref: this.ref(name), next: record, done, unsure };
   }
 
   /**

@@ -27,6 +27,9 @@ class CutStore extends ScriptedStore {
   /** The next scan reads at once, but returns only when this resolves. */
   scanEnds: Promise<void> | undefined;
 
+  /** As `scanEnds`, for the next read of one record. */
+  getEnds: Promise<void> | undefined;
+
   override async scan(...words: Parameters<ScriptedStore["scan"]>): Promise<ObjectPage> {
     const { scanEnds } = this;
     this.scanEnds = undefined;
@@ -45,7 +48,11 @@ class CutStore extends ScriptedStore {
 
   override async get(name: string): ReturnType<ScriptedStore["get"]> {
     if (this.isCut) throw new StoreFailure("unavailable", "cut off");
-    return super.get(name);
+    const { getEnds } = this;
+    this.getEnds = undefined;
+    const stored = await super.get(name);
+    await getEnds;
+    return stored;
   }
 
   override async getMany(names: readonly string[]): ReturnType<ScriptedStore["getMany"]> {
@@ -132,6 +139,23 @@ test("a lease whose grant had an unknown outcome is in the overview", async () =
     leases: [{ key: "k", owner: "o" }],
     complete: true,
   });
+});
+
+test("a slow read of such a lease does not hide the lease that has replaced it", async () => {
+  const given = fixture();
+  const { engine, store, clock } = given;
+  await engine.observation.overview({});
+  await unheard(given, () => engine.acquire({ key: "k", owner: "first", ttlSeconds: 120 }));
+  await clock.advance(120_000);
+  const getEnds = Promise.withResolvers<void>();
+  store.getEnds = getEnds.promise;
+  const overview = engine.observation.overview({});
+  await settled();
+  expect(store.getEnds).toBeUndefined();
+  await engine.acquire({ key: "k", owner: "second", ttlSeconds: 600 });
+  getEnds.resolve();
+  await overview;
+  expect(await engine.observation.overview({})).toMatchObject({ leases: [{ owner: "second" }] });
 });
 
 test("a redriven message is delivered", async () => {
