@@ -2,18 +2,9 @@
 import { expect, onTestFinished, test } from "vitest";
 import { Sandbox } from "../e2e/sandbox.ts";
 import { needsProgram } from "../support/needs.ts";
-import { shellBlocks } from "./documented-commands.ts";
-import { pages } from "./pages.ts";
+import { recipes } from "./recipe.ts";
 
-const all = pages();
 const incidents = "operations/incidents.md";
-
-/** The shell blocks from the heading on. */
-function recipes(file: string, heading: string): string[] {
-  const section = all.get(`docs/${file}`)?.split(`# ${heading}\n`)[1];
-  if (section === undefined) throw new Error(`${file} has no heading "${heading}"`);
-  return shellBlocks(section);
-}
 
 /** Runs scripts in one new directory. Each must succeed, and gives its standard output. */
 function shell(): (script: string) => Promise<string> {
@@ -28,18 +19,18 @@ function shell(): (script: string) => Promise<string> {
 
 test("a command gives a result", async (context) => {
   needsProgram("jq", context);
-  const [recipe = ""] = recipes("guides/queues.md", "Results");
+  const [recipe] = recipes("guides/queues.md", "Results");
   expect(await shell()(recipe)).toMatch(/^5\n[\s\S]*"state": "done"/m);
 });
 
 test("the first steps in an incident show the queues", async () => {
-  const [recipe = ""] = recipes(incidents, "What to do in an incident");
+  const [recipe] = recipes(incidents, "What to do in an incident");
   expect(await shell()(`lockd enqueue parcels a >/dev/null\n${recipe}`)).toContain("parcels");
 });
 
 test("failed jobs show their error, and all run again after the repair", async () => {
   const run = shell();
-  const [look = "", repeat = ""] = recipes(incidents, "Every job fails");
+  const [look, repeat = ""] = recipes(incidents, "Every job fails");
   const { message_id: id } = JSON.parse(await run("lockd enqueue jobs a --json"));
   await run("lockd enqueue jobs b");
   const dying = JSON.parse(await run("lockd enqueue jobs c --max-attempts 1 --json"));
@@ -54,7 +45,7 @@ test("failed jobs show their error, and all run again after the repair", async (
 
 test("harmful messages are removed, and the queue delivers again", async () => {
   const run = shell();
-  const [recipe = ""] = recipes(incidents, "Harmful messages");
+  const [recipe] = recipes(incidents, "Harmful messages");
   const { message_id: id } = JSON.parse(await run("lockd enqueue jobs a --json"));
   await run("lockd enqueue jobs b");
 

@@ -3,11 +3,15 @@ import { readFileSync } from "node:fs";
 import path from "node:path";
 import { shellBlocks } from "./documented-commands.ts";
 
-/** The first shell block of a page below docs/, or of its section with this heading. */
-export function recipe(file: string, heading?: string): string {
+/** The shell blocks of a page below docs/, or those that follow this heading. */
+export function recipes(file: string, heading?: string): [string, ...string[]] {
   const page = readFileSync(path.join(import.meta.dirname, "../../docs", file), "utf8");
-  const section = heading === undefined ? page : page.split(`\n## ${heading}\n`)[1];
-  const [block] = shellBlocks(section ?? "");
-  assert.ok(block, `${file} has no recipe below "${heading ?? "its title"}"`);
-  return block;
+  const section = heading === undefined ? page : page.split(`# ${heading}\n`)[1];
+  const [first, ...others] = shellBlocks(section ?? "");
+  assert.ok(first, `${file} has no recipe below "${heading ?? "its title"}"`);
+  return [first, ...others];
+}
+
+export function recipe(file: string, heading?: string): string {
+  return recipes(file, heading)[0];
 }

@@ -1,4 +1,4 @@
-/** The recipe for more than one writer in docs/reference/growing.md runs as printed. */
+/** The recipe for more than one writer in docs/reference/scaling.md runs as printed. */
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
@@ -9,7 +9,7 @@ import { freshDatabase } from "../support/postgres.ts";
 import { pages } from "./pages.ts";
 
 const root = path.join(import.meta.dirname, "../..");
-const section = pages().get("docs/reference/growing.md")?.split("# More than one writer\n")[1];
+const section = pages().get("docs/reference/scaling.md")?.split("# More than one writer\n")[1];
 
 function block(language: string): string {
   return section?.split(`\`\`\`${language}\n`)[1]?.split("```")[0] ?? "";
