@@ -13,10 +13,7 @@ import { Engine, type FullEngineOptions } from "../../src/engine/engine.ts";
 import { islandCode } from "../../src/features/islands/engine/commit/island-code.ts";
 import type { ClusterHooks } from "../../src/features/islands/engine/membership/dependencies.ts";
 import { ServerNode } from "../../src/features/islands/engine/membership/server-node.ts";
-import {
-  type IslandListStore,
-  memoryIslandList,
-} from "../../src/features/islands/ports/island-list.ts";
+import type { IslandListStore } from "../../src/features/islands/ports/island-list.ts";
 import type { IslandOptions, Peers } from "../../src/features/islands/ports/peers.ts";
 import { XidSource } from "../../src/platform/xid.ts";
 import type { Clock, Instant } from "../../src/ports/clock.ts";
@@ -29,6 +26,7 @@ import { Rng } from "../sim/rng.ts";
 import { simRandom } from "../sim/sim-random.ts";
 import { endpointOf, IslandNetwork, type Listener, nameOf } from "./island-network.ts";
 import { settled } from "./manual-clock.ts";
+import { memoryIslandList } from "./memory-island-list.ts";
 import { RecordingMeter } from "./recording-meter.ts";
 import { ScriptedStore } from "./scripted-store.ts";
 

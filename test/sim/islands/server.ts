@@ -2,10 +2,10 @@
 
 import type { Engine, FullEngineOptions } from "../../../src/engine/engine.ts";
 import { ServerNode } from "../../../src/features/islands/engine/membership/server-node.ts";
-import { memoryIslandList } from "../../../src/features/islands/ports/island-list.ts";
 import type { ClusterNode, Witness } from "../../../src/features/islands/ports/peers.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import { type Telemetry, telemetryOf } from "../../../src/ports/telemetry.ts";
+import { memoryIslandList } from "../../support/memory-island-list.ts";
 import { SimNode } from "../node.ts";
 import { SimStore } from "../sim-store.ts";
 import type { StoreTruth } from "../store-truth.ts";

@@ -74,15 +74,3 @@ export function withFormer(list: IslandList, gone: readonly ListedServer[]): Isl
   );
   return { ...list, servers, former: [...(list.former ?? []), ...gone].slice(-formerMax) };
 }
-
-/** For tests and the simulator. Give the same object to a restarted server. */
-export function memoryIslandList(initial = emptyIslandList): IslandListStore {
-  const store = {
-    current: initial,
-    async change(change: (list: IslandList) => IslandList): Promise<IslandList> {
-      store.current = change(store.current);
-      return store.current;
-    },
-  };
-  return store;
-}
