@@ -246,9 +246,13 @@ async function everything(): Promise<boolean> {
   const simulations = chosen.length > 0 ? chosen : [...others, core];
   const minutes =
     values.minutes === undefined ? undefined : Number(values.minutes) / simulations.length;
-  let good = true;
-  for (const listed of simulations) good = (await campaign(listed, minutes)) && good;
-  return good;
+  const failed: string[] = [];
+  for (const listed of simulations) {
+    if (!(await campaign(listed, minutes))) failed.push(listed.flag);
+  }
+  // Otherwise the last line is the summary of one simulation, which may have passed.
+  if (failed.length > 0) console.log(`FAILED: seeds of ${failed.join(", ")}; see above`);
+  return failed.length === 0;
 }
 
 const seed = whole(values.seed);

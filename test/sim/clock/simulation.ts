@@ -4,6 +4,7 @@
  */
 import type { AcquireResult } from "../../../src/api/keys.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
+import { StoreClock } from "../../../src/engine/store-clock/store-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { VirtualMachine } from "../../support/virtual-machine.ts";
 import type { Mutant } from "../mutant.ts";
@@ -177,8 +178,14 @@ class ClockSimulation {
 
   async #restart(): Promise<void> {
     this.#note("killed and started again");
-    this.machine.forgetAll();
-    this.#engine = await this.machine.start();
+    const { machine } = this;
+    machine.forgetAll();
+    const onStep = (byMs: number): void => {
+      // The clock will show the time of a lease's last write again, so the lease may look new.
+      if (byMs < 0) this.#forgetRequests();
+    };
+    const clock = await StoreClock.open({ store: machine.store, machine, onStep });
+    this.#engine = await machine.start(clock);
   }
 
   async #reboot(offMs: number): Promise<void> {
@@ -194,6 +201,10 @@ class ClockSimulation {
     await this.machine.advance(this.#rng.between(second, 40 * second));
     this.#engine = await this.machine.start();
     // The downtime cannot be proven, so leases may keep all of their remaining time.
+    this.#forgetRequests();
+  }
+
+  #forgetRequests(): void {
     for (const held of this.#held.values()) held.requestedAtMs = undefined;
   }
 

@@ -2,6 +2,7 @@
 import type { KeyRecord, Lease } from "../../../src/engine/keys/key-record.ts";
 import { decodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import type { WriteBatch } from "../../../src/ports/store.ts";
+import { entryValidMs } from "../../../src/ports/waiter-registry.ts";
 import type { Cluster } from "../cluster.ts";
 import type { SimNode } from "../node.ts";
 import type { Scheduler } from "../scheduler.ts";
@@ -11,6 +12,8 @@ import { epochMs } from "../sim-clock.ts";
 const togetherMs = 50;
 /** How long a key may stay free while somebody waits for it. */
 const delayMsMax = 3_000;
+/** After this long, waiters stop yielding to one that does not take its turn. */
+const yieldMsMax = 2_800;
 /** How long a lease may last whose caller has gone, or has not been told of it. */
 const unusedMsMax = 150;
 
@@ -80,6 +83,8 @@ export class Oracle {
    */
   readonly #stoppedMs = new Map<SimNode, number>();
   #disturbedMs = 0;
+  /** Until then a waiter that has missed its turn may be listed, and no order is promised. */
+  #unorderedUntilMs = 0;
   #lastNode: SimNode | undefined;
 
   constructor(cluster: Cluster, scheduler: Scheduler, options: OracleOptions) {
@@ -152,7 +157,7 @@ export class Oracle {
     const [first] = this.#waiting().sort((a, b) => a.waiting.sinceMs - b.waiting.sinceMs);
     for (const name of this.#options.names) {
       const { record, atMs = 0 } = this.#stored.get(name) ?? {};
-      const freeMs = Math.max(atMs, (record?.lease?.expiresAtMs ?? 0) - epochMs);
+      const freeMs = this.#freeSinceMs(name);
       const sinceMs = Math.max(freeMs, this.#disturbedMs, first?.waiting.sinceMs ?? now);
       if (now - sinceMs > delayMsMax) {
         this.#cluster.violate("W03 delay", `${name} is free, and ${first?.owner} still waits`);
@@ -202,7 +207,9 @@ export class Oracle {
   /** A caller may pass older waiters only if it leaves a free slot for each of them. */
   #checkOrder(granted: string, turn: Turn): void {
     const { now } = this.#scheduler;
-    if (now >= turn.lateMs || this.#wasStopped(turn)) return;
+    const yieldedMs = now - Math.max(this.#freeSinceMs(granted), turn.earliestMs ?? now);
+    if (yieldedMs >= yieldMsMax) this.#unorderedUntilMs = now + entryValidMs;
+    if (now < this.#unorderedUntilMs || now >= turn.lateMs || this.#wasStopped(turn)) return;
     const passed = this.#waiting().filter((other) => {
       const { waiting, latestMs = waiting.sinceMs } = other;
       const isOlder = latestMs + togetherMs < (turn.earliestMs ?? 0);
@@ -222,6 +229,12 @@ export class Oracle {
     if (!hasKey) this.count("aborts in a hand-over");
     if (afterAbort === "abandon") this.count("aborts in a hand-over with abandon");
     if (afterAbort === "repeat") this.count("aborts in a hand-over with a repeat");
+  }
+
+  /** In the future while the key is held. */
+  #freeSinceMs(name: string): number {
+    const { record, atMs = 0 } = this.#stored.get(name) ?? {};
+    return Math.max(atMs, (record?.lease?.expiresAtMs ?? 0) - epochMs);
   }
 
   #running(record: KeyRecord | undefined): Lease | undefined {
