@@ -11,7 +11,11 @@ export interface CountedWorkers {
   readonly workers: number;
 }
 
-async function count({ observation, queues }: ServedLockd, queue: string): Promise<CountedWorkers> {
+async function count(
+  { observation, queues }: ServedLockd,
+  queue: string,
+  isExclusive: boolean,
+): Promise<CountedWorkers> {
   const held = async (): Promise<readonly QueuedMessage[]> => {
     const { messages } = await observation.messages({ queue });
     return messages.filter((one) => one.state === "in_flight" && !isHeldUntilDecided(one));
@@ -20,6 +24,8 @@ async function count({ observation, queues }: ServedLockd, queue: string): Promi
     `${one.messageId} ${one.attempts} ${one.owner} ${one.notVisibleUntilUnix}`;
   const before = (await held()).map(idOf);
   const [found] = (await queues.list({ queue })).queues;
+  // A peek can show the only message before the node has heard that its write has succeeded.
+  if (found === undefined && isExclusive) return { holders: 0, workers: 0 };
   const owners = (await held()).filter((one) => before.includes(idOf(one))).map((one) => one.owner);
   return { holders: new Set(owners).size, workers: found?.workers ?? 0 };
 }
@@ -31,7 +37,8 @@ export function workerCounter(deps: ActorDependencies): Actor {
       for (let round = 0; round < 8; round += 1) {
         await scheduler.sleep(rng.between(0, 500));
         const queue = `q${rng.below(scenario.queues)}`;
-        const run: QueueCall["run"] = (_queues, _signal, lockd) => count(lockd, queue);
+        const run: QueueCall["run"] = (_queues, _signal, lockd) =>
+          count(lockd, queue, scenario.exclusive);
         const call: QueueCall = { verb: "read", about: { what: "workers" }, run };
         const outcome = await network.call(rng.pick(nodes), call, callTimeoutMs);
         if (outcome.kind !== "ok") continue;
