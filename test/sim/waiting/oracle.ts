@@ -207,8 +207,11 @@ export class Oracle {
   /** A caller may pass older waiters only if it leaves a free slot for each of them. */
   #checkOrder(granted: string, turn: Turn): void {
     const { now } = this.#scheduler;
-    const yieldedMs = now - Math.max(this.#freeSinceMs(granted), turn.earliestMs ?? now);
-    if (yieldedMs >= yieldMsMax) this.#unorderedUntilMs = now + entryValidMs;
+    // A node counts that time for its whole queue, so from before this caller's arrival.
+    const hasWaited = (turn.earliestMs ?? now) + togetherMs < now;
+    if (hasWaited && now - this.#freeSinceMs(granted) >= yieldMsMax) {
+      this.#unorderedUntilMs = now + entryValidMs;
+    }
     if (now < this.#unorderedUntilMs || now >= turn.lateMs || this.#wasStopped(turn)) return;
     const passed = this.#waiting().filter((other) => {
       const { waiting, latestMs = waiting.sinceMs } = other;
