@@ -109,7 +109,7 @@ export class EnqueueBatches {
     try {
       return (await this.#lockd.queues.enqueueMany({ ...target, messages }, keyed)).messages;
     } catch (error) {
-      if (!(error instanceof LockdApiError) || error.outcomeUnknown) throw error;
+      if (!(error instanceof LockdApiError) || mayBeStored(error)) throw error;
       const { status, code } = error;
       if (status === 404) this.#unsupportedUntilMs = this.#clock.monotonicMs() + unsupportedMs;
       if ((status < 500 && status !== 429) || code === "store_corrupt") return undefined;
@@ -144,6 +144,15 @@ export class EnqueueBatches {
   get #isUnsupported(): boolean {
     return this.#clock.monotonicMs() < this.#unsupportedUntilMs;
   }
+}
+
+/**
+ * True if an earlier attempt may have stored the refused batch. It has not if a message has a value
+ * that every release refuses. A field that an older server does not know is no such value.
+ */
+function mayBeStored({ outcomeUnknown, code, detail }: LockdApiError): boolean {
+  const isBadBody = /^messages\[\d+\]: (the )?(attributes|payload_content_type) /.test(detail);
+  return outcomeUnknown && code !== "invalid_queue_option" && !isBadBody;
 }
 
 /** The messages of a batch are retried together, and given up together. */

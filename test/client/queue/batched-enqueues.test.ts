@@ -1,5 +1,5 @@
 /** Concurrent enqueues share a call, and each behaves as if it had its own. */
-import { expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { failure, LockdApiError } from "../../../src/api/errors.ts";
 import { createClient } from "../../../src/index.ts";
 import { startRealServer } from "../../support/real-server.ts";
@@ -96,6 +96,21 @@ test.each([undefined, "never"] as const)(
     expect([proxy.faults, count("m/"), count("d/")]).toEqual([1, 3, 1]);
   },
 );
+
+describe.each([undefined, "never"] as const)("when a refusal is lost (wire: %s)", (wire) => {
+  test.each([
+    [{ priority: 101 }, "invalid_queue_option"],
+    [{ attributes: { text: "x".repeat(3_000) } }, "invalid_body"],
+    [{ contentType: "x".repeat(200) }, "invalid_body"],
+  ])("only the bad message of a batch fails, and for certain: %#", async (bad, code) => {
+    const { client, proxy, count } = await served(wire);
+    proxy.loseNext();
+    const calls = [{}, bad, {}].map((options) => client.enqueue("q", "m", options));
+    const stored = { duplicate: false };
+    expect(await outcomes(calls)).toMatchObject([stored, { code, outcomeUnknown: false }, stored]);
+    expect([proxy.faults, count("m/")]).toEqual([1, 2]);
+  });
+});
 
 test.each([undefined, "never"] as const)(
   "an enqueue whose response is lost is no duplicate of itself (wire: %s)",

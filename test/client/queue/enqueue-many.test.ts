@@ -95,6 +95,10 @@ test.each([
   new LockdTransportError("transport", "cut", { outcomeUnknown: true }),
   // The retry of a batch has met a server before 0.3.0.
   failure("not_found", "no such route", { outcomeUnknown: true }),
+  // It has met a server before 0.4.0.
+  failure("invalid_body", 'messages[1]: unknown field "unique" in the body', {
+    outcomeUnknown: true,
+  }),
 ])("a batch that may be stored is not sent again as single messages: %s", async (error) => {
   const f = queueFixture();
   f.lose("enqueueMany", error);

@@ -2,7 +2,6 @@
  * The checks of enqueues. A *line* is the enqueues of one client for one unique key or one group,
  * in the order of their calls.
  */
-import type { LockdError } from "../../../src/api/errors.ts";
 import { closedError } from "../../../src/api/transport-call.ts";
 import type { Call, Oracle } from "./oracle.ts";
 import { Aborted } from "./program.ts";
@@ -90,8 +89,5 @@ function checkResult(oracle: Oracle, call: Call): void {
 function checkIndependence(oracle: Oracle, { mark, error, mayFail, program }: Call): void {
   if (error === undefined || mayFail || error instanceof Aborted) return;
   if (program.closed !== undefined && `${error}` === `${closedError()}`) return;
-  // A freeze can outlast an attempt. The batch may then be stored, so it must not be sent in parts.
-  const { code, outcomeUnknown } = error as Partial<LockdError>;
-  if (code === "invalid_queue_option" && outcomeUnknown === true) return;
   oracle.violate("independence", mark, `it failed without a fault: ${error}`);
 }
