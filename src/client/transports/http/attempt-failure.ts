@@ -45,24 +45,18 @@ export function failureOf(
   };
 }
 
-/** The error of a call whose timeout has ended before an attempt. */
-export function noTimeLeft(
+/** The error of a call whose time has run out before an attempt, perhaps behind other calls. */
+export function timeoutInClient(
+  reason: "no-time-left" | "not-admitted",
   { operation }: OutgoingCall,
   { correlationId }: TransportCall,
-  outcomeUnknown: boolean,
+  { outcomeUnknown }: Pick<AttemptSummary, "outcomeUnknown">,
 ): LockdTimeoutError {
   const details = { operation, endpoints: [], outcomeUnknown, correlationId };
-  return new LockdTimeoutError("timeout", `no time left for ${operation}`, details);
-}
-
-/** The error of a call whose time has run out in the client, behind other calls. */
-export function notAdmitted(
-  { operation }: OutgoingCall,
-  { correlationId }: TransportCall,
-  outcomeUnknown: boolean,
-): LockdTimeoutError {
-  const details = { operation, endpoints: [], outcomeUnknown, correlationId };
-  const message = `${operation} timed out in the client, while earlier calls waited for the server`;
+  const message =
+    reason === "no-time-left"
+      ? `no time left for ${operation}`
+      : `${operation} timed out in the client, while earlier calls waited for the server`;
   return new LockdTimeoutError("timeout", message, details);
 }
 

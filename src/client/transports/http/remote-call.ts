@@ -18,7 +18,7 @@ import {
 import { afterFailure, nextAttempt } from "../../retry/server-policy.ts";
 import type { RawResponse } from "../attempt.ts";
 import { Admission, type CallWindow } from "./admission.ts";
-import { failureOf, noTimeLeft, notAdmitted, saysToWait } from "./attempt-failure.ts";
+import { failureOf, saysToWait, timeoutInClient } from "./attempt-failure.ts";
 import type { CallScope, EndpointSender } from "./endpoint-sender.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import type { CallDetails, OutgoingCall } from "./outgoing-call.ts";
@@ -131,7 +131,7 @@ export class RemoteCall<Result> {
     if (!admission.tryEnter()) await this.#waitInClient();
     const next = nextAttempt(this.#info, this.history, this.#currentState());
     if (next.kind === "too-late") {
-      throw next.error ?? noTimeLeft(outgoing, scope.call, this.history.outcomeUnknown);
+      throw next.error ?? timeoutInClient("no-time-left", outgoing, scope.call, this.history);
     }
     const { history, endpoint, times } = next;
     if (history.poll !== this.history.poll) outgoing.setWait(history.poll?.seconds);
@@ -176,7 +176,7 @@ export class RemoteCall<Result> {
     if (leftMs !== undefined || clock.monotonicMs() >= deadlineMs) {
       this.#admission.leave();
       if (leftMs !== undefined && leftMs > 0) await pause(clock, leftMs, signal);
-      throw notAdmitted(outgoing, call, this.history.outcomeUnknown);
+      throw timeoutInClient("not-admitted", outgoing, call, this.history);
     }
     // The server gets only the rest of the wait, and another endpoint may be the best by now.
     outgoing.shortenWait(clock.monotonicMs() - sinceMs);
