@@ -53,6 +53,20 @@ const steps: [string, number][] = [
   ["a day back", -day],
 ];
 
+test("a lease from before a step back lasts at most one more TTL, and only once", async () => {
+  const machine = new VirtualMachine(new ScriptedStore({ exclusive: true }));
+  await acquire(await machine.start(), "holder", 600);
+  machine.setWall(-5 * minute);
+  const engine = await machine.start();
+  for (let minutes = 1; minutes < 10; minutes += 1) {
+    await machine.advance(minute);
+    expect(await isHeld(engine)).toBe(true);
+  }
+  // The clock caught up after five minutes, and the lease has looked new since.
+  await machine.advance(6 * minute + 2 * second);
+  await acquire(engine, "next");
+});
+
 describe.each([
   ["exclusive store", true],
   ["shared store", false],

@@ -32,6 +32,8 @@ interface Held {
   validUntilMs: number;
   /** When another owner first asked for the key since the lease was last renewed. */
   requestedAtMs: number | undefined;
+  /** True if the clock has stepped back since that renewal, so it may last one more TTL. */
+  mayRunAgain?: boolean;
 }
 
 class ClockSimulation {
@@ -121,7 +123,10 @@ class ClockSimulation {
       held.requestedAtMs ??= nowMs;
       const ttlMs = held.ttlSeconds * second;
       const lateMs = nowMs - held.requestedAtMs - ttlMs * (1 + toleranceShare) - toleranceMs;
-      if (lateMs > 0) this.#violated("free in time", key, `still held ${lateMs} ms too late`);
+      if (lateMs <= 0) return;
+      if (held.mayRunAgain) held.requestedAtMs = nowMs;
+      else this.#violated("free in time", key, `still held ${lateMs} ms too late`);
+      held.mayRunAgain = false;
     }
   }
 
@@ -137,6 +142,7 @@ class ClockSimulation {
     if (renewed instanceof Error) this.#violated("one holder", key, `lost: ${renewed.message}`);
     held.validUntilMs = nowMs + sureMs(ttlSeconds);
     held.requestedAtMs = undefined;
+    held.mayRunAgain = false;
   }
 
   async #enqueue(): Promise<void> {
@@ -178,11 +184,15 @@ class ClockSimulation {
 
   async #restart(): Promise<void> {
     this.#note("killed and started again");
+    this.machine.forgetAll();
+    await this.#start();
+  }
+
+  async #start(): Promise<void> {
     const { machine } = this;
-    machine.forgetAll();
     const onStep = (byMs: number): void => {
       // The clock will show the time of a lease's last write again, so the lease may look new.
-      if (byMs < 0) this.#forgetRequests();
+      if (byMs < 0) for (const held of this.#held.values()) held.mayRunAgain = true;
     };
     const clock = await StoreClock.open({ store: machine.store, machine, onStep });
     this.#engine = await machine.start(clock);
@@ -199,12 +209,8 @@ class ClockSimulation {
     await this.machine.reboot(offMs, aheadMs);
     this.#wallIsRight = aheadMs === 0;
     await this.machine.advance(this.#rng.between(second, 40 * second));
-    this.#engine = await this.machine.start();
+    await this.#start();
     // The downtime cannot be proven, so leases may keep all of their remaining time.
-    this.#forgetRequests();
-  }
-
-  #forgetRequests(): void {
     for (const held of this.#held.values()) held.requestedAtMs = undefined;
   }
 
