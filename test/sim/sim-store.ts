@@ -71,6 +71,9 @@ const writeFaults: readonly Exclude<WriteFault, "works">[] = [
   "store-conflict-retry",
 ];
 
+/** The faults with which a write certainly has no effect. */
+const refusals: readonly WriteFault[] = ["store-full", "store-unavailable", "store-conflict-retry"];
+
 /** Milliseconds after which a call to the store times out. */
 const storeTimeoutMs = 3_000;
 
@@ -84,6 +87,8 @@ export class SimStore implements Store {
   #arrived: Promise<unknown> | undefined;
   /** Calls so far, for the size of a run. */
   calls = 0;
+  /** Write batches that are under way, or whose outcome was reported as unknown. */
+  unconfirmedWrites = 0;
 
   constructor(deps: SimStoreDependencies) {
     this.#deps = deps;
@@ -137,6 +142,7 @@ export class SimStore implements Store {
     const fault = addsData && this.#deps.truth.hasOnlyReserve ? "store-full" : this.#drawFault();
     if (fault === "store-full") this.#deps.truth.wasFull = true;
     if (fault !== "works") this.#note(`${fault} ${batch[0]?.name ?? ""}`);
+    if (!refusals.includes(fault)) this.unconfirmedWrites += 1;
     const way = this.#travel("store-write-slow", "write-sent");
     if (this.#deps.inOrder === true) this.#arrived = Promise.all([this.#arrived, way]).then(noop);
     await (this.#arrived ?? way);
@@ -166,6 +172,7 @@ export class SimStore implements Store {
       default: {
         const result = await this.#perform(batch);
         await this.#travel("store-write-slow", "write-durable");
+        this.unconfirmedWrites -= 1;
         return result;
       }
     }

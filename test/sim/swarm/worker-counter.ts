@@ -14,7 +14,7 @@ export interface CountedWorkers {
 async function count(
   { observation, queues }: ServedLockd,
   queue: string,
-  isExclusive: boolean,
+  isBehindStore: () => boolean,
 ): Promise<CountedWorkers> {
   const held = async (): Promise<readonly QueuedMessage[]> => {
     const { messages } = await observation.messages({ queue });
@@ -23,22 +23,25 @@ async function count(
   const idOf = (one: QueuedMessage): string =>
     `${one.messageId} ${one.attempts} ${one.owner} ${one.notVisibleUntilUnix}`;
   const before = (await held()).map(idOf);
-  const [found] = (await queues.list({ queue })).queues;
   // A peek can show the only message before the node has heard that its write has succeeded.
-  if (found === undefined && isExclusive) return { holders: 0, workers: 0 };
+  const mayLackQueue = isBehindStore();
+  const [found] = (await queues.list({ queue })).queues;
+  if (found === undefined && mayLackQueue) return { holders: 0, workers: 0 };
   const owners = (await held()).filter((one) => before.includes(idOf(one))).map((one) => one.owner);
   return { holders: new Set(owners).size, workers: found?.workers ?? 0 };
 }
 
 export function workerCounter(deps: ActorDependencies): Actor {
   const { cluster, scenario, scheduler, network, nodes, rng } = deps;
+  // Only the single writer of an exclusive store lists its queues from memory.
+  const isBehindStore = () => scenario.exclusive && nodes.some((node) => node.hasUnconfirmedWrite);
   return {
     async run() {
       for (let round = 0; round < 8; round += 1) {
         await scheduler.sleep(rng.between(0, 500));
         const queue = `q${rng.below(scenario.queues)}`;
         const run: QueueCall["run"] = (_queues, _signal, lockd) =>
-          count(lockd, queue, scenario.exclusive);
+          count(lockd, queue, isBehindStore);
         const call: QueueCall = { verb: "read", about: { what: "workers" }, run };
         const outcome = await network.call(rng.pick(nodes), call, callTimeoutMs);
         if (outcome.kind !== "ok") continue;

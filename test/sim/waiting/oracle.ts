@@ -1,5 +1,6 @@
 /** Sees every request at its node and every durable write of a key, and checks the turns. */
 import type { KeyRecord, Lease } from "../../../src/engine/keys/key-record.ts";
+import { yieldMsMax } from "../../../src/engine/keys/leases/wait-queues.ts";
 import { decodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import type { WriteBatch } from "../../../src/ports/store.ts";
 import { entryValidMs } from "../../../src/ports/waiter-registry.ts";
@@ -12,8 +13,6 @@ import { epochMs } from "../sim-clock.ts";
 const togetherMs = 50;
 /** How long a key may stay free while somebody waits for it. */
 const delayMsMax = 3_000;
-/** After this long, waiters stop yielding to one that does not take its turn. */
-const yieldMsMax = 2_800;
 /** How long a lease may last whose caller has gone, or has not been told of it. */
 const unusedMsMax = 150;
 
@@ -66,6 +65,7 @@ export interface Turn {
 interface OracleOptions {
   /** Record names of the key, or of the slots. */
   readonly names: readonly string[];
+  readonly hasSlots: boolean;
   /** False if faults may delay or lose anything, so that only exclusion is checked. */
   readonly isTimely: boolean;
   readonly onHandOver: (turn: Turn) => void;
@@ -209,7 +209,8 @@ export class Oracle {
     const { now } = this.#scheduler;
     // A node counts that time for its whole queue, so from before this caller's arrival.
     const hasWaited = (turn.earliestMs ?? now) + togetherMs < now;
-    if (hasWaited && now - this.#freeSinceMs(granted) >= yieldMsMax) {
+    // Only a waiter for a slot, with its reservation, stays listed for so long without its turn.
+    if (this.#options.hasSlots && hasWaited && now - this.#freeSinceMs(granted) >= yieldMsMax) {
       this.#unorderedUntilMs = now + entryValidMs;
     }
     if (now < this.#unorderedUntilMs || now >= turn.lateMs || this.#wasStopped(turn)) return;

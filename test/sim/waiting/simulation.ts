@@ -71,6 +71,7 @@ class WaitingSimulation {
     const keys = slots ? Array.from({ length: slots }, (_, at) => `${key}/${at + 1}`) : [key];
     this.oracle = new Oracle(this.cluster, scheduler, {
       names: keys.map((one) => recordName("default", one)),
+      hasSlots: slots !== undefined,
       isTimely: trouble !== "all",
       onHandOver: (turn) => this.#afterHandOver(turn),
     });

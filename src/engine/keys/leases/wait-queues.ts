@@ -27,7 +27,7 @@ const waitersPerKeyMax = 10_000;
 const waitersMax = 50_000;
 
 /** For how long a head yields to the same waiter. */
-const yieldMsMax = 2_800;
+export const yieldMsMax = 2_800;
 
 /**
  * A proxy's timeout can end a waiting request, which the client then repeats. The positions of so
