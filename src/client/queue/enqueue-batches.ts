@@ -167,7 +167,9 @@ function isSmall(payload: BodyIn): payload is Uint8Array {
 
 /** Infinite for a message that must be sent alone, such as one whose attributes are not JSON. */
 function bytesInBatch({ request, payload, call: { correlationId } }: OutgoingMessage): number {
-  if (!isSmall(payload)) return Number.POSITIVE_INFINITY;
+  // JSON turns Infinity into null, so a server stores a batch that an embedded engine refuses.
+  const counts = [request.priority ?? 0, request.maxAttempts ?? 0, request.maxDeliveries ?? 0];
+  if (!isSmall(payload) || !counts.every(Number.isInteger)) return Number.POSITIVE_INFINITY;
   const { attributes, group, dedupeKey, sourceId, unique, payloadContentType: type } = request;
   const json = attributes === undefined ? "" : (orUndefined(() => printJson(attributes)) ?? null);
   let bytes = optionBytes + payload.length;

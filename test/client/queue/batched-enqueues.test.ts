@@ -41,6 +41,16 @@ test.each([{ priority: 101 }, { group: false }, { attributes: { n: 1n } }, { att
   },
 );
 
+test.each([{ priority: Infinity }, { maxAttempts: 1.5 }, { maxDeliveries: -Infinity }])(
+  "a message that servers and embedded engines may judge differently is sent alone: %o",
+  async (options) => {
+    const { client, verbs, requests } = queueFixture();
+    await outcomes([{}, {}, options].map((own) => client.enqueue("q", "m", own)));
+    expect(verbs()).toBe("enqueueMany enqueue");
+    expect(requests("enqueueMany")).toMatchObject([{ messages: [{}, {}] }]);
+  },
+);
+
 test("when the batch fails, each caller has an error of its own", async () => {
   const { client, fail, verbs } = queueFixture();
   fail("enqueueMany", failure("store_unavailable", "gone", { outcomeUnknown: true }));
