@@ -1,5 +1,5 @@
 /** The actions on a queue: key presses, the reducer, its effects and a real engine. */
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { testEngine } from "../support/test-engine.ts";
 import { liveDashboard } from "./support/live-dashboard.ts";
 
@@ -72,6 +72,14 @@ test("C asks, shows its progress, and leaves what is in flight", async () => {
   ]);
   expect(await left()).toEqual([ids[0]]);
   expect(await type("C")).toContain("no message waits in default/jobs");
+});
+
+test("C reports a message that cannot be read", async () => {
+  const { queues, type } = await dashboardWith(["a"]);
+  const damaged = [{ messageId: "m7", detail: "checksum" }];
+  const page = { purged: 0, inFlight: 0, damaged, cursor: undefined };
+  vi.spyOn(queues, "purgeMessages").mockResolvedValue(page);
+  expect(await type("C", "yes\r")).toContain("store_corrupt: 1 message of jobs cannot be read");
 });
 
 test.for(["P", "c", "C"])("%s needs --write", async (key) => {

@@ -120,6 +120,16 @@ describe.each([undefined, "never"] as const)("when a refusal is lost (wire: %s)"
     expect(await outcomes(calls)).toMatchObject([stored, { code, outcomeUnknown: false }, stored]);
     expect([proxy.faults, count("m/")]).toEqual([1, 2]);
   });
+
+  test("a bad message far into the batch also fails alone", async () => {
+    const { client, proxy, count } = await served(wire);
+    proxy.loseNext();
+    const good = Array.from({ length: 10 }, () => client.enqueue("q", "m"));
+    const bad = client.enqueue("q", "m", { contentType: "x".repeat(200) });
+    await expect(bad).rejects.toMatchObject({ code: "invalid_body", outcomeUnknown: false });
+    await Promise.all(good);
+    expect([proxy.faults, count("m/")]).toEqual([1, 10]);
+  });
 });
 
 test.each([undefined, "never"] as const)(

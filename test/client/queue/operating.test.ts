@@ -21,6 +21,19 @@ test("peek, show, pause, setRate, purgeMessages and resume", async () => {
   expect(await peek(client, "q")).toMatchObject({ text: "b" });
 });
 
+test("purgeMessages deletes the others, and then names an unreadable message", async () => {
+  const { client, damage } = queueFixture();
+  const [bad, good] = await client.enqueueMany("q", [{ payload: "a" }, { payload: "b" }]);
+  damage(`m/default/q/${bad?.messageId}`);
+  await expect(client.queues.purgeMessages("q")).rejects.toMatchObject({
+    code: "store_corrupt",
+    detail: expect.stringMatching(`^1 message of q cannot be read .*${bad?.messageId}`),
+  });
+  await expect(client.queues.show("q", good?.messageId ?? "")).rejects.toMatchObject({
+    code: "message_not_found",
+  });
+});
+
 test("a cancel aborts a handler within 5 s, however long its lease is", async () => {
   const fixture = queueFixture();
   const { client } = fixture;

@@ -1,5 +1,6 @@
 /** Unique keys in the library. */
 import { expect, test } from "vitest";
+import type { LockdClient } from "../../../src/client/types.ts";
 import { queueFixture } from "./queue-fixture.ts";
 
 const options = { unique: "k", replace: true };
@@ -36,4 +37,32 @@ test("a redrive handles the other letters, and then names those that it skipped"
   expect(await Array.fromAsync(client.queues.deadLetters("q"))).toMatchObject([
     { unique: "taken" },
   ]);
+});
+
+/** Leaves a dead letter whose unique key a newer message has. */
+async function buryAndTake(client: LockdClient, unique: string): Promise<string> {
+  const { messageId } = await client.enqueue("q", "x", { unique, maxAttempts: 1 });
+  await (await client.dequeue("q", { owner: "w" }))?.nack();
+  await client.enqueue("q", "x", { unique, delayMs: 60_000 });
+  return messageId;
+}
+
+test("a redrive names both the unreadable letters and those that it skipped", async () => {
+  const { client, damage } = queueFixture();
+  const unreadable = await buryAndTake(client, "a");
+  const skipped = await buryAndTake(client, "b");
+  damage(`x/default/q/${unreadable}`);
+  await expect(client.queues.redrive("q", { all: true })).rejects.toMatchObject({
+    code: "store_corrupt",
+    detail: expect.stringMatching(`${unreadable} .*; skipped 1 dead letter of q: ${skipped} `),
+  });
+});
+
+test.each([
+  [20, /"k19" is taken by message \S+\)$/],
+  [21, /"k19" is taken by message \S+\); 1 more$/],
+])("of %i skipped letters, twenty are named and any others counted", async (count, end) => {
+  const { client } = queueFixture();
+  for (let at = 0; at < count; at += 1) await buryAndTake(client, `k${at}`);
+  await expect(client.queues.redrive("q", { all: true })).rejects.toThrow(end);
 });

@@ -248,6 +248,7 @@ describe("a call that waits in the client", () => {
     await until(() => stall.calls === places);
     await clock.advance(300);
     expect(await early).toMatchObject({ code: "timeout", outcomeUnknown: false });
+    expect(String(await early)).toContain("timed out in the client, while earlier calls waited");
     await clock.advance(700);
     expect((await Promise.all(sent)).every(isUnknown)).toBe(true);
     await clock.advance(100);

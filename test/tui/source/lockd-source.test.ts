@@ -1,5 +1,5 @@
 /** A real engine as the dashboard sees it. */
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { KeyAddress, Lockd } from "../../../src/api/lockd.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
@@ -128,6 +128,17 @@ test("no more dead letters are deleted than the question named", async () => {
   const action = { kind: "purge", ...jobs, count: 2, isAtLeast: false } as const;
   expect(await source.act(action, signal)).toBe("deleted 2 dead letters of default/jobs");
   expect((await engine.queues.deadLetters(jobs)).letters).toMatchObject([{ payloadBytes: 23 }]);
+});
+
+test("a letter that is gone meanwhile is not counted, and any other failure is reported", async () => {
+  const { engine, source } = made();
+  for (const text of ["a", "b"]) await buried(engine, text);
+  const action = { kind: "purge", ...jobs, count: 2, isAtLeast: false } as const;
+  const purge = vi.spyOn(engine.queues, "purge");
+  purge.mockRejectedValueOnce(failure("message_not_found", "gone"));
+  expect(await source.act(action, signal)).toBe("deleted 1 dead letter of default/jobs");
+  purge.mockRejectedValueOnce(failure("store_unavailable", "down"));
+  await expect(source.act(action, signal)).rejects.toMatchObject({ code: "store_unavailable" });
 });
 
 test("a 0.1.0 server shows its dead letters, though not its other messages", async () => {
