@@ -6,6 +6,18 @@ import path from "node:path";
 const program = path.join(import.meta.dirname, "../../bin/lockd.js");
 const probe = path.join(import.meta.dirname, "memory-probe.ts");
 
+/**
+ * Machine code counts as heap, and V8 goes on compiling rarely used functions for more than an
+ * hour. That growth is above the limit for leaks, so this server only interprets.
+ */
+const nodeFlags = [
+  "--no-sparkplug",
+  "--no-maglev",
+  "--no-turbofan",
+  "--expose-gc",
+  "--no-warnings",
+];
+
 /** Milliseconds of idleness before the server sweeps, and between two sweeps. */
 export const sweepGraceMs = 3_000;
 export const sweepIntervalMs = 1_000;
@@ -43,7 +55,7 @@ export class SoakServer {
       "--max-ttl",
       `${maxTtlSeconds}s`,
     ];
-    const args = ["--expose-gc", "--no-warnings", "--import", probe, program, "serve", ...settings];
+    const args = [...nodeFlags, "--import", probe, program, "serve", ...settings];
     this.#child = spawn(process.execPath, args, {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
       env: { ...process.env, LOCKD_TC_DECISION_RETENTION: "5s", LOCKD_TXN_REPLAY_INTERVAL: "1s" },
