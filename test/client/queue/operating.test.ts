@@ -34,6 +34,19 @@ test("purgeMessages deletes the others, and then names an unreadable message", a
   });
 });
 
+test("a retry of all makes the others due, and then names an unreadable message", async () => {
+  const { client, damage } = queueFixture();
+  const [bad] = await client.enqueueMany("q", [{ payload: "a" }, { payload: "b" }]);
+  const taken = await client.dequeueBatch("q", { owner: "w", pageSize: 2 });
+  for (const message of taken) await message.nack({ delayMs: 60_000 });
+  damage(`m/default/q/${bad?.messageId}`);
+  await expect(client.queues.retry("q", { all: true })).rejects.toMatchObject({
+    code: "store_corrupt",
+    detail: expect.stringMatching(`^1 message of q cannot be read .*${bad?.messageId}`),
+  });
+  expect(await peek(client, "q")).toMatchObject({ text: "b" });
+});
+
 test("a cancel aborts a handler within 5 s, however long its lease is", async () => {
   const fixture = queueFixture();
   const { client } = fixture;

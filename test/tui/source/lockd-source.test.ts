@@ -141,6 +141,15 @@ test("a letter that is gone meanwhile is not counted, and any other failure is r
   await expect(source.act(action, signal)).rejects.toMatchObject({ code: "store_unavailable" });
 });
 
+test("a retry of all reports a message that cannot be read", async () => {
+  const { engine, source } = made();
+  const damaged = [{ messageId: "m7", detail: "checksum" }];
+  vi.spyOn(engine.queues, "retry").mockResolvedValue({ retried: 0, damaged });
+  await expect(source.act({ kind: "retryAll", ...jobs }, signal)).rejects.toMatchObject({
+    code: "store_corrupt",
+  });
+});
+
 test("a 0.1.0 server shows its dead letters, though not its other messages", async () => {
   const { engine, source } = observed(async () => sampleSnapshot());
   const messageId = await buried(engine, "a");
