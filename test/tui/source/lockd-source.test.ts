@@ -145,9 +145,8 @@ test("a retry of all reports a message that cannot be read", async () => {
   const { engine, source } = made();
   const damaged = [{ messageId: "m7", detail: "checksum" }];
   vi.spyOn(engine.queues, "retry").mockResolvedValue({ retried: 0, damaged });
-  await expect(source.act({ kind: "retryAll", ...jobs }, signal)).rejects.toMatchObject({
-    code: "store_corrupt",
-  });
+  const action = { kind: "retryAll", ...jobs, waiting: undefined } as const;
+  await expect(source.act(action, signal)).rejects.toMatchObject({ code: "store_corrupt" });
 });
 
 test("a 0.1.0 server shows its dead letters, though not its other messages", async () => {
