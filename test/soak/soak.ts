@@ -36,9 +36,9 @@ export interface SoakOptions {
   readonly log: (text: string) => void;
 }
 
-/** Milliseconds between two samples of memory, at least; each is a full garbage collection. */
+/** Milliseconds between two samples of memory on average, at least; each is a full collection. */
 const sampleMsMin = 1_000;
-const samplesWanted = 240;
+const samplesWanted = 720;
 
 /** Milliseconds until every lease is over, the server has been idle, and has swept twice. */
 const quietMs = maxTtlSeconds * 1_000 + sweepGraceMs + 6 * sweepIntervalMs;
@@ -85,7 +85,9 @@ async function watchMemory(
   const from = performance.now();
   let lastLogMs = 0;
   for (;;) {
-    await sleep(pauseMs);
+    // The heap rises and falls with each journal segment. Regular samples could turn that
+    // into a slope.
+    await sleep(pauseMs * (0.5 + Math.random()));
     const atMs = performance.now() - from;
     const now = await server.memory();
     for (const name of ["heapUsed", "external", "rss"] as const) {
