@@ -30,7 +30,9 @@ import {
 } from "./output/eval-output.ts";
 import { failureReport } from "./output/failure-report.ts";
 import { NewStoreNote } from "./output/new-store-note.ts";
-import { note, noteLines } from "./output/output.ts";
+import { note, noteLines, noteOnce } from "./output/output.ts";
+import { Shell } from "./shell/shell.ts";
+import { inheritedIsland } from "./shell/shell-rules.ts";
 
 type ParserInput = Interfaces.Input<
   Interfaces.OutputFlags<Interfaces.FlagInput>,
@@ -128,9 +130,11 @@ export abstract class BaseCommand extends Command {
   protected readonly context: CommandContext;
   /** Connection settings from the command line and the environment; set by `parse`. */
   protected input: ConnectInput = { flags: {}, typed: new Set(), env: process.env };
+  protected readonly shell: Shell = new Shell(process.env);
   #connection: Connection | undefined;
   /** The keys on the command line; none if warnings are unwanted. */
   #keysToCheck: readonly string[] = [];
+  #isSilent = false;
   #newStoreNote: NewStoreNote | undefined;
 
   /** oclif passes a loaded `Config`. `launch` passes a context, because loading one is slow. */
@@ -230,8 +234,8 @@ export abstract class BaseCommand extends Command {
     }
     if (!own.includes("--json")) warnOfEmpty(own, defined);
     const keys: unknown[] = [parsed.args.key, flags.key].flat();
-    const isSilent = own.includes("--json") || flags.quiet === true;
-    this.#keysToCheck = isSilent ? [] : keys.filter((key) => typeof key === "string");
+    this.#isSilent = own.includes("--json") || flags.quiet === true;
+    this.#keysToCheck = this.#isSilent ? [] : keys.filter((key) => typeof key === "string");
     const { id } = this.context;
     const retryMode = retryModeOf(id, typed);
     const isLongRunning = longRunningCommands.has(id);
@@ -256,8 +260,21 @@ export abstract class BaseCommand extends Command {
     const connection = await connect({ ...input, takesTcBundle });
     await this.#connection?.lockd.close();
     this.#connection = connection;
+    this.#noteInheritedIsland(input);
     await warnOfIslandKeys(this.#keysToCheck, input, connection);
     return connection;
+  }
+
+  /** A command about the shell's own lease, message or transaction is where its user expects. */
+  #noteInheritedIsland(input: ConnectInput): void {
+    const island = inheritedIsland(this.shell, input);
+    const { id } = this.context;
+    if (island === undefined || this.#isSilent || /^(txn:.*|n?ack|extend)$/.test(id)) return;
+    const takesKey = "key" in (this.constructor as typeof BaseCommand).flags;
+    const { leases } = this.shell.state;
+    const isOwn = (key: string) => leases.some((one) => one.key === key && one.island === island);
+    if (takesKey && id !== "acquire" && id !== "run" && this.#keysToCheck.every(isOwn)) return;
+    noteOnce(`using island ${island}, as an earlier acquire did; --island names another`);
   }
 
   /**

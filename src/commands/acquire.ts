@@ -1,12 +1,12 @@
 import { writeFields } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { withTxnTarget } from "../cli/connection/exported-target.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputFlag } from "../cli/flags.ts";
-import { acquireLease, acquireTxn, mayBeDistributed } from "../cli/lease/acquire.ts";
+import { acquireLease, exportLease } from "../cli/lease/acquire.ts";
+import { acceptGrant, acquireTxn } from "../cli/lease/acquire-txn.ts";
 import { typedKey } from "../cli/lease/lease-input.ts";
-import { leaseVariables, txnKindVariables, writeVariables } from "../cli/lease/lease-output.ts";
 import { note, noteWriter, writeResult } from "../cli/output/output.ts";
+import { txnTarget } from "../cli/shell/shell-rules.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { defaultOwner } from "../client/calls/call-options.ts";
 import { firstGiven, parseTtlSeconds } from "../platform/values.ts";
@@ -51,15 +51,21 @@ export default class Acquire extends BaseCommand {
     };
     const call = this.interruptibleCall();
     const { env } = process;
-    const input = withTxnTarget(this.input, firstGiven(flags["txn-id"], env.LOCKD_CLIENT_TXN_ID));
+    const { shell } = this;
+    const input = txnTarget(
+      shell,
+      this.input,
+      firstGiven(flags["txn-id"], env.LOCKD_CLIENT_TXN_ID),
+    );
     const connection = await this.connect(input);
-    const txn = await acquireTxn(flags, env, connection, call);
+    const txn = await acquireTxn(flags, shell, connection, call);
     // The target that `txn begin` exported applies only while that transaction lasts.
-    const hasEnded = input !== this.input && withTxnTarget(this.input, txn.txnId) === this.input;
+    const hasEnded = input !== this.input && txnTarget(shell, this.input, txn.txnId) === this.input;
     const { lockd, mode } = hasEnded ? await this.connect() : connection;
     const { txnId, txnLocal, island } = txn;
     const options = { ...call, say: noteWriter(flags.quiet || flags.json, "lockd acquire") };
     const lease = await acquireLease(lockd, { ...request, txnId, txnLocal, island }, env, options);
+    const origin = await acceptGrant(shell, lockd, lease, txn);
     const noteGenerated = noteWriter(flags.quiet || request.key !== undefined, "lockd acquire");
     noteGenerated(`no key was given, so one was made: ${lease.key}`);
     const named = island === undefined ? firstGiven(flags["txn-id"]) : txnId;
@@ -67,11 +73,8 @@ export default class Acquire extends BaseCommand {
       note(`transaction ${txnId} is over; ${lease.key} is held under a new one: ${lease.txnId}`);
     }
     const json = writeFields(keyCalls.acquire.response, lease);
-    const isStoreTyped = ["store", "context"].some((name) => this.input.typed.has(name));
     if (flags.json || flags.output === "json") return await writeResult(flags, json, "");
-    const isKindUnknown = txnId !== undefined && (await mayBeDistributed(lockd, txn, call));
-    const name = this.input.typed.has("context") ? flags.context : undefined;
-    const kind = txnKindVariables(lease, { ...txn, isKindUnknown, mode, name }, env);
-    await writeVariables([...leaseVariables(lease, mode, isStoreTyped), ...kind], flags.output);
+    const acquired = { input: this.input, lease, mode, origin };
+    await exportLease(shell, acquired, { lockd, txn, call, output: flags.output });
   }
 }

@@ -1,11 +1,13 @@
 import type { Delivery } from "../api/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { targetExportLines, withTxnTarget } from "../cli/connection/exported-target.ts";
+import { targetExportLines } from "../cli/connection/exported-target.ts";
 import { Flags } from "../cli/flags.ts";
 import { jsonText, note, noteIfFormatName, noteLines, writeOut } from "../cli/output/output.ts";
 import { dequeueFlags, dequeueInput, queueArgs } from "../cli/queue/queue-input.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/queue-output.ts";
 import { endEmpty, newPayloadPath, takeMessage } from "../cli/queue/receive.ts";
+import { messageChange } from "../cli/shell/shell.ts";
+import { txnTarget } from "../cli/shell/shell-rules.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { isEmptyQueue } from "../client/queue/reconnect.ts";
@@ -51,7 +53,7 @@ export default class Dequeue extends BaseCommand {
     const payloadPath = file ?? newPayloadPath();
     const call = this.interruptibleCall();
     const asJson = flags.json || flags.output === "json";
-    const input = withTxnTarget(this.input, txnId);
+    const input = txnTarget(this.shell, this.input, txnId);
     const connection = await this.connect(input);
     const mayExport = !asJson && payloadPath !== "-";
     const joining = await joinTxn(connection, txnId, process.env, { ...call, mayExport });
@@ -66,6 +68,7 @@ export default class Dequeue extends BaseCommand {
       return;
     }
     await recordIsland(txnId, joining, process.env);
+    await this.shell.recordStaged(txnId, messageChange(delivery.queue, connection.mode));
     const named = payloadPath === "-" ? "" : payloadPath;
     const target = targetExportLines("QUEUE", delivery.messageId, input, connection.mode);
     const lines = deliveryLines(delivery, named) + target + clusterLine(clusterId);

@@ -1,6 +1,5 @@
 import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { withTxnTarget } from "../cli/connection/exported-target.ts";
 import { Flags, optionalArg, outputFlag } from "../cli/flags.ts";
 import { noteLongVisibility } from "../cli/lease/lease-notes.ts";
 import { writeResult } from "../cli/output/output.ts";
@@ -14,6 +13,8 @@ import {
   payloadInput,
 } from "../cli/queue/enqueue-input.ts";
 import { namedQueue, namedQueueFlags } from "../cli/queue/queue-input.ts";
+import { messageChange } from "../cli/shell/shell.ts";
+import { txnTarget } from "../cli/shell/shell-rules.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { enclosingTxnId, recordIsland } from "../runner/txn/nested-commands.ts";
 
@@ -59,20 +60,24 @@ export default class Enqueue extends BaseCommand {
     const asJson = flags.json || flags.output === "json";
     const call = this.interruptibleCall();
     const isLongRunning = flags.jsonl !== undefined;
-    const connection = await this.connect({ ...withTxnTarget(this.input, txnId), isLongRunning });
+    const input = { ...txnTarget(this.shell, this.input, txnId), isLongRunning };
+    const connection = await this.connect(input);
     const { queues } = connection.lockd;
     const joining = await joinTxn(connection, txnId, process.env, call);
     await recordIsland(txnId, joining, process.env);
     const messageOptions = { ...provided, txnId, txnLocal: joining.txnLocal };
+    const change = messageChange(address.queue, connection.mode);
     if (flags.jsonl !== undefined) {
       if ((typed ?? flags.data ?? flags.file) !== undefined) {
         throw new UsageError("--jsonl holds the payloads; give no other");
       }
       const { runBulk } = await import("../cli/queue/bulk-enqueue.ts");
+      await this.shell.recordStaged(txnId, change);
       return await runBulk(flags, { queues, address, defaults: messageOptions, call }, asJson);
     }
     const payload = payloadInput(this.words, typed, flags);
-    const result = await queues.enqueue({ ...address, ...messageOptions }, payload, call);
+    const send = () => queues.enqueue({ ...address, ...messageOptions }, payload, call);
+    const result = await this.shell.staging(txnId, change, send);
     await writeResult(flags, enqueueJson(result), enqueueText(result));
   }
 }

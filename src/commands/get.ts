@@ -1,11 +1,10 @@
 import { failure } from "../api/errors.ts";
-import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags } from "../cli/flags.ts";
-import { readerOf } from "../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../cli/lease/lease-command.ts";
 import { fieldLines, note, noteIfFormatName, noteLines } from "../cli/output/output.ts";
 import { printState, type StateType, stateTypes } from "../cli/state/state-format.ts";
 
-export default class Get extends BaseCommand {
+export default class Get extends LeaseCommand {
   static override summary = "Read the state of a key";
   static override description =
     "The holder of the key's lease sees its staged changes; everybody else sees the committed " +
@@ -28,9 +27,8 @@ export default class Get extends BaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(Get);
-    const reader = readerOf(flags, args.key, { env: process.env, txn: "optional" });
-    const { lockd } = await this.connect();
-    const state = await reader(lockd, async (request) => {
+    const options = { txn: "optional" } as const;
+    const state = await this.readKey(flags, args.key, options, async (lockd, request) => {
       const found = await lockd.get(request, this.call);
       if (found.exists || !flags.require) return found;
       throw failure("state_not_found", `${request.key} has no state`);

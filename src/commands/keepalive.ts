@@ -1,24 +1,28 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags, outputFlag } from "../cli/flags.ts";
-import { leaseInput } from "../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../cli/lease/lease-command.ts";
 import { noteShortLease } from "../cli/lease/lease-notes.ts";
 import { timeText } from "../cli/lease/lease-output.ts";
 import { exportLine } from "../cli/output/eval-output.ts";
 import { formatOf, jsonText, writeOut } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
+import { renewalSeconds } from "../cli/shell/shell-rules.ts";
 import { isoTime } from "../platform/text.ts";
 import { parseTimeLimit, parseTtlSeconds } from "../platform/values.ts";
 
-export default class KeepAlive extends BaseCommand {
+export default class KeepAlive extends LeaseCommand {
   static override summary = "Renew a lease";
   static override description =
-    "The lease then ends --ttl from now. Exit code 6: the lease is lost; stop what it guarded.";
+    "The lease then ends --ttl from now. With --every below 30s, or for a lease that this shell " +
+    "has not acquired, the default is 30s. " +
+    "Exit code 6: the lease is lost; stop what it guarded.";
   static override examples = ["lockd keepalive --ttl 1m", "lockd keepalive --ttl 30s --every 10s"];
   static override args = keyArgs;
   static override flags = {
     ...leaseFlags,
-    ttl: Flags.string({ description: "lease time from now on", default: "30s" }),
+    ttl: Flags.string({
+      description: "lease time from now on; default that of the acquire, and at least 30s",
+    }),
     every: Flags.string({
       description: "keep renewing at this interval, until interrupted or the lease is lost",
     }),
@@ -27,12 +31,14 @@ export default class KeepAlive extends BaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(KeepAlive);
-    const lease = leaseInput(flags, args.key, { env: process.env, txn: "optional" });
-    const ttlSeconds = parseTtlSeconds(flags.ttl, "--ttl");
+    const typedSeconds = flags.ttl === undefined ? undefined : parseTtlSeconds(flags.ttl, "--ttl");
     const everyMs = flags.every === undefined ? 0 : parseTimeLimit(flags.every, "--every");
     const output = formatOf(flags);
     const call = this.interruptibleCall();
-    const { lockd } = await this.connect();
+    const { lockd, lease, known } = await this.connectAsHolder(flags, args.key, {
+      txn: "optional",
+    });
+    const ttlSeconds = typedSeconds ?? renewalSeconds(known, everyMs);
     let isFirst = true;
     do {
       const renewedAt = performance.now();

@@ -1,10 +1,10 @@
-import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputFlag } from "../cli/flags.ts";
-import { casInput, writerLease } from "../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../cli/lease/lease-command.ts";
+import { casInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
 import { changeLocal, mutationArgs, readMutations } from "../features/query/cli/mutations.ts";
 
-export default class Mutate extends BaseCommand {
+export default class Mutate extends LeaseCommand {
   static override summary = "Change parts of a state you hold";
   static override description =
     "Applies LQL mutations on the server or in the store, and changes only the fields that they " +
@@ -31,12 +31,13 @@ export default class Mutate extends BaseCommand {
   override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Mutate);
     const input = await readMutations(argv, flags, flags.local ? "allow" : "refuse");
-    const lease = writerLease(flags, undefined, this.words);
+    const { lockd, lease, stage } = await this.connectAsWriter(flags);
     const cas = casInput(flags);
-    const { lockd } = await this.connect();
-    const result = flags.local
-      ? await changeLocal(lockd, { ...input, lease, cas, fetchedCas: true }, this.call)
-      : await lockd.mutate({ ...lease, ...cas, mutations: input.expressions }, this.call);
+    const result = await stage(() =>
+      flags.local
+        ? changeLocal(lockd, { ...input, lease, cas, fetchedCas: true }, this.call)
+        : lockd.mutate({ ...lease, ...cas, mutations: input.expressions }, this.call),
+    );
     await writeChange(flags, result);
   }
 }

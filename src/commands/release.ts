@@ -1,20 +1,19 @@
-import { BaseCommand } from "../cli/base-command.ts";
 import { destructiveFlags, Flags, keyArgs, leaseFlags, outputFlag } from "../cli/flags.ts";
-import { leaseInput } from "../cli/lease/lease-input.ts";
-import { releaseLines } from "../cli/lease/lease-output.ts";
+import { LeaseCommand } from "../cli/lease/lease-command.ts";
 import {
   changesLostError,
-  leaseToForce,
   previewRelease,
-  releaseLease,
-  releasePreviewText,
+  releaseByForce,
+  writePreview,
 } from "../cli/lease/release.ts";
+import { planRelease, releaseForScript } from "../cli/lease/script-release.ts";
+import { shellLines } from "../cli/output/eval-output.ts";
 import { formatOf, writeOut, writeResult } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
-import { writeDryRun } from "../cli/state/change-output.ts";
-import { recordRelease, recordRollback, refuseToDecide } from "../runner/txn/nested-commands.ts";
+import { releaseVariables } from "../cli/shell/shell-variables.ts";
+import { refuseToDecide } from "../runner/txn/nested-commands.ts";
 
-export default class Release extends BaseCommand {
+export default class Release extends LeaseCommand {
   static override summary = "End a lease and commit what it staged";
   static override description =
     "With --rollback the staged changes are discarded. Other changed keys of the same " +
@@ -39,26 +38,24 @@ export default class Release extends BaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(Release);
-    const { env } = process;
-    const options = { env, txn: "required", isRelease: true } as const;
-    const own = flags.force ? undefined : leaseInput(flags, args.key, options);
-    const { lockd } = await this.connect();
-    const request = own
-      ? { ...own, rollback: flags.rollback }
-      : await leaseToForce(lockd, flags, args.key, this.call);
-    if (!request) return await writeResult(flags, { released: false }, "released: false\n");
-    if (flags["dry-run"]) {
-      const preview = await previewRelease(lockd, request, this.call);
-      const { held, state, participants } = preview;
-      const json = { released: true, held, state, participants };
-      return await writeDryRun(flags, json, releasePreviewText(preview));
+    const { shell, input, call } = this;
+    if (flags.force) {
+      const { lockd } = await this.connect();
+      return await releaseByForce(lockd, flags, args.key, { ...call, shell });
     }
-    refuseToDecide(request.txnId, env);
-    if (request.rollback) await recordRollback(request.txnId, env);
-    await recordRelease(request, env);
-    const result = await releaseLease(lockd, request, this.call);
-    if (formatOf(flags) === "env") await writeOut(releaseLines());
+    const options = { txn: "required", isRelease: true } as const;
+    const holder = await this.connectAsHolder(flags, args.key, options);
+    const { lockd, lease } = holder;
+    if (!flags["dry-run"]) refuseToDecide(lease.txnId, shell.env);
+    const release = { ...holder, shell, input, call, rollback: flags.rollback === true };
+    const plan = await planRelease(release);
+    if (flags["dry-run"]) {
+      const request = { ...lease, rollback: plan.rollback };
+      return await writePreview(flags, await previewRelease(lockd, request, call, plan));
+    }
+    const result = await releaseForScript(release, plan);
+    if (formatOf(flags) === "env") await writeOut(shellLines(releaseVariables(shell, lease)));
     else await writeResult(flags, result, asLines(`released: ${result.released}`));
-    if (result.lost === true) throw changesLostError(request);
+    if (result.lost === true) throw changesLostError(lease);
   }
 }

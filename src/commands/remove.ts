@@ -1,10 +1,10 @@
-import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, destructiveFlags, keyArgs, leaseFlags, outputFlag } from "../cli/flags.ts";
-import { casInput, writerLease } from "../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../cli/lease/lease-command.ts";
+import { casInput } from "../cli/lease/lease-input.ts";
 import { formatOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeWouldRemove } from "../cli/state/change-output.ts";
 
-export default class Remove extends BaseCommand {
+export default class Remove extends LeaseCommand {
   static override summary = "Stage the removal of a state";
   static override description =
     "The committed state stays readable until release; the key keeps its version and token.";
@@ -24,11 +24,13 @@ export default class Remove extends BaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(Remove);
-    const lease = writerLease(flags, args.key, this.words);
+    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key);
     const request = { ...lease, ...casInput(flags) };
-    const { lockd } = await this.connect();
     if (flags["dry-run"]) return await writeWouldRemove(lockd, request, this.call, flags);
-    const { removed, newVersion: version } = await lockd.remove(request, this.call);
+    const { removed, newVersion: version } = await stage(
+      () => lockd.remove(request, this.call),
+      (result) => result.removed,
+    );
     await writeResult(flags, { removed, version }, changeLines(formatOf(flags), { version }));
   }
 }

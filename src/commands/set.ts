@@ -1,10 +1,10 @@
-import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputFlag } from "../cli/flags.ts";
-import { casInput, writerLease } from "../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../cli/lease/lease-command.ts";
+import { casInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
 import { changeLocal, mutationArgs, readMutations } from "../features/query/cli/mutations.ts";
 
-export default class SetState extends BaseCommand {
+export default class SetState extends LeaseCommand {
   static override summary = "Change parts of a state you hold, applying the mutations locally";
   static override description =
     "Reads the state, applies LQL mutations and stages the result, all streamed. Values may come " +
@@ -28,11 +28,12 @@ export default class SetState extends BaseCommand {
   override async run(): Promise<void> {
     const { flags, argv } = await this.parse(SetState);
     const { mutations } = await readMutations(argv, flags, "allow");
-    const lease = writerLease(flags, undefined, this.words);
+    const { lockd, lease, stage } = await this.connectAsWriter(flags);
     const fetchedCas = flags["no-cas"] !== true;
     const cas = fetchedCas ? casInput(flags) : {};
-    const { lockd } = await this.connect();
-    const result = await changeLocal(lockd, { lease, mutations, cas, fetchedCas }, this.call);
+    const result = await stage(() =>
+      changeLocal(lockd, { lease, mutations, cas, fetchedCas }, this.call),
+    );
     await writeChange(flags, result);
   }
 }

@@ -1,6 +1,5 @@
 import { existsSync } from "node:fs";
 import { UsageError } from "../api/usage-error.ts";
-import { BaseCommand } from "../cli/base-command.ts";
 import {
   casFlags,
   dataFlags,
@@ -10,12 +9,13 @@ import {
   outputFlag,
 } from "../cli/flags.ts";
 import { isJsonText, jsonAsFileName } from "../cli/input/input.ts";
-import { casInput, writerLease } from "../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../cli/lease/lease-command.ts";
+import { casInput } from "../cli/lease/lease-input.ts";
 import { formatOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeChange } from "../cli/state/change-output.ts";
 import { type StateType, sendState, stateTypes } from "../cli/state/state-format.ts";
 
-export default class Update extends BaseCommand {
+export default class Update extends LeaseCommand {
   static override summary = "Stage a new state for a key you hold";
   static override description =
     "Reads JSON or YAML from -d, a file or stdin. Nobody else sees the change before release. " +
@@ -53,17 +53,17 @@ export default class Update extends BaseCommand {
         throw new UsageError(`${args.input} cannot be read: no such file; a key is named with -k`);
       }
     }
-    const lease = writerLease(flags, undefined, this.words);
+    const { lockd, lease, stage } = await this.connectAsWriter(flags);
     const request = { ...lease, ...casInput(flags), queryHidden: flags["query-hidden"] };
     const call = this.call;
-    const { lockd } = await this.connect();
     if (flags["metadata-only"]) {
-      const { version } = await lockd.updateMetadata(request, call);
+      const { version } = await stage(() => lockd.updateMetadata(request, call));
       await writeResult(flags, { version }, changeLines(formatOf(flags), { version }));
       return;
     }
     const type = flags.type as StateType;
-    const result = await sendState(lockd, { request, call, input: file ?? args.input, data, type });
+    const input = file ?? args.input;
+    const result = await stage(() => sendState(lockd, { request, call, input, data, type }));
     await writeChange(flags, result);
   }
 }

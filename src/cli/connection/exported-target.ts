@@ -12,7 +12,7 @@ import type { ConnectInput, Mode, Variables } from "./mode.ts";
 
 type Env = NodeJS.ProcessEnv;
 
-/** Lists the variables that lockd set where the user had none, so that `release` can unset them. */
+/** Lists the variables that lockd set where the user had none. */
 export const addedVariable = "LOCKD_CLIENT_ADDED";
 
 export function addedNames(env: Env): readonly string[] {
@@ -42,19 +42,16 @@ export function variablesToExport(provided: Variables, env: Env): Variables {
   return { ...variables, [addedVariable]: [...addedNames(env), ...added].join(",") };
 }
 
+/** True if the command line chooses the store or server. */
+export function choosesTarget({ typed }: ConnectInput): boolean {
+  const flags = ["server", "store", "island", "context", "inline", "config"];
+  return flags.some((flag) => typed.has(flag));
+}
+
 /** True if the command line has connection flags, which the shell's next command would lack. */
-export function namesTarget({ typed }: ConnectInput): boolean {
-  const flags = [
-    "server",
-    "store",
-    "island",
-    "context",
-    "inline",
-    "config",
-    "bundle",
-    "storage-key-file",
-  ];
-  return [...flags, "server-name", "disable-mtls"].some((flag) => typed.has(flag));
+export function namesTarget(input: ConnectInput): boolean {
+  const flags = ["bundle", "storage-key-file", "server-name", "disable-mtls"];
+  return choosesTarget(input) || flags.some((flag) => input.typed.has(flag));
 }
 
 type Subject = "QUEUE" | "BEGUN";
@@ -119,8 +116,7 @@ function withExportedTarget(
 ): ConnectInput {
   const { env, typed } = input;
   if (id === undefined || id !== env[targetIdVariable(subject)]) return input;
-  const targets = ["server", "store", "island", "context", "inline", "config"];
-  if (targets.some((one) => typed.has(one))) return input;
+  if (choosesTarget(input)) return input;
   const variables = Object.entries(variablesOf(subject));
   const provided = variables.flatMap(([flag, name]): [string, unknown][] => {
     const value = env[name];

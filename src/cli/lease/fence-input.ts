@@ -6,20 +6,30 @@ import { foldKey } from "../../api/names.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { firstGiven, parseWhole } from "../../platform/values.ts";
 import { nonEmpty } from "../input/input.ts";
+import { lastLeaseId, meantLease, type ShellView } from "../shell/shell-rules.ts";
 import { leaseOf } from "./listed-leases.ts";
 
 type FenceFlags = Partial<Record<"file" | "token" | "key" | "namespace", string | undefined>>;
 
 /** Returns the key as `namespace/key`. @throws UsageError */
-export function fenceInput(flags: FenceFlags, env: NodeJS.ProcessEnv) {
+export function fenceInput(flags: FenceFlags, shell: ShellView, isNamespaceTyped: boolean) {
+  const { env } = shell;
   const file = firstGiven(flags.file);
   if (file === undefined) throw new UsageError("--file is required: the file to protect");
-  const namespace = firstGiven(flags.namespace) ?? "default";
   // An explicit token must not be paired with a key left in the environment.
   const typed = firstGiven(flags.token);
   const key = firstGiven(flags.key, typed === undefined ? env.LOCKD_CLIENT_KEY : undefined);
+  const named = { key: flags.key, namespace: firstGiven(flags.namespace), isNamespaceTyped };
+  const meant = typed === undefined ? meantLease(shell, named) : undefined;
+  const earlier = meant?.leaseId === lastLeaseId(shell) ? undefined : meant;
+  const namespace = earlier?.namespace ?? named.namespace ?? "default";
   const known = key === undefined ? undefined : leaseOf({ namespace, key }, env)?.token;
-  const token = firstGiven(typed, known, env.LOCKD_CLIENT_FENCING_TOKEN);
+  const token = firstGiven(
+    typed,
+    earlier?.fencingToken.toString(),
+    known,
+    env.LOCKD_CLIENT_FENCING_TOKEN,
+  );
   if (token === undefined) {
     throw new UsageError("--token is required (or set LOCKD_CLIENT_FENCING_TOKEN)");
   }

@@ -62,7 +62,7 @@ export function heldKey(
   return { namespace: only.namespace, key: only.key };
 }
 
-interface LeaseInputOptions {
+export interface LeaseInputOptions {
   readonly env: Env;
   readonly txn: "required" | "optional";
   /** The command line of a command that changes the key, for the advice if there is no lease. */
@@ -119,15 +119,6 @@ export function leaseInput(
   };
 }
 
-/** The lease under which the command in `words` changes a key. @throws UsageError */
-export function writerLease(
-  flags: LeaseFlags,
-  argument: string | undefined,
-  words: readonly string[],
-) {
-  return leaseInput(flags, argument, { env: process.env, txn: "required", words });
-}
-
 /** The conditions of `--if-version` and `--if-etag`. */
 export function casInput(flags: ParsedFlags<typeof casFlags>): CasConditions {
   const version = firstGiven(flags["if-version"]);
@@ -137,16 +128,15 @@ export function casInput(flags: ParsedFlags<typeof casFlags>): CasConditions {
   };
 }
 
-type ReadFlags = LeaseFlags & Partial<Record<"public" | "quiet", boolean | undefined>>;
+export type ReadAddress = LeaseAddress & { readonly public?: boolean };
+
+export type ReadFlags = LeaseFlags & Partial<Record<"public" | "quiet", boolean | undefined>>;
 
 /**
  * Calls `read` with the lease if there is one, to see staged changes; otherwise reads the committed
  * state.
  */
-type Reader = <T>(
-  lockd: Lockd,
-  read: (address: LeaseAddress & { readonly public?: boolean }) => Promise<T>,
-) => Promise<T>;
+type Reader = <T>(lockd: Lockd, read: (address: ReadAddress) => Promise<T>) => Promise<T>;
 
 /** @throws UsageError without a key, or with half of a lease */
 export function readerOf(
@@ -175,7 +165,7 @@ export function readerOf(
       if (isSameKey && (!namesKey || error.code !== "lease_required")) throw error;
       const status = await lockd.status(held).catch(() => undefined);
       if (isSameKey && !wasReleased(status, held, env)) throw error;
-      // The shell holds the key, and a later acquire has replaced the variables of its lease.
+      // The shell has the key without knowing its lease, as after a child's acquire.
       if (status?.held && held.txnId !== undefined && status.txnId === held.txnId) throw error;
       // Warn even with --quiet: somebody else may have released the lease while the script goes on.
       if (isSameKey) note("the lease was released; this is what is committed");

@@ -2,9 +2,9 @@
 import { deciderName } from "../../api/deciders.ts";
 import type { AcquireResult, StatusResult } from "../../api/keys.ts";
 import { isoTime, plainText, spanText, withoutToken } from "../../platform/text.ts";
-import { addedNames, addedVariable, targetIdVariable } from "../connection/exported-target.ts";
+import { targetIdVariable } from "../connection/exported-target.ts";
 import type { Mode } from "../connection/mode.ts";
-import { type Assignment, githubEnvLines, shellLines, unsetLine } from "../output/eval-output.ts";
+import { type Assignment, githubEnvLines, shellLines } from "../output/eval-output.ts";
 import { note, writeOut } from "../output/output.ts";
 import { asLines, columns } from "../output/plain-text.ts";
 import { eitherKind, txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
@@ -58,7 +58,12 @@ interface TxnKind {
   readonly mode: Mode;
   /** The island's name, if `mode` does not have it. */
   readonly name: string | undefined;
+  /** The ids of the leases that the shell has released in the transaction. */
+  readonly released?: ReadonlySet<string>;
 }
+
+/** The longest list of leases. The shell finds older ones in the history of their transaction. */
+const listedLeasesMax = 100;
 
 /**
  * Exports whether the transaction is distributed. If it is, the earlier leases in it are listed, so
@@ -69,7 +74,7 @@ export function txnKindVariables(
   kind: TxnKind,
   env: NodeJS.ProcessEnv,
 ): Assignment[] {
-  const { clusterId, isKindUnknown, mode, name } = kind;
+  const { clusterId, isKindUnknown, mode, name, released } = kind;
   if (clusterId === undefined) {
     const either: Assignment[] = isKindUnknown ? [[txnIslandsVariable, eitherKind]] : [];
     return [...islandNames(env).map(unset), ...either];
@@ -80,15 +85,17 @@ export function txnKindVariables(
     (one) =>
       one.key !== lease.key || one.namespace !== lease.namespace || one.server !== own?.server,
   );
+  const kept = others.filter(({ leaseId = "" }) => !released?.has(leaseId));
+  const entries = [...kept.map((one) => one.entry), entry].slice(-listedLeasesMax);
   return [
     [txnIslandsVariable, 1],
     [txnClusterVariable, clusterId],
-    [leasesVariable, [...others.map((one) => one.entry), entry].join(" ")],
+    [leasesVariable, entries.join(" ")],
   ];
 }
 
 /** The variables of a distributed transaction that are set. */
-function islandNames(env: NodeJS.ProcessEnv): string[] {
+export function islandNames(env: NodeJS.ProcessEnv): string[] {
   return [txnIslandsVariable, txnClusterVariable].filter((name) => env[name] !== undefined);
 }
 
@@ -101,31 +108,6 @@ function storeVariables(url: string, isTyped: boolean): Assignment[] {
     : ["password", "PGPASSWORD"];
   if (printed !== url) note(`note: the ${secret} is not printed; set ${variable} to it`);
   return [["LOCKD_CLIENT_STORE", printed]];
-}
-
-/** The variables that `release` unsets, without their `LOCKD_CLIENT_` prefix. */
-const acquireNames = [
-  "LEASE",
-  "KEY",
-  "OWNER",
-  "FENCING_TOKEN",
-  "TXN_ID",
-  "SERVER",
-  "STORE",
-  "VERSION",
-  "ETAG",
-  "EXPIRES_UNIX",
-  "NAMESPACE",
-  "RETRY_AFTER",
-  "CORRELATION_ID",
-];
-
-export function releaseLines(env = process.env): string {
-  const added = addedNames(env);
-  const names = acquireNames.map((name) => `LOCKD_CLIENT_${name}`);
-  names.push(...islandNames(env));
-  if (added.length > 0) names.push(...added, addedVariable);
-  return names.map((name) => `${unsetLine(name)}\n`).join("");
 }
 
 /** A Unix time as `SECONDS (2026-01-31T12:00:00Z)`. */

@@ -72,16 +72,15 @@ export function leaseOfIsland(flags: IslandFlags, env: Env): ListedLease | undef
   throw new UsageError(`several keys are held on that island (${keys}); name one with --key`);
 }
 
-/** This key's lease: on the island that the command uses, or else on any. */
-export function leaseOf(
+/** The leases of a key, in any spelling that may mean it. */
+export function leasesOfKey<Lease extends Pick<ListedLease, "namespace" | "key">>(
+  leases: readonly Lease[],
   { namespace = "default", key = "" }: KeyAddress,
-  env: Env,
-  flags: IslandFlags = {},
-): ListedLease | undefined {
-  const listed = listedLeases(env).filter((one) => one.namespace === namespace.toLowerCase());
+): readonly Lease[] {
+  const listed = leases.filter((one) => one.namespace === namespace.toLowerCase());
   // An invalid key matches none, and is left for the store to refuse.
   const wanted = orUndefined(() => [key, acquiredKey({ namespace, key })]) ?? [];
-  const named = (text: string, keepsCase: boolean): readonly ListedLease[] => {
+  const named = (text: string, keepsCase: boolean): readonly Lease[] => {
     const name = orUndefined(() => normalizeKey(text, keepsCase));
     return listed.filter(
       (one) => name && orUndefined(() => normalizeKey(one.key, keepsCase)) === name,
@@ -89,7 +88,16 @@ export function leaseOf(
   };
   // Only the store knows whether the namespace folds keys. It refuses the lease of another key.
   const tried = [true, false].flatMap((keepsCase) => wanted.map((text) => named(text, keepsCase)));
-  const all = tried.find((leases) => leases.length > 0) ?? [];
+  return tried.find((found) => found.length > 0) ?? [];
+}
+
+/** This key's lease: on the island that the command uses, or else on any. */
+export function leaseOf(
+  address: KeyAddress,
+  env: Env,
+  flags: IslandFlags = {},
+): ListedLease | undefined {
+  const all = leasesOfKey(listedLeases(env), address);
   const isHere = (one: ListedLease): boolean =>
     isNamed(one, flags, env) ?? one.server === (env.LOCKD_CLIENT_SERVER ?? "");
   // A lease whose island was reached by endpoint has no name, and may be on the island that is

@@ -4,7 +4,7 @@
  */
 
 import { failure, LeaseLostError } from "../../api/errors.ts";
-import type { KeyAddress, ReleaseRequest } from "../../api/keys.ts";
+import type { KeyAddress, LeaseAddress, ReleaseRequest, StatusResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { keyName, literalKey } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
@@ -13,9 +13,13 @@ import { withoutRetries } from "../../api/transport-call.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { plainText } from "../../platform/text.ts";
 import { firstGiven } from "../../platform/values.ts";
+import { recordRelease, recordRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";
 import type { destructiveFlags, ParsedFlags } from "../flags.ts";
-import { note } from "../output/output.ts";
+import { type FormatFlags, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
+import type { Shell } from "../shell/shell.ts";
+import { hasLease } from "../shell/shell-rules.ts";
+import { writeDryRun } from "../state/change-output.ts";
 import { type TxnLookup, wouldDecide } from "../txn/decide.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { nameOf, namesText } from "../txn/txn-output.ts";
@@ -34,10 +38,12 @@ type Participants = ReleasePreview["participants"];
 /** Timeout for listing the participants on other islands, one of which may be frozen. */
 const previewMsMax = 700;
 
+/** @param status the key's status just before, if it could be read */
 export async function releaseLease(
   lockd: Lockd,
   request: ReleaseRequest,
   call: LockdCall,
+  status: StatusResult | undefined,
 ): Promise<ReleasedLease> {
   // This preview only feeds the notes below, so it is cheap and may fail; the release reports any
   // error.
@@ -45,7 +51,9 @@ export async function releaseLease(
   const isDistributed = txnLocalOf(request.txnId, process.env) === false;
   const limited = isDistributed ? { ...previewCall, timeoutMs: previewMsMax } : previewCall;
   const explain: TxnLookup = (_lockd, txnId) => lockd.transactions.explain({ txnId }, limited);
-  const before = await previewRelease(lockd, request, previewCall, explain).catch(() => undefined);
+  const preview =
+    status && previewRelease(lockd, request, previewCall, { status, lookUp: explain });
+  const before = await preview?.catch(() => undefined);
   const { released, lost } = await lockd.release(request, call);
   if (lost === true) return { released, lost };
   if (before?.held === false) note(`${before.key} was not held under this lease any more`);
@@ -87,23 +95,27 @@ export interface ReleasePreview {
   readonly participants: readonly Pick<TxnParticipantStory, "namespace" | "key" | "now">[];
 }
 
+export function isHeldUnder(status: StatusResult, lease: LeaseAddress): boolean {
+  // Go servers report no token.
+  const hasToken = status.fencingToken === 0 || status.fencingToken === lease.fencingToken;
+  return status.held && status.leaseId === lease.leaseId && hasToken;
+}
+
 /** @throws txn_mismatch, txn_conflict when the transaction is decided the other way */
 export async function previewRelease(
   lockd: Lockd,
   request: ReleaseRequest,
   call: LockdCall,
-  lookUp?: TxnLookup,
+  known: { readonly status?: StatusResult | undefined; readonly lookUp?: TxnLookup } = {},
 ): Promise<ReleasePreview> {
-  const { leaseId, fencingToken, txnId = "", rollback } = request;
+  const { txnId = "", rollback } = request;
   const state = rollback === true ? "rollback" : "commit";
-  const status = await lockd.status(request, call);
+  const status = known.status ?? (await lockd.status(request, call));
   const { namespace, held, staged } = status;
   const key = `${namespace}:${status.key}`;
+  if (!isHeldUnder(status, request)) return { key, held: false, state, participants: [] };
   // Go servers report the lease, but not its token, transaction or staged changes.
-  const isPartial = status.fencingToken === 0;
-  const isOurs = status.leaseId === leaseId && (isPartial || status.fencingToken === fencingToken);
-  if (!held || !isOurs) return { key, held: false, state, participants: [] };
-  if (isPartial) {
+  if (status.fencingToken === 0) {
     return { key, held, state, participants: [{ namespace, key: status.key, now: "leased" }] };
   }
   if (status.txnId !== txnId) {
@@ -111,13 +123,19 @@ export async function previewRelease(
   }
   // A lease without changes is released alone, and the transaction continues without it.
   if (!staged && state === "commit") return { key, held, state, participants: [] };
-  const { participants } = await wouldDecide(lockd, { txnId, state }, call, lookUp);
+  const { participants } = await wouldDecide(lockd, { txnId, state }, call, known.lookUp);
   if (participants.length > 0) return { key, held, state, participants };
   const own = { namespace, key: status.key, now: staged ? "staged" : "leased" };
   return { key, held, state, participants: [own] };
 }
 
-export function releasePreviewText({ key, held, state, participants }: ReleasePreview): string {
+export async function writePreview(flags: FormatFlags, preview: ReleasePreview): Promise<void> {
+  const { held, state, participants } = preview;
+  const json = { released: true, held, state, participants };
+  await writeDryRun(flags, json, releasePreviewText(preview));
+}
+
+function releasePreviewText({ key, held, state, participants }: ReleasePreview): string {
   if (!held) return asLines(`${key} is not held under this lease any more: nothing would change`);
   const done = state === "commit" ? "committed" : "rolled back";
   const rows = participants.map(
@@ -128,6 +146,28 @@ export function releasePreviewText({ key, held, state, participants }: ReleasePr
 }
 
 type ForceFlags = LeaseFlags & ParsedFlags<typeof destructiveFlags> & { readonly output: string };
+
+/** `release --force`: rolls back whichever lease the key has. */
+export async function releaseByForce(
+  lockd: Lockd,
+  flags: ForceFlags,
+  argument: string | undefined,
+  { shell, ...call }: LockdCall & { readonly shell: Shell },
+): Promise<void> {
+  const request = await leaseToForce(lockd, flags, argument, call);
+  if (!request) return await writeResult(flags, { released: false }, "released: false\n");
+  if (flags["dry-run"])
+    return await writePreview(flags, await previewRelease(lockd, request, call));
+  const { txnId, leaseId } = request;
+  refuseToDecide(txnId, shell.env);
+  await shell.recordAsked(txnId);
+  await recordRollback(txnId, shell.env);
+  await recordRelease(request, shell.env);
+  const status = await lockd.status(request, withoutRetries(call)).catch(() => undefined);
+  const result = await releaseLease(lockd, request, call, status);
+  if (hasLease(shell, leaseId)) await shell.record(txnId, { kind: "decided", outcome: "rollback" });
+  await writeResult(flags, result, asLines(`released: ${result.released}`));
+}
 
 /**
  * The key's lease, once the user has agreed to end it; undefined if nobody holds the key.

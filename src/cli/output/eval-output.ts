@@ -97,15 +97,18 @@ export function unsetLine(name: string): string {
   return `unset ${name}`;
 }
 
-/** A variable and its new value; without a value it is unset. */
-export type Assignment = readonly [name: string, value?: string | number];
+/** A variable and its new value, which the shell may copy from another; without one it is unset. */
+export type Assignment = readonly [
+  name: string,
+  value?: string | number | { readonly copyOf: string },
+];
 
 export function shellLines(assignments: readonly Assignment[]): string {
-  return asLines(
-    assignments.map(([name, value]) =>
-      value === undefined ? unsetLine(name) : exportLine(name, value),
-    ),
-  );
+  const lines = assignments.map(([name, value]) => {
+    if (typeof value === "object") return `export ${name}="\${${value.copyOf}-}"`;
+    return value === undefined ? unsetLine(name) : exportLine(name, value);
+  });
+  return asLines(lines);
 }
 
 /**
@@ -114,6 +117,7 @@ export function shellLines(assignments: readonly Assignment[]): string {
  */
 export function githubEnvLines(assignments: readonly Assignment[]): string {
   const lines = assignments.map(([name, value = ""]) => {
+    if (typeof value === "object") return "";
     if (!/[\r\n]|<</.test(`${value}`)) return `${name}=${value}\n`;
     // No value can end its block early and set other variables.
     let delimiter = "END";

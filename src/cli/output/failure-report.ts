@@ -7,6 +7,8 @@ import { foldKey } from "../../api/names.ts";
 import { repairCommand } from "../../api/revocations.ts";
 import { exitCodeOf } from "../../api/usage-error.ts";
 import { describeFailure, plainText, shellWord } from "../../platform/text.ts";
+import { otherQueueOfMessage } from "../shell/shell-rules.ts";
+import { stateIn } from "../shell/shell-state.ts";
 import { asLines } from "./plain-text.ts";
 
 export interface FailureReport {
@@ -92,9 +94,9 @@ function nextStep(error: LockdError, detail: string): string | undefined {
   if (code === "timeout" && error.operation === "wait") {
     return "wait longer with --wait; `lockd queue show --finished` shows where the job stands";
   }
-  if (code === "not_found" && /^there is no \S+ message \S+$/.test(detail)) {
-    return "the message was acknowledged already, or is dead, cancelled or expired";
-  }
+  const [, queue, messageId] = /^there is no (\S+) message (\S+)$/.exec(detail) ?? [];
+  if (code === "not_found" && queue && messageId) return missingMessageAdvice(queue, messageId);
+  if (code.startsWith("txn_") && detail.includes("lockd txn begin")) return undefined;
   // The server has named the invitation that this client needs.
   if (code === "namespace_forbidden" && detail.includes("lockd tc invite")) return undefined;
   if (code.endsWith("_forbidden") && detail.includes("--rights-file")) {
@@ -120,6 +122,20 @@ function nextStep(error: LockdError, detail: string): string | undefined {
   }
   const isMissing = (cause as NodeJS.ErrnoException | undefined)?.code === "ENOENT";
   return code === "invalid_bundle" && isMissing ? "check the path" : errorEntry(code)?.next;
+}
+
+function missingMessageAdvice(queue: string, messageId: string): string {
+  const { env } = process;
+  const own = otherQueueOfMessage(env, { queue, messageId });
+  if (own !== undefined) {
+    const rule = "a shell knows only the message of its last dequeue";
+    return plainText(`that message is in another queue, ${own}: ${rule}`);
+  }
+  const gone = "the message was acknowledged already, or is dead, cancelled or expired";
+  const { redirectedMessageId } = stateIn(env);
+  if (messageId !== redirectedMessageId || messageId === env.LOCKD_QUEUE_PLACE_OF) return gone;
+  const cause = "an acquire has chosen a store since the dequeue";
+  return `${cause}; if the message is in another, name that with --store, --server or --island`;
 }
 
 /**

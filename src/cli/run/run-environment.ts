@@ -13,6 +13,13 @@ import { queueTargetVariables } from "../connection/exported-target.ts";
 import type { ConnectFlags, Mode } from "../connection/mode.ts";
 import { leaseEntry, leasesVariable } from "../lease/listed-leases.ts";
 import { deliveryVariables } from "../queue/queue-output.ts";
+import {
+  encodeState,
+  type ShellLease,
+  shellLeasesMax,
+  stateVariable,
+} from "../shell/shell-state.ts";
+import { shellLease } from "../shell/shell-variables.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
 
 type Env = NodeJS.ProcessEnv;
@@ -30,7 +37,7 @@ interface Outer {
 export function runEnvironment(
   main: CommandLease,
   leases: readonly CommandLease[],
-  outer: Outer & { readonly modes: ReadonlyMap<string, Mode> },
+  outer: Outer & { readonly modes: ReadonlyMap<string, Mode>; readonly ttlSeconds?: number },
 ): Env {
   const { leaseId, txnId, key, owner, namespace } = main;
   const env = commandEnvironment(outer);
@@ -49,6 +56,18 @@ export function runEnvironment(
     });
     env[leasesVariable] = entries.join(" ");
   }
+  const remembered = [...new Set([main, ...leases])].slice(0, shellLeasesMax).map((lease) => {
+    const mode = outer.modes.get(lease.islandName ?? "") ?? outer.mode;
+    // The run's own store counts as the user's, and needs no variables.
+    const isOtherServer = mode !== outer.mode && mode.kind === "server";
+    const target = isOtherServer ? { ...mode.variables, LOCKD_CLIENT_SERVER: mode.endpoints } : {};
+    return shellLease(lease, mode, {
+      ttlSeconds: outer.ttlSeconds,
+      target,
+      island: lease.islandName,
+    });
+  });
+  env[stateVariable] = runnerState(txnId, remembered);
   const fencingToken = String(main.fencingToken);
   return {
     ...env,
@@ -65,6 +84,14 @@ export function runEnvironment(
   };
 }
 
+/** A command's shell begins with the leases of its runner, the main one first. */
+function runnerState(txnId: string, leases: readonly ShellLease[]): string {
+  const [main] = leases;
+  const exported = main === undefined ? {} : { LOCKD_CLIENT_KEY: main.key };
+  const txn = { txnId, origin: "runner" } as const;
+  return encodeState({ leases, leaseId: main?.leaseId, txn, exported, replaced: {} });
+}
+
 /** Variables of an enclosing lease or message, which must not leak into this message's command. */
 const outerNames = [
   "LOCKD_CLIENT_KEY",
@@ -73,6 +100,7 @@ const outerNames = [
   "LOCKD_CLIENT_FENCING_TOKEN",
   "LOCKD_CLIENT_TXN_ID",
   "LOCKD_TXN_ID",
+  stateVariable,
   ...queueTargetVariables,
 ];
 
@@ -98,10 +126,15 @@ export function workEnvironment(delivery: Delivery, payloadPath: string, outer: 
     LOCKD_CLIENT_NAMESPACE: delivery.namespace,
   });
   if (outer.transaction !== undefined) env.LOCKD_CLIENT_TXN_ID = outer.transaction.txnId;
+  const txnId = outer.transaction?.txnId;
+  if (txnId !== undefined) env[stateVariable] = runnerState(txnId, []);
   if (state === undefined) return env;
+  const lease = { ...state, namespace: delivery.namespace, key: stateKeyOf(delivery) };
+  const remembered = shellLease(lease, outer.mode, { ttlSeconds: undefined, target: {} });
   return {
     ...env,
-    LOCKD_CLIENT_KEY: stateKeyOf(delivery),
+    [stateVariable]: runnerState(state.txnId, [remembered]),
+    LOCKD_CLIENT_KEY: lease.key,
     LOCKD_CLIENT_LEASE: state.leaseId,
     LOCKD_CLIENT_FENCING_TOKEN: String(state.fencingToken),
     LOCKD_CLIENT_TXN_ID: state.txnId,

@@ -30,6 +30,7 @@ function holdsSlotOf({ namespace, key, slots }: RunKey, env: NodeJS.ProcessEnv):
 export function startRun(options: RunOptions, run: RunInput): Promise<number> {
   const { connection, input, call, say, sayWaiting } = run;
   const { mode } = connection;
+  const { ttlSeconds } = options.timing;
   warnOfPrefix(options.keys, sayWaiting);
   warnOfColon(options.keys, sayWaiting);
   return withConnections(run, 1, ({ islands, modes, database, env }) =>
@@ -40,7 +41,7 @@ export function startRun(options: RunOptions, run: RunInput): Promise<number> {
       call,
       env: input.env,
       commandEnvironment: (main, leases, clusterId) =>
-        runEnvironment(main, leases, { mode, env, modes, transaction: { clusterId } }),
+        runEnvironment(main, leases, { mode, env, modes, ttlSeconds, transaction: { clusterId } }),
       say,
       warn: (text) => note(`lockd run: ${text}`),
       reportWait: (acquiring, lockd, request) =>
@@ -49,7 +50,7 @@ export function startRun(options: RunOptions, run: RunInput): Promise<number> {
           if (holdsSlotOf(request, input.env)) sayWaiting(secondSlotText);
         }),
       reportShortLease: (keys, grantedSeconds) =>
-        say(shortLeaseText(keys, grantedSeconds, options.timing.ttlSeconds)),
+        say(shortLeaseText(keys, grantedSeconds, ttlSeconds)),
     }),
   );
 }

@@ -14,11 +14,12 @@ import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
 import { recordRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";
 import { BaseCommand } from "../base-command.ts";
-import { type ConnectInput, clientConfig } from "../connection/mode.ts";
+import { type ConnectInput, clientConfig, locationText } from "../connection/mode.ts";
 import { retriesOf } from "../connection/server-options.ts";
 import { destructiveFlags } from "../flags.ts";
 import { type FormatFlags, formatOf, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
+import { Shell } from "../shell/shell.ts";
 import { joinTxn } from "./join-txn.ts";
 import type { TxnCluster, TxnTarget } from "./txn-cluster.ts";
 import { participantFlags, participantsInput, txnArgs, txnFlags, txnInput } from "./txn-input.ts";
@@ -44,8 +45,14 @@ export abstract class DecideCommand extends BaseCommand {
     if (!isDry) refuseToDecide(txnId, process.env);
     if (!isDry && state === "rollback") await recordRollback(txnId, process.env);
     const call = this.interruptibleCall();
-    const target = { input, cluster, connection: await this.connect(input) };
-    const request = await resolveIslands(target, typed);
+    const resolve = async () => {
+      const target = { input, cluster, connection: await this.connect(input) };
+      return { target, request: await resolveIslands(target, typed) };
+    };
+    // The checks need the transaction open, but a request counts even if it fails them.
+    const { target, request } = await resolve().finally(async () => {
+      if (!isDry) await this.shell.recordAsked(txnId);
+    });
     if (!isDry) return await decide(target, request, call, flags);
     const would = await wouldDecide(target.connection.lockd, request, call);
     const { already, participants } = would;
@@ -101,11 +108,12 @@ export async function decide(
   call: Call,
   flags: FormatFlags,
 ): Promise<void> {
-  const result = await withRetries(
-    () => sendDecision(target, request, call),
-    call.signal,
-    target.input,
+  const shell = new Shell(target.input.env);
+  const location = locationText(target.connection.mode);
+  const result = await shell.deciding(request.txnId, location, () =>
+    withRetries(() => sendDecision(target, request, call), call.signal, target.input),
   );
+  if (result.state !== "pending") await shell.recordOutcome(request.txnId, result.state, location);
   await writeOutcome(flags, result);
   if (result.state === "pending") return;
   if (formatOf(flags) !== "json") await noteParticipants(target, result, call);

@@ -10,6 +10,8 @@ import { holderOf, workerClusterVariable, workerTxnId } from "../../runner/txn/n
 import type { Connection } from "../connection/connect.ts";
 import type { Mode } from "../connection/mode.ts";
 import { note } from "../output/output.ts";
+import { Shell } from "../shell/shell.ts";
+import { openBegunTxn, txnLocation } from "../shell/shell-rules.ts";
 import { txnClusterVariable, txnLocalOf } from "./txn-locality.ts";
 
 type Env = NodeJS.ProcessEnv;
@@ -33,8 +35,8 @@ export interface JoinResult {
  * Checks that this store can take part in the transaction; any other would treat the id as a
  * separate transaction of its own.
  * - A distributed transaction refuses a store outside its cluster.
- * - A local transaction warns of another store. Inside `lockd run` or `lockd work` it refuses
- *   another island of the cluster.
+ * - A local transaction warns of another store. Inside `lockd run` or `lockd work`, and after
+ *   `txn begin`, it refuses another island of the cluster.
  *
  * `mayExport` says that the command exports the cluster's id to the shell.
  * @throws not_one_cluster, UsageError
@@ -83,8 +85,14 @@ async function checkSameStore(
   env: Env,
   call: LockdCall,
 ): Promise<void> {
-  const usual = firstGiven(env.LOCKD_CLIENT_SERVER, env.LOCKD_CLIENT_STORE);
-  if (usual === undefined || mode.source.startsWith("LOCKD_CLIENT_")) return;
+  const shell = new Shell(env);
+  const holder = holderOf(txnId, env);
+  const isBegun = holder === undefined && txnId === openBegunTxn(shell);
+  // The environment's server may be a leftover of a lease from before the transaction.
+  const begunAt = isBegun ? txnLocation(shell, txnId) : undefined;
+  const isExported = mode.source.startsWith("LOCKD_CLIENT_");
+  const usual = begunAt ?? firstGiven(env.LOCKD_CLIENT_SERVER, env.LOCKD_CLIENT_STORE);
+  if (usual === undefined || (begunAt === undefined ? isExported : usual === labelOf(mode))) return;
   // The commas in a URL of PostgreSQL separate the hosts of one store.
   const addresses = (text: string): string[] =>
     (isPostgresUrl(text) ? [text] : text.split(",")).map((one) =>
@@ -92,19 +100,25 @@ async function checkSameStore(
     );
   const own = addresses(mode.kind === "server" ? mode.endpoints : mode.storeUrl);
   if (addresses(usual).some((address) => own.includes(address))) return;
-  const holder = holderOf(txnId, env);
   // A server that does not report its islands counts as unrelated.
-  const status = holder && (await lockd.islands.status({}, call).catch(() => undefined));
+  const mayRefuse = (holder ?? begunAt) !== undefined;
+  const status = mayRefuse
+    ? await lockd.islands.status({}, call).catch(() => undefined)
+    : undefined;
   const home = status?.islands.find(({ endpoint }) =>
     addresses(endpoint ?? "").some(
       (address) => address !== "" && addresses(usual).includes(address),
     ),
   );
   if (home !== undefined && home.backendHash !== status?.backendHash) {
-    throw new UsageError(
-      `${labelOf(mode)} is another island, and the transaction of the ${holder} around this ` +
-        `command is local to ${withoutSecrets(usual)}; add --islands to that ${holder}`,
-    );
+    const txn = holder
+      ? `the transaction of the ${holder} around this command`
+      : `transaction ${txnId}`;
+    const cure = holder
+      ? `add --islands to that ${holder}`
+      : "begin it with lockd txn begin --islands";
+    const cause = `${txn} is local to ${withoutSecrets(usual)}`;
+    throw new UsageError(`${labelOf(mode)} is another island, and ${cause}; ${cure}`);
   }
   note(
     `warning: transaction ${txnId} is local to ${withoutSecrets(usual)}; if ${labelOf(mode)} ` +

@@ -3,9 +3,10 @@ import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { firstGiven } from "../../platform/values.ts";
-import { withTxnTarget } from "../connection/exported-target.ts";
 import type { ConnectInput } from "../connection/mode.ts";
 import { Flags, optionalArg, outputFlag, type ParsedFlags } from "../flags.ts";
+import { Shell } from "../shell/shell.ts";
+import { txnTarget } from "../shell/shell-rules.ts";
 import { txnLocalOf } from "./txn-locality.ts";
 
 export const txnArgs = { txn: optionalArg("the transaction id") } as const;
@@ -58,7 +59,8 @@ export function txnInput(flags: TxnIdFlag, argument: string | undefined, provide
   const txnId = txnIdInput(flags, argument, provided.env);
   const txnLocal = txnLocalOf(argument ?? flags["txn-id"], provided.env);
   const needsTcBundle = txnLocal === undefined ? undefined : !txnLocal;
-  return { txnId, txnLocal, input: { ...withTxnTarget(provided, txnId), needsTcBundle } };
+  const target = txnTarget(new Shell(provided.env), provided, txnId);
+  return { txnId, txnLocal, input: { ...target, needsTcBundle } };
 }
 
 /** Parses every `-p`; each may be a comma-separated list. @throws UsageError */

@@ -1,9 +1,8 @@
-import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, keyArgs, leaseFlags } from "../../cli/flags.ts";
-import { writerLease } from "../../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../../cli/lease/lease-command.ts";
 import { writeDeleted, writeWouldDelete } from "../../cli/state/attachments.ts";
 
-export default class AttachmentsDeleteAll extends BaseCommand {
+export default class AttachmentsDeleteAll extends LeaseCommand {
   static override summary = "Stage the deletion of all attachments of a key";
   static override description = "Others see the deletion only after the release.";
   static override examples = [
@@ -15,9 +14,8 @@ export default class AttachmentsDeleteAll extends BaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsDeleteAll);
-    const request = writerLease(flags, args.key, this.words);
-    const { lockd } = await this.connect();
-    if (flags["dry-run"]) await writeWouldDelete(lockd, request, undefined, this.call);
-    else await writeDeleted(await lockd.attachments.deleteAll(request, this.call));
+    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key);
+    if (flags["dry-run"]) await writeWouldDelete(lockd, lease, undefined, this.call);
+    else await writeDeleted(await stage(() => lockd.attachments.deleteAll(lease, this.call)));
   }
 }

@@ -1,6 +1,5 @@
-import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, keyArgs, leaseFlags } from "../../cli/flags.ts";
-import { writerLease } from "../../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../../cli/lease/lease-command.ts";
 import {
   selectorFlags,
   selectorInput,
@@ -8,7 +7,7 @@ import {
   writeWouldDelete,
 } from "../../cli/state/attachments.ts";
 
-export default class AttachmentsDelete extends BaseCommand {
+export default class AttachmentsDelete extends LeaseCommand {
   static override summary = "Stage the deletion of an attachment";
   static override description =
     "Others see the deletion only after the release. Deleting a missing attachment is not an " +
@@ -22,10 +21,10 @@ export default class AttachmentsDelete extends BaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsDelete);
-    const lease = writerLease(flags, args.key, this.words);
+    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key);
     const selector = selectorInput(flags);
-    const { lockd } = await this.connect();
-    if (flags["dry-run"]) await writeWouldDelete(lockd, lease, selector, this.call);
-    else await writeDeleted(await lockd.attachments.delete({ ...lease, ...selector }, this.call));
+    if (flags["dry-run"]) return await writeWouldDelete(lockd, lease, selector, this.call);
+    const request = { ...lease, ...selector };
+    await writeDeleted(await stage(() => lockd.attachments.delete(request, this.call)));
   }
 }

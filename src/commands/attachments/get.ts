@@ -1,6 +1,5 @@
-import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags, progressFlag } from "../../cli/flags.ts";
-import { readerOf } from "../../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../../cli/lease/lease-command.ts";
 import {
   publicFlag,
   saveAttachment,
@@ -8,7 +7,7 @@ import {
   selectorInput,
 } from "../../cli/state/attachments.ts";
 
-export default class AttachmentsGet extends BaseCommand {
+export default class AttachmentsGet extends LeaseCommand {
   static override summary = "Download an attachment";
   static override description =
     "Streams it to a file or stdout and checks its length and SHA-256. A file appears only when " +
@@ -28,11 +27,9 @@ export default class AttachmentsGet extends BaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsGet);
-    const reader = readerOf(flags, args.key, { env: process.env, txn: "required" });
     const selector = selectorInput(flags);
     const call = this.interruptibleCall();
-    const { lockd } = await this.connect();
-    const retrieved = await reader(lockd, (address) =>
+    const retrieved = await this.readKey(flags, args.key, { txn: "required" }, (lockd, address) =>
       lockd.attachments.retrieve({ ...address, ...selector }, call),
     );
     const file = flags.output === "-" ? undefined : flags.output;

@@ -1,10 +1,9 @@
-import { BaseCommand } from "../../cli/base-command.ts";
 import { keyArgs, leaseFlags, outputFlag } from "../../cli/flags.ts";
-import { readerOf } from "../../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../../cli/lease/lease-command.ts";
 import { formatOf, writeOut } from "../../cli/output/output.ts";
 import { listText, publicFlag } from "../../cli/state/attachments.ts";
 
-export default class AttachmentsList extends BaseCommand {
+export default class AttachmentsList extends LeaseCommand {
   static override summary = "List the attachments of a key";
   static override description =
     "With a lease: what the holder sees, staged changes included. Without one: what is " +
@@ -22,9 +21,9 @@ export default class AttachmentsList extends BaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsList);
-    const reader = readerOf(flags, args.key, { env: process.env, txn: "required" });
-    const { lockd } = await this.connect();
-    const list = await reader(lockd, (request) => lockd.attachments.list(request, this.call));
+    const list = await this.readKey(flags, args.key, { txn: "required" }, (lockd, request) =>
+      lockd.attachments.list(request, this.call),
+    );
     await writeOut(listText(list, formatOf(flags)));
   }
 }

@@ -1,13 +1,12 @@
 import { UsageError } from "../../api/usage-error.ts";
-import { BaseCommand } from "../../cli/base-command.ts";
 import { dataFlags, Flags, keyArgs, leaseFlags, progressFlag } from "../../cli/flags.ts";
 import { noteFileAsData } from "../../cli/input/input.ts";
-import { writerLease } from "../../cli/lease/lease-input.ts";
+import { LeaseCommand } from "../../cli/lease/lease-command.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
 import { attachmentJson, knownVersion, sendAttachment } from "../../cli/state/attachments.ts";
 import { parseSize } from "../../platform/values.ts";
 
-export default class AttachmentsPut extends BaseCommand {
+export default class AttachmentsPut extends LeaseCommand {
   static override summary = "Attach a file to a key you hold";
   static override description =
     "Streams a file or stdin of any length. Nobody else sees it before release; an attachment of " +
@@ -38,19 +37,22 @@ export default class AttachmentsPut extends BaseCommand {
     }
     noteFileAsData(data);
     const limit = flags["max-bytes"];
+    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key);
     const request = {
-      ...writerLease(flags, args.key, this.words),
+      ...lease,
       name: flags.name,
       contentType: flags["content-type"],
       preventOverwrite: flags["prevent-overwrite"],
       maxBytes: limit === undefined ? undefined : parseSize(limit, "--max-bytes"),
     };
     const call = this.interruptibleCall();
-    const { lockd } = await this.connect();
-    const result =
-      data === undefined
-        ? await sendAttachment(lockd, { request, call, file }, flags)
-        : await lockd.attachments.attach(request, Buffer.from(data), call);
+    const result = await stage(
+      () =>
+        data === undefined
+          ? sendAttachment(lockd, { request, call, file }, flags)
+          : lockd.attachments.attach(request, Buffer.from(data), call),
+      ({ noop }) => !noop,
+    );
     const { attachment, noop, version } = result;
     await writeOut(
       jsonText({

@@ -40,7 +40,8 @@ export default class FenceCheck extends BaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(FenceCheck);
-    const input = fenceInput({ ...flags, key: typedKey(flags, args.key) }, process.env);
+    const key = typedKey(flags, args.key);
+    const input = fenceInput({ ...flags, key }, this.shell, this.input.typed.has("namespace"));
     const { checkFence } = await import("../../cli/lease/fence-file.ts");
     const verdict = await withReplacement(input.file, flags.replace, (replacement) =>
       checkFence({ ...input, replacement }, new Date()),

@@ -5,6 +5,7 @@ import { Flags, outputFlag } from "../../cli/flags.ts";
 import { exportLine, unsetLine } from "../../cli/output/eval-output.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
+import { callingScript } from "../../cli/shell/ancestors.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../../cli/txn/txn-locality.ts";
 
 export default class TxnBegin extends BaseCommand {
@@ -43,6 +44,7 @@ export default class TxnBegin extends BaseCommand {
     const json = { txn_id: txnId, islands, cluster_id: clusterId };
     // Over islands a named server only stands for its cluster.
     const address = !islands && namesTarget(this.input) ? await this.#connectionLines(txnId) : "";
+    await this.shell.record(txnId, { kind: "started", command: "begin", script: callingScript() });
     await writeResult(flags, json, asLines(lines) + address);
   }
 

@@ -1,3 +1,8 @@
+/** A process and its command line. */
+export interface ProcessCommand extends Pick<ProcessEntry, "pid" | "parent"> {
+  readonly command: string;
+}
+
 /** A process, as /proc or `ps` shows it. */
 export interface ProcessEntry {
   readonly pid: number;

@@ -1,8 +1,9 @@
 /** The processes of this machine, from /proc or else from `ps`. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { orUndefined } from "../../api/or-undefined.ts";
-import type { ProcessEntry } from "./process-entry.ts";
-import { psEntry, psEnvironments, psTable } from "./ps.ts";
+import { isWindows } from "../../platform/windows.ts";
+import type { ProcessCommand, ProcessEntry } from "./process-entry.ts";
+import { psCommands, psEntry, psEnvironments, psTable } from "./ps.ts";
 
 export function hasProc(): boolean {
   return existsSync("/proc/self/stat");
@@ -16,6 +17,27 @@ export function processTable(unwanted?: ReadonlySet<number>): ProcessEntry[] {
   if (!hasProc()) return psTable();
   const names = orUndefined(() => readdirSync("/proc").filter((name) => /^\d+$/.test(name))) ?? [];
   return names.map(Number).flatMap((pid) => (unwanted?.has(pid) ? [] : (procEntry(pid) ?? [])));
+}
+
+/** Ends a walk in which reused ids have made a circle. */
+const ancestorsMax = 64;
+
+/** Our parent, its parent and so on, as far as they can be seen. */
+export function processesAbove(): ProcessCommand[] {
+  if (isWindows()) return [];
+  const listed = hasProc() ? undefined : psCommands();
+  const find = (pid: number) => (listed ? listed.find((one) => one.pid === pid) : procCommand(pid));
+  const above: ProcessCommand[] = [];
+  for (let next = find(process.ppid); next !== undefined; next = find(next.parent)) {
+    if (above.push(next) === ancestorsMax || next.pid <= 1) break;
+  }
+  return above;
+}
+
+function procCommand(pid: number): ProcessCommand | undefined {
+  const entry = procEntry(pid);
+  const words = orUndefined(() => readFileSync(`/proc/${pid}/cmdline`, "utf8")) ?? "";
+  return entry && { pid, parent: entry.parent, command: words.replaceAll("\0", " ").trim() };
 }
 
 /** Undefined when the process is gone, or cannot be seen. */

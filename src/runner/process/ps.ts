@@ -2,7 +2,7 @@
  * Processes where there is no /proc. The options mean the same to the `ps` of macOS and of Linux.
  * That of macOS shows no sessions, and no environment of the system's own programs, such as `sh`.
  */
-import type { ProcessEntry } from "./process-entry.ts";
+import type { ProcessCommand, ProcessEntry } from "./process-entry.ts";
 
 const psMsMax = 2_000;
 
@@ -71,6 +71,12 @@ export function psTable(): ProcessEntry[] {
   const entries = psEntries(["-A", "-ww"]).filter(({ zombie }) => !zombie);
   const byId = new Map(entries.map((entry) => [entry.pid, entry]));
   return entries.map((entry) => ({ ...entry, session: sessionOf(entry, byId) }));
+}
+
+export function psCommands(): ProcessCommand[] {
+  return [...ps(["-A", "-ww"], ["ppid", "command"])].map(([pid, line]) => {
+    return { pid, parent: Number.parseInt(line, 10), command: line.replace(/^\d+\s*/, "") };
+  });
 }
 
 /** A process is in the session of its terminal, of its group's leader, or else of its parent. */

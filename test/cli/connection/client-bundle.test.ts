@@ -5,9 +5,11 @@ import path from "node:path";
 import { afterAll, beforeEach, expect, test, vi } from "vitest";
 import { connect, connectEach } from "../../../src/cli/connection/connect.ts";
 import type { ConnectFlags } from "../../../src/cli/connection/mode.ts";
-import { releaseLines } from "../../../src/cli/lease/lease-output.ts";
+import { shellLines } from "../../../src/cli/output/eval-output.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { note } from "../../../src/cli/output/output.ts";
+import { Shell } from "../../../src/cli/shell/shell.ts";
+import { releaseVariables } from "../../../src/cli/shell/shell-variables.ts";
 import { TestCa } from "../../support/certificates.ts";
 
 vi.mock("../../../src/cli/output/output.ts", { spy: true });
@@ -153,6 +155,8 @@ test("the bundle is exported by its absolute path; release unsets only our own",
   const ours = (await connected({ ...host, bundle: relative })).mode.variables ?? {};
   expect(ours.LOCKD_CLIENT_BUNDLE).toBe(at("a$b.pem"));
   expect(await used(host, ours)).toBe("a$b.pem");
+  const releaseLines = (env: NodeJS.ProcessEnv) =>
+    shellLines(releaseVariables(new Shell(env), { key: "k" }));
   expect(releaseLines(ours)).toContain("unset LOCKD_CLIENT_BUNDLE\n");
   const users = (await connected(host, { LOCKD_CLIENT_BUNDLE: relative })).mode.variables ?? {};
   expect(users).toEqual({ LOCKD_CLIENT_BUNDLE: at("a$b.pem") });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { writerLease } from "../../../src/cli/lease/lease-input.ts";
+import { leaseInput } from "../../../src/cli/lease/lease-input.ts";
 import { shellLine } from "../../../src/cli/output/suggestions.ts";
 import { parseStoreUrl } from "../../../src/storage/store-url.ts";
 
@@ -12,7 +12,8 @@ test("a suggested command quotes values, and leaves the names of flags readable"
 test.each(["two\nlines", "https://user:secret@host/", "x".repeat(400)])(
   "data that a message would alter is left out of its command: %#",
   (data) => {
-    expect(() => writerLease({ key: "k" }, undefined, ["update", `--data=${data}`])).toThrow(
+    const options = { env: {}, txn: "required", words: ["update", `--data=${data}`] } as const;
+    expect(() => leaseInput({ key: "k" }, undefined, options)).toThrow(
       /lockd run k -- lockd update \.\.\.$/,
     );
   },

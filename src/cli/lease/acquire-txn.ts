@@ -1,0 +1,147 @@
+/** The transaction of `lockd acquire`: which one it joins, and what it does if that is over. */
+
+import { failure, LockdError } from "../../api/errors.ts";
+import type { AcquireResult } from "../../api/keys.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import { withoutRetries } from "../../api/transport-call.ts";
+import { txnState } from "../../client/txn/by-id.ts";
+import { firstGiven } from "../../platform/values.ts";
+import { enclosingTxnId } from "../../runner/txn/nested-commands.ts";
+import type { Connection } from "../connection/connect.ts";
+import { type FormatFlags, note } from "../output/output.ts";
+import { ancestors, callingScript } from "../shell/ancestors.ts";
+import type { Shell } from "../shell/shell.ts";
+import { isTxnSpent, openBegunTxn, shellTxn } from "../shell/shell-rules.ts";
+import type { ShellTxn } from "../shell/shell-state.ts";
+import { type JoinResult, joinTxn } from "../txn/join-txn.ts";
+import { txnLocalOf } from "../txn/txn-locality.ts";
+import { changesText, namesText } from "../txn/txn-output.ts";
+
+interface TxnFlags extends FormatFlags {
+  readonly "txn-id"?: string | undefined;
+  readonly "idempotency-key"?: string | undefined;
+  readonly implicit?: boolean | undefined;
+}
+
+export interface AcquireTxn extends JoinResult {
+  readonly txnId: string | undefined;
+  /** False for a new transaction. */
+  readonly joins: boolean;
+}
+
+/**
+ * The transaction to join: that of `--txn-id`, else the shell's while it is pending, else a new
+ * one. A new id is generated here rather than by the server, so that the shell's later acquires can
+ * join it; but not with an idempotency key, where a new id would make a retry a different request.
+ * Under `--transaction` or `--postgres` only another id leaves the enclosing transaction: once that
+ * has ended, work in it must fail.
+ */
+export async function acquireTxn(
+  flags: TxnFlags,
+  shell: Shell,
+  connection: Connection,
+  call: LockdCall,
+): Promise<AcquireTxn> {
+  const { env } = shell;
+  const txnId = await joinedId(flags, shell, connection.lockd);
+  if (txnId !== undefined) {
+    // With --json nothing is exported, so the shell would not learn the transaction's cluster id.
+    const options = { ...call, mayExport: flags.json !== true && flags.output !== "json" };
+    return { txnId, joins: true, ...(await joinTxn(connection, txnId, env, options)) };
+  }
+  if (txnLocalOf(undefined, env) === false) {
+    note(`transaction ${env.LOCKD_CLIENT_TXN_ID} is over; the new one is local to this island`);
+  }
+  const serverChoosesId = flags.implicit === true || flags["idempotency-key"] !== undefined;
+  if (serverChoosesId) return { txnId: undefined, joins: false, txnLocal: undefined };
+  const { mintTxnId } = await import("../../client/txn/own-txn.ts");
+  return { txnId: mintTxnId(Date.now()), joins: false, txnLocal: true };
+}
+
+/** A shell keeps exporting the id of a transaction that has ended, which must not be joined. */
+async function joinedId(flags: TxnFlags, shell: Shell, lockd: Lockd) {
+  const named = firstGiven(flags["txn-id"]);
+  if (named !== undefined) return named;
+  const own = enclosingTxnId(shell.env);
+  const txn = shellTxn(shell);
+  if (txn === undefined || txn.txnId === own) return own;
+  const { txnId } = txn;
+  const txnLocal = txnLocalOf(undefined, shell.env);
+  const state = await orUnknown(txnState(lockd.transactions, txnId, withoutRetries({}), txnLocal));
+  // Another island may not know of the rollback, and a client may lack the right to ask for it.
+  const isKnownLost = shell.history(txnId).outcome === "rollback" && txnId === openBegunTxn(shell);
+  if (state === "rollback" || isKnownLost) await reportLoss(shell, lockd, txnId);
+  if (state === undefined) return txnLocal && isTxnSpent(shell, txn) ? own : txnId;
+  return state === "pending" ? txnId : own;
+}
+
+/** The server may not know the transaction or the call; the acquire reports any real problem. */
+function orUnknown<Result>(asking: Promise<Result>): Promise<Result | undefined> {
+  return asking.catch((error: unknown) => {
+    if (error instanceof LockdError) return undefined;
+    throw error;
+  });
+}
+
+/**
+ * For the shell's transaction once it is over: warns if it has lost changes unasked.
+ * @throws txn_conflict instead, if it was begun
+ */
+async function reportLoss(shell: Shell, lockd: Lockd, txnId: string): Promise<void> {
+  const { isAsked, outcome, staged } = shell.history(txnId);
+  if (isAsked || outcome === "commit") return;
+  const found = await orUnknown(lockd.transactions.explain({ txnId }, withoutRetries({})));
+  const participants = found?.participants.filter(({ key }) => key !== "");
+  if (found?.state === "commit" || (participants?.length === 0 && staged.length === 0)) return;
+  const names = changesText(staged) || namesText(participants ?? []);
+  const lost = `its changes are lost${names && ` (${names})`}`;
+  const cause = `transaction ${txnId} has expired or was rolled back, and ${lost}`;
+  const isBegun = txnId === openBegunTxn(shell);
+  await shell.record(txnId, { kind: "decided", outcome: "rollback" });
+  if (!isBegun) return note(`warning: ${cause}; this acquire starts a new one`);
+  const islands = txnLocalOf(txnId, shell.env) === false ? " --islands" : "";
+  throw failure("txn_conflict", `${cause}; start again with eval "$(lockd txn begin${islands})"`);
+}
+
+/**
+ * Checks and records the transaction in which the lease was granted. A store grants it in a new one
+ * if the requested one is over.
+ * @returns where its id comes from @throws txn_conflict, after it has released the lease
+ */
+export async function acceptGrant(
+  shell: Shell,
+  lockd: Lockd,
+  lease: AcquireResult,
+  requested: AcquireTxn,
+): Promise<ShellTxn["origin"]> {
+  const { txnId, leaseId } = lease;
+  const before = shellTxn(shell);
+  if (before !== undefined && before.txnId === requested.txnId && before.txnId !== txnId) {
+    await reportLoss(shell, lockd, before.txnId).catch(async (error: unknown) => {
+      await orUnknown(lockd.release(lease));
+      throw error;
+    });
+  }
+  const isNew = !requested.joins || txnId !== requested.txnId;
+  if (isNew)
+    await shell.record(txnId, { kind: "started", command: "acquire", script: callingScript() });
+  await shell.record(txnId, { kind: "acquired", leaseId, by: isNew ? [] : ancestors() });
+  if (isNew) return "acquire";
+  if (txnId === before?.txnId) return before.origin;
+  return shell.history(txnId).start?.command === "begin" ? "begin" : "other";
+}
+
+/**
+ * True if the lease joined, on an island, a transaction that the environment does not describe. It
+ * may be local or distributed, so the shell's next commands must not declare it local.
+ */
+export async function mayBeDistributed(
+  lockd: Lockd,
+  txn: JoinResult,
+  call: LockdCall,
+): Promise<boolean> {
+  if (txn.txnLocal !== undefined) return false;
+  // Go and 0.1.0 servers do not have this call.
+  const status = await orUnknown(lockd.islands.status({}, call));
+  return status?.selfEndpoint !== undefined;
+}

@@ -1,0 +1,175 @@
+/** The release of a script's own lease: what it may decide, and what the script must be told. */
+import { LockdError } from "../../api/errors.ts";
+import type { StatusResult } from "../../api/keys.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import { isQueueKey } from "../../api/names.ts";
+import { withoutRetries } from "../../api/transport-call.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { shellWord } from "../../platform/text.ts";
+import { holderOf, recordRelease, recordRollback } from "../../runner/txn/nested-commands.ts";
+import { connect } from "../connection/connect.ts";
+import type { ConnectInput } from "../connection/mode.ts";
+import { note } from "../output/output.ts";
+import { ancestors } from "../shell/ancestors.ts";
+import type { Shell } from "../shell/shell.ts";
+import * as rules from "../shell/shell-rules.ts";
+import { type ShellLease, shellLeasesMax } from "../shell/shell-state.ts";
+import { changesText, nameOf, namesText } from "../txn/txn-output.ts";
+import type { Holder } from "./lease-command.ts";
+import { isHeldUnder, type ReleasedLease, releaseLease } from "./release.ts";
+
+export interface ScriptRelease extends Holder {
+  readonly shell: Shell;
+  readonly input: ConnectInput;
+  readonly call: LockdCall;
+  readonly rollback: boolean;
+}
+
+interface ReleasePlan {
+  /** Undefined if this client may not read it. */
+  readonly status: StatusResult | undefined;
+  readonly isHeld: boolean;
+  readonly isChanged: boolean;
+  readonly child: rules.ChildScript | undefined;
+  /** False also for a `--rollback` that releases its key alone. */
+  readonly rollback: boolean;
+}
+
+/** Timeout for asking about another lease, whose server may be frozen. */
+const statusMsMax = 2_000;
+
+/** Changes nothing. @throws UsageError if the lease is on another island or store */
+export async function planRelease(release: ScriptRelease): Promise<ReleasePlan> {
+  const { shell, lockd, lease, known, call } = release;
+  const { staged, outcome } = shell.history(lease.txnId ?? "");
+  // The release itself reports any error.
+  const status = await lockd.status(lease, withoutRetries(call)).catch(() => undefined);
+  const mayBeHeld = known !== undefined && rules.mayBeHeld(shell, known);
+  const isHeld = status === undefined ? mayBeHeld : isHeldUnder(status, lease);
+  const isElsewhere = !isHeld && mayBeHeld && known.location !== release.location;
+  if (isElsewhere && (await isStillHeld(release, known))) {
+    const there = known.island ? `island ${known.island}` : known.location;
+    const cause = `${nameOf(known)} is held on ${there}, and not on ${release.location}`;
+    throw new UsageError(`${cause}, which is another island or store; nothing was released`);
+  }
+  const wasChanged = known !== undefined && staged.some((one) => one.leaseId === known.leaseId);
+  // Go servers report neither a token nor staged changes.
+  const isChanged = isHeld && status?.fencingToken ? status.staged : wasChanged;
+  const child = known && rules.childScript(shell, known, ancestors());
+  const isAlone = async (): Promise<boolean> =>
+    outcome === "commit" || (child?.hasStaged === false && !(await hasUnknownChanges(release)));
+  const rollback = release.rollback && (isChanged || !isHeld || !(await isAlone()));
+  return { status, isHeld, isChanged, child, rollback };
+}
+
+/** True if the store has changes that no command has recorded, as when a script uses curl. */
+async function hasUnknownChanges({ shell, lockd, lease, call }: ScriptRelease): Promise<boolean> {
+  const { txnId = "" } = lease;
+  const limited = withoutRetries({ ...call, timeoutMs: statusMsMax });
+  const txn = await lockd.transactions.explain({ txnId }, limited).catch(() => undefined);
+  const { staged } = shell.history(txnId);
+  const changedLeases = new Set(staged.flatMap(({ leaseId }) => leaseId ?? []));
+  const all = txn?.participants.filter(({ key }) => key !== "") ?? [];
+  const keys = all.filter(({ key }) => !isQueueKey(key));
+  const hasMessages = staged.some(({ leaseId }) => leaseId === undefined);
+  return keys.length > changedLeases.size || (all.length > keys.length && !hasMessages);
+}
+
+export async function releaseForScript(
+  release: ScriptRelease,
+  plan: ReleasePlan,
+): Promise<ReleasedLease> {
+  const { shell, lockd, lease, known, call } = release;
+  const { status, isHeld, isChanged, child, rollback } = plan;
+  const { txnId = "", leaseId = "" } = lease;
+  const { location } = known ?? release;
+  const { isAsked, outcome: earlier } = shell.history(txnId);
+  const isOwn = known !== undefined || isHeld || !rules.hasLease(shell, leaseId);
+  // A caller has not asked for what its child does to its changes.
+  const speaksForAll = child === undefined || (child.hasStaged && !child.haveOthersStaged);
+  const isRequest = isOwn && speaksForAll && (rollback || isChanged);
+  const isLate = release.rollback && isCommitted(release, plan);
+  if (isRequest) await shell.recordAsked(txnId);
+  if (isRequest && rollback) await recordRollback(txnId, shell.env);
+  if (isOwn) await recordRelease(lease, shell.env);
+  const result = await shell.deciding(txnId, location, () =>
+    releaseLease(lockd, { ...lease, rollback }, call, status),
+  );
+  const isLost = result.lost === true || (!rollback && isChanged && lacksLease(release, plan));
+  if (isLost && child === undefined && !isRequest) await shell.recordAsked(txnId);
+  const hasDecided = isHeld ? rollback || isChanged : isChanged && rollback && !isLate;
+  if (hasDecided || isLost) {
+    await shell.recordOutcome(txnId, rollback || isLost ? "rollback" : "commit", location);
+  }
+  if (isHeld || known !== undefined) await shell.record(txnId, { kind: "released", leaseId });
+  if (isLate) note(`the rollback comes too late: transaction ${txnId} was committed before`);
+  if (child !== undefined && hasDecided && !isLost) warnOfChild(release);
+  await noteWhatRemains(release, !isHeld);
+  // A script that knows of the rollback, and only tidies up its earlier keys, has not failed again.
+  const isTidying = isAsked && earlier === "rollback" && !rules.isExported(shell, leaseId);
+  if (!isLost) return result;
+  return isTidying ? { released: true } : { released: true, lost: true };
+}
+
+/** True if the store that was asked cannot have committed the lease's change. */
+function lacksLease({ known, location }: ScriptRelease, { status, isHeld }: ReleasePlan): boolean {
+  if (known?.version === undefined || status === undefined || isHeld) return false;
+  const hasGoneBack = status.fencingToken < known.fencingToken && status.version <= known.version;
+  return hasGoneBack || location !== known.location;
+}
+
+/** True if the changes that a rollback is meant for are committed already. */
+function isCommitted({ shell, lease, known }: ScriptRelease, plan: ReleasePlan): boolean {
+  const { status, isHeld, isChanged } = plan;
+  const { outcome, outcomes } = shell.history(lease.txnId ?? "");
+  if (isHeld) return !isChanged && outcome === "commit";
+  if ((outcomes.get(lease.leaseId ?? "") ?? outcome) === "commit") return true;
+  if (known?.version === undefined || status === undefined) return false;
+  return status.fencingToken === known.fencingToken && status.version > known.version;
+}
+
+function warnOfChild({ lease, rollback }: ScriptRelease): void {
+  const done = rollback ? "rolled back" : "committed";
+  note(
+    `warning: this release has ${done} the whole transaction of the script's caller; for a ` +
+      `transaction of its own, use lockd run ${shellWord(lease.key ?? "KEY")} -- COMMAND, or ` +
+      'eval "$(lockd txn begin)" before the acquire',
+  );
+}
+
+async function noteWhatRemains(release: ScriptRelease, didNothing: boolean): Promise<void> {
+  const { shell, lease } = release;
+  const unreleased = rules.shellLeases(shell).filter((one) => rules.mayBeHeld(shell, one));
+  const held: ShellLease[] = [];
+  for (const one of didNothing ? unreleased.slice(-shellLeasesMax) : []) {
+    if (await isStillHeld(release, one)) held.push(one);
+  }
+  if (held.length > 0) note(`this shell still holds ${namesText(held)}; release each by its name`);
+  const txns = [lease, rules.shellTxn(shell), ...held];
+  for (const txnId of new Set(txns.flatMap((one) => one?.txnId ?? []))) {
+    const { staged } = shell.history(txnId);
+    // An enclosing run commits by itself.
+    if (staged.length === 0 || holderOf(txnId, shell.env) !== undefined) continue;
+    const byRelease = staged.some((one) => one.leaseId) ? "release a changed key, or " : "";
+    const cure = `to commit, ${byRelease}run lockd txn commit ${txnId}`;
+    note(`still staged, and not committed: ${changesText(staged)}; ${cure}`);
+  }
+}
+
+/** Asks the lease's own store. Without a response, the lease counts as held. */
+async function isStillHeld(release: ScriptRelease, lease: ShellLease): Promise<boolean> {
+  const { shell, input } = release;
+  const call = withoutRetries({ ...release.call, timeoutMs: statusMsMax });
+  const address = { namespace: lease.namespace, key: lease.key };
+  try {
+    if (lease.location === release.location) {
+      return isHeldUnder(await release.lockd.status(address, call), lease);
+    }
+    const untyped = { ...input, flags: { config: input.flags.config }, typed: new Set<string>() };
+    const { lockd } = await connect(rules.withTarget(shell, untyped, lease.target));
+    return isHeldUnder(await lockd.status(address, call).finally(() => lockd.close()), lease);
+  } catch (error) {
+    if (error instanceof LockdError) return true;
+    throw error;
+  }
+}

@@ -1,0 +1,27 @@
+/** The programs above this command, by which a child script is told from its caller. */
+import { hash } from "node:crypto";
+import type { ProcessCommand } from "../../runner/process/process-entry.ts";
+import { processesAbove } from "../../runner/process/process-table.ts";
+import type { Ancestors } from "./txn-history.ts";
+
+/** A subshell has the command line of its parent, and counts as part of that script. */
+function programs(): ProcessCommand[] {
+  return processesAbove().filter(({ command }, at, all) => command !== all[at + 1]?.command);
+}
+
+/** A process that becomes another program by `exec` gets another id. */
+function idOf({ pid, command }: ProcessCommand): string {
+  return hash("sha256", `${pid} ${command}`, "base64url").slice(0, 8);
+}
+
+/** Nearest first. Empty where processes cannot be seen. */
+export function ancestors(): Ancestors {
+  return programs().map(idOf);
+}
+
+/** The nearest program that does not just pass our arguments on, as `timeout` and `npx` do. */
+export function callingScript(): string | undefined {
+  const words = ` ${process.argv.slice(2).join(" ")}`;
+  const script = programs().find(({ command }) => !command.endsWith(words));
+  return script && idOf(script);
+}

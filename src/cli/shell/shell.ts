@@ -1,0 +1,95 @@
+/** The shell that has called this command: reads what the rules need, and records what was done. */
+import type { Outcome } from "../../api/islands.ts";
+import { mayHaveTakenEffect, statedOutcome } from "../../client/calls/outcome.ts";
+import { locationText, type Mode } from "../connection/mode.ts";
+import { txnLocalOf } from "../txn/txn-locality.ts";
+import { ancestors } from "./ancestors.ts";
+import { appendEvent, readEvents } from "./history-files.ts";
+import { type ShellView, shellTxn } from "./shell-rules.ts";
+import { type ShellState, stateIn } from "./shell-state.ts";
+import { historyOf, type StagedChange, type TxnEvent, type TxnHistory } from "./txn-history.ts";
+
+export class Shell implements ShellView {
+  readonly env: NodeJS.ProcessEnv;
+  readonly state: ShellState;
+  readonly #histories = new Map<string, TxnHistory>();
+
+  constructor(env: NodeJS.ProcessEnv) {
+    this.env = { ...env };
+    this.state = stateIn(env);
+  }
+
+  history(txnId: string): Readonly<TxnHistory> {
+    const history = this.#histories.get(txnId) ?? historyOf(readEvents(txnId, this.env));
+    this.#histories.set(txnId, history);
+    return history;
+  }
+
+  async record(txnId: string, event: TxnEvent): Promise<void> {
+    await appendEvent(txnId, event, this.env);
+    this.#histories.delete(txnId);
+  }
+
+  /** An operator's rollback of somebody's transaction is not what that script has asked for. */
+  async recordAsked(txnId: string): Promise<void> {
+    const own = [shellTxn(this), this.state.txn, ...this.state.leases];
+    if (own.some((one) => one?.txnId === txnId)) await this.record(txnId, { kind: "asked" });
+  }
+
+  async recordOutcome(txnId: string, outcome: Outcome, location: string): Promise<void> {
+    const { staged } = this.history(txnId);
+    // A store that has none of the changes is probably theirs, under another address.
+    const isPart = txnLocalOf(txnId, this.env) && staged.some((one) => one.location === location);
+    await this.record(txnId, { kind: "decided", outcome, location: isPart ? location : undefined });
+  }
+
+  /** Runs a call that stages a change, if there is a transaction. */
+  async staging<Result>(
+    txnId: string | undefined,
+    change: Omit<StagedChange, "by">,
+    send: () => Promise<Result>,
+    hasStaged = (_: Result) => true,
+  ): Promise<Result> {
+    const result = await send().catch(async (error: unknown) => {
+      if (mayHaveTakenEffect(error)) await this.recordStaged(txnId, change);
+      throw error;
+    });
+    if (hasStaged(result)) await this.recordStaged(txnId, change);
+    return result;
+  }
+
+  async recordStaged(txnId: string | undefined, change: Omit<StagedChange, "by">): Promise<void> {
+    if (txnId) await this.record(txnId, { kind: "staged", ...change, by: ancestors() });
+  }
+
+  /** Runs an ack or nack, which decides the transaction of a message that was taken in one. */
+  async settling<Result>(
+    txnId: string | undefined,
+    { outcome, mode }: { readonly outcome: Outcome; readonly mode: Mode },
+    send: () => Promise<Result>,
+  ): Promise<Result> {
+    if (txnId === undefined || txnId !== shellTxn(this)?.txnId) return await send();
+    await this.recordAsked(txnId);
+    const result = await this.deciding(txnId, locationText(mode), send);
+    await this.recordOutcome(txnId, outcome, locationText(mode));
+    return result;
+  }
+
+  /** Runs a call that decides a transaction, and records an outcome that its error states. */
+  async deciding<Result>(
+    txnId: string,
+    location: string,
+    send: () => Promise<Result>,
+  ): Promise<Result> {
+    return await send().catch(async (error: unknown) => {
+      const outcome = statedOutcome(error);
+      if (outcome !== undefined) await this.recordOutcome(txnId, outcome, location);
+      throw error;
+    });
+  }
+}
+
+/** The change that an enqueue or dequeue stages. */
+export function messageChange(queue: string | undefined, mode: Mode): Omit<StagedChange, "by"> {
+  return { name: `a message of queue ${queue}`, location: locationText(mode) };
+}

@@ -1,0 +1,89 @@
+/** What the commands of a script have done in one transaction, as a sum of their events. Pure. */
+import type { Outcome } from "../../api/islands.ts";
+import type { ShellLease } from "./shell-state.ts";
+
+/** The programs above a command, nearest first; see `ancestors.ts`. */
+export type Ancestors = readonly string[];
+
+/** A changed key, or a message that was sent or taken. */
+export interface StagedChange {
+  /** For people. */
+  readonly name: string;
+  readonly leaseId?: string | undefined;
+  readonly location: string;
+  readonly by: Ancestors;
+}
+
+interface Start {
+  readonly command: "begin" | "acquire";
+  /** The program that called that command. */
+  readonly script: string | undefined;
+}
+
+export type TxnEvent =
+  | ({ readonly kind: "started" } & Start)
+  | { readonly kind: "acquired"; readonly leaseId: string; readonly by: Ancestors }
+  | ({ readonly kind: "staged" } & StagedChange)
+  | { readonly kind: "released"; readonly leaseId: string }
+  /** The script has asked for a commit or rollback, which may have failed. */
+  | { readonly kind: "asked" }
+  /** With a location, the outcome says nothing of what other stores have under the same id. */
+  | { readonly kind: "decided"; readonly outcome: Outcome; readonly location?: string | undefined }
+  /** A lease that no longer fits into the shell's variable. */
+  | { readonly kind: "overflow"; readonly lease: ShellLease };
+
+export interface TxnHistory {
+  start?: Start;
+  /** By lease id. */
+  readonly acquiredBy: Map<string, Ancestors>;
+  readonly released: Set<string>;
+  /** What became of the changes under each lease. */
+  readonly outcomes: Map<string, Outcome>;
+  /** The changes without a known outcome. */
+  staged: StagedChange[];
+  wasAsked: boolean;
+  /** Undefined again after a further change, which reuses the id of a committed transaction. */
+  outcome?: Outcome | undefined;
+  /** False again after a further change. */
+  isAsked: boolean;
+  readonly overflow: ShellLease[];
+}
+
+export function historyOf(events: readonly TxnEvent[]): TxnHistory {
+  const history: TxnHistory = {
+    acquiredBy: new Map(),
+    released: new Set(),
+    outcomes: new Map(),
+    staged: [],
+    wasAsked: false,
+    isAsked: false,
+    overflow: [],
+  };
+  for (const event of events) addEvent(history, event);
+  return history;
+}
+
+/** Ignores the events of later releases. */
+function addEvent(history: TxnHistory, event: TxnEvent): void {
+  if (event.kind === "started") history.start = event;
+  else if (event.kind === "acquired") history.acquiredBy.set(event.leaseId, event.by);
+  else if (event.kind === "overflow") history.overflow.push(event.lease);
+  else if (event.kind === "asked") {
+    history.wasAsked = true;
+    history.isAsked = true;
+  } else if (event.kind === "staged") {
+    history.staged.push(event);
+    history.outcome = undefined;
+    history.isAsked = false;
+  } else if (event.kind === "released") {
+    history.released.add(event.leaseId);
+    history.staged = history.staged.filter(({ leaseId }) => leaseId !== event.leaseId);
+  } else if (event.kind === "decided") {
+    const isCovered = ({ location }: StagedChange) => (event.location ?? location) === location;
+    for (const { leaseId } of history.staged.filter(isCovered)) {
+      if (leaseId !== undefined) history.outcomes.set(leaseId, event.outcome);
+    }
+    history.staged = history.staged.filter((change) => !isCovered(change));
+    history.outcome = event.outcome;
+  }
+}
