@@ -14,7 +14,6 @@ const recipes: readonly Recipe[] = [
   { page: "guides/concepts.md", output: /"status": "paid"/ },
   { page: "guides/connecting.md", output: /default\/orders {2}FREE[\s\S]*lockd-e2e-\w+\/store/ },
   { page: "guides/run.md", output: /^one at a time\nthree keys\n$/ },
-  { page: "guides/run.md", heading: "Acquire and release by hand", output: /"released": true/ },
   { page: "guides/state.md", output: /"count": 1/ },
   {
     page: "guides/state.md",

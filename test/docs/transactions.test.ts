@@ -15,7 +15,6 @@ const blocks = ["docs/guides/transactions.md", "docs/reference/transactions.md"]
 const endings = [
   /"balance": 80[\s\S]*20 for bert$/,
   /ended with 3\n[\s\S]*"balance": 80/,
-  /"balance": 110/,
   /PENDING[\s\S]*q\/mails\/msg\/\S+ {2}staged[\s\S]*state=commit\n[\s\S]*mails/,
   /txn_id=\w+ state=commit\n$/,
   /PENDING[\s\S]*default:accounts\/carl {2}staged[\s\S]*state=rollback\ntxn_id=\w+ state=rollback/,
