@@ -1,0 +1,170 @@
+/** Scripts with several leases, in real shells: child scripts, `lockd run` and users' variables. */
+import { writeFileSync } from "node:fs";
+import path from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { Sandbox } from "./sandbox.ts";
+
+/** `expire KEY` shortens the lease, and waits until somebody else has had the key. */
+const functions = `set -eu
+take() { lines=$(lockd acquire --ttl 10m "$@") || return; eval "$lines"; }
+begin() { eval "$(lockd txn begin)"; }
+put() { lockd update -d 1 "$@" >/dev/null; }
+free() { lockd release "$@" >/dev/null; }
+expire() { lockd keepalive "$1" --ttl 1s >/dev/null; lockd run "$1" -q -- true; }
+show() {
+  echo "$1=$(lockd get --public -q "$@") $(lockd status "$@" | grep -o -e FREE -e HELD)"
+}
+`;
+
+async function run(script: string, files: Readonly<Record<string, string>> = {}) {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.remove());
+  for (const [name, text] of Object.entries(files)) {
+    writeFileSync(path.join(sandbox.directory, name), functions + text);
+  }
+  const { code, stdout, stderr } = await sandbox.runScript(functions + script);
+  expect(code, stderr).toBe(0);
+  return { lines: stdout.trim().split("\n"), stderr };
+}
+
+test("a named key has the namespace, store and token of its own acquire", async () => {
+  const { lines } = await run(`
+    take a -n shop --store "disk://$PWD/one"; free; take a
+    take b -n stock --store "disk://$PWD/two"
+    put -k a; lockd get a -q; lockd fence check a --file out
+    free a --store "disk://$PWD/two" || echo "exit $?"
+    free a -n stock; show a -n shop --store "disk://$PWD/one"
+    free a; show a -n shop --store "disk://$PWD/one"; show b; lockd get a -q`);
+  const fence = "fencing token 2 passes (the first)";
+  expect(lines).toEqual(["1", fence, "exit 2", "a=null HELD", "a=1 FREE", "b=null HELD", "null"]);
+});
+
+test("a lock around a transaction can be changed after it, but not inside it", async () => {
+  const { lines, stderr } = await run(`
+    take outer; begin; take a; put
+    put -k outer || echo refused
+    lockd txn commit >/dev/null; put -k outer; free outer; show outer`);
+  expect(lines).toEqual(["refused", "outer=1 FREE"]);
+  expect(stderr).toContain("default:outer was acquired before transaction");
+});
+
+test("a rollback after the commit says so, and frees its unchanged key", async () => {
+  const { lines, stderr } = await run(`
+    take outer; take a; put; free; free outer --rollback; show outer; free a --rollback`);
+  expect(lines).toEqual(["outer=null FREE"]);
+  expect(stderr.match(/comes too late/g)).toHaveLength(2);
+});
+
+test("a lost transaction fails every acquire until a commit is asked for, however that ends", async () => {
+  const { lines, stderr } = await run(`
+    begin; take a; put; expire a
+    take b || echo "exit $?"; take b || echo "exit $?"; show b
+    lockd txn commit --server "unix://$PWD/none" --retries -1 || echo "exit $?"
+    take b; put; free; show b`);
+  expect(lines).toEqual(["exit 4", "exit 4", "b=null FREE", "exit 8", "b=1 FREE"]);
+  expect(stderr).toContain('lost (default:a); start again with eval "$(lockd txn begin)"');
+});
+
+test("an operator's rollback is not one that the script has asked for", async () => {
+  const { lines } = await run(`
+    begin; take a; put
+    env -u LOCKD_CLIENT_TXN_ID -u LOCKD_CLIENT_SHELL lockd txn rollback $LOCKD_CLIENT_TXN_ID >&2
+    take b || echo "exit $?"`);
+  expect(lines).toEqual(["exit 4"]);
+});
+
+test("without any history, a transaction stays whole and a named key is released", async () => {
+  const { lines } = await run(`
+    export LOCKD_CACHE_DIR=/dev/null/cache TMPDIR=/proc/none
+    take outer; begin; take a; put; expire a
+    take b || echo "exit $?"; free outer; show outer`);
+  expect(lines).toEqual(["exit 4", "outer=null FREE"]);
+});
+
+test("a release fails if the store has lost its lease and its change", async () => {
+  const { lines } = await run(`take a; put; rm -r config/store; free || echo "exit $?"`);
+  expect(lines).toEqual(["exit 6"]);
+});
+
+const enqueue = 'lockd enqueue q x --txn-id "$LOCKD_CLIENT_TXN_ID" >/dev/null';
+
+test.each([
+  ["nothing", "take lock", "a=1 FREE"],
+  ["its own key", "take lock; put", "exit 6"],
+  ["its caller's key, before its acquire", "(put); take lock", "exit 6"],
+  ["a message", `take lock; ${enqueue}`, "exit 6"],
+  ["a message that no history has", `take lock; LOCKD_CACHE_DIR=other ${enqueue}`, "exit 6"],
+])("the rollback of a child script that has staged %s", async (_, steps, result) => {
+  const { lines, stderr } = await run(
+    'take a; put; sh child.sh; show lock; free && show a || echo "exit $?"',
+    { "child.sh": `${steps}; free --rollback` },
+  );
+  expect(lines).toEqual(["lock=null FREE", result]);
+  expect(stderr.includes("use lockd run lock --")).toBe(result === "exit 6");
+});
+
+test("a subshell, and a later step that sources the variables, are no child scripts", async () => {
+  const { lines } = await run(
+    "sh one.sh; sh two.sh; show b; take a; put; (take lock; free --rollback; :); show a",
+    {
+      "one.sh": "lockd acquire b --ttl 10m >lease; . ./lease; put",
+      "two.sh": ". ./lease; take lock; free --rollback",
+    },
+  );
+  expect(lines).toEqual(["b=null FREE", "a=null FREE"]);
+});
+
+test.each([
+  ["put; sh lock.sh", "exit 0", "job=1 FREE"],
+  ["put; exec sh lock.sh", "exit 0", "job=1 FREE"],
+  ["put; sh change.sh", "exit 4", "job=null FREE"],
+  ["put; take lock; free --rollback", "exit 0", "job=null FREE"],
+  ["put; free --rollback", "exit 0", "job=null FREE"],
+  ["take lock; put -k job; free lock", "exit 0", "job=1 FREE"],
+])("lockd run of `%s` ends with %s", async (command, ...expected) => {
+  const { lines } = await run('set +e; lockd run job -- sh job.sh; echo "exit $?"; show job', {
+    "job.sh": command,
+    "lock.sh": "take lock; free --rollback",
+    "change.sh": "take lock; put; free --rollback",
+  });
+  expect(lines).toEqual(expected);
+});
+
+test("release --output env restores the environment, and prints no password", async () => {
+  const { lines } = await run(`
+    export LOCKD_CLIENT_STORE=postgres://app:secret@127.0.0.1:1/db LOCKD_CLIENT_NAMESPACE=shop
+    export LOCKD_CLIENT_CORRELATION_ID=mine
+    env | grep ^LOCKD | sort >before
+    take a -n other --store "disk://$PWD/one"; echo "$lines" >printed; take b
+    eval "$(lockd release a --output env)"; echo "$LOCKD_CLIENT_KEY"
+    eval "$(lockd release --output env | tee -a printed)"
+    env | grep ^LOCKD | sort | diff before -; grep -c secret printed || :`);
+  expect(lines).toEqual(["b", "0"]);
+});
+
+test("a begun transaction keeps its id and store through release --output env", async () => {
+  const { lines } = await run(`
+    begin; take a --store "disk://$PWD/one"; put
+    take lock; eval "$(lockd release --output env)"
+    lockd txn commit >/dev/null; show a --store "disk://$PWD/one"`);
+  expect(lines).toEqual(["a=1 FREE"]);
+});
+
+test("a plain keepalive does not shorten the lease of an acquire or a run", async () => {
+  const { lines } = await run("take a; sh renew.sh; lockd run b --ttl 10m -- sh renew.sh", {
+    "renew.sh": `
+      end() { lockd "$@" --json | sed -n 's/.*"expires_at_unix": *\\([0-9]*\\).*/\\1/p'; }
+      before=$(end status); [ "$(end keepalive)" -ge "$before" ] && echo kept`,
+  });
+  expect(lines).toEqual(["kept", "kept"]);
+});
+
+test("an ack that looks in another queue or store says so", async () => {
+  const { lines, stderr } = await run(`
+    lockd enqueue mails x >/dev/null; eval "$(lockd dequeue mails -o payload --visibility 10m)"
+    lockd ack jobs || echo "exit $?"
+    take a --store "disk://$PWD/one"; lockd ack || echo "exit $?"`);
+  expect(lines).toEqual(["exit 3", "exit 3"]);
+  expect(stderr).toMatch(/in another queue, default\/mails[\s\S]*an acquire has chosen a store/);
+  expect(stderr).not.toContain("acknowledged already");
+});
