@@ -2,7 +2,7 @@
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient, defineQueue } from "../../src/index.ts";
-import { checkoutOf, releasesBefore } from "../support/releases.ts";
+import { checkoutOf, releases, releasesBefore } from "../support/releases.ts";
 import { until } from "../support/until.ts";
 import { Sandbox } from "./sandbox.ts";
 
@@ -52,41 +52,39 @@ test.each(["", "--transaction"])(
   },
 );
 
-test.each(["0.2.0", "0.3.0", "0.4.0"] as const)(
-  "a typed job with progress is done on %s",
-  async (release) => {
-    const sandbox = newSandbox(path.join(await checkoutOf(release), "bin/lockd.js"));
-    const server = await sandbox.serve(["--disable-mtls", "--drain-grace=0s"]);
-    onTestFinished(async () => {
-      server.child.kill();
-      await server.ended;
-    });
-    for (const wire of ["first", "never"] as const) {
-      const warnings: unknown[] = [];
-      const warn = (_event: string, fields?: object) => warnings.push(Object(fields).message);
-      const logger = { debug() {}, warn };
-      await using lockd = createClient({ endpoints: server.url, wire, namespace: wire, logger });
-      const keepsOutcomes = !releasesBefore("0.4.0").includes(release);
-      if (keepsOutcomes) await lockd.queues.setKeep("q", 600_000);
-      const errors: unknown[] = [];
-      for (const transaction of [false, true]) {
-        const queue = defineQueue<number>(lockd, "q");
-        await queue.enqueue(1);
-        const group = queue.work(
-          async ({ progress, message, attempt }) => {
-            progress(1);
-            await message.extend({ progress: 2 });
-            if (attempt === 1) throw new Error("once");
-            return 1n;
-          },
-          { transaction, retryDelayMs: 0, onError: ({ error }) => void errors.push(String(error)) },
-        );
-        await until(async () => (await Array.fromAsync(lockd.queues.peek("q"))).length === 0);
-        await group.drain();
-      }
-      expect(errors).toEqual(["Error: once", "Error: once"]);
-      const ofProgress = warnings.filter((text) => String(text).startsWith("the progress"));
-      expect(ofProgress).toEqual([expect.stringContaining("the server is too old")]);
+test.each(releases)("a typed job with progress is done on %s", async (release) => {
+  const sandbox = newSandbox(path.join(await checkoutOf(release), "bin/lockd.js"));
+  const server = await sandbox.serve(["--disable-mtls", "--drain-grace=0s"]);
+  onTestFinished(async () => {
+    server.child.kill();
+    await server.ended;
+  });
+  for (const wire of ["first", "never"] as const) {
+    const warnings: unknown[] = [];
+    const warn = (_event: string, fields?: object) => warnings.push(Object(fields).message);
+    const logger = { debug() {}, warn };
+    await using lockd = createClient({ endpoints: server.url, wire, namespace: wire, logger });
+    const keepsOutcomes = !releasesBefore("0.4.0").includes(release);
+    if (keepsOutcomes) await lockd.queues.setKeep("q", 600_000);
+    const errors: unknown[] = [];
+    for (const transaction of [false, true]) {
+      const queue = defineQueue<number>(lockd, "q");
+      await queue.enqueue(1);
+      const group = queue.work(
+        async ({ progress, message, attempt }) => {
+          progress(1);
+          await message.extend({ progress: 2 });
+          if (attempt === 1) throw new Error("once");
+          return 1n;
+        },
+        { transaction, retryDelayMs: 0, onError: ({ error }) => void errors.push(String(error)) },
+      );
+      await until(async () => (await Array.fromAsync(lockd.queues.peek("q"))).length === 0);
+      await group.drain();
     }
-  },
-);
+    expect(errors).toEqual(["Error: once", "Error: once"]);
+    const ofProgress = warnings.filter((text) => String(text).startsWith("the progress"));
+    const isTooOld = releasesBefore("0.5.0").includes(release);
+    expect(ofProgress).toEqual(isTooOld ? [expect.stringContaining("the server is too old")] : []);
+  }
+});

@@ -2,7 +2,7 @@
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient } from "../../src/index.ts";
-import { checkoutOf, releases } from "../support/releases.ts";
+import { checkoutOf, releasesBefore } from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
 
 const purge = ["queue", "purge", "jobs", "--finished"];
@@ -28,7 +28,9 @@ test("the command asks, counts and deletes outcomes, and leaves the messages", a
   expect((await sandbox.run(["queue", "show", "jobs", waiting.message_id])).code).toBe(0);
 });
 
-test.each(releases)("a server of %s refuses it, and keeps its messages", async (release) => {
+const tooOld = releasesBefore("0.5.0");
+
+test.each(tooOld)("a server of %s refuses it, and keeps its messages", async (release) => {
   const program = [process.execPath, path.join(await checkoutOf(release), "bin/lockd.js")];
   const sandbox = sandboxOfTest();
   const flags = ["--store=mem://", "--listen=127.0.0.1:0", "--disable-mtls", "--drain-grace=0s"];

@@ -2,8 +2,16 @@
 import path from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { createClient, type Lockd } from "../../src/index.ts";
-import { checkoutOf, type Release, releases } from "../support/releases.ts";
+import {
+  checkoutOf,
+  currentAndReleases,
+  type Release,
+  releasesBefore,
+} from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
+
+const lacking = releasesBefore("0.5.0");
+const having = currentAndReleases.filter((release) => !lacking.some((old) => old === release));
 
 let sandbox: Sandbox;
 beforeEach(() => {
@@ -72,8 +80,8 @@ test("the commands show retries, end their pauses, and cancel by key", async () 
   expect((await run(cancel)).code).toBe(3);
 });
 
-test("the library counts retries, ends their pauses, and cancels by key", async () => {
-  await using lockd = createClient({ endpoints: (await serve("this checkout")).endpoints });
+test.each(having)("the library counts, retries and cancels by key on %s", async (release) => {
+  await using lockd = createClient({ endpoints: (await serve(release)).endpoints });
   await failJobs(lockd);
   expect(await Array.fromAsync(lockd.queues.list())).toMatchObject([{ delayed: 4, retrying: 2 }]);
   const messages = await Array.fromAsync(lockd.queues.peek("jobs"));
@@ -87,7 +95,7 @@ test("the library counts retries, ends their pauses, and cancels by key", async 
   await expect(wrong).rejects.toMatchObject({ code: "invalid_option" });
 });
 
-test.each(releases)("a server of %s knows no retries, but its records show them", async (old) => {
+test.each(lacking)("a server of %s knows no retries, but its records show them", async (old) => {
   const { endpoints, stop } = await serve(old);
   const tooOld = { code: "server_too_old" };
   for (const wire of ["first", "never"] as const) {
