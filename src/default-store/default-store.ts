@@ -7,6 +7,7 @@ import { LockdConfigError } from "../api/errors.ts";
 import { reasonOf, UsageError } from "../api/usage-error.ts";
 import type { LoadedConfig } from "../cli/connection/config-file.ts";
 import { useContextNamespace } from "../cli/connection/contexts.ts";
+import { ignoredStoreWarning } from "../cli/connection/ignored-store.ts";
 import {
   type ConnectInput,
   clientConfig,
@@ -61,12 +62,13 @@ async function storeOfCommands(env: NodeJS.ProcessEnv): Promise<DefaultStore> {
   }
   useContextNamespace([], env);
   const { encryption, ignored: clientBundle } = await inlineKeys(input, config);
+  const overridden = await ignoredStoreWarning({ ...input, isLongRunning: true }, config, mode);
   return {
     store: mode.storeUrl,
     namespace: firstGiven(env.LOCKD_CLIENT_NAMESPACE),
     maxTtlSeconds: maxTtlSecondsOf(env, config),
     encryption,
-    warning: warningOf(mode.storeUrl, env),
+    warning: overridden ?? warningOf(mode.storeUrl, env),
     logAccess: () => logAccess(input, config, clientBundle).catch(asConfigError),
   };
 }

@@ -116,3 +116,27 @@ test.each([
 ])("with the config %j, %j is not taken silently", async (config, options, text) => {
   expect((await newSandbox(config).runProgram(program(options))).stderr).toMatch(text);
 });
+
+test("commands and programs name an overridden LOCKD_STORE", async () => {
+  const sandbox = newSandbox("client:\n  store: disk://HERE/own\n");
+  sandbox.env.LOCKD_STORE = `disk://${sandbox.directory}/exported`;
+  const warning = "LOCKD_STORE is ignored, because client.store names another store";
+  expect((await sandbox.runProgram(program())).stderr).toContain(warning);
+  const nested = await sandbox.runScript("lockd run k -- lockd update -d 2");
+  expect(nested.stderr).toBe(`warning: ${warning}; see lockd config show\n`);
+  expect((await sandbox.run(["acquire", "k", "--ttl=10m", "--json"])).stderr).toContain(warning);
+  const failed = await sandbox.run(["acquire", "k", "--no-wait", "--json"]);
+  expect(JSON.parse(failed.stderr)).toMatchObject({ exit_code: 5 });
+});
+
+test("the store that acquire exports is named only for other work", async () => {
+  const sandbox = newSandbox();
+  const { stderr } = await sandbox.runScript(`
+    export LOCKD_STORE=disk://$PWD/exported
+    eval "$(lockd acquire k --ttl 10m --store "disk://$PWD/typed")"
+    lockd update -d 1
+    lockd release
+    echo released >&2
+    lockd run k -- true`);
+  expect(stderr).toMatch(/^released\nwarning: LOCKD_STORE is ignored, because LOCKD_CLIENT_STORE/);
+});

@@ -16,6 +16,7 @@ import { note, noteOnce } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
 import { clientValue, type LoadedConfig, noteEnvFile, serverValue } from "./config-file.ts";
 import { variablesToExport } from "./exported-target.ts";
+import { ignoredStoreWarning } from "./ignored-store.ts";
 import {
   type ConnectInput,
   clientConfig,
@@ -69,6 +70,7 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   // Validated in inline mode too, so that bad values fail early.
   const limits = timeLimits(input.flags, config);
   const failureRetries = retriesOf(input, config);
+  await noteIgnoredStore(input, config, mode);
   if (mode.kind === "inline") return await openInline(input, config, mode);
   if (input.typed.has("store") && mode.source !== "--island") {
     const advice = "add --inline to use that store, which may have other locks than the server";
@@ -162,6 +164,21 @@ function noteDefaultStore(input: ConnectInput, config: LoadedConfig, mode: Mode)
   if (warning !== undefined) noteOnce(warning);
   if (mode.source !== "default") return;
   noteEnvFile(input.env, /^LOCKD_(STORE|CONFIG|CONFIG_DIR|CONTEXT|CLIENT_(STORE|SERVER|ISLAND))$/);
+}
+
+async function noteIgnoredStore(
+  input: ConnectInput,
+  config: LoadedConfig,
+  mode: Mode,
+): Promise<void> {
+  const warning = await ignoredStoreWarning(input, config, mode);
+  if (warning === undefined) return;
+  if (input.typed.has("json") && input.isLongRunning !== true) {
+    // A failure's JSON must remain all that is on stderr.
+    process.once("exit", (code) => code === 0 && noteOnce(warning, true));
+  } else {
+    noteOnce(warning, true);
+  }
 }
 
 async function openInline(
@@ -288,6 +305,7 @@ async function endpoints(
 ): Promise<ConnectionTarget[]> {
   const mode = selectMode(input, config);
   if (mode.kind === "inline") return [[withoutSecrets(mode.storeUrl), input]];
+  await noteIgnoredStore(input, config, mode);
   const split = (text: string) => (each ? listItems([text]) : [text]);
   const { home, island: name = "" } = mode;
   if (home === undefined) {

@@ -23,6 +23,8 @@ export interface ConnectInput {
   /** Names of the flags given on the command line, as opposed to the environment. */
   readonly typed: ReadonlySet<string>;
   readonly env: NodeJS.ProcessEnv;
+  /** Such as `queue:purge`. */
+  readonly commandId?: string;
   /** True for commands that may also present a coordinator's client bundle, and prefer it. */
   readonly takesTcBundle?: boolean;
   /**
