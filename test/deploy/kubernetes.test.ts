@@ -213,7 +213,9 @@ test.for(["bundles.yaml", "cert-manager.yaml"])(
     else await runPage(storageKey).then(renew);
     let servers = await startServers();
     expect(servers.filter(owns)).toHaveLength(1);
-    for (const pod of servers) expect(pod.stderr()).not.toMatch(/"(lvl|level)":"(warn|error)"/);
+    // Unlike real pods, these listen on loopback.
+    const warning = /^(?!.*ha\.loopback).*"(lvl|level)":"(warn|error)"/m;
+    for (const pod of servers) expect(pod.stderr()).not.toMatch(warning);
     await expectQuietProbes(servers[0]);
     const limits = await servers[0].exec(["sh", "-c", "id -u; touch /x /tls/x /opt/lockd/x"]);
     expect([limits.stdout, limits.stderr.match(/Read-only/g)?.length]).toEqual(["1000\n", 3]);
