@@ -84,13 +84,14 @@ async function runCompletion(program: Program, words: readonly string[]): Promis
 async function runCommand(
   program: Program,
   id: string,
-  { words, longForm = false }: { readonly words: readonly string[]; readonly longForm?: boolean },
+  { words, longForm = false, isImplicit = false }: Omit<ArrangedWords, "id">,
 ): Promise<void> {
   const Command = await withHome(() => loadCommand(id));
   // On import, oclif's `Command` adds a listener that would turn a full disk into a stack trace.
   process.stdout.removeAllListeners("error");
   quietOnClosedPipe();
-  await new Command(words, { id, version: program.version, longForm }).execute();
+  const context = { id, version: program.version, longForm, isImplicit };
+  await new Command(words, context).execute();
 }
 
 /** An oclif dependency looks up the home directory on import, and throws when there is none. */
@@ -115,7 +116,7 @@ async function showHelp(program: Program, id: string, depth?: "full"): Promise<v
 async function startOrHelp(program: Program): Promise<void> {
   const file = await loadConfig(undefined, process.env);
   const store = process.env.LOCKD_STORE ?? serverValue(file, "store") ?? "";
-  if (store !== "") return runCommand(program, "serve", { words: [] });
+  if (store !== "") return runCommand(program, "serve", { words: [], isImplicit: true });
   process.exitCode = 2;
   const { helpPage } = await import("./help-page.ts");
   noteLines(helpPage(program.root, ""));
@@ -151,6 +152,8 @@ interface ArrangedWords {
   readonly words: readonly string[];
   /** Spelled `lockd client ...`. */
   readonly longForm?: boolean;
+  /** The command is `serve` only because none was named. */
+  readonly isImplicit?: boolean;
 }
 
 const helpWords = new Set(["--help", "-h"]);
@@ -190,7 +193,8 @@ export function arrangeWords(
   }
   if (spelled.length > 0 || longForm) return { id: undefined, words: spelled };
   const isHelp = leading.length === 0 || leading.some((word) => helpWords.has(word));
-  return { id: isHelp ? undefined : "serve", words: leading };
+  if (isHelp) return { id: undefined, words: leading };
+  return { id: "serve", words: leading, isImplicit: true };
 }
 
 /** The flags of `lockd sql` that take a value. */

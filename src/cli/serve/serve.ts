@@ -24,6 +24,8 @@ export interface ServeInput {
   /** All flags, also the retired ones. */
   readonly flags: Readonly<Record<string, unknown>>;
   readonly isRestored: boolean;
+  /** The command line has named no command. */
+  readonly isImplicit?: boolean;
   readonly version: string;
   /** Prints for the user once the server listens. If it fails, the server stops. */
   readonly announce?: (node: ServingNode) => Promise<void>;
@@ -41,6 +43,12 @@ export async function serve(input: ServeInput): Promise<number> {
       ? provided
       : { ...provided, bundle: { text: files.server, source: "file" as const } };
   const options = serveOptionsOf(settings, env, { isRestored: input.isRestored });
+  if (input.isImplicit && isatty(2)) {
+    const { noteImplicitStart } = await import("./implicit-start.ts");
+    const signal = endSignal();
+    await noteImplicitStart(options.storeUrl, signal);
+    if (signal.aborted) return 0;
+  }
   // On a terminal, the log of the start would bury what `announce` prints.
   const isQuiet =
     input.announce &&
