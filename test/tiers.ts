@@ -130,7 +130,7 @@ export const rotatedGroups = [
     ],
     minutes: 4,
   },
-  { files: ["test/e2e/island-certificates.test.ts", "test/docs/backup.test.ts"], minutes: 2 },
+  { files: ["test/e2e/island-certificates.test.ts", "test/docs/backup.test.ts"], minutes: 3 },
   { files: ["test/docs/bundlers.test.ts"], minutes: 3 },
 ];
 

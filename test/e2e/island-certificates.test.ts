@@ -170,3 +170,59 @@ test("an island that has left is told to join with a token", slow, async (contex
   expect(await us.setUp("join", token)).toMatchObject({ joined: true });
   await expectData(us);
 });
+
+test.for(["left", "left while down", "expired"])(
+  "join --no-serve needs a new token once the island has %s",
+  slow,
+  async (fate, context) => {
+    const { eu, us, sandbox } = await machinesOf(context, ["eu", "us"]);
+    await eu.setUp("init", "eu", "--witness", `disk://${sandbox.directory}/witness`);
+    const first = await eu.token("us");
+    await us.setUp("join", first);
+    const join = (token: string) => us.run(["tc", "join", token, "--no-serve"]);
+    expect((await join(first)).code).toBe(0);
+    if (fate !== "left") await us.kill();
+    if (fate === "expired") await expire(us, "us", eu);
+    else await until(() => eu.output("tc", "leave", "us", "--yes"));
+    const stderr = expect.stringContaining("needs a new token");
+    expect(await join(first)).toEqual({ code: 8, stdout: "", stderr });
+    const second = await eu.token("us", ...(fate === "expired" ? ["--standby"] : []));
+    expect((await join(second)).code).toBe(0);
+    await eu.kill();
+    expect((await join(second)).code).toBe(0);
+  },
+);
+
+test(
+  "tc leave with another server's bundle fails before it removes a member",
+  slow,
+  async (context) => {
+    const { eu, us } = await cluster(context);
+    await until(() => us.output("check", "islands"));
+    const mistaken = await eu.run(["tc", "leave", "--island", "us"]);
+    expect([mistaken.code, mistaken.stderr]).toEqual([2, expect.stringContaining("tc leave us")]);
+    // With --server-name, the bundle is checked only after the call.
+    const named = await us.run(["tc", "leave", "--endpoint", eu.url, "--server-name", "127.0.0.1"]);
+    expect([named.code, named.stderr]).toEqual([2, expect.stringContaining("has not left")]);
+    const log = (await us.kill("SIGTERM"))?.stderr;
+    expect(log).toContain("tc.cluster.member.joined");
+    expect(log).not.toContain("tc.cluster.member.left");
+  },
+);
+
+test(
+  "the bundle of an island's server makes it leave from another machine",
+  slow,
+  async (context) => {
+    const { eu, us } = await cluster(context);
+    const left = await eu.output(
+      "tc",
+      "leave",
+      "--island",
+      "us",
+      "--server-bundle",
+      at(us, "server.pem"),
+    );
+    expect(left).toBe(`${eu.url}\n`);
+  },
+);

@@ -95,8 +95,13 @@ describe("two islands from a shell", () => {
       expect({ code, ...JSON.parse(stdout) }).toMatchObject({ code: 3, ...parts });
     });
 
+    const mistaken = await lockd(`tc leave --endpoint ${eu.url}`, atUs);
+    expect(mistaken).toMatchObject({ code: 2, stdout: "" });
+    expect(mistaken.stderr).toMatch(/has not left.* lockd tc leave ISLAND\n/);
+
     const left = await json(`tc leave --endpoint ${us.url}`, atUs);
     expect(left.endpoints).not.toContain(us.url);
+    expect((await lockd(`tc leave --endpoint ${us.url}`, atUs)).code).toBe(0);
     const lists = await json("tc list --all-islands");
     expect(lists.eu.endpoints).toEqual([eu.url]);
     expect(lists.us.advice).toContain("has left");

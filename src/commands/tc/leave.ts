@@ -9,7 +9,7 @@ import {
   yesFlag,
 } from "../../features/islands/cli/tc/cluster-command.ts";
 import { writeEndpoints } from "../../features/islands/cli/tc/cluster-output.ts";
-import { explainUnavailable, statusOf } from "../../features/islands/client/cluster.ts";
+import { leaveServer, onlyToOwnServer } from "../../features/islands/cli/tc/leave-server.ts";
 import { plainText } from "../../platform/text.ts";
 
 const leaveWait = "90s";
@@ -55,19 +55,12 @@ export default class TcLeave extends ClusterCommand {
     if (flags.yes || flags.finish || flags.wait || flags.block || flags["no-wait"]) {
       throw new UsageError("name the island that is to leave for good: lockd tc leave ISLAND");
     }
-    const { lockd } = await this.connect(await serverInput(this.input, flags));
-    // The server may need several attempts to notify the other members.
-    const { endpoints } = await lockd.cluster
-      .leave({}, { ...this.call, timeoutMs: 60_000 })
-      .catch((error: unknown) => explainUnavailable(lockd, error));
+    const input = await onlyToOwnServer(await serverInput(this.input, flags));
+    const { lockd } = await this.connect(input);
+    const { endpoints, self } = await leaveServer(lockd, this.input, this.call);
     await writeEndpoints(flags, endpoints);
-    const { selfEndpoint: queried } = await statusOf(lockd).catch(() => ({ selfEndpoint: "" }));
-    if (!queried) return;
-    if (endpoints.includes(queried)) {
-      const effect = "a server that still runs announces itself again; send this to that one";
-      note(plainText(`warning: the bundle is not that of ${queried}, and ${effect}`));
-    } else if (formatOf(flags) !== "json") {
-      note(plainText(`${queried} has left; its island stays until lockd tc leave ISLAND`));
+    if (self && formatOf(flags) !== "json") {
+      note(plainText(`${self} has left; its island stays until lockd tc leave ISLAND`));
     }
   }
 }

@@ -9,10 +9,11 @@ import { reasonOf, UsageError } from "../../../../api/usage-error.ts";
 import { resolveConfigPath } from "../../../../cli/auth/bundle-paths.ts";
 import { type ConnectInput, defaultStoreUrl } from "../../../../cli/connection/mode.ts";
 import { note } from "../../../../cli/output/output.ts";
+import { TlsRefusal } from "../../../../client/transports/http/tls-refusal.ts";
 import { SystemClock } from "../../../../platform/clock.ts";
-import { withoutSecrets } from "../../../../platform/text.ts";
+import { shellWord, withoutSecrets } from "../../../../platform/text.ts";
 import { pause } from "../../../../ports/clock.ts";
-import { readBlocks } from "../../../../security/bundle-file.ts";
+import { readBlocks, readClient } from "../../../../security/bundle-file.ts";
 import { isStorageBlock } from "../../../../security/storage-keys.ts";
 import { islandProblems, isNoMember, quorumOf } from "../../api/island-health.ts";
 import { statusOf } from "../../client/cluster.ts";
@@ -59,6 +60,7 @@ export async function joinIsland(input: ConnectInput, request: JoinRequest): Pro
   const storageBlocks = await storageKeysFor(setup, request);
   const enrolment = await enrolServer({ directory, token, self, storageBlocks, expectedName });
   const { name, witness, inviterEndpoint: inviter } = enrolment;
+  if (!request.serves) await refuseUnusableCertificates(directory, enrolment);
   // Servers of 0.2.0 do not read islands.json, so the config file has the list too.
   const list = [self, inviter].join();
   await saveSettings(setup, { "island-name": name, "tc-join": list, "tc-only-join": "true" });
@@ -77,6 +79,27 @@ export async function joinIsland(input: ConnectInput, request: JoinRequest): Pro
     const isStandby = token.kind === "standby" && !(await read().catch(() => false));
     return await (isStandby ? standBy(join) : admission(read, join)).finally(() => other.close());
   });
+}
+
+/**
+ * A repeated token only finds the files of its first use, which may be of no use any more. A silent
+ * inviter is no failure, because islands start in any order. @throws tc_not_joined
+ */
+async function refuseUnusableCertificates(directory: string, enrolment: Enrolment): Promise<void> {
+  const refuse = (why: string): never => {
+    throw failure("tc_not_joined", `this server needs a new token from lockd tc invite: ${why}`);
+  };
+  const { IslandFile } = await import("../../storage/island-file.ts");
+  if (new IslandFile(directory).current.left) refuse(`${enrolment.name} has left its cluster`);
+  const bundle = path.join(directory, "tc-client.pem");
+  if (readClient(bundle).leaf.validToDate.getTime() < Date.now()) refuse(`${bundle} has expired`);
+  // An island that was down when it was made to leave does not know of that.
+  const inviter = clientOf(enrolment.inviterEndpoint, bundle);
+  await statusOf(inviter)
+    .catch(({ cause }: Error) => {
+      if (cause instanceof TlsRefusal && cause.by === "them") refuse(cause.message);
+    })
+    .finally(() => inviter.close());
 }
 
 /** The blocks of `--storage-key`. @throws UsageError if they do not open the store */
@@ -99,7 +122,9 @@ async function storageKeysFor(setup: IslandSetup, { token, storageKeyFile }: Joi
     }
     const isDefault = options.storeUrl === defaultStoreUrl(input.env) && !input.typed.has("store");
     if (isDefault && knownName === undefined) {
-      throw new UsageError(`${way}; if that is the store on this machine, add --store ${store}`);
+      throw new UsageError(
+        `${way}; if that is the store on this machine, add --store ${shellWord(store)}`,
+      );
     }
   }
   await refuseUnreadableStore(setup, blocks);
