@@ -1,7 +1,10 @@
 /** The requests and results of a message's way through a queue: enqueue, delivery, settlement. */
+
 import type { BodyOut } from "./bodies.ts";
 import type { Decimal } from "./call.ts";
 import type { Exact } from "./exact-seconds.ts";
+import type { ExpectedChanges } from "./keys.ts";
+import type { ExpectedParticipant } from "./transactions.ts";
 
 export interface QueueAddress {
   readonly namespace?: string | undefined;
@@ -159,6 +162,11 @@ export interface GivenResult {
 }
 
 export interface AckRequest extends MessageAddress, GivenResult {
+  /**
+   * The ack rolls its local transaction back if the store has lost any of these. Go and pre-0.6.0
+   * servers refuse it.
+   */
+  readonly expected?: readonly ExpectedParticipant[] | undefined;
   readonly stateEtag?: string | undefined;
 }
 
@@ -176,7 +184,10 @@ export interface AckManyResult {
   readonly resultsDropped?: true | undefined;
 }
 
-export interface NackRequest extends Omit<AckRequest, keyof GivenResult>, Exact {
+export interface NackRequest
+  extends Omit<AckRequest, keyof GivenResult | "expected">,
+    ExpectedChanges,
+    Exact {
   readonly delaySeconds?: number | undefined;
   /**
    * `failure` (default) counts towards `maxAttempts`, `defer` does not. `permanent` is a failure

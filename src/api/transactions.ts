@@ -21,6 +21,15 @@ export interface TxnParticipant {
   readonly staged?: boolean | undefined;
 }
 
+/** A key or message that the caller knows to be part of its transaction. */
+export interface ExpectedParticipant {
+  readonly namespace: string;
+  /** A key as it is stored, or `q/<queue>/msg/<id>`. */
+  readonly key: string;
+  /** For a key: how many changes were confirmed. With 0, it only has to be held. */
+  readonly changes?: number | undefined;
+}
+
 export interface DecideRequest {
   /** The transaction's id, an xid. */
   readonly txnId?: string | undefined;
@@ -28,6 +37,11 @@ export interface DecideRequest {
   readonly state?: string | undefined;
   /** Added to the recorded participants. */
   readonly participants?: readonly TxnParticipant[] | undefined;
+  /**
+   * For the commit or prepare of a local transaction, which is rolled back if the store has lost
+   * any of these. Go and pre-0.6.0 servers ignore it.
+   */
+  readonly expected?: readonly ExpectedParticipant[] | undefined;
   /** Extends the deadline of a pending transaction; never shortens it. */
   readonly expiresAtUnix?: number | undefined;
   readonly tcTerm?: Decimal | undefined;
@@ -56,7 +70,7 @@ export interface DecideRequest {
 }
 
 /** A decision made elsewhere, to be applied to this store only. */
-export interface ApplyRequest extends Omit<DecideRequest, "decider" | "fingerprint"> {
+export interface ApplyRequest extends Omit<DecideRequest, "decider" | "fingerprint" | "expected"> {
   readonly targetBackendHash?: string | undefined;
 }
 

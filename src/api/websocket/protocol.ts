@@ -33,6 +33,8 @@ export interface MessageContext {
   readonly window?: number;
   /** See `exact-seconds.ts`. */
   readonly exact_seconds?: string;
+  /** The request's fields with `inContext`. */
+  readonly optional?: Readonly<Record<string, unknown>>;
 }
 
 export const windowDefault = 64;

@@ -7,6 +7,7 @@ import type { Caller } from "../../api/access.ts";
 import { parseDecimal, parseEtag, parseQueryHidden } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
 import { msOfSeconds } from "../../api/exact-seconds.ts";
+import type { ExpectedChanges } from "../../api/keys.ts";
 import type * as api from "../../api/lockd.ts";
 import {
   isQueueStateKey,
@@ -175,6 +176,7 @@ export function checkUpdate(request: api.UpdateRequest, names: KeyNames) {
   return {
     claim,
     cas,
+    expectedChanges: checkExpectedChanges(request),
     expectedBytes,
     expectedSha256: sha256 === "" ? undefined : sha256.toLowerCase(),
     queryHidden,
@@ -220,4 +222,9 @@ export function checkTtl(
   const isDefault = ttlSeconds === undefined || ttlSeconds <= 0;
   const ms = isDefault ? limits.defaultTtlMs : msOfSeconds(ttlSeconds);
   return requestedTtl(Math.min(ms, limits.maxTtlMs), exact);
+}
+
+/** @throws invalid_body */
+export function checkExpectedChanges({ expectedChanges }: ExpectedChanges): number | undefined {
+  return parseDecimal(expectedChanges, "invalid_body", "the number of expected changes");
 }

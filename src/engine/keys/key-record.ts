@@ -50,6 +50,8 @@ export interface StagedChanges {
   readonly queryHidden: boolean | undefined;
   /** undefined: the attachments are not part of this transaction. */
   readonly attachments: StagedAttachments | undefined;
+  /** How many changes these are. Unknown once a release before 0.6.0 has written the record. */
+  readonly count?: number | undefined;
 }
 
 /** The last commit, so that a retried update-and-release gets the same response (exactly once). */
@@ -101,6 +103,15 @@ export function nextToken({ fencingToken, tokenFloor = 0 }: KeyRecord, storeFloo
 
 export function nextVersion({ version, versionFloor = 0 }: KeyRecord): number {
   return Math.max(version, versionFloor) + 1;
+}
+
+/**
+ * True if the store has lost some of the changes that it has confirmed. It may well have more:
+ * those whose response was lost, and those of others who know the lease.
+ */
+export function lacksChanges({ staged }: KeyRecord, expected = 0): boolean {
+  if (staged === undefined) return expected > 0;
+  return staged.count !== undefined && staged.count < expected;
 }
 
 export const noAttachments: readonly AttachmentEntry[] = [];

@@ -42,6 +42,8 @@ export interface KeyTransactions {
     /** The database that the transaction waits for, if it is prepared. Never rejects. */
     deciderOf(txnId: string): Promise<string | undefined>;
   };
+  /** Undefined if the transaction is undecided or unknown. */
+  outcomeOf(txnId: string): Promise<Outcome | undefined>;
   /** Rolls back a transaction whose deadline has passed. */
   expire(txnId: string): Promise<void>;
   /** Reports that the key with this record name was acquired in an explicit transaction. */

@@ -42,6 +42,8 @@ interface Header extends AttachmentHeader {
   m?: number;
   /** txn, version, removed, query hidden, state */
   g?: [string, number, 0 | 1, boolean | null, StateHeader | null];
+  /** the number of staged changes */
+  gn?: number;
   /** binding: key hash, request hash, lease id, until */
   i?: [string, string, string, number];
   /** lease id, version, etag, bytes */
@@ -82,6 +84,7 @@ function headerText(record: KeyRecord, writeId: string): string {
       `,"g":["${staged.txnId}",${staged.version},${staged.removed ? 1 : 0},` +
       `${staged.queryHidden ?? null},` +
       `${staged.state === undefined ? null : stateText(staged.state)}]`;
+    if (staged.count !== undefined) text += `,"gn":${staged.count}`;
   }
   if (lastCommit !== undefined) {
     const { leaseId, version, etag, bytes } = lastCommit;
@@ -241,6 +244,7 @@ function stagedOf(header: Header, inline: Buffer, at: number): StagedChanges | u
     queryHidden: queryHidden ?? undefined,
     state: state === null ? undefined : storedState(state, inline, at),
     attachments: stagedAttachments(header),
+    ...(header.gn === undefined ? {} : { count: header.gn }),
   };
 }
 

@@ -1,5 +1,7 @@
 /** What queues need from transactions. `../transactions/` implements it, one layer above. */
+
 import type { Caller } from "../../api/access.ts";
+import type { AckRequest } from "../../api/queues.ts";
 import type { View, Write } from "../records/decision.ts";
 
 /** Names a participant on this island: a key, or the key that stands for a message. */
@@ -73,7 +75,7 @@ export interface MessageTransactions {
   settleDelivery(
     txnId: string,
     outcome: "commit" | "rollback",
-    request: JoinOptions,
+    request: JoinOptions & Pick<AckRequest, "expected">,
   ): Promise<void>;
   /**
    * Resolves the transaction of an expired delivery. Returns its record if it had been decided, and

@@ -8,8 +8,15 @@ import { noRoomReason, progressBytesMax, storableJson } from "../../api/job-outc
 import type { LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
-import { exists } from "../keys/key-record.ts";
-import { claimError, endingAt, type LeaseClaim } from "../keys/leases/lease-rules.ts";
+import { checkExpectedChanges } from "../keys/checked-requests.ts";
+import { exists, lacksChanges } from "../keys/key-record.ts";
+import {
+  changesLostError,
+  claimError,
+  endingAt,
+  type LeaseClaim,
+  rolledBack,
+} from "../keys/leases/lease-rules.ts";
 import { committed } from "../keys/leases/release.ts";
 import { keep, refuse, type Transition, write } from "../keys/transition.ts";
 import type { View, Write } from "../records/decision.ts";
@@ -33,6 +40,8 @@ interface SettleDependencies extends RemovalDependencies {
   readonly defaultNamespace: string;
 }
 
+type Settlement = CheckedSettle & Pick<LockdCall, "caller"> & Pick<api.AckRequest, "expected">;
+
 const nothing: readonly Write[] = [];
 
 /** @throws not_found, queue_message_lease_mismatch, lease_expired, cas_mismatch, store errors */
@@ -50,7 +59,14 @@ export async function ackMessage(
     (view, { lease, message }) =>
       lease.explicit ? nothing : outcomes.finish(view, checked.claim, message, "done"),
   );
-  if (held.lease.explicit) await decideTransaction(deps, { ...checked, caller }, held, "commit");
+  if (held.lease.explicit) {
+    await decideTransaction(
+      deps,
+      { ...checked, caller, expected: request.expected },
+      held,
+      "commit",
+    );
+  }
   const isDropped =
     (request.result !== undefined && result?.result === undefined) ||
     outcomes.reportDropped(checked.claim, result, held.message);
@@ -67,10 +83,17 @@ export async function nackMessage(
   const { records } = deps;
   const checked = checkNack(request, deps.defaultNamespace);
   const { claim, state } = checked;
+  const expectedChanges = checkExpectedChanges(request);
+  let isStateLost = false;
+  const endState =
+    state &&
+    keepState(state, expectedChanges, (isPartial) => {
+      isStateLost = isPartial;
+    });
   const held = await records.transact(
     claim,
     (current, view) => nack(current, checked, view),
-    (view) => (state === undefined ? nothing : records.stateChange(view, claim, keepState(state))),
+    (view) => (endState === undefined ? nothing : records.stateChange(view, claim, endState)),
   );
   let settled: Partial<typeof held> | undefined = held;
   if (held.lease.explicit) {
@@ -87,6 +110,7 @@ export async function nackMessage(
     // If this fails, the message is removed when it reaches the head of the queue.
     await bestEffort(deps, remove(deps, claim));
   }
+  if (state !== undefined && isStateLost) throw changesLostError(state);
   return { requeued: true, metaEtag: etag, correlationId: held.message.correlationId };
 }
 
@@ -150,14 +174,19 @@ function withProgress(
 /** Decides the delivery's whole transaction; the message is settled like any participant. */
 function decideTransaction(
   { transactions }: SettleDependencies,
-  { claim, state, caller }: CheckedSettle & Pick<LockdCall, "caller">,
+  { claim, state, caller, expected }: Settlement,
   { lease: { txnId }, message: { notVisibleUntilMs: expiresAtMs } }: HeldMessage,
   outcome: "commit" | "rollback",
 ): Promise<void> {
   const { namespace } = claim;
   const addresses = [{ namespace, key: messageKeyOf(claim) }];
   if (state !== undefined) addresses.push({ namespace, key: stateKeyOf(claim) });
-  return transactions().settleDelivery(txnId, outcome, { addresses, expiresAtMs, caller });
+  return transactions().settleDelivery(txnId, outcome, {
+    addresses,
+    expiresAtMs,
+    caller,
+    expected,
+  });
 }
 
 /** Sets the expiry of the state's lease. Refuses as for any key, or with state_not_found. */
@@ -181,12 +210,18 @@ function extendState(
 
 /**
  * Ends the state's lease and commits what it staged, for the next delivery. A lease that is
- * missing, expired or another consumer's is left alone.
+ * missing, expired or another consumer's is left alone. Changes that are partly lost are discarded.
  */
-function keepState(claim: LeaseClaim): Transition<undefined> {
+function keepState(
+  claim: LeaseClaim,
+  expectedChanges: number | undefined,
+  onChecked: (isPartial: boolean) => void,
+): Transition<undefined> {
   return (current, nowMs) => {
     if (claimError(current, claim, nowMs) !== undefined) return keep(undefined);
-    const ended = committed(current, nowMs);
+    const isPartial = lacksChanges(current, expectedChanges);
+    onChecked(isPartial);
+    const ended = isPartial ? rolledBack(current, nowMs) : committed(current, nowMs);
     return write(ended.record, undefined, ended.garbage);
   };
 }

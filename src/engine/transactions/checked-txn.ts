@@ -51,7 +51,7 @@ export function checkDecide(request: DecideRequest, ownHash = ""): CheckedReques
       `"${shown}" is not a transaction state; use pending, commit or rollback`,
     );
   }
-  const checked = { txnId, state, ...checkCommonFields(request) };
+  const checked = { txnId, state, expected: request.expected, ...checkCommonFields(request) };
   const decider = checkDecider(request.decider);
   if (decider === undefined) return checked;
   // Only a local transaction has a decider. The trigger "cleanup" suppresses the error about a lost

@@ -45,7 +45,7 @@ import {
 import { type Authorizer, requireRights } from "./txn-rights.ts";
 
 /** The lease or delivery through which its holder decides a transaction. */
-type DecidingLease = Omit<JoinOptions, "sends">;
+type DecidingLease = Omit<JoinOptions, "sends"> & Pick<api.DecideRequest, "expected">;
 
 /** Errors that leave the outcome in doubt: the lease and its staged changes must be kept. */
 const inDoubtCodes = /^(txn_(conflict|prepared|not_found|coordinator_unavailable)|tc_.*)$/;
@@ -259,6 +259,10 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
     return this.layers.log.isKnown(txnId);
   }
 
+  outcomeOf(txnId: string): Promise<Outcome | undefined> {
+    return this.layers.log.findOutcome(txnId);
+  }
+
   /** Rolls back a transaction whose deadline has passed, so that it cannot be revived. */
   async expire(txnId: string): Promise<void> {
     const record = await this.layers.log.find(txnId);
@@ -294,7 +298,7 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
   async #decideForLease(
     txnId: string,
     outcome: Outcome,
-    { addresses, expiresAtMs, shared, caller }: DecidingLease,
+    { addresses, expiresAtMs, shared, caller, expected }: DecidingLease,
   ): Promise<Outcome> {
     const { settings, router } = this.layers;
     const participants = addresses.map((address) => localParticipant(settings, address));
@@ -303,6 +307,7 @@ export class EngineTransactions<Distributed extends DistributedCommit = Distribu
       state: outcome,
       participants,
       expiresAtMs: ceilToSecond(expiresAtMs),
+      expected,
       caller,
     };
     const status = await router.decideForLease({ ...request, trigger: "client" }, shared);

@@ -190,8 +190,15 @@ function fieldValue(row: FieldRow, body: Readonly<Json>, exchange: Exchange): un
 }
 
 /** Reads a request from the arguments of a WebSocket packet. @throws invalid_body */
-export function requestOfPacket({ request: fields, operation }: PacketForm, args: unknown): Json {
+export function requestOfPacket(
+  { request: fields, operation, inContext }: PacketForm,
+  args: unknown,
+  optional?: unknown,
+): Json {
   if (!isJsonObject(args)) throw failure("invalid_body", "the arguments must be one JSON object");
+  if (isJsonObject(optional)) {
+    for (const name of inContext) if (name in optional) args[name] = optional[name];
+  }
   checkFields(args, fields, operation);
   const request: Json = {};
   for (const { name, wire, field } of rowsOf(fields)) {

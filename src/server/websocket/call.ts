@@ -194,7 +194,7 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   async #execute({ form, run }: WebSocketRoute, args: unknown): Promise<void> {
     const { router, session, context } = this.#deps;
     this.operation = form.operation;
-    const whole = requestOfPacket(form, args);
+    const whole = requestOfPacket(form, args, context.optional);
     const request = joinExact(form.request, whole, context.exact_seconds) as never;
     this.parsedRequest = request;
     this.caller?.require(permissionsFor(form.operation, request));

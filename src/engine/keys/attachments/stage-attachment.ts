@@ -164,7 +164,10 @@ export function stageClearing(
   const deleted = holderAttachments(record).length;
   const dropped = record.staged?.attachments?.upserts ?? [];
   const attachments = { ...nothingStaged, cleared: true };
-  const next = withStaged(record, claim, { attachments }, nowMs);
+  // A caller cannot tell an empty clearing from the case above, so neither side counts it.
+  const count = record.staged === undefined ? 0 : record.staged.count;
+  const changes = deleted === 0 ? { attachments, count } : { attachments };
+  const next = withStaged(record, claim, changes, nowMs);
   return write(next, { deleted, version: next.staged.version }, payloadObjects(dropped));
 }
 

@@ -1,9 +1,16 @@
 /** The calls by which a holder renews or ends its lease. Their rules are in `release.ts`. */
 
 import type { Caller } from "../../../api/access.ts";
+import { parseDecimal } from "../../../api/decimals.ts";
+import { failure } from "../../../api/errors.ts";
 import type * as api from "../../../api/lockd.ts";
 import { toSeconds } from "../../time/seconds.ts";
-import { checkKeepAlive, checkRelease, checkTtl } from "../checked-requests.ts";
+import {
+  checkExpectedChanges,
+  checkKeepAlive,
+  checkRelease,
+  checkTtl,
+} from "../checked-requests.ts";
 import { type KeyRecord, recordName } from "../key-record.ts";
 import type { KeyDependencies } from "../key-transactions.ts";
 import { type LeaseClaim, leaseEnd, type TtlLimits } from "./lease-rules.ts";
@@ -49,15 +56,29 @@ export async function release(
   const { rollback = false, decide } = request;
   const isJoined = deps.isJoined(claim.txnId ?? "");
   const name = recordName(claim.namespace, claim.key);
-  const ended = await deps.keys.transact(name, (record, nowMs) => {
+  const expectedChanges = rollback ? undefined : checkExpectedChanges(request);
+  const expectedVersion = parseDecimal(request.expectedVersion, "invalid_body", "the version");
+  let wasReleased = false;
+  const ended = await deps.keys.transact(name, (record, nowMs, view) => {
+    // Our own write may have ended the lease. A binding outlives a release, but not an expiry.
+    wasReleased = view.isOvertaken || record.binding?.leaseId === claim.leaseId;
     requireWriter(caller, record, claim);
-    return releaseLease(record, { claim, rollback, decide, isJoined }, nowMs);
+    const checked = { claim, rollback, decide, isJoined, expectedChanges, expectedVersion };
+    return releaseLease(record, checked, nowMs);
   });
   if (ended.released) return ended;
-  const outcome = rollback ? "rollback" : "commit";
+  if (ended.lease === undefined) {
+    const recorded = await deps.transactions().outcomeOf(claim.txnId ?? "");
+    if (recorded === "rollback") return { released: true, lost: true };
+    if (recorded === "commit" || wasReleased) return { released: true };
+    // Only the caller knows whether it has sent this release before.
+    throw failure("txn_not_found", `nothing is known of lease ${claim.leaseId} or its commit`);
+  }
+  const outcome = rollback || ended.lost ? "rollback" : "commit";
   const state = await deps.transactions().release(claim, outcome, ended.lease, caller);
-  // Somebody else had rolled it back.
-  return state === "rollback" && !rollback ? { released: true, lost: true } : { released: true };
+  // Somebody else may have decided first.
+  const isLost = ended.lost || (state === "rollback" && !rollback);
+  return isLost ? { released: true, lost: true } : { released: true };
 }
 
 /**

@@ -117,9 +117,14 @@ export function rolledBack(record: KeyRecord, nowMs: number): Cleaned {
 
 /** Like `rolledBack`, but records the loss so that the holder's release can report it. */
 export function discarded(record: KeyRecord, nowMs: number): Cleaned {
-  const { lease, staged, lostLeases = [] } = record;
+  return record.staged === undefined ? rolledBack(record, nowMs) : markedLost(record, nowMs);
+}
+
+/** Like `discarded`, even if the record shows no changes. */
+export function markedLost(record: KeyRecord, nowMs: number): Cleaned {
+  const { lease, lostLeases = [] } = record;
   const ended = rolledBack(record, nowMs);
-  if (lease === undefined || staged === undefined) return ended;
+  if (lease === undefined) return ended;
   const lost = [lease.id, ...lostLeases].slice(0, lostLeasesMax);
   return { ...ended, record: { ...ended.record, lostLeases: lost } };
 }
@@ -176,6 +181,10 @@ export function stagedTxnError(record: KeyRecord, claim: LeaseClaim): LockdApiEr
     `${claim.namespace}/${claim.key} has staged changes of another transaction`,
     record,
   );
+}
+
+export function changesLostError({ namespace, key }: LeaseClaim): LockdApiError {
+  return failure("lease_required", `the store has lost staged changes of ${namespace}/${key}`);
 }
 
 function refusal(

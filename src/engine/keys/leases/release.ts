@@ -7,6 +7,9 @@ import {
   holderAttachments,
   type KeyRecord,
   type Lease,
+  lacksChanges,
+  nextToken,
+  nextVersion,
   payloadObjects,
   stateObjects,
 } from "../key-record.ts";
@@ -19,6 +22,7 @@ import {
   holderView,
   type LeaseClaim,
   type LeaseEnd,
+  markedLost,
   rolledBack,
   stagedTxnError,
   txnError,
@@ -70,9 +74,12 @@ export type ReleaseStep =
   /** `lost`: the changes staged under the lease had been discarded before this release. */
   | { readonly released: true; readonly lost?: true }
   /** Nothing was changed: the lease's transaction has to be decided first. */
-  | { readonly released: false; readonly lease: Lease };
+  | { readonly released: false; readonly lease: Lease; readonly lost?: true }
+  /** The lease is gone, and the record does not show whether the expected changes are committed. */
+  | { readonly released: false; readonly lease?: undefined };
 
 const released: ReleaseStep = { released: true };
+const lost: ReleaseStep = { released: true, lost: true };
 
 /**
  * Commits or discards what the lease staged and clears it, in one step. A lease that is already
@@ -89,26 +96,49 @@ export function releaseLease(
     readonly decide?: boolean | undefined;
     /** The transaction is known to have other participants, whatever the lease says. */
     readonly isJoined: boolean;
+    /** Only for a commit; see `ReleaseRequest`. */
+    readonly expectedChanges?: number | undefined;
+    readonly expectedVersion?: number | undefined;
   },
   nowMs: number,
 ): KeyDecision<ReleaseStep> {
-  const { claim } = request;
+  const { claim, expectedChanges, expectedVersion } = request;
   const cleaned = cleanedIfExpired(record, nowMs);
   const { lostLeases } = cleaned?.record ?? record;
   const isLost = !request.rollback && lostLeases?.includes(claim.leaseId) === true;
-  const gone: ReleaseStep = isLost ? { released: true, lost: true } : released;
-  if (cleaned !== undefined) return write(cleaned.record, gone, cleaned.garbage);
-  if (claimError(record, claim, nowMs) !== undefined) return keep(gone);
+  const isChecked = expectedChanges !== undefined;
+  const gone = (): ReleaseStep => {
+    if (isLost) return lost;
+    return isChecked ? endOfLease(record, claim, expectedVersion) : released;
+  };
+  if (cleaned !== undefined) return write(cleaned.record, gone(), cleaned.garbage);
+  if (claimError(record, claim, nowMs) !== undefined) return keep(gone());
   const mismatch = txnError(record, claim) ?? stagedTxnError(record, claim);
   if (mismatch !== undefined) return refuse(mismatch);
   const { lease, staged } = record;
   const isJoint = lease?.explicit === true || (request.isJoined && staged !== undefined);
-  const decides = request.rollback || request.decide === true || staged !== undefined;
+  const isPartial = lacksChanges(record, expectedChanges);
+  const decides = request.rollback || isPartial || request.decide === true || staged !== undefined;
   if (lease !== undefined && isJoint && decides) {
-    return keep({ released: false, lease });
+    return keep({ released: false, lease, ...(isPartial && { lost: true }) });
+  }
+  if (isPartial) {
+    const ended = markedLost(record, nowMs);
+    return write(ended.record, lost, ended.garbage);
   }
   const ended = request.rollback ? rolledBack(record, nowMs) : committed(record, nowMs);
   return write(ended.record, released, ended.garbage);
+}
+
+/** Tells a repeated commit from a lease that the store has lost, as far as the record can. */
+function endOfLease(record: KeyRecord, claim: LeaseClaim, stagedVersion = 0): ReleaseStep {
+  const { lease, lastCommit } = record;
+  if (lastCommit?.leaseId === claim.leaseId) return released;
+  // The next token and version go by the floors if a retention has deleted the record.
+  const isSetBack =
+    nextToken(record, 0) <= claim.fencingToken || nextVersion(record) <= stagedVersion;
+  const isVersionTaken = lastCommit?.version === stagedVersion;
+  return isSetBack || isVersionTaken || lease?.id === claim.leaseId ? lost : { released: false };
 }
 
 /** A shorter TTL shortens the lease; nothing else changes. Idempotent. */

@@ -4,6 +4,7 @@ import type { LockdApiError } from "../../../api/errors.ts";
 import { floorToSecond } from "../../time/seconds.ts";
 import {
   type KeyRecord,
+  lacksChanges,
   nextVersion,
   type StagedChanges,
   type StoredState,
@@ -12,6 +13,7 @@ import {
 import {
   type CasClaim,
   casError,
+  changesLostError,
   claimError,
   cleanedIfExpired,
   type LeaseClaim,
@@ -42,6 +44,7 @@ export interface StageStateRequest {
   readonly queryHidden: boolean | undefined;
   /** Commit and release in the same write. */
   readonly release: boolean;
+  readonly expectedChanges?: number | undefined;
 }
 
 /** The record with changes on top of what this transaction has staged so far. */
@@ -58,8 +61,11 @@ export function withStaged(
     removed: false,
     queryHidden: undefined,
     attachments: undefined,
+    count: 0,
   };
-  const staged = { ...(record.staged ?? fresh), ...changes };
+  const before = record.staged ?? fresh;
+  const count = before.count === undefined ? undefined : before.count + 1;
+  const staged = { ...before, count, ...changes };
   return { ...record, staged, updatedAtMs: floorToSecond(nowMs) };
 }
 
@@ -87,6 +93,7 @@ export function stageState(
   }
   const error = stagingError(record, claim, nowMs) ?? casError(record, claim, request.cas);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
+  if (lacksChanges(record, request.expectedChanges)) return refuse(changesLostError(claim));
   const queryHidden = request.queryHidden ?? record.staged?.queryHidden;
   const next = withStaged(record, claim, { state, removed: false, queryHidden }, nowMs);
   // An explicit transaction is committed by its decision, not key by key.

@@ -4,8 +4,9 @@
  */
 
 import { failure, LockdError } from "../../../api/errors.ts";
+import type { ExpectedParticipant } from "../../../api/transactions.ts";
 import { pause } from "../../../ports/clock.ts";
-import { type KeyRecord, recordName } from "../../keys/key-record.ts";
+import { type KeyRecord, lacksChanges, recordName } from "../../keys/key-record.ts";
 import { discarded, runningLease } from "../../keys/leases/lease-rules.ts";
 import { committed } from "../../keys/leases/release.ts";
 import { withStaged } from "../../keys/state/stage.ts";
@@ -42,6 +43,13 @@ interface ApplyReport {
   readonly done: Participant[];
   readonly failed: { readonly participant: Participant; readonly error: unknown }[];
   retries: number;
+}
+
+/** The rights of its caller were checked for `participants`, but not for `expected`. */
+interface ExpectingRequest {
+  readonly txnId: string;
+  readonly participants?: readonly Participant[];
+  readonly expected?: readonly ExpectedParticipant[] | undefined;
 }
 
 type Dependencies = Pick<TxnServices, "clock" | "settings" | "keys" | "messages" | "meter">;
@@ -139,6 +147,27 @@ export class ParticipantApplier {
       if (!isLocal(this.#deps.settings, participant)) return false;
       const now = this.messageStatus(view, participant, txnId)?.now;
       return now !== undefined && now !== "staged" && now !== "leased";
+    });
+  }
+
+  /** The first expected participant that the transaction lacks, wholly or in part. */
+  firstMissing(
+    view: View,
+    txn: TxnRecord | undefined,
+    { txnId, participants = [], expected = [] }: ExpectingRequest,
+  ): ExpectedParticipant | undefined {
+    const nameOf = ({ namespace, key }: ExpectedParticipant): string => recordName(namespace, key);
+    // A message joins in the write that stages or delivers it, but an unchanged key never does.
+    const known = new Set(
+      [...(txn?.participants ?? []), ...participants.filter(isKey)].map(nameOf),
+    );
+    const unknown = expected.find((one) => !known.has(nameOf(one)));
+    if (unknown !== undefined) return unknown;
+    const keys = expected.filter(isKey);
+    const records = view.readAll(keys.map((one) => this.#deps.keys.ref(nameOf(one))));
+    return keys.find(({ changes }, at) => {
+      const record = records[at];
+      return record?.lease?.txnId !== txnId || lacksChanges(record, changes);
     });
   }
 

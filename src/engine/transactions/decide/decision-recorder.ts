@@ -4,6 +4,7 @@
  */
 
 import type { Caller } from "../../../api/access.ts";
+import type { ExpectedParticipant } from "../../../api/transactions.ts";
 import { BatchTooLarge, type Decision, type View } from "../../records/decision.ts";
 import { toSeconds } from "../../time/seconds.ts";
 import type { DurableDecision, OutcomeApplier } from "../apply/outcome-applier.ts";
@@ -21,6 +22,7 @@ import { decideTxn, type RecordUpdate } from "./decide-txn.ts";
 /** A request to commit, roll back or join a transaction. */
 export interface DecisionRequest extends Omit<RecordUpdate, "sends" | "shared" | "renewal"> {
   readonly trigger: Trigger;
+  readonly expected?: readonly ExpectedParticipant[] | undefined;
   /** The client's certificate, if there is one; `txn-rights.ts` says which rights it needs. */
   readonly caller?: Caller | undefined;
   /** The request fails if the leader does, as is documented for calls that name no cluster. */

@@ -2,7 +2,10 @@
  * Decides local transactions. The transaction's record in this store is the only authority: the
  * first outcome that is written there by compare-and-swap is final.
  */
+
+import type { ExpectedParticipant } from "../../../api/transactions.ts";
 import { also, type Decision, type View, type Write } from "../../records/decision.ts";
+import { unlessDamaged } from "../../store-failure.ts";
 import type { DurableDecision } from "../apply/outcome-applier.ts";
 import type { ParticipantApplier } from "../apply/participant-applier.ts";
 import type { TxnServices } from "../dependencies.ts";
@@ -18,7 +21,7 @@ import {
 import { hasTerms } from "./decide-txn.ts";
 import type { BatchAttempt, DecisionRecorder, DecisionRequest } from "./decision-recorder.ts";
 
-interface Dependencies extends Pick<TxnServices, "clock" | "messages" | "meter"> {
+interface Dependencies extends Pick<TxnServices, "clock" | "log" | "messages" | "meter"> {
   readonly recorder: DecisionRecorder;
   readonly participants: ParticipantApplier;
 }
@@ -30,7 +33,7 @@ export class LocalDecider {
     this.#deps = deps;
   }
 
-  /** A commit becomes a rollback if it comes after the deadline, or if a delivery is lost. */
+  /** A commit becomes a rollback if it comes after the deadline, or if a part of it is lost. */
   decide(
     attempt: BatchAttempt,
     stored: StoredTxn,
@@ -38,11 +41,18 @@ export class LocalDecider {
   ): Decision<DurableDecision> {
     const { recorder, meter } = this.#deps;
     const { txnId } = request;
-    const lost = this.lostDelivery(attempt.view, stored, request.state);
+    const missing = this.#lostByStore(attempt.view, stored, request);
+    const lost = missing ?? this.lostDelivery(attempt.view, stored, request.state);
     if (lost !== undefined) {
       const fields = { txn_id: txnId, namespace: lost.namespace, key: lost.key };
-      const rollback = { ...request, state: "rollback", trigger: "cleanup" } as const;
-      const report = (): void => meter.log("warn", "txn.delivery.lost", fields);
+      const rollback = {
+        ...request,
+        state: "rollback",
+        trigger: "cleanup",
+        decider: undefined,
+      } as const;
+      const event = missing === undefined ? "txn.delivery.lost" : "txn.participant.lost";
+      const report = (): void => meter.log("warn", event, fields);
       return recorder.record(attempt, stored, rollback, report);
     }
     const decision = recorder.record(attempt, stored, request);
@@ -77,6 +87,24 @@ export class LocalDecider {
     if (wanted !== "commit" || record?.sends !== true || isDecided(record)) return undefined;
     // The prepare has checked the deliveries, and the database has committed since.
     return isPrepared(record) ? undefined : this.#deps.participants.firstLost(view, record);
+  }
+
+  /** What a commit or prepare expects in vain, because the store has lost confirmed writes. */
+  #lostByStore(
+    view: View,
+    { record, marker }: StoredTxn,
+    request: DecisionRequest,
+  ): ExpectedParticipant | undefined {
+    const { log, participants } = this.#deps;
+    const { txnId, state, decider, expected } = request;
+    const isBinding = state === "commit" || (state === "pending" && decider !== undefined);
+    const isOpen = record ? !isDecided(record) && !isPrepared(record) : marker === undefined;
+    if (expected === undefined || !isBinding || !isOpen) return undefined;
+    // A damaged key is reported when the outcome is applied.
+    const missing = unlessDamaged(() => participants.firstMissing(view, record, request));
+    if ("damage" in missing || missing.value === undefined) return undefined;
+    // An id can be used again after a commit, which has taken its participants along.
+    return view.read(log.markerRef(txnId))?.state === "commit" ? undefined : missing.value;
   }
 
   /** The writes to keys and messages that go into one batch with a prepared record. */
