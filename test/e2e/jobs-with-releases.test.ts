@@ -1,7 +1,7 @@
 /** What the servers of past releases make of the features of jobs that 0.4.0 has added. */
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { createClient, type Lockd, PermanentError } from "../../src/index.ts";
+import { createClient, type Lockd, PermanentError, type QueueMessage } from "../../src/index.ts";
 import { checkoutOf, type Release, releases, releasesBefore } from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
 
@@ -86,4 +86,27 @@ test.each(releases)("a server of %s stores the details of an error uncut", async
   const { lastError } = await lockd.queues.deadLetter("q", messageId);
   const previous = { message, causes: ["why"], stack: expect.stringContaining(" at ") };
   expect(lastError).toMatchObject({ previous });
+});
+
+test.each(releases)("a server of %s takes commits that say what they expect", async (release) => {
+  const endpoints = await serve(release);
+  for (const wire of ["first", "never"] as const) {
+    await using lockd = createClient({ endpoints, wire });
+    await lockd.withLease(wire, (lease) =>
+      lease.save({}).then(() => lease.saveAndRelease({ n: 1 })),
+    );
+    await lockd.withLease(wire, (lease) => lease.mutate("/n++"));
+    await lockd.transaction(async (tx) => {
+      await (await tx.acquire(wire)).mutate("/n++");
+      await tx.enqueue(wire, "x");
+    });
+    const message = await lockd.dequeueWithState(wire, { owner: "w" });
+    await message?.state.save({});
+    await message?.nack({ delayMs: 0 });
+    await lockd.transaction(async (tx) => {
+      await (await tx.acquire(wire)).mutate("/n++");
+      await ((await tx.dequeue(wire)) as QueueMessage).ack();
+    });
+    expect(await lockd.load(wire)).toEqual({ n: 4 });
+  }
 });

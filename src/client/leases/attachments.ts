@@ -135,7 +135,7 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
         const result = await attachments().deleteAll(lease.address(), lease.transportOptions(o));
         const { deleted, version } = result;
         lease.sawToken(result.fencingToken);
-        lease.stagedAttachments(version);
+        lease.stagedAttachments(version, deleted > 0 ? 1 : 0);
         lease.attached.clear();
         return { deleted, ...(version > 0 ? { version } : {}) };
       }),

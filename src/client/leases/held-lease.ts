@@ -94,6 +94,8 @@ export class HeldLease {
   /** The state that came with the grant, for as long as nobody can have changed it. */
   grantedState: StateResult | undefined;
   dirty = false;
+  /** How many changes the store has confirmed. A commit names this, in case it has lost some. */
+  confirmedChanges = 0;
   commitUnknown = false;
   isCommitted = false;
   /** Whether the last release has left the client, if it can be aborted. */
@@ -151,7 +153,7 @@ export class HeldLease {
 
   /** Sends one release. `releaseLease` also finds out what became of the staged changes. */
   sendRelease(
-    how: Pick<ReleaseRequest, "rollback" | "decide">,
+    how: Pick<ReleaseRequest, "rollback" | "decide" | "expectedChanges" | "expectedVersion">,
     call: TransportCall,
   ): Promise<ReleaseResult> {
     return this.lockd.release({ ...this.address(), ...how }, call);
@@ -232,13 +234,15 @@ export class HeldLease {
 
   stagedState(state: ExpectedState): void {
     this.dirty = true;
+    this.confirmedChanges += 1;
     this.staged = state;
     this.sawState(state);
   }
 
   /** An upload or deletion was staged: the commit will change the version, but not the etag. */
-  stagedAttachments(version: number): void {
+  stagedAttachments(version: number, changes = 1): void {
     this.dirty = true;
+    this.confirmedChanges += changes;
     this.version = version;
     this.staged = { version, etag: this.etag };
   }

@@ -57,8 +57,12 @@ async function releaseOnce(
   { limit, rollback, triedBefore }: ReleaseAttempt,
 ): Promise<void> {
   let isLost: boolean | undefined;
+  const isChecked = !rollback && lease.confirmedChanges > 0;
+  const how = isChecked
+    ? { expectedChanges: lease.confirmedChanges, expectedVersion: lease.staged?.version }
+    : { rollback: rollback || undefined };
   try {
-    isLost = (await lease.sendRelease({ rollback: rollback || undefined }, limit.left)).lost;
+    isLost = (await lease.sendRelease(how, limit.left)).lost;
   } catch (error) {
     const isInDoubt = triedBefore || mayHaveTakenEffect(error);
     if (error instanceof LockdApiError && error.code === "lease_required") {
@@ -71,8 +75,14 @@ async function releaseOnce(
       throw committed === false ? stagedLostError(lease, error) : maybeLostError(lease, error);
     }
     if (rollback) throw error;
-    // An error that states a commit is a success: only some island has not applied it yet.
-    if (statedOutcome(error) !== "commit") throw isInDoubt ? asUnknown(error) : error;
+    if (error instanceof LockdApiError && error.code === "txn_not_found") {
+      // Later holders hide how the lease has ended. An earlier attempt of ours explains its end.
+      lease.end();
+      if (!isInDoubt) throw maybeLostError(lease, error);
+    } else if (statedOutcome(error) !== "commit") {
+      // An error that states a commit is a success: only some island has not applied it yet.
+      throw isInDoubt ? asUnknown(error) : error;
+    }
   }
   lease.end();
   const isGone = isLost === true || (!rollback && (await hasExpiredUncommitted(lease, limit)));
@@ -151,7 +161,7 @@ function maybeLostError({ info }: HeldLease, cause: LockdApiError): LeaseLostErr
 }
 
 function stagedLostError({ info }: HeldLease, cause: LockdApiError | undefined): LeaseLostError {
-  const gone = `the lease of "${info.key}" was gone before the release`;
+  const gone = `the lease of "${info.key}" was gone before the release, or the store lost writes`;
   const details = { operation: "release", staged: true, cause };
   return new LeaseLostError("lease_required", `${gone}; its staged changes are lost`, details);
 }

@@ -206,6 +206,7 @@ export class StateCalls implements StateAccess {
       const result = await lease.lockd.updateMetadata(request, lease.transportOptions(o));
       lease.sawToken(result.fencingToken);
       lease.dirty = true;
+      lease.confirmedChanges += 1;
       lease.version = result.version;
       return { version: result.version, ...result.metadata };
     });
@@ -272,6 +273,7 @@ export class StateCalls implements StateAccess {
       ifStateEtag,
       expectedSha256,
       expectedBytes,
+      expectedChanges: release && (this.lease.confirmedChanges || undefined),
       queryHidden,
       release,
     };

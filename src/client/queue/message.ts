@@ -6,6 +6,7 @@ import type {
   MessageAddress,
   NackRequest,
 } from "../../api/queues.ts";
+import type { ExpectedParticipant } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
@@ -92,8 +93,11 @@ export class Message implements QueueMessage {
   extender: Extender | undefined;
   /** True if a database decides its transaction, which an ack would commit without the SQL. */
   hasDatabase = false;
-  /** Set in a transaction, which an ack commits. It throws if that must not commit. */
-  beforeAck: (() => void) | undefined;
+  /**
+   * Set in a transaction, which an ack commits. It returns what the commit expects, or throws if
+   * there must be none.
+   */
+  beforeAck: (() => readonly ExpectedParticipant[] | undefined) | undefined;
   /** Only if the queue keeps outcomes. */
   readonly result: JobResult | undefined;
   /** True once a handler may have seen it. Until then, `putBack` undoes the delivery. */
@@ -174,10 +178,10 @@ export class Message implements QueueMessage {
         const advice = "the commit of the database acks this message: return, or throw";
         throw new LockdConfigError("invalid_option", advice);
       }
-      this.beforeAck?.();
+      const expected = this.beforeAck?.();
       const { queues } = this.#host.lockd;
       const stateEtag = this.#info.delivery.state?.etag || undefined;
-      const request = { ...this.address(), stateEtag };
+      const request = { ...this.address(), stateEtag, expected };
       const limit = new CallLimit(this.#host.options.clock, call);
       const ack = (fields: MessageAddress, how: TransportCall) =>
         this.result?.ack((given) => queues.ack({ ...fields, ...given }, how)) ??
@@ -270,7 +274,8 @@ export class Message implements QueueMessage {
     return this.#settle(how, o, async (call) => {
       const delaySeconds = secondsOf("delayMs", delayMs);
       const { queues } = this.#host.lockd;
-      const fields = { ...this.address(), delaySeconds, exact: true, ...why };
+      const expectedChanges = this.state?.lease.confirmedChanges || undefined;
+      const fields = { ...this.address(), delaySeconds, expectedChanges, exact: true, ...why };
       const limit = new CallLimit(this.#host.options.clock, call);
       await withCurrentEtag(fields, (request) => queues.nack(request, limit.left));
     });

@@ -14,7 +14,13 @@ import {
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
 import { normalizeKey } from "../../api/names.ts";
-import type { DecideRequest, Transactions, TxnResult, TxnState } from "../../api/transactions.ts";
+import type {
+  DecideRequest,
+  ExpectedParticipant,
+  Transactions,
+  TxnResult,
+  TxnState,
+} from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { encodeXid } from "../../platform/xid.ts";
@@ -41,6 +47,8 @@ export interface StoreParticipants {
   readonly leases: readonly HeldLease[];
   /** Participants besides the leases: messages, and keys whose acquire has an unknown outcome. */
   readonly others: readonly KeyAddress[];
+  /** What a local commit must find in the store. */
+  readonly expected?: readonly ExpectedParticipant[];
   /** The acks of its deliveries for a commit, or their nacks for a rollback. */
   readonly settlements: readonly ReleaseOrAck[];
 }
@@ -63,15 +71,20 @@ export function decideLocal(decision: DecisionRequest): Promise<TxnState> {
   const { txnId, state, holdings, clock, call, msMax } = decision;
   const [store] = holdings;
   assert(store !== undefined, "a transaction has a store of its own");
-  const request = { txnId, state, txnLocal: true, participants: participantsOf(store) };
+  const expected = state === "commit" ? store.expected : undefined;
+  const request = { txnId, state, txnLocal: true, participants: participantsOf(store), expected };
   const { transactions } = store;
   return decideWithRetries({ transactions, clock, request, call, msMax, isOnlyRequest: true });
 }
 
 export function participantsOf({ leases, others }: StoreParticipants): readonly KeyAddress[] {
+  return [...leases.map(expectedOf), ...others].map(({ namespace, key }) => ({ namespace, key }));
+}
+
+export function expectedOf({ info, confirmedChanges }: HeldLease): ExpectedParticipant {
   // A grant has the key as it was asked for, and servers of 0.3.0 do not fold a participant.
-  const held = leases.map(({ info }) => ({ ...info, key: normalizeKey(info.key, !info.folded) }));
-  return [...held, ...others].map(({ namespace, key }) => ({ namespace, key }));
+  const key = normalizeKey(info.key, !info.folded);
+  return { namespace: info.namespace, key, changes: confirmedChanges };
 }
 
 export interface DecideOptions {

@@ -234,11 +234,12 @@ export class RunningTransaction implements TransactionCalls {
 
   /** Hands the local transaction over to a database, which decides it. `end` must follow. */
   async handOver(): Promise<StoreTransaction> {
-    const { client, held, messages } = this.#home;
+    const { client, held, expected, messages } = this.#home;
     await messages.beforeDecision();
     await messages.ensureRecorded();
     const call = transportOptions(client, { correlationId: this.#context.correlationId });
-    return { txnId: this.txnId, transactions: client.lockd.transactions, participants: held, call };
+    const { transactions } = client.lockd;
+    return { txnId: this.txnId, transactions, participants: held, expected, call };
   }
 
   /** Stops all renewals. */
@@ -313,8 +314,8 @@ export class RunningTransaction implements TransactionCalls {
 function rolledBackError(txnId: string): Error {
   return failure(
     "txn_conflict",
-    `transaction ${txnId} was rolled back before it could commit: a lease ran out, or somebody ` +
-      "decided it",
+    `transaction ${txnId} was rolled back before it could commit: a lease ran out, somebody ` +
+      "decided it, or the store lost a part of it",
     { operation: "commit" },
   );
 }

@@ -3,6 +3,7 @@ import type { Outcome } from "../../api/islands.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/names.ts";
 import { tooManyParticipants, txnParticipantsMax } from "../../api/participant-limit.ts";
 import type { MessageAddress } from "../../api/queues.ts";
+import type { ExpectedParticipant } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { anySignal, callOptions, transportOptions, ttlMsDefault } from "../calls/call-options.ts";
@@ -49,6 +50,8 @@ interface MessagesContext extends RunContext {
   readonly admit: ((call: TransportCall) => Promise<void>) | undefined;
   /** Known once `admit` has succeeded. */
   readonly clusterId: () => string | undefined;
+  /** What a commit expects of this store, keys included. */
+  readonly expected: () => readonly ExpectedParticipant[];
 }
 
 type TxnDequeueOptions = DequeueOptions & CallOptions & { readonly signal: AbortSignal };
@@ -70,7 +73,7 @@ type TxnDequeueOptions = DequeueOptions & CallOptions & { readonly signal: Abort
  *
  * - `assertHeld` passes only if every message that the transaction may have taken is in `#held`.
  * - `#sent` counts an enqueue before it is sent, so `any` is true if a message may be staged.
- *   `#staged` counts only the messages that surely are, and so no duplicates.
+ *   `#staged` has only the messages that surely are, and so no duplicates.
  * - `#deadlineKeeper` starts at most once, and never when the transaction is over.
  */
 export class TransactionMessages {
@@ -88,7 +91,7 @@ export class TransactionMessages {
   readonly #enqueues = new Set<Promise<unknown>>();
   readonly #dequeues = new Set<{ readonly queue: string; readonly cause: unknown }>();
   #sent = 0;
-  #staged = 0;
+  readonly #staged: ExpectedParticipant[] = [];
   /** Named in a distributed decision, so that the leader knows to wait for this island. */
   #firstEnqueued: EnqueuedInTransaction | undefined;
   /** A server refused to bind the transaction to a delivery. */
@@ -102,6 +105,11 @@ export class TransactionMessages {
   /** True when messages take part, so that the transaction needs a decision. */
   get any(): boolean {
     return this.#held.length > 0 || this.#sent > 0 || this.#unconfirmed !== undefined;
+  }
+
+  /** The messages that are surely staged or delivered. */
+  get expected(): readonly ExpectedParticipant[] {
+    return [...this.#staged, ...this.#held.map(participantOf)];
   }
 
   /** True if the body has sent an ack of its own, which commits the transaction. */
@@ -150,7 +158,7 @@ export class TransactionMessages {
     if (given.length === 0) return await this.#client.enqueueMany(queue, given, options);
     // A message with a dedupe key may be a duplicate, which takes no part.
     const surelyNew = given.filter((one) => !one?.dedupeKey).length;
-    if (this.#staged + this.#held.length + surelyNew > txnParticipantsMax) {
+    if (this.#staged.length + this.#held.length + surelyNew > txnParticipantsMax) {
       throw tooManyParticipants(txnId);
     }
     const messages = admit ? copyOfMessages(given, options) : ([given, options] as const);
@@ -197,7 +205,7 @@ export class TransactionMessages {
       const first = staged[0] ?? sent[0];
       if (admit && first?.txnId === txnId) this.#firstEnqueued ??= first;
       this.hasEnqueued = true;
-      this.#staged += staged.length;
+      this.#staged.push(...staged.map(participantOf));
       if ((staged.length > 0 || hasDatabase) && !this.#isOver) this.#keepOpen();
       return sent;
     } finally {
@@ -227,10 +235,7 @@ export class TransactionMessages {
   }
 
   participants(): readonly { readonly namespace: string; readonly key: string }[] {
-    const sent = this.#firstEnqueued && {
-      namespace: this.#firstEnqueued.namespace,
-      key: messageKeyOf(this.#firstEnqueued),
-    };
+    const sent = this.#firstEnqueued && participantOf(this.#firstEnqueued);
     const held = this.#held.flatMap((message) => {
       const { namespace, state } = message;
       return [
@@ -264,7 +269,7 @@ export class TransactionMessages {
    * repetition of our own enqueue whose response was lost.
    */
   async ensureRecorded(): Promise<void> {
-    if (!this.hasEnqueued || this.#staged > 0) return;
+    if (!this.hasEnqueued || this.#staged.length > 0) return;
     await this.#postpone(ttlMsDefault, Number.POSITIVE_INFINITY);
   }
 
@@ -329,6 +334,7 @@ export class TransactionMessages {
       const advice = "the commit of its transaction acks this message: return, or throw";
       if (this.#context.refusesAcks) throw invalidOption(advice);
       assertFinished(txnId, this.#context.unfinished);
+      return admit === undefined ? this.#context.expected() : undefined;
     };
     message.extender = loopExtender(message, this.#client.options.clock, this.#context.lost);
     message.extender.start();
@@ -399,6 +405,10 @@ export class TransactionMessages {
     if (state === "pending") return heldSince(sentAt, openMs);
     throw failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
   }
+}
+
+function participantOf(message: Message | EnqueuedInTransaction): ExpectedParticipant {
+  return { namespace: message.namespace, key: messageKeyOf(message) };
 }
 
 export function transactionOverError(txnId: string, operation: string): SessionClosedError {

@@ -1,4 +1,5 @@
 /** A transaction's keys and messages on one store, and the time that its acquires may wait. */
+
 import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/keys.ts";
@@ -9,6 +10,7 @@ import {
   normalizeKey,
   normalizeNamespace,
 } from "../../api/names.ts";
+import type { ExpectedParticipant } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { checkOptions } from "../arguments/argument-checks.ts";
@@ -25,7 +27,7 @@ import { Session } from "../leases/session.ts";
 import { checkNamespace, leaseOptions } from "../leases/with-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { dequeueOptions, queue, queueSignatures } from "../queue/queue-signatures.ts";
-import type { Island, StoreParticipants } from "./own-txn.ts";
+import { expectedOf, type Island, type StoreParticipants } from "./own-txn.ts";
 import {
   type RunContext,
   TransactionMessages,
@@ -76,7 +78,8 @@ export class TransactionPart implements TransactionCalls {
     this.#context = context;
     const admit = context.distributed && ((call: TransportCall) => this.#admit(call));
     const clusterId = () => this.member?.clusterId;
-    this.messages = new TransactionMessages(client, { ...context, admit, clusterId });
+    const expected = () => this.expected;
+    this.messages = new TransactionMessages(client, { ...context, admit, clusterId, expected });
     checkCalls<TransactionPart>(this, transactionSignatures);
   }
 
@@ -139,6 +142,12 @@ export class TransactionPart implements TransactionCalls {
     }));
   }
 
+  /** The changes and messages that the store has confirmed. */
+  get expected(): readonly ExpectedParticipant[] {
+    const keys = [...this.#granted.values()].map(({ lease }) => expectedOf(lease));
+    return [...keys.filter(({ changes }) => changes !== 0), ...this.messages.expected];
+  }
+
   /** What takes part in a decision for `state`. */
   holdings(state: Outcome): StoreParticipants {
     return {
@@ -149,6 +158,7 @@ export class TransactionPart implements TransactionCalls {
         ...[...this.#unconfirmed.values()].flatMap(participantsOf),
         ...this.messages.participants(),
       ],
+      expected: this.expected,
       settlements: this.messages.settlements(state),
     };
   }

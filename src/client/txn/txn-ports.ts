@@ -2,7 +2,7 @@
 
 import type { KeyAddress } from "../../api/keys.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import type { Transactions, TxnState } from "../../api/transactions.ts";
+import type { ExpectedParticipant, Transactions, TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { Message } from "../queue/message.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
@@ -44,6 +44,8 @@ export interface StoreTransaction {
   readonly transactions: Pick<Transactions, "decide">;
   /** Its keys, the unchanged ones too, and the messages that it has taken. */
   readonly participants?: readonly KeyAddress[];
+  /** What the prepare must find in the store. */
+  readonly expected?: readonly ExpectedParticipant[] | undefined;
   readonly call?: TransportCall;
 }
 

@@ -1,4 +1,4 @@
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import { ConflictError, LeaseLostError, SessionClosedError } from "../../../src/api/errors.ts";
 import { lostReleaseRetries } from "../../../src/client/leases/release.ts";
 import { until } from "../../support/until.ts";
@@ -277,14 +277,10 @@ describe("fused save and release", () => {
   it("releases by itself where the server cannot", async () => {
     const { client, lockd } = sessionFixture();
     const session = await client.acquire(request);
-    lockd.next("update", async (_probed, _through) => ({
-      newVersion: 1,
-      newStateEtag: "e",
-      bytes: 7,
-      metadata: {},
-      fencingToken: 1,
-      released: false,
-    }));
+    const update = lockd.update.bind(lockd);
+    vi.spyOn(lockd, "update").mockImplementation((sent, body) =>
+      update({ ...sent, release: undefined }, body),
+    );
     await session.saveAndRelease({ n: 1 });
     expect(lockd.verbs).toBe("acquire update release");
     expect(session.released).toBe(true);

@@ -1,7 +1,7 @@
 /** How older servers refuse what they do not know, and what the client does. */
 import { failure, LockdApiError, LockdError } from "../../../api/errors.ts";
 import { oldServerReason } from "../../../api/job-outcomes.ts";
-import type { Queues } from "../../../api/queues.ts";
+import type { AckRequest, Queues } from "../../../api/queues.ts";
 import { asUnknown } from "../../calls/outcome.ts";
 
 function tooOld(cause: LockdApiError, what: string): Error {
@@ -35,14 +35,19 @@ export function nackOnAnyServer(nack: Queues["nack"]): Queues["nack"] {
   };
 }
 
-/** An old server is not told why a result was dropped. */
+/** An old server is not told what the transaction expects, or why a result was dropped. */
 export function ackOnAnyServer(ack: Queues["ack"]): Queues["ack"] {
+  return withoutRefused("droppedResult", withoutRefused("expected", ack));
+}
+
+function withoutRefused(field: keyof AckRequest, ack: Queues["ack"]): Queues["ack"] {
   return (request, call) => {
-    if (request.droppedResult === undefined) return ack(request, call);
+    if (request[field] === undefined) return ack(request, call);
     return ack(request, call).catch((error: unknown) => {
-      if (!isServerTooOld(error)) throw error;
+      const isInvalid = error instanceof LockdApiError && error.code === "invalid_body";
+      if (!isInvalid && !isServerTooOld(error)) throw error;
       // Before a failover, a newer server may have applied the ack.
-      return ack({ ...request, droppedResult: undefined }, call).catch((second: unknown) => {
+      return ack({ ...request, [field]: undefined }, call).catch((second: unknown) => {
         throw error.outcomeUnknown ? asUnknown(second) : second;
       });
     });

@@ -220,11 +220,13 @@ export class OutgoingCall {
       return undefined;
     const args = writeFields(form.request, whole);
     args.body = bytes && toJsonBytes(bytes);
+    const optional = takeFields(args, form.inContext);
     const window = form.streams ? (this.#details.window ?? windowDefault) : undefined;
     let text = `"${form.name}",${printJson(args)}`;
-    if ((correlationId ?? window ?? exact) !== undefined || trace.length > 0) {
+    if ((correlationId ?? window ?? exact ?? optional) !== undefined || trace.length > 0) {
       const context: Record<string, unknown> = { correlation_id: correlationId, window };
       context.exact_seconds = exact;
+      context.optional = optional;
       for (let at = 0; at < trace.length; at += 2) context[trace[at] ?? ""] = trace[at + 1];
       text += `,${JSON.stringify(context)}`;
     }
@@ -232,6 +234,18 @@ export class OutgoingCall {
     const { changes, neverShed: isUrgent = false } = this.#entry;
     return { text, changes, isUrgent, window, unwanted: this.#details.unwanted };
   }
+}
+
+/** Moves these fields out of `args`; undefined if it has none of them. */
+function takeFields(args: Json, names: readonly string[]): Json | undefined {
+  let taken: Json | undefined;
+  for (const name of names) {
+    if (args[name] === undefined) continue;
+    taken ??= {};
+    taken[name] = args[name];
+    args[name] = undefined;
+  }
+  return taken;
 }
 
 /** The lane of an operation's calls under a lease or in a transaction. */

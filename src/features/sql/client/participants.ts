@@ -39,7 +39,7 @@ export interface Participant {
 }
 
 export function storeParticipant(
-  { txnId, transactions, participants, call = {} }: StoreTransaction,
+  { txnId, transactions, participants, expected, call = {} }: StoreTransaction,
   decider: string,
   clock: ClientClock,
 ): Participant {
@@ -61,11 +61,13 @@ export function storeParticipant(
     rowId: txnId,
     report,
     async prepare(fingerprint) {
-      const request = { ...id, state: "pending", decider, fingerprint, participants };
+      const request = { ...id, state: "pending", expected, decider, fingerprint, participants };
       const state = await decideWithRetries({ ...common, request, stateOf, msMax: prepareMsMax });
       if (state === "commit") throw new CommittedWithoutSql(txnId);
       if (state === "pending") return;
-      const detail = `transaction ${txnId} was rolled back: it ran out, or somebody decided it`;
+      const detail =
+        `transaction ${txnId} was rolled back: it ran out, somebody decided it, ` +
+        "or the store lost a part of it";
       throw failure("txn_conflict", detail, { operation: "commit" });
     },
     async abort() {

@@ -58,6 +58,20 @@ test.each(["rolled back by force", "replaced"])(
   },
 );
 
+test("SQL is rolled back if the store lacks a message that it has confirmed", async () => {
+  const { shop, server, lockd, client } = await databaseFixture();
+  const { queues: lost } = testEngine().engine;
+  vi.spyOn(lockd.queues, "enqueue").mockImplementation(lost.enqueue.bind(lost));
+  const body = async (tx: DatabaseTransaction<MemoryHandle>): Promise<void> => {
+    await (await tx.acquire("a")).save(1);
+    await tx.enqueue("mails", "thank you");
+    await tx.sql((db) => db.insert("orders", "1"));
+  };
+  const rolledBack = { code: "txn_conflict", outcomeUnknown: false };
+  await expect(shop.transaction(body, { retries: 0 })).rejects.toMatchObject(rolledBack);
+  expect([server.table("orders"), await client.loadOr("a", null)]).toEqual([[], null]);
+});
+
 test("SQL commits when the only enqueue was a duplicate", async () => {
   const { shop, server, client } = await databaseFixture();
   await client.enqueue("mails", "hello", { dedupeKey: "once" });
