@@ -142,6 +142,10 @@ export class CommandTransaction extends DelegatedTransaction {
     return this.#ownLeases.length > 0;
   }
 
+  protected override isExpected({ info }: HeldLease): boolean {
+    return !this.nested.rolledBack && !this.nested.released.has(info.leaseId);
+  }
+
   protected override get hasMessages(): boolean {
     return this.nested.hasMessages;
   }
@@ -204,6 +208,8 @@ export class NestedKeys {
   hasMessages = false;
   /** True when a nested command has rolled the transaction back on purpose. */
   rolledBack = false;
+  /** The ids of the leases that nested commands have released, also those of the run itself. */
+  readonly released = new Set<string>();
   readonly #deps: NestedKeysDependencies;
   /** By lease id. */
   readonly #held = new Map<string, { readonly key: NestedKey; readonly keeper: LeaseKeeper }>();
@@ -259,6 +265,7 @@ export class NestedKeys {
       for (const leaseId of content.released) {
         void this.#held.get(leaseId)?.keeper.stop();
         this.#held.delete(leaseId);
+        this.released.add(leaseId);
       }
       for (const key of content.keys) if (!this.#held.has(key.leaseId)) this.#add(key);
     });

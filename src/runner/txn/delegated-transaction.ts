@@ -18,6 +18,7 @@ import type { QueueMessage } from "../../client/queue/queue-types.ts";
 import { txnState } from "../../client/txn/by-id.ts";
 import {
   decideLocal,
+  expectedOf,
   mintTxnId,
   participantsOf,
   type StoreParticipants,
@@ -46,7 +47,7 @@ const statusMsMax = 2_000;
 const spareStatusMsMax = 250;
 
 /** The possible causes of a rollback that we did not ask for. */
-export const rolledBackBy = "by its command, or because a lease ran out";
+export const rolledBackBy = "by its command, or because a lease ran out or the store lost it";
 
 /** The keys that the transaction holds on one store. */
 export type HeldKeys = Pick<StoreParticipants, "transactions" | "member" | "leases">;
@@ -80,6 +81,9 @@ export abstract class DelegatedTransaction {
 
   /** True if this process has acquired keys itself, whose release may stand for a decision. */
   protected abstract get hasOwnLeases(): boolean;
+
+  /** False if another process has said that it ends this lease. */
+  protected abstract isExpected(lease: HeldLease): boolean;
 
   /** True if another process has sent or taken a message in a distributed transaction. */
   protected abstract get hasMessages(): boolean;
@@ -197,10 +201,13 @@ export abstract class DelegatedTransaction {
     }
     return stores.map((held, index) => {
       if (index > 0) return { ...held, others: [], settlements: [] };
+      const others = message ? [{ namespace: message.namespace, key: messageKeyOf(message) }] : [];
+      const keys = held.leases.filter((lease) => this.isExpected(lease)).map(expectedOf);
       return {
         ...held,
         transactions: coordinator?.transactions ?? held.transactions,
-        others: message ? [{ namespace: message.namespace, key: messageKeyOf(message) }] : [],
+        others,
+        expected: [...keys, ...others],
         settlements: message ? [() => message.ack()] : [],
       };
     });
@@ -251,7 +258,10 @@ export abstract class DelegatedTransaction {
   ): Promise<void> {
     const leases = (await Promise.all(this.heldKeys())).flatMap((held) => held.leases);
     const results = await Promise.allSettled(
-      leases.map((lease) => lease.sendRelease(how, { timeoutMs })),
+      leases.map((lease) => {
+        const expectedChanges = how.decide && this.isExpected(lease) ? 0 : undefined;
+        return lease.sendRelease({ ...how, expectedChanges }, { timeoutMs });
+      }),
     );
     const failed = results.find((one) => one.status === "rejected");
     if (failed !== undefined) throw failed.reason;

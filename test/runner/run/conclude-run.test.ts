@@ -1,17 +1,19 @@
 /** What becomes of a run's transaction when its command has ended; over an engine in memory. */
-import { mkdtempSync, rmSync } from "node:fs";
+
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { exitCodes } from "../../../src/api/error-registry.ts";
 import { apiErrorOf, LockdTransportError } from "../../../src/api/errors.ts";
 import type { Lockd } from "../../../src/api/lockd.ts";
-import type { DecideRequest } from "../../../src/api/transactions.ts";
+import type { DecideRequest, ExplainRequest } from "../../../src/api/transactions.ts";
 import { leaseTiming, RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import type { SupervisionResult } from "../../../src/runner/fencing/supervisor.ts";
 import { concludeRun } from "../../../src/runner/run/conclude-run.ts";
 import { LeaseSet } from "../../../src/runner/run/lease-set.ts";
 import { CommandTransaction } from "../../../src/runner/txn/command-transaction.ts";
+import { entryLine } from "../../../src/runner/txn/keys-file.ts";
 import { addressOf, json } from "../../conformance/lockd-suite.ts";
 import { testEngine } from "../../support/test-engine.ts";
 import { grantOf } from "./grants.ts";
@@ -81,7 +83,18 @@ async function begin(onDecide: (state: string, run: () => Promise<unknown>) => P
   const skip = (ms: number): void => {
     aheadMs += ms;
   };
-  return { conclude, isCommitted, held, skip, engine, engineClock, txnId, lockd };
+  return {
+    conclude,
+    isCommitted,
+    held,
+    skip,
+    engine,
+    engineClock,
+    txnId,
+    lockd,
+    transaction,
+    lease,
+  };
 }
 
 test("one decision commits all, and one rolls all back", async () => {
@@ -195,4 +208,45 @@ test("a client that may not decide transactions commits by releasing its key", a
   });
   expect([await fixture.conclude(), output]).toEqual([0, []]);
   expect([await fixture.isCommitted(), await fixture.held()]).toEqual([[true, true], false]);
+});
+
+describe.each(["decision", "release"])("a run that commits by a %s", (way) => {
+  /** With `isLost`, the run's calls reach a store that has nothing of it. */
+  async function ending(isLost: boolean) {
+    const fixture = await begin((_state, decide) => decide());
+    const { lockd } = fixture;
+    const { engine } = isLost ? testEngine() : fixture;
+    const refusal = apiErrorOf("namespace_forbidden", "may only write", { status: 403 });
+    lockd.release = (request) => engine.release(request);
+    lockd.transactions.explain = (request: ExplainRequest) => engine.transactions.explain(request);
+    lockd.transactions.decide = (request: DecideRequest) =>
+      way === "release" ? Promise.reject(refusal) : engine.transactions.decide(request);
+    return fixture;
+  }
+
+  test("fails if the store has lost its lease", async () => {
+    const { conclude } = await ending(true);
+    expect(await conclude()).toBe(exitCodes.conflict);
+    expect(output).toEqual([expect.stringContaining("the store lost it")]);
+  });
+
+  test("does not miss a lease that its command has released", async () => {
+    const { conclude, transaction, lease } = await ending(true);
+    writeFileSync(transaction.keysFile, entryLine({ released: lease.leaseId }));
+    await transaction.nested.stop();
+    expect([await conclude(), output]).toEqual([0, []]);
+  });
+
+  test("succeeds if its command has committed", async () => {
+    const { conclude, engine, txnId } = await ending(false);
+    await engine.transactions.decide({ txnId, state: "commit" });
+    expect([await conclude(), output]).toEqual([0, []]);
+  });
+
+  test("fails after a rollback that its command has not recorded", async () => {
+    const { conclude, engine, txnId } = await ending(false);
+    await engine.transactions.decide({ txnId, state: "rollback" });
+    expect(await conclude()).toBe(exitCodes.conflict);
+    expect(output).toEqual([expect.stringContaining("nothing that it changed in lockd")]);
+  });
 });
