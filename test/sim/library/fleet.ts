@@ -1,13 +1,18 @@
 /** The programs of a run, and the troubles that strike at their calls and responses. */
+
 import { callKey } from "./key-calls.ts";
 import type { Trouble } from "./plan.ts";
 import { Program } from "./program.ts";
 import { consume, enqueueBurst } from "./queue-calls.ts";
+import { Replica } from "./replica.ts";
 import type { Stage } from "./stage.ts";
 
 /** The probability of a trouble at a step that the seed has in focus, and at any other. */
 const inFocus = 0.2;
 const elsewhere = 0.01;
+
+/** The probability of a failover at a response, in a seed that loses writes. */
+const failover = 0.1;
 
 /** Leases last 2 to 6 s. */
 const freezesMs = [300, 2_000, 5_000, 9_000, 20_000];
@@ -24,10 +29,12 @@ export class Fleet {
   readonly #programs: Program[] = [];
   /** What must end before the run does. */
   readonly #running: Promise<unknown>[] = [];
+  readonly #replica: Replica | undefined;
   #tasksLeft: number;
 
   constructor(stage: Stage) {
     this.#stage = stage;
+    this.#replica = stage.plan.losesWrites ? new Replica(stage) : undefined;
     this.#tasksLeft = tasksOf[stage.plan.workload];
     for (let count = stage.rng.pick([2, 2, 3]); count > 0; count -= 1) this.#start();
   }
@@ -78,6 +85,9 @@ export class Fleet {
   #atStep(program: Program, step: string, moment: "call" | "response"): void {
     const stage = this.#stage;
     const { rng, plan } = stage;
+    if (this.#replica && !stage.isHealed && moment === "response" && rng.chance(failover)) {
+      this.#replica.takeOver();
+    }
     if (stage.isHealed || plan.troubles.length === 0) return;
     if (!program.isAlive || program.process.frozen) return;
     if (!rng.chance(plan.focus.includes(step) ? inFocus : elsewhere)) return;

@@ -36,6 +36,16 @@ const alwaysSure: Patch = [lateGrants, "clock.monotonicMs() < sureUntil", "true"
 
 export const libraryMutants: readonly LibraryMutant[] = [
   {
+    name: "a release does not say what it expects",
+    property: "success",
+    patches: [["client/leases/release", "lease.confirmedChanges > 0", "false"]],
+  },
+  {
+    name: "a transaction does not say what it expects",
+    property: "whole",
+    patches: [["client/txn/own-txn", "store.expected", "undefined"]],
+  },
+  {
     name: "work begins under a late grant",
     property: "running lease",
     patches: [

@@ -21,6 +21,7 @@ export type Property =
   | "success"
   | "failure"
   | "once"
+  | "whole"
   | "order"
   | "independence"
   | "duplicate"
@@ -44,6 +45,7 @@ export const situations = [
   "enqueues confirmed behind a failed one",
   "enqueues sent again",
   "replaces",
+  "failovers that lost writes",
   ...troubles,
 ] as const;
 
@@ -63,6 +65,10 @@ export interface Call {
   error?: unknown;
   /** Somebody else was granted the key before the work had ended. */
   isOverlapped?: boolean;
+  /** Set if the store has lost writes during the call, and so perhaps its lease. */
+  effectsAtLoss?: number;
+  /** Two commits have followed that loss, after which a repeated release cannot notice it. */
+  isLossHidden?: boolean;
   /** The rest is for enqueues. */
   options?: EnqueueOptions;
   result?: EnqueueResult | undefined;
@@ -100,6 +106,14 @@ export class Oracle {
     this.violations.push({ property, key, text, atMs: this.#stage.scheduler.now });
   }
 
+  writesLost(): void {
+    this.#stage.note("! the store loses its newest writes");
+    this.count("failovers that lost writes");
+    for (const call of this.calls) {
+      if (call.heard === undefined) call.effectsAtLoss ??= this.ledger.effects.length;
+    }
+  }
+
   crashed(error: unknown): void {
     this.violate("no crash", "", Object(error).stack ?? String(error));
   }
@@ -135,6 +149,10 @@ export class Oracle {
     }
     call.heardMs = this.#stage.scheduler.now;
     this.count(call.heard);
+    if (call.effectsAtLoss !== undefined && call.kind !== "transaction") {
+      const later = this.ledger.effects.slice(call.effectsAtLoss);
+      call.isLossHidden = later.filter(({ place }) => call.places.includes(place)).length >= 2;
+    }
     const detail = call.error ?? JSON.stringify(call.options && [call.options, call.result]);
     this.#stage.note(`${program.name} hears of ${mark}: ${call.heard}`, `${detail ?? ""}`);
   }
@@ -165,14 +183,16 @@ export class Oracle {
     });
   }
 
-  workBegins({ program, mark }: Call, { key, fencingToken }: KeyLease): void {
+  workBegins({ program, mark, effectsAtLoss }: Call, { key, fencingToken }: KeyLease): void {
     this.#stage.note(`${program.name} begins the work of ${mark} on ${key} token ${fencingToken}`);
     this.count("leases held");
+    if (effectsAtLoss !== undefined) return;
     const end = this.#endOf(fencingToken, this.ledger.ofKey(key));
     if (end !== undefined) this.violate("running lease", key, `${mark} began under ${end}`);
   }
 
   workEnds(call: Call, { key, fencingToken }: KeyLease): void {
+    if (call.effectsAtLoss !== undefined) return;
     call.isOverlapped = this.ledger.ofKey(key).fencingToken > fencingToken;
   }
 
@@ -202,7 +222,8 @@ export class Oracle {
     checkEnqueues(this, this.#stage.plan.damping === 0);
   }
 
-  #checkOutcome({ mark, kind, places, heard, error, options, isOverlapped }: Call): void {
+  #checkOutcome(call: Call): void {
+    const { mark, kind, places, heard, error, options, isOverlapped, isLossHidden } = call;
     const written = this.ledger.effects.filter((effect) => effect.mark === mark);
     const reached = new Set(written.map(({ place }) => place));
     const name = `${kind} ${mark}`;
@@ -211,7 +232,10 @@ export class Oracle {
     if (heard === "failed" && reached.size > 0) {
       this.violate("failure", name, `it is committed, but its caller heard: ${error}`);
     }
-    if (heard !== "confirmed") return;
+    if (kind === "transaction" && reached.size > 0 && reached.size < places.length) {
+      this.violate("whole", name, `it has reached only ${[...reached]} of ${places}`);
+    }
+    if (heard !== "confirmed" || isLossHidden) return;
     if (isOverlapped) this.violate("sole holder", name, "it succeeded beside the next holder");
     const missing = places.filter((place) => !reached.has(place));
     // Another message may stand for an enqueue with a unique key; see `checkEnqueues`.

@@ -37,6 +37,8 @@ export interface Plan {
   readonly troubles: readonly Trouble[];
   /** The calls at which troubles are frequent. With troubles everywhere, little would commit. */
   readonly focus: readonly string[];
+  /** The store fails over to a replica that lacks its newest writes. */
+  readonly losesWrites: boolean;
 }
 
 export function drawPlan(rng: Rng): Plan {
@@ -56,5 +58,6 @@ export function drawPlan(rng: Rng): Plan {
       ...rng.pick<Trouble[]>([[], ["frozen"], ["aborted", "aborted"], ["frozen"]]),
     ],
     focus: [rng.pick(steps), rng.pick(steps)],
+    losesWrites: workload === "keys" && rng.chance(0.25),
   };
 }
