@@ -8,6 +8,7 @@ import path from "node:path";
 import { v7 as uuidV7 } from "uuid";
 import { orUndefined } from "../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../api/usage-error.ts";
+import { shellWord } from "../platform/text.ts";
 import {
   type CaBundle,
   certificatesIn,
@@ -274,7 +275,7 @@ export async function writeClient(
 /** The certificate's name and rights, written as the flags of `auth new client`. */
 function holderOf(leaf: X509Certificate): string {
   const claims = orUndefined(() => readClaims(altNamesOf(leaf).uris)) ?? new Map();
-  return `--cn ${commonNameOf(leaf)} -n ${claimsText(claims)}`;
+  return `--cn ${shellWord(commonNameOf(leaf))} -n ${claimsText(claims)}`;
 }
 
 /** @throws UsageError */

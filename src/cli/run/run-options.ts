@@ -1,15 +1,17 @@
 /** The flags of `lockd run`, and the runner's options that they stand for. */
+import { existsSync } from "node:fs";
 import type { KeyAddress } from "../../api/keys.ts";
 import { slotsMax } from "../../api/keys.ts";
 import { keyName } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { closeTimeoutMsDefault } from "../../client/calls/common-options.ts";
-import { plainText } from "../../platform/text.ts";
+import { plainShellWord, plainText } from "../../platform/text.ts";
 import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/values.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "../../runner/fencing/deadlines.ts";
 import { type Linger, lingerMsDefault } from "../../runner/process/linger.ts";
 import type { RunKey } from "../../runner/run/acquire-keys.ts";
 import { Flags, keyFlags, type ParsedFlags, postgresFlag } from "../flags.ts";
+import { shellLine } from "../output/suggestions.ts";
 import { parseKey } from "../txn/txn-input.ts";
 import { waitFlags, waitSecondsOf } from "../wait-flags.ts";
 
@@ -119,12 +121,20 @@ export function splitCommand(
   const [name = "", ...rest] = words;
   const plain = rest.length > 0 && !words.some((word) => word.startsWith("-"));
   const [commandName, placeholder] = verb.split(" ");
-  const subject = name === "" || name.startsWith("-") ? placeholder : name;
-  const example = `${commandName} ${subject} -- ${plain ? rest.join(" ") : "./backup.sh --all"}`;
+  const subject = name === "" || name.startsWith("-") ? undefined : shellLine([name]);
+  const line = plain ? (shellLine(runnable(rest)) ?? "COMMAND") : "./backup.sh --all";
+  const example = `${commandName} ${subject ?? placeholder} -- ${line}`;
   throw new UsageError(
     `there is no command to run; write lockd ${verb} -- COMMAND [ARGUMENTS], for example ` +
       `lockd ${example}`,
   );
+}
+
+/** A single word such as `build && upload` is a line for a shell, unless it names a file. */
+function runnable(command: readonly string[]): readonly string[] {
+  const [first = ""] = command;
+  const isShellLine = command.length === 1 && !plainShellWord.test(first) && !existsSync(first);
+  return isShellLine ? ["sh", "-c", first] : command;
 }
 
 /** Parses which exit codes commit the staged changes: a list, `any` or `never`. */

@@ -5,6 +5,7 @@ import path from "node:path";
 import { failure } from "../../../api/errors.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { UsageError } from "../../../api/usage-error.ts";
+import { shellWord } from "../../../platform/text.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import {
   expandPath,
@@ -149,9 +150,10 @@ function adviceOnMissingKeys(
   if (orUndefined(() => isEnrolled(readServer(bundle).leaf))) {
     return `; ${ca} has it: pass it as --storage-key-file`;
   }
-  const flags = bundle === defaultBundle ? "" : ` --ca-in ${ca} --out ${bundle}`;
+  const flags =
+    bundle === defaultBundle ? "" : ` --ca-in ${shellWord(ca)} --out ${shellWord(bundle)}`;
   const force = existsSync(bundle) ? " --force" : "";
-  return `; ${ca} has it: run 'lockd auth new server${flags}${force}'`;
+  return `; ${ca} has it: run lockd auth new server${flags}${force}`;
 }
 
 /** A store's own keys, derived from the root keys that its metadata lists; all must be there. */

@@ -4,6 +4,7 @@ import type { Lockd } from "../../../api/lockd.ts";
 import { withoutRetries } from "../../../api/transport-call.ts";
 import { type ConnectInput, clientConfig, homeOf } from "../../../cli/connection/mode.ts";
 import { noteOnce } from "../../../cli/output/output.ts";
+import { shellWord } from "../../../platform/text.ts";
 import { knownCluster, namedIslands } from "./cluster-names.ts";
 
 /** Milliseconds that the server gets to name its islands; a warning is not worth a longer wait. */
@@ -18,7 +19,7 @@ export async function warnOfIslandSuffix(
   const name = key.slice(key.lastIndexOf("@") + 1);
   if (!isIslandName(name) || !(await isKnownIsland(name, input, lockd))) return;
   const plain = key.slice(0, -name.length - 1);
-  const advice = `for ${plain} on the island ${name}, write ${plain} --island ${name}`;
+  const advice = `for ${plain} on the island ${name}, write ${shellWord(plain)} --island ${name}`;
   noteOnce(`"${key}" is the whole name of a key here, and selects no island; ${advice}`, true);
 }
 

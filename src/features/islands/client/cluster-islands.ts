@@ -14,7 +14,7 @@ import { closedError, type TransportCall } from "../../../api/transport-call.ts"
 import { anySignal } from "../../../client/calls/call-options.ts";
 import { CallLimit } from "../../../client/retry/call-limit.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
-import { describeFailure, plainText } from "../../../platform/text.ts";
+import { describeFailure, plainText, shellWord } from "../../../platform/text.ts";
 import { statusOf } from "./cluster.ts";
 import { hasLeftText, OneCluster } from "./one-cluster.ts";
 
@@ -202,7 +202,7 @@ export class ClusterIslands<Client extends IslandClient> {
     });
     const isOurs = found?.clusterId === cluster.clusterId;
     if (isOurs && found.backendHash === island.backendHash) return client;
-    const where = found?.endpoint ?? island.endpoints.join(",");
+    const where = shellWord(found?.endpoint ?? island.endpoints.join(","));
     const what = isOurs ? "serves another store" : `belongs to ${found ? "another" : "no"} cluster`;
     const message = `the server of island ${name} ${what}; see lockd tc list --server ${where}`;
     throw new LockdConfigError("not_one_cluster", message);

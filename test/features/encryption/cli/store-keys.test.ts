@@ -22,7 +22,7 @@ const restore = (...words: string[]) =>
 test("with only ca.pem, a restore names the missing step and makes no store", async () => {
   await backUp("--bundle", at("server.pem"));
   rmSync(at("server.pem"));
-  expect((await restore()).stderr).toContain("ca.pem has it: run 'lockd auth new server'");
+  expect((await restore()).stderr).toContain("ca.pem has it: run lockd auth new server");
   expect(existsSync(at("new"))).toBe(false);
   expect(await restore("--bundle", at("ca.pem"))).toMatchObject({
     code: 0,
@@ -33,12 +33,12 @@ test("with only ca.pem, a restore names the missing step and makes no store", as
 });
 
 test("for a bundle older than the key, the error says how to get it from ca.pem", async () => {
-  copyFileSync(at("server.pem"), at("stale.pem"));
+  copyFileSync(at("server.pem"), at("old one.pem"));
   await issue("ca", "--rotate-storage-key");
   await issue("server", "--force");
   await backUp("--bundle", at("server.pem"));
-  expect((await restore("--bundle", at("stale.pem"))).stderr).toContain(
-    `lockd auth new server --ca-in ${at("ca.pem")} --out ${at("stale.pem")} --force`,
+  expect((await restore("--bundle", at("old one.pem"))).stderr).toContain(
+    `lockd auth new server --ca-in ${at("ca.pem")} --out '${at("old one.pem")}' --force`,
   );
   expect(existsSync(at("new"))).toBe(false);
 });

@@ -14,6 +14,7 @@ import {
 import { noteContextOverrides, serverUrls } from "../../../../cli/context.ts";
 import { HttpLockd } from "../../../../client/transports/http/http-lockd.ts";
 import { configDirectory } from "../../../../platform/files/home-directory.ts";
+import { shellWord } from "../../../../platform/text.ts";
 import { bundleFilesIn, readClient } from "../../../../security/bundle-file.ts";
 import { commonNameOf } from "../../../../security/certificate.ts";
 import { wildcard } from "../../../../security/claims.ts";
@@ -73,7 +74,8 @@ export async function connectClient(
   const lines = [`Connected to ${inviterName ?? inviter} with ${rights}.${list}`];
   if (urls.length > 1 && inviterName === undefined) lines.push(`Servers: ${urls.join(", ")}.`);
   else if (inviterName === undefined && ha?.frame !== undefined && ha.mode !== "single") {
-    lines.push(`If it has a standby, add that: lockd context set --server ${server},STANDBY`);
+    const both = shellWord(`${server},STANDBY`);
+    lines.push(`If it has a standby, add that: lockd context set --server ${both}`);
   }
   if (namespace !== chosen) {
     lines.push(`Commands use the namespace ${namespace ?? "default"}, unless -n names another.`);

@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { isatty } from "node:tty";
+import { pathToFileURL } from "node:url";
 import { checkIslandName } from "../../../../api/island-name.ts";
 import { orUndefined } from "../../../../api/or-undefined.ts";
 import { UsageError } from "../../../../api/usage-error.ts";
@@ -11,7 +12,12 @@ import { note } from "../../../../cli/output/output.ts";
 import { columns } from "../../../../cli/output/plain-text.ts";
 import { storeIdentity } from "../../../../cli/serve/config-conflicts.ts";
 import { expandStoreUrl } from "../../../../platform/files/home-directory.ts";
-import { describeFailure, otherLocks, withoutSecrets } from "../../../../platform/text.ts";
+import {
+  describeFailure,
+  otherLocks,
+  shellWord,
+  withoutSecrets,
+} from "../../../../platform/text.ts";
 import { listItems } from "../../../../platform/values.ts";
 import { bundleFilesIn, readCa, readClient } from "../../../../security/bundle-file.ts";
 import { isEnrolled, kindOf } from "../../../../security/certificate.ts";
@@ -106,7 +112,8 @@ async function checkedWitness(setup: IslandSetup, text: string): Promise<string>
   const { witnessUrl } = await import("../../storage/open-witness.ts");
   try {
     if (!text.includes("://")) {
-      throw new Error(`it must be a URL; for a directory, write disk://${path.resolve(text)}`);
+      const meant = `disk://${pathToFileURL(text).pathname}`;
+      throw new Error(`it must be a URL; for a directory, write ${shellWord(meant)}`);
     }
     const url = witnessUrl(expandStoreUrl(text, input.env), options.blobs);
     // A witness that is down must not keep its island from starting again.

@@ -142,3 +142,8 @@ test.each([
   expect((await init("eu")).stderr).toContain("is a new store; if this server has data");
   expect(textAt(name)).toBe(before[name]);
 });
+
+test("the URL that is advised for a witness's directory can be pasted", async () => {
+  const refused = await init("eu", "--witness", "/mnt/r&d #1");
+  expect(refused).toMatchObject(refusal("write 'disk:///mnt/r&d%20%231'"));
+});
