@@ -201,12 +201,13 @@ test(
     await until(() => us.output("check", "islands"));
     const mistaken = await eu.run(["tc", "leave", "--island", "us"]);
     expect([mistaken.code, mistaken.stderr]).toEqual([2, expect.stringContaining("tc leave us")]);
-    // With --server-name, the bundle is checked only after the call.
     const named = await us.run(["tc", "leave", "--endpoint", eu.url, "--server-name", "127.0.0.1"]);
     expect([named.code, named.stderr]).toEqual([2, expect.stringContaining("has not left")]);
     const log = (await us.kill("SIGTERM"))?.stderr;
     expect(log).toContain("tc.cluster.member.joined");
     expect(log).not.toContain("tc.cluster.member.left");
+    const stopped = await us.run(["tc", "leave", "--endpoint", eu.url]);
+    expect(stopped).toMatchObject({ code: 0, stdout: `${eu.url}\n` });
   },
 );
 

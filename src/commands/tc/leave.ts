@@ -9,7 +9,7 @@ import {
   yesFlag,
 } from "../../features/islands/cli/tc/cluster-command.ts";
 import { writeEndpoints } from "../../features/islands/cli/tc/cluster-output.ts";
-import { leaveServer, onlyToOwnServer } from "../../features/islands/cli/tc/leave-server.ts";
+import { leaveServer } from "../../features/islands/cli/tc/leave-server.ts";
 import { plainText } from "../../platform/text.ts";
 
 const leaveWait = "90s";
@@ -55,9 +55,9 @@ export default class TcLeave extends ClusterCommand {
     if (flags.yes || flags.finish || flags.wait || flags.block || flags["no-wait"]) {
       throw new UsageError("name the island that is to leave for good: lockd tc leave ISLAND");
     }
-    const input = await onlyToOwnServer(await serverInput(this.input, flags));
+    const input = await serverInput(this.input, flags);
     const { lockd } = await this.connect(input);
-    const { endpoints, self } = await leaveServer(lockd, this.input, this.call);
+    const { endpoints, self } = await leaveServer(lockd, input, this.call);
     await writeEndpoints(flags, endpoints);
     if (self && formatOf(flags) !== "json") {
       note(plainText(`${self} has left; its island stays until lockd tc leave ISLAND`));

@@ -4,34 +4,40 @@
  */
 import type { Credentials } from "../../../../api/credentials.ts";
 import type { Lockd, LockdCall } from "../../../../api/lockd.ts";
-import { reasonOf, UsageError } from "../../../../api/usage-error.ts";
+import { withoutRetries } from "../../../../api/transport-call.ts";
+import { UsageError } from "../../../../api/usage-error.ts";
 import { connect } from "../../../../cli/connection/connect.ts";
-import { type ConnectInput, clientConfig, selectMode } from "../../../../cli/connection/mode.ts";
-import { shellWord } from "../../../../platform/text.ts";
+import { type ConnectInput, inputAt } from "../../../../cli/connection/mode.ts";
+import { note } from "../../../../cli/output/output.ts";
+import { plainText, shellWord } from "../../../../platform/text.ts";
 import { parseIdentity } from "../../../../security/identities.ts";
 import { explainUnavailable, statusOf } from "../../client/cluster.ts";
 
-/** Accepts only the server of the bundle, so that no other server gets the call. */
-export async function onlyToOwnServer(input: ConnectInput): Promise<ConnectInput> {
+/** Milliseconds for a member to show that it runs. */
+const probeMsMax = 3_000;
+
+/** True if the bundle's server runs at one of the endpoints; no other passes the handshake. */
+async function runsAt(input: ConnectInput, endpoints: readonly string[]): Promise<boolean> {
   const ids = input.credentials?.uris.filter((uri) => /^spiffe:/i.test(uri)) ?? [];
   const serverNames = ids.flatMap((id) => parseIdentity(id) ?? []);
-  if (ids.length !== 1 || serverNames.length === 0) return input;
+  if (serverNames.length !== 1) return false;
   const present = (found: Credentials): Credentials => ({
     ...(input.present?.(found) ?? found),
     serverNames,
   });
-  return { ...input, present, clusterIsland: await lookUpIsland(input) };
+  const responses = await Promise.all(endpoints.map((at) => responds({ ...input, present }, at)));
+  return responses.includes(true);
 }
 
-/** The name in `--island` may be known only to another server, which must still be asked. */
-async function lookUpIsland(input: ConnectInput): Promise<ConnectInput["clusterIsland"]> {
-  const named = selectMode(input, await clientConfig(input));
-  if (named.kind !== "server" || named.home === undefined) return undefined;
-  const { lockd, mode } = await connect(input);
+async function responds(input: ConnectInput, endpoint: string): Promise<boolean> {
+  // The user's --server-name is that of another server.
+  const flags = { ...input.flags, "server-name": undefined };
+  const typed = new Set([...input.typed, "server-name"]);
+  const { lockd } = await connect(inputAt({ ...input, flags, typed }, [endpoint]));
+  const call = withoutRetries({ timeoutMs: probeMsMax });
+  const members = await lockd.cluster.members({}, call).catch(() => undefined);
   await lockd.close();
-  return mode.kind === "server"
-    ? { name: named.island ?? "", endpoints: mode.endpoints }
-    : undefined;
+  return members !== undefined;
 }
 
 interface Left {
@@ -41,23 +47,29 @@ interface Left {
   readonly self: string | undefined;
 }
 
-/** @throws UsageError if the bundle is not that of the server */
+/**
+ * Any member may be told that a stopped server has left.
+ * @throws UsageError if the bundle is that of another server, which runs
+ */
 export async function leaveServer(
   lockd: Lockd,
   input: ConnectInput,
   call: LockdCall,
 ): Promise<Left> {
+  const status = await statusOf(lockd, withoutRetries(call)).catch(() => undefined);
+  const self = status?.selfEndpoint;
+  const others = self ? status.members.filter((one) => one !== self) : [];
+  if ((await runsAt(input, others)) && !(await runsAt(input, [self ?? ""])))
+    throw otherBundle(input);
   // The server may need several attempts to notify the other members.
   const { endpoints } = await lockd.cluster
     .leave({}, { ...call, timeoutMs: 60_000 })
-    .catch((error: unknown) => {
-      if (reasonOf(error).includes("not for spiffe://lockd/server/")) throw otherBundle(input);
-      return explainUnavailable(lockd, error);
-    });
-  const self = (await statusOf(lockd).catch(() => undefined))?.selfEndpoint;
-  // `--server-name` replaces the name that `onlyToOwnServer` expects.
-  if (self && endpoints.includes(self)) throw otherBundle(input);
-  return { endpoints, self };
+    .catch((error: unknown) => explainUnavailable(lockd, error));
+  if (!self || !endpoints.includes(self)) return { endpoints, self };
+  // `--island` names who is to leave, while `--endpoint` may only name whom to tell.
+  if (input.typed.has("island")) throw otherBundle(input);
+  note(plainText(`warning: ${self} stays, because the bundle is that of another server`));
+  return { endpoints, self: undefined };
 }
 
 function otherBundle({ flags }: ConnectInput): UsageError {
