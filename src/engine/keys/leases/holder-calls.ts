@@ -13,6 +13,7 @@ import {
 } from "../checked-requests.ts";
 import { type KeyRecord, recordName } from "../key-record.ts";
 import type { KeyDependencies } from "../key-transactions.ts";
+import { keep } from "../transition.ts";
 import { type LeaseClaim, leaseEnd, type TtlLimits } from "./lease-rules.ts";
 import { keepLeaseAlive, releaseLease } from "./release.ts";
 
@@ -76,7 +77,13 @@ export async function release(
   }
   const outcome = rollback || ended.lost ? "rollback" : "commit";
   const state = await deps.transactions().release(claim, outcome, ended.lease, caller);
-  // Somebody else may have decided first.
+  if (state !== outcome) {
+    // An earlier decision has ended only the leases of its participants.
+    const alone = { claim, rollback: false, isJoined };
+    await deps.keys.transact(name, (record, nowMs) =>
+      record.staged === undefined ? releaseLease(record, alone, nowMs) : keep(ended),
+    );
+  }
   const isLost = ended.lost || (state === "rollback" && !rollback);
   return isLost ? { released: true, lost: true } : { released: true };
 }
