@@ -120,6 +120,8 @@ export interface CommandContext {
   readonly version: string;
   /** Invoked in the legacy long form, `lockd client ...`. */
   readonly longForm: boolean;
+  /** The command is `serve` only because none was named. */
+  readonly isImplicit?: boolean;
 }
 
 /** Base of every command: global flags, connecting and error reporting. */
@@ -244,6 +246,7 @@ export abstract class BaseCommand extends Command {
       flags,
       typed,
       env: process.env,
+      commandId: id,
       isLongRunning,
       onNewStore: this.#newStoreNote.onNewStore,
       retryMode,

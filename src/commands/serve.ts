@@ -40,7 +40,7 @@ export default class Serve extends BaseCommand {
       typed: flagSettings(flags),
       flags,
       isRestored: flags.restored === true,
-      isImplicit: "isImplicit" in this.context && this.context.isImplicit === true,
+      isImplicit: this.context.isImplicit === true,
       version: this.context.version,
     });
     this.exitWithin();

@@ -1,5 +1,6 @@
 /** Scripts with several leases, in real shells: child scripts, `lockd run` and users' variables. */
 import { writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { Sandbox } from "./sandbox.ts";
@@ -76,14 +77,37 @@ test("an operator's rollback is not one that the script has asked for", async ()
 test("without any history, a transaction stays whole and a named key is released", async () => {
   const { lines } = await run(`
     export LOCKD_CACHE_DIR=/dev/null/cache TMPDIR=/proc/none
+    take lock; take c; put; free; free lock --rollback; show lock
     take outer; begin; take a; put; expire a
     take b || echo "exit $?"; free outer; show outer`);
-  expect(lines).toEqual(["exit 4", "outer=null FREE"]);
+  expect(lines).toEqual(["lock=null FREE", "exit 4", "outer=null FREE"]);
 });
 
 test("a release fails if the store has lost its lease and its change", async () => {
   const { lines } = await run(`take a; put; rm -r config/store; free || echo "exit $?"`);
   expect(lines).toEqual(["exit 6"]);
+});
+
+test("a run or release fails if the store has kept its lease, but lost its last change", async () => {
+  const sqlite = createRequire(import.meta.url).resolve("better-sqlite3");
+  const copy = `new (require("${sqlite}"))(process.argv[1]).backup(process.argv[2])`;
+  const { lines } = await run(
+    `lockd run a --ttl 10m -- sh lose.sh || echo "exit $?"; show a
+    take b; sh lose.sh; free || echo "exit $?"; show b`,
+    {
+      "lose.sh": `copy() { "${process.execPath}" -e '${copy}' "$@"; }
+        put; copy config/store/lockd.db replica; put; copy replica config/store/lockd.db`,
+    },
+  );
+  expect(lines).toEqual(["exit 4", "a=null FREE", "exit 6", "b=null FREE"]);
+});
+
+test("commands that change nothing are not missed at the commit", async () => {
+  const { lines } = await run("lockd run a -- sh job.sh >&2; show a", {
+    "job.sh": `lockd remove; lockd attachments delete --name x; lockd attachments delete-all
+      for i in 1 2; do lockd attachments put --name x -d x; put; done; put --if-version 9 || :`,
+  });
+  expect(lines).toEqual(["a=1 FREE"]);
 });
 
 const enqueue = 'lockd enqueue q x --txn-id "$LOCKD_CLIENT_TXN_ID" >/dev/null';

@@ -3,6 +3,7 @@
  * has just exported it would take locks elsewhere without knowing.
  */
 import { firstGiven, listItems } from "../../platform/values.ts";
+import { stateVariable } from "../shell/shell-state.ts";
 import { type LoadedConfig, serverValue } from "./config-file.ts";
 import type { ConnectInput, Mode } from "./mode.ts";
 
@@ -47,7 +48,8 @@ function isIntended(input: ConnectInput, source: string): boolean {
   if (input.needsTcBundle === true) return true;
   // `run` and `work` export their server. On a store they replace `LOCKD_STORE` itself.
   if (source === "LOCKD_CLIENT_SERVER" && env.LOCKD_RUN_LEASES) return true;
-  if (!source.startsWith("LOCKD_CLIENT_") || !env.LOCKD_CLIENT_LEASE) return false;
+  const hasLease = firstGiven(env.LOCKD_CLIENT_LEASE, env[stateVariable]) !== undefined;
+  if (!source.startsWith("LOCKD_CLIENT_") || !hasLease) return false;
   return commandId === undefined ? input.isLongRunning !== true : leaseCommands.test(commandId);
 }
 

@@ -9,6 +9,7 @@ import type { AcquireResult, KeyAddress } from "../../api/keys.ts";
 import { acquiredKey, normalizeKey } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import { shellWord } from "../../platform/text.ts";
 import type { Mode } from "../connection/mode.ts";
 
 type Env = NodeJS.ProcessEnv;
@@ -110,6 +111,6 @@ export function refuseOtherIsland(lease: ListedLease, flags: IslandFlags, env: E
   const { key, server, name } = lease;
   if (server === "" || server === env.LOCKD_CLIENT_SERVER) return;
   if (isNamed(lease, flags, env) !== undefined) return;
-  const flag = name === "" ? `--server ${server}` : `--island ${name}`;
+  const flag = name === "" ? `--server ${shellWord(server)}` : `--island ${shellWord(name)}`;
   throw new UsageError(`${key} is held on another island; add ${flag}`);
 }

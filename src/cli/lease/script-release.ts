@@ -14,6 +14,7 @@ import { ancestors } from "../shell/ancestors.ts";
 import type { Shell } from "../shell/shell.ts";
 import * as rules from "../shell/shell-rules.ts";
 import { type ShellLease, shellLeasesMax } from "../shell/shell-state.ts";
+import { confirmedChanges } from "../shell/txn-history.ts";
 import { changesText, nameOf, namesText } from "../txn/txn-output.ts";
 import type { Holder } from "./lease-command.ts";
 import { isHeldUnder, type ReleasedLease, releaseLease } from "./release.ts";
@@ -83,7 +84,7 @@ export async function releaseForScript(
   const { status, isHeld, isChanged, child, rollback } = plan;
   const { txnId = "", leaseId = "" } = lease;
   const { location } = known ?? release;
-  const { isAsked, outcome: earlier } = shell.history(txnId);
+  const history = shell.history(txnId);
   const isOwn = known !== undefined || isHeld || !rules.hasLease(shell, leaseId);
   // A caller has not asked for what its child does to its changes.
   const speaksForAll = child === undefined || (child.hasStaged && !child.haveOthersStaged);
@@ -92,8 +93,9 @@ export async function releaseForScript(
   if (isRequest) await shell.recordAsked(txnId);
   if (isRequest && rollback) await recordRollback(txnId, shell.env);
   if (isOwn) await recordRelease(lease, shell.env);
+  const expectedChanges = (isHeld && confirmedChanges(history, leaseId)) || undefined;
   const result = await shell.deciding(txnId, location, () =>
-    releaseLease(lockd, { ...lease, rollback }, call, status),
+    releaseLease(lockd, { ...lease, rollback, expectedChanges }, call, status),
   );
   const isLost = result.lost === true || (!rollback && isChanged && lacksLease(release, plan));
   if (isLost && child === undefined && !isRequest) await shell.recordAsked(txnId);
@@ -106,7 +108,8 @@ export async function releaseForScript(
   if (child !== undefined && hasDecided && !isLost) warnOfChild(release);
   await noteWhatRemains(release, !isHeld);
   // A script that knows of the rollback, and only tidies up its earlier keys, has not failed again.
-  const isTidying = isAsked && earlier === "rollback" && !rules.isExported(shell, leaseId);
+  const isTidying =
+    history.isAsked && history.outcome === "rollback" && !rules.isExported(shell, leaseId);
   if (!isLost) return result;
   return isTidying ? { released: true } : { released: true, lost: true };
 }

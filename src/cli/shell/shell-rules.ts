@@ -160,10 +160,12 @@ export function openBegunTxn(shell: ShellView): string | undefined {
 }
 
 /** The transaction to name with a lease: its own, unless the user has set another by hand. */
-export function txnOfLease(shell: ShellView, lease: ShellLease): string {
-  const txnId = shellTxn(shell)?.txnId ?? lease.txnId;
-  const isKnown = txnId === shell.state.txn?.txnId || shell.history(txnId).start !== undefined;
-  return isKnown || lease.leaseId !== lastLeaseId(shell) ? lease.txnId : txnId;
+export function txnOfLease(shell: ShellView, lease: ShellLease): string | undefined {
+  if (lease.leaseId !== lastLeaseId(shell)) return lease.txnId;
+  const txnId = shellTxn(shell)?.txnId;
+  return shell.history(txnId ?? "").start !== undefined || txnId === shell.state.txn?.txnId
+    ? lease.txnId
+    : txnId;
 }
 
 /** For a local transaction of which the store has no record: true if it must not be joined. */

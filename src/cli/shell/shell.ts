@@ -7,7 +7,13 @@ import { ancestors } from "./ancestors.ts";
 import { appendEvent, readEvents } from "./history-files.ts";
 import { type ShellView, shellTxn } from "./shell-rules.ts";
 import { type ShellState, stateIn } from "./shell-state.ts";
-import { historyOf, type StagedChange, type TxnEvent, type TxnHistory } from "./txn-history.ts";
+import {
+  confirmedChanges,
+  historyOf,
+  type StagedChange,
+  type TxnEvent,
+  type TxnHistory,
+} from "./txn-history.ts";
 
 export class Shell implements ShellView {
   readonly env: NodeJS.ProcessEnv;
@@ -51,7 +57,9 @@ export class Shell implements ShellView {
     hasStaged = (_: Result) => true,
   ): Promise<Result> {
     const result = await send().catch(async (error: unknown) => {
-      if (mayHaveTakenEffect(error)) await this.recordStaged(txnId, change);
+      if (mayHaveTakenEffect(error)) {
+        await this.recordStaged(txnId, { ...change, isUnconfirmed: true });
+      }
       throw error;
     });
     if (hasStaged(result)) await this.recordStaged(txnId, change);
@@ -87,6 +95,12 @@ export class Shell implements ShellView {
       throw error;
     });
   }
+}
+
+/** For `run` and `work`: counts the changes that their commands have made under each lease. */
+export function changeCounter(txnId: string): (leaseId: string) => number {
+  const history = historyOf(readEvents(txnId, process.env));
+  return (leaseId) => confirmedChanges(history, leaseId);
 }
 
 /** The change that an enqueue or dequeue stages. */

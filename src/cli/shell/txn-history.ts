@@ -11,6 +11,8 @@ export interface StagedChange {
   readonly name: string;
   readonly leaseId?: string | undefined;
   readonly location: string;
+  /** Its call has an unknown outcome. */
+  readonly isUnconfirmed?: true;
   readonly by: Ancestors;
 }
 
@@ -61,6 +63,11 @@ export function historyOf(events: readonly TxnEvent[]): TxnHistory {
   };
   for (const event of events) addEvent(history, event);
   return history;
+}
+
+/** How many changes under a lease the store has confirmed, and must still have at the commit. */
+export function confirmedChanges({ staged }: Readonly<TxnHistory>, leaseId: string): number {
+  return staged.filter((change) => change.leaseId === leaseId && !change.isUnconfirmed).length;
 }
 
 /** Ignores the events of later releases. */

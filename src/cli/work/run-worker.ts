@@ -7,6 +7,7 @@ import { note } from "../output/output.ts";
 import { lostPayloadLines } from "../queue/queue-output.ts";
 import { workEnvironment } from "../run/run-environment.ts";
 import { type RunnerInput, withConnections } from "../run/runner-connections.ts";
+import { changeCounter } from "../shell/shell.ts";
 import type { workOptionsOf } from "./work-options.ts";
 
 interface WorkInput extends Omit<ReturnType<typeof workOptionsOf>, "database">, RunnerInput {
@@ -25,6 +26,7 @@ export function runWorker(work: WorkInput): Promise<number> {
       lockd,
       islands,
       database,
+      changeCounter,
       commandEnvironment: (delivery, payloadPath, transaction) =>
         workEnvironment(delivery, payloadPath, { mode, env, transaction }),
       stderrTarget: work.keepsStderr ? ownStderr() : undefined,

@@ -25,6 +25,7 @@ export default class AttachmentsDelete extends LeaseCommand {
     const selector = selectorInput(flags);
     if (flags["dry-run"]) return await writeWouldDelete(lockd, lease, selector, this.call);
     const request = { ...lease, ...selector };
-    await writeDeleted(await stage(() => lockd.attachments.delete(request, this.call)));
+    const send = () => lockd.attachments.delete(request, this.call);
+    await writeDeleted(await stage(send, ({ deleted }) => deleted));
   }
 }

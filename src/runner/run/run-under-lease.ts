@@ -17,7 +17,7 @@ import type { Linger } from "../process/linger.ts";
 import { survivorText } from "../process/process-tree.ts";
 import { SignalRelay } from "../process/signals.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
-import { CommandTransaction } from "../txn/command-transaction.ts";
+import { CommandTransaction, type TransactionDependencies } from "../txn/command-transaction.ts";
 import {
   refuseEnclosingKeys,
   runKeysVariable,
@@ -56,7 +56,8 @@ export type CommandLease = RunGrant["result"] & Pick<RunKey, "islandName">;
 
 export interface RunDependencies
   extends Pick<Acquisition, "lockd" | "failureRetries" | "reportWait">,
-    Pick<EndedRun, "mayFailOver" | "say"> {
+    Pick<EndedRun, "mayFailOver" | "say">,
+    Pick<TransactionDependencies, "changeCounter"> {
   /** Set for a distributed transaction. */
   readonly islands: TxnIslands | undefined;
   /** Set with `--postgres`. */
@@ -86,7 +87,7 @@ export async function runCommandUnderLease(
   options: RunOptions,
   deps: RunDependencies,
 ): Promise<number> {
-  const { lockd, islands, database } = deps;
+  const { islands, database } = deps;
   const keys = islands ? await assignIslands(options.keys, islands, deps.call) : options.keys;
   const sortedKeys = inLockOrder(keys);
   for (const key of sortedKeys) await refuseEnclosingKey(key, options.acquire, deps);
@@ -94,7 +95,7 @@ export async function runCommandUnderLease(
   // It is created when it is first needed; until then nobody can guess its name.
   const directory = path.join(tmpdir(), `lockd-run-${randomUUID()}`);
   const clock = new RunClock();
-  const transaction = new CommandTransaction({ lockd, clock, directory, islands, database });
+  const transaction = new CommandTransaction({ ...deps, clock, directory });
   const lastRun = await lastRunOf(options, deps, clock);
   const run: Run = { ...options, ...deps, keys, sortedKeys, clock, relay, transaction, lastRun };
   try {

@@ -47,6 +47,8 @@ export interface TransactionDependencies {
   readonly clock: RunClock;
   /** Where the keys file goes. */
   readonly directory: string;
+  /** Counts the confirmed changes that nested commands have made under each lease. */
+  readonly changeCounter?: ((txnId: string) => (leaseId: string) => number) | undefined;
 }
 
 export class CommandTransaction extends DelegatedTransaction {
@@ -170,10 +172,13 @@ export class CommandTransaction extends DelegatedTransaction {
     const { transactions } = await this.#clientOf({ island });
     const nested = this.nested.keys.filter(isThere).map((key) => this.nested.leaseOf(key));
     const own = this.#ownLeases.filter(isThere).map(({ lease }) => lease);
+    const leases = [...(await Promise.all(nested)), ...own];
+    const count = this.#deps.changeCounter?.(this.txnId);
+    for (const lease of leases) lease.confirmedChanges = count?.(lease.info.leaseId) ?? 0;
     return {
       transactions,
       member: home && island && { ...home, backendHash: island.backendHash },
-      leases: [...(await Promise.all(nested)), ...own],
+      leases,
     };
   }
 

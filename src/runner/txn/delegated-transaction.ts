@@ -259,7 +259,8 @@ export abstract class DelegatedTransaction {
     const leases = (await Promise.all(this.heldKeys())).flatMap((held) => held.leases);
     const results = await Promise.allSettled(
       leases.map((lease) => {
-        const expectedChanges = how.decide && this.isExpected(lease) ? 0 : undefined;
+        const isChecked = how.decide && this.isExpected(lease);
+        const expectedChanges = isChecked ? lease.confirmedChanges : undefined;
         return lease.sendRelease({ ...how, expectedChanges }, { timeoutMs });
       }),
     );
