@@ -1,7 +1,7 @@
 /** The commands that need a lease: `update`, `get`, `keepalive` and `release`. */
 import { begunTxn, type Event, isHeld, type Lease, type Model, type Scope } from "./model.ts";
 import type { Rule } from "./rules.ts";
-import type { LeaseStep } from "./script.ts";
+import { type LeaseStep, usesSavedLease } from "./script.ts";
 
 const usageExitCode = 2;
 
@@ -30,8 +30,11 @@ export function checkUse(
     return;
   }
   if (asksForIsland(event)) return;
-  const { key, txn } = lease;
-  if (model.isIntact(txn)) verdict.check("ownLease", exitCode === 0);
+  const { key } = lease;
+  // A commit must cover an update since `txn begin`, so that of an older lease may be refused.
+  const countsAsBegun = step.kind === "update" && !usesSavedLease(step);
+  const txn = (countsAsBegun ? begunTxn(scope) : undefined) ?? lease.txn;
+  if (txn === lease.txn && model.isIntact(txn)) verdict.check("ownLease", exitCode === 0);
   if (exitCode !== 0) return;
   const change = model.changeOf(lease);
   const remainingSeconds = after.get(key)?.lease?.remainingSeconds ?? 0;
@@ -86,19 +89,20 @@ function checkHeldRelease(model: Model, scope: Scope, event: Event<"release">, l
   const { verdict } = model;
   const { step, exitCode, stderr, after } = event;
   const { txn } = lease;
-  const { process } = scope;
   const isIntact = model.isIntact(txn);
   const staged = model.stagedIn(txn);
   const isChanged = model.changeOf(lease) !== undefined;
-  const isInCallersTxn = process.isChild && lease.process === process && txn.process !== process;
   if (isIntact) verdict.check("ownLease", exitCode === 0);
   if (exitCode === 0) verdict.check("released", !isHeld(lease, after));
   if (step.rollback) {
-    const hasStaged = model.changes.some((change) => change.process === process);
-    if (isInCallersTxn && !hasStaged) checkOthersStay(model, event, "childAlone", lease);
+    if (isChildAlone(model, scope, lease)) checkOthersStay(model, event, "childAlone", lease);
     else model.decide(txn, "rolled back", event);
   } else if (isChanged) {
-    if (isInCallersTxn && isIntact && staged.some((change) => change.process === txn.process)) {
+    if (
+      isInCallersTxn(scope, lease) &&
+      isIntact &&
+      staged.some((change) => change.process === txn.process)
+    ) {
       verdict.check("childWarns", stderr.includes("warning"));
     }
     model.decide(txn, "committed", event);
@@ -121,6 +125,18 @@ function checkLateRelease(model: Model, scope: Scope, event: Event<"release">, l
     model.verdict.check("tooLate", exitCode !== 0 || /too late|committed/.test(stderr));
   }
   checkIdleRelease(model, scope, event);
+  // The script has asked for a rollback, although an expired lease cannot bring one about.
+  if (step.rollback && !lease.isReleased && !isChildAlone(model, scope, lease))
+    lease.txn.isEnded = true;
+}
+
+function isInCallersTxn({ process }: Scope, lease: Lease): boolean {
+  return process.isChild && lease.process === process && lease.txn.process !== process;
+}
+
+function isChildAlone(model: Model, scope: Scope, lease: Lease): boolean {
+  const hasStaged = model.changes.some((change) => change.process === scope.process);
+  return isInCallersTxn(scope, lease) && !hasStaged;
 }
 
 function checkIdleRelease(model: Model, scope: Scope, event: Event<"release">): void {

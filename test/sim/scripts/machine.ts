@@ -7,6 +7,7 @@ import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import path from "node:path";
 import type { BaseCommand, CommandContext } from "../../../src/cli/base-command.ts";
+import { showProcesses } from "./processes.ts";
 
 export type Variables = Record<string, string>;
 
@@ -16,7 +17,12 @@ export interface Output {
   readonly stderr: string;
 }
 
-export type RunCommand = (id: string, words: readonly string[], env: Variables) => Promise<Output>;
+export type RunCommand = (
+  id: string,
+  words: readonly string[],
+  env: Variables,
+  parentId: number,
+) => Promise<Output>;
 
 type CommandClass = new (words: readonly string[], context: CommandContext) => BaseCommand;
 
@@ -28,7 +34,7 @@ let rawOutput = "";
 /** Call this before lockd makes its first clock. */
 export function replaceGlobals(): void {
   const { now } = Date;
-  const { uptime } = os;
+  const { tmpdir, uptime } = os;
   Date.now = () => now() + skippedMs;
   os.uptime = () => uptime() + skippedMs / 1000;
   fs.writeSync = new Proxy(fs.writeSync, {
@@ -39,6 +45,9 @@ export function replaceGlobals(): void {
       return text.length;
     },
   });
+  // The real one ignores a `process.env` that was replaced.
+  os.tmpdir = () => process.env.TMPDIR ?? tmpdir();
+  showProcesses();
   syncBuiltinESMExports();
   // Commands must behave as in a script, also when the simulation runs at a terminal.
   process.stdout.isTTY = false;
@@ -57,13 +66,19 @@ export async function commandsOf(checkout: string): Promise<RunCommand> {
   const { collectOut }: typeof import("../../../src/cli/output/output.ts") = await import(
     path.join(checkout, "src/cli/output/output.ts")
   );
-  return async (id, words, env) => {
+  return async (id, words, env, parentId) => {
     const Command = await commandClass(id);
     const ownEnv = process.env;
     const { write } = process.stderr;
     let stderr = "";
     rawOutput = "";
     process.env = { ...env };
+    process.argv = [process.execPath, "lockd", ...id.split(":"), ...words];
+    Object.defineProperty(process, "ppid", {
+      value: parentId,
+      writable: false,
+      configurable: true,
+    });
     process.stderr.write = (text): boolean => {
       stderr += text;
       return true;

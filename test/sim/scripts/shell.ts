@@ -1,22 +1,21 @@
 /** As much of a shell as lockd's output needs: variables, `eval` and `$$`. */
 import type { Output, RunCommand, Variables } from "./machine.ts";
+import { type ShellProcess, startProcess } from "./processes.ts";
 import type { CommandLine } from "./script.ts";
-
-let lastProcessId = 1000;
 
 export class Shell {
   readonly env: Variables;
   readonly #runCommand: RunCommand;
-  readonly #processId: number;
+  readonly #process: ShellProcess;
 
-  constructor(runCommand: RunCommand, env: Variables, processId = ++lastProcessId) {
+  constructor(runCommand: RunCommand, env: Variables, process = startProcess("child")) {
     this.env = { ...env };
     this.#runCommand = runCommand;
-    this.#processId = processId;
+    this.#process = process;
   }
 
   fork(kind: "child" | "subshell"): Shell {
-    return new Shell(this.#runCommand, this.env, kind === "subshell" ? this.#processId : undefined);
+    return new Shell(this.#runCommand, this.env, startProcess(kind, this.#process));
   }
 
   /** Undefined if the line uses a variable that is not set; it is then skipped. */
@@ -31,7 +30,7 @@ export class Shell {
     const env = { ...this.env };
     for (const [name, value] of Object.entries(assignments)) env[name] = this.#expand(value);
     const expanded = words.map((word) => this.#expand(word));
-    const output = await this.#runCommand(id, expanded, env);
+    const output = await this.#runCommand(id, expanded, env, this.#process.id);
     if (isEvaluated) this.#evaluate(output.stdout);
     return output;
   }
@@ -57,7 +56,7 @@ export class Shell {
 
   #expand(text: string): string {
     return text.replace(/\$(\$|\w+)/g, (_match, name: string) =>
-      name === "$" ? `${this.#processId}` : (this.env[name] ?? ""),
+      name === "$" ? `${this.#process.scriptId}` : (this.env[name] ?? ""),
     );
   }
 }
