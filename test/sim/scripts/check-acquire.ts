@@ -1,4 +1,5 @@
 /** Whether an `acquire` may succeed, and which transaction its lease may join. */
+import { txnIslandsVariable } from "../../../src/cli/txn/txn-locality.ts";
 import { begunTxn, type Event, type Model, type Scope, type Txn } from "./model.ts";
 
 export function checkAcquire(model: Model, scope: Scope, event: Event<"acquire">): void {
@@ -55,5 +56,14 @@ function joinedTxn(model: Model, scope: Scope, event: Event<"acquire">, id: stri
   if (isFinished && scope.txn === undefined) model.verdict.check("untied", sharers.length === 0);
   if (known && (scope.txn === known || sharers.length > 0 || model.stagedIn(known).length > 0))
     return known;
-  return { id, process: scope.process, isBegun: false, island, isEnded: false, deadlineSeconds: 0 };
+  // A server replaces a transaction over islands by another of that kind.
+  const spansIslands = event.env[txnIslandsVariable] === "1";
+  return {
+    id,
+    process: scope.process,
+    isBegun: false,
+    island: spansIslands ? "all" : island,
+    isEnded: false,
+    deadlineSeconds: 0,
+  };
 }

@@ -4,6 +4,7 @@ import type { Rule } from "./rules.ts";
 import { type LeaseStep, usesSavedLease } from "./script.ts";
 
 const usageExitCode = 2;
+const lostExitCode = 6;
 
 /** Half of the least difference between two TTLs. */
 const ttlToleranceSeconds = 15;
@@ -35,6 +36,7 @@ export function checkUse(
   const countsAsBegun = step.kind === "update" && !usesSavedLease(step);
   const txn = (countsAsBegun ? begunTxn(scope) : undefined) ?? lease.txn;
   if (txn === lease.txn && model.isIntact(txn)) verdict.check("ownLease", exitCode === 0);
+  else if (isHeld(lease, after)) verdict.check("ownLease", exitCode !== lostExitCode);
   if (exitCode !== 0) return;
   const change = model.changeOf(lease);
   const remainingSeconds = after.get(key)?.lease?.remainingSeconds ?? 0;
@@ -68,8 +70,11 @@ export function checkRelease(model: Model, scope: Scope, event: Event<"release">
   if (lease === undefined) {
     checkIdleRelease(model, scope, event);
   } else if (step.naming === "wrong island" || asksForIsland(event)) {
-    if (isHeld(lease, before) || (!lease.isReleased && model.changeOf(lease)?.state === "staged")) {
+    if (isHeld(lease, before)) {
       model.verdict.check("wrongIsland", exitCode !== 0 && stderr.includes("island"));
+    } else if (!lease.isReleased && !step.rollback && model.changeOf(lease)?.state === "staged") {
+      model.verdict.check("wrongIsland", exitCode !== 0);
+      if (exitCode === lostExitCode) lease.txn.isEnded = true;
     }
     checkOthersStay(model, event, "nothingElse");
   } else {
@@ -92,7 +97,7 @@ function checkHeldRelease(model: Model, scope: Scope, event: Event<"release">, l
   const isIntact = model.isIntact(txn);
   const staged = model.stagedIn(txn);
   const isChanged = model.changeOf(lease) !== undefined;
-  if (isIntact) verdict.check("ownLease", exitCode === 0);
+  verdict.check("ownLease", isIntact ? exitCode === 0 : exitCode !== usageExitCode);
   if (exitCode === 0) verdict.check("released", !isHeld(lease, after));
   if (step.rollback) {
     if (isChildAlone(model, scope, lease)) checkOthersStay(model, event, "childAlone", lease);
@@ -116,6 +121,7 @@ function checkHeldRelease(model: Model, scope: Scope, event: Event<"release">, l
 /** The lease has expired, was released before, or has ended with its transaction. */
 function checkLateRelease(model: Model, scope: Scope, event: Event<"release">, lease: Lease): void {
   const { step, exitCode, stderr } = event;
+  if (!lease.isReleased) model.verdict.check("ownLease", exitCode !== usageExitCode);
   const state = lease.isReleased ? undefined : model.changeOf(lease)?.state;
   if (state === "staged") {
     model.decide(lease.txn, step.rollback ? "rolled back" : "committed", event);

@@ -95,6 +95,9 @@ export async function commandsOf(checkout: string): Promise<RunCommand> {
       for (const name of process.eventNames()) {
         if (String(name).startsWith("SIG")) process.removeAllListeners(name);
       }
+      // The next command would take these for itself, and the simulation would go on.
+      process.once("SIGINT", () => process.exit(130));
+      process.once("SIGTERM", () => process.exit(143));
     }
   };
 }
