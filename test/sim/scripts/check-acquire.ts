@@ -28,9 +28,16 @@ function checkExitCode(model: Model, scope: Scope, event: Event<"acquire">): voi
     if (scope.txn && model.hasLostChanges(scope.txn))
       verdict.check("warnsOfLoss", /\blost\b/.test(stderr));
   } else if (![undefined, "all", step.key.island].includes(begun.island)) {
-    const isInUse = model.stagedIn(begun).length > 0 || model.heldIn(begun, before).length > 0;
+    const hasLease = [...scope.leases.values()].some((one) => one.txn === begun && !one.isReleased);
+    const isInUse =
+      hasLease || model.stagedIn(begun).length > 0 || model.heldIn(begun, before).length > 0;
     if (isInUse) verdict.check("otherIsland", exitCode !== 0);
   } else if (model.hasLostChanges(begun)) {
+    // An island may not know of the expiry on another yet. The commit then fails, or is whole.
+    const isElsewhere = model
+      .stagedIn(begun)
+      .every(({ address }) => address.island !== step.key.island);
+    if (isElsewhere && event.after.get(step.key)?.lease?.txnId === begun.id) return;
     verdict.check("expired", exitCode === 4 && stderr.includes("txn begin"));
   } else if (model.isIntact(begun)) {
     verdict.check("acquires", exitCode === 0);

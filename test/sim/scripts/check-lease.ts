@@ -84,6 +84,9 @@ export function checkRelease(model: Model, scope: Scope, event: Event<"release">
   }
   const isCleared = step.printsEnv && event.stdout.includes("unset LOCKD_CLIENT_LEASE\n");
   if (isCleared) scope.current = undefined;
+  // A command cannot keep an id that the script hides from it by a variable of its own.
+  const isHidden = step.naming === "variables" && lease?.txn !== scope.txn;
+  if (isCleared && isHidden) scope.txn = undefined;
   const { txn } = scope;
   if (txn === undefined || begunTxn(scope) !== undefined) return;
   const isUnused = model.heldIn(txn, event.after).length === 0 && model.stagedIn(txn).length === 0;

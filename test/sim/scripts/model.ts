@@ -97,6 +97,8 @@ export function begunTxn({ txn }: Scope): Txn | undefined {
   return txn?.isBegun && !txn.isEnded ? txn : undefined;
 }
 
+const forbiddenExitCode = 7;
+
 export class Model {
   readonly verdict: Verdict;
   readonly userVariables: Variables;
@@ -151,15 +153,24 @@ export class Model {
   }
 
   /** The command has asked for this outcome. If it has succeeded, the store must show that. */
-  decide(txn: Txn, outcome: "committed" | "rolled back", { exitCode, after }: Event): void {
+  decide(txn: Txn, outcome: "committed" | "rolled back", { step, exitCode, after }: Event): void {
     const staged = this.stagedIn(txn);
-    if (staged.length > 0 && this.isIntact(txn)) this.verdict.check("decides", exitCode === 0);
+    // Over islands, a decision by the id may need a coordinator's rights.
+    const isById = step.kind === "commit" || step.kind === "rollback";
+    const isForbidden = isById && txn.island === "all" && exitCode === forbiddenExitCode;
+    if (staged.length > 0 && this.isIntact(txn)) {
+      this.verdict.check("decides", exitCode === 0 || isForbidden);
+    }
+    // After an expiry, recovery tells the other islands, and its timer does not skip time.
+    const isLeftToRecovery = txn.island === "all" && !this.isIntact(txn);
     txn.isEnded = true;
     if (exitCode !== 0) return;
     for (const change of staged) {
       change.state = outcome;
       if (outcome === "committed") this.verdict.check("whole", isApplied(change, after));
-      else if (change.lease) this.verdict.check("rolledBack", !isHeld(change.lease, after));
+      else if (change.lease && !isLeftToRecovery) {
+        this.verdict.check("rolledBack", !isHeld(change.lease, after));
+      }
     }
   }
 }
