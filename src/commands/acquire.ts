@@ -59,14 +59,15 @@ export default class Acquire extends BaseCommand {
       firstGiven(flags["txn-id"], env.LOCKD_CLIENT_TXN_ID),
     );
     const connection = await this.connect(input);
-    const txn = await acquireTxn(flags, shell, connection, call);
+    const txn = await acquireTxn(flags, { ...connection, shell, input }, call);
     // The target that `txn begin` exported applies only while that transaction lasts.
     const hasEnded = input !== this.input && txnTarget(shell, this.input, txn.txnId) === this.input;
-    const { lockd, mode } = hasEnded ? await this.connect() : connection;
+    const acquirer = { ...(hasEnded ? await this.connect() : connection), shell, input };
+    const { lockd, mode } = acquirer;
     const { txnId, txnLocal, island } = txn;
     const options = { ...call, say: noteWriter(flags.quiet || flags.json, "lockd acquire") };
     const lease = await acquireLease(lockd, { ...request, txnId, txnLocal, island }, env, options);
-    const origin = await acceptGrant(shell, lockd, lease, txn);
+    const origin = await acceptGrant(acquirer, lease, txn);
     const noteGenerated = noteWriter(flags.quiet || request.key !== undefined, "lockd acquire");
     noteGenerated(`no key was given, so one was made: ${lease.key}`);
     const named = island === undefined ? firstGiven(flags["txn-id"]) : txnId;
@@ -75,7 +76,7 @@ export default class Acquire extends BaseCommand {
     }
     const json = writeFields(keyCalls.acquire.response, lease);
     if (flags.json || flags.output === "json") return await writeResult(flags, json, "");
-    const acquired = { input: this.input, lease, mode, origin };
+    const acquired = { input: this.input, lease, mode, origin, isLocal: txnLocal };
     await exportLease(shell, acquired, { lockd, txn, call, output: flags.output });
   }
 }

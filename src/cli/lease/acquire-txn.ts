@@ -1,6 +1,6 @@
 /** The transaction of `lockd acquire`: which one it joins, and what it does if that is over. */
 
-import { failure, LockdError } from "../../api/errors.ts";
+import { failure } from "../../api/errors.ts";
 import type { AcquireResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
@@ -8,6 +8,7 @@ import { txnState } from "../../client/txn/by-id.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { enclosingTxnId } from "../../runner/txn/nested-commands.ts";
 import type { Connection } from "../connection/connect.ts";
+import { type ConnectInput, locationText } from "../connection/mode.ts";
 import { type FormatFlags, note } from "../output/output.ts";
 import { ancestors, callingScript } from "../shell/ancestors.ts";
 import type { Shell } from "../shell/shell.ts";
@@ -16,11 +17,18 @@ import type { ShellTxn } from "../shell/shell-state.ts";
 import { type JoinResult, joinTxn } from "../txn/join-txn.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { changesText, namesText } from "../txn/txn-output.ts";
+import { askStoreOf, briefCall, orUnknown } from "./earlier-store.ts";
 
 interface TxnFlags extends FormatFlags {
   readonly "txn-id"?: string | undefined;
   readonly "idempotency-key"?: string | undefined;
   readonly implicit?: boolean | undefined;
+}
+
+/** The shell that calls `acquire`, and the command's connection. */
+export interface Acquirer extends Connection {
+  readonly shell: Shell;
+  readonly input: ConnectInput;
 }
 
 export interface AcquireTxn extends JoinResult {
@@ -38,16 +46,15 @@ export interface AcquireTxn extends JoinResult {
  */
 export async function acquireTxn(
   flags: TxnFlags,
-  shell: Shell,
-  connection: Connection,
+  acquirer: Acquirer,
   call: LockdCall,
 ): Promise<AcquireTxn> {
-  const { env } = shell;
-  const txnId = await joinedId(flags, shell, connection.lockd);
+  const { env } = acquirer.shell;
+  const txnId = await joinedId(flags, acquirer);
   if (txnId !== undefined) {
     // With --json nothing is exported, so the shell would not learn the transaction's cluster id.
     const options = { ...call, mayExport: flags.json !== true && flags.output !== "json" };
-    return { txnId, joins: true, ...(await joinTxn(connection, txnId, env, options)) };
+    return { txnId, joins: true, ...(await joinTxn(acquirer, txnId, env, options)) };
   }
   if (txnLocalOf(undefined, env) === false) {
     note(`transaction ${env.LOCKD_CLIENT_TXN_ID} is over; the new one is local to this island`);
@@ -59,7 +66,8 @@ export async function acquireTxn(
 }
 
 /** A shell keeps exporting the id of a transaction that has ended, which must not be joined. */
-async function joinedId(flags: TxnFlags, shell: Shell, lockd: Lockd) {
+async function joinedId(flags: TxnFlags, acquirer: Acquirer) {
+  const { shell, lockd, mode } = acquirer;
   const named = firstGiven(flags["txn-id"]);
   if (named !== undefined) return named;
   const own = enclosingTxnId(shell.env);
@@ -70,16 +78,21 @@ async function joinedId(flags: TxnFlags, shell: Shell, lockd: Lockd) {
   const state = await orUnknown(txnState(lockd.transactions, txnId, withoutRetries({}), txnLocal));
   // Another island may not know of the rollback, and a client may lack the right to ask for it.
   const isKnownLost = shell.history(txnId).outcome === "rollback" && txnId === openBegunTxn(shell);
-  if (state === "rollback" || isKnownLost) await reportLoss(shell, lockd, txnId);
+  if (state === "rollback" || isKnownLost) await reportLoss(acquirer, txnId, locationText(mode));
+  if (txnLocal) await reportLossElsewhere(acquirer, txnId);
   if (state === undefined) return txnLocal && isTxnSpent(shell, txn) ? own : txnId;
   return state === "pending" ? txnId : own;
 }
 
-/** The server may not know the transaction or the call; the acquire reports any real problem. */
-function orUnknown<Result>(asking: Promise<Result>): Promise<Result | undefined> {
-  return asking.catch((error: unknown) => {
-    if (error instanceof LockdError) return undefined;
-    throw error;
+/** Warns of changes that a local transaction has lost on another store than this acquire's. */
+async function reportLossElsewhere(acquirer: Acquirer, txnId: string): Promise<void> {
+  const { shell, mode } = acquirer;
+  const change = shell.history(txnId).staged.find((one) => one.location !== locationText(mode));
+  const lease = shell.state.leases.findLast(({ location }) => location === change?.location);
+  if (lease === undefined || txnId === openBegunTxn(shell)) return;
+  await askStoreOf(acquirer, lease, async (lockd) => {
+    const { state } = await lockd.transactions.replay({ txnId }, briefCall);
+    if (state === "rollback") await reportLoss({ shell, lockd }, txnId, lease.location);
   });
 }
 
@@ -87,18 +100,22 @@ function orUnknown<Result>(asking: Promise<Result>): Promise<Result | undefined>
  * For the shell's transaction once it is over: warns if it has lost changes unasked.
  * @throws txn_conflict instead, if it was begun
  */
-async function reportLoss(shell: Shell, lockd: Lockd, txnId: string): Promise<void> {
-  const { isAsked, outcome, staged } = shell.history(txnId);
-  if (isAsked || outcome === "commit") return;
-  const found = await orUnknown(lockd.transactions.explain({ txnId }, withoutRetries({})));
+async function reportLoss(
+  { shell, lockd }: Pick<Acquirer, "shell" | "lockd">,
+  txnId: string,
+  location: string,
+): Promise<void> {
+  const { asked, outcome, staged } = shell.history(txnId);
+  if (asked !== undefined || outcome === "commit") return;
+  const found = await orUnknown(lockd.transactions.explain({ txnId }, briefCall));
   const participants = found?.participants.filter(({ key }) => key !== "");
   if (found?.state === "commit" || (participants?.length === 0 && staged.length === 0)) return;
   const names = changesText(staged) || namesText(participants ?? []);
   const lost = `its changes are lost${names && ` (${names})`}`;
   const cause = `transaction ${txnId} has expired or was rolled back, and ${lost}`;
   const isBegun = txnId === openBegunTxn(shell);
-  await shell.record(txnId, { kind: "decided", outcome: "rollback" });
-  if (!isBegun) return note(`warning: ${cause}; this acquire starts a new one`);
+  await shell.recordOutcome(txnId, "rollback", location);
+  if (!isBegun) return note(`warning: ${cause}`);
   const islands = txnLocalOf(txnId, shell.env) === false ? " --islands" : "";
   throw failure("txn_conflict", `${cause}; start again with eval "$(lockd txn begin${islands})"`);
 }
@@ -109,15 +126,15 @@ async function reportLoss(shell: Shell, lockd: Lockd, txnId: string): Promise<vo
  * @returns where its id comes from @throws txn_conflict, after it has released the lease
  */
 export async function acceptGrant(
-  shell: Shell,
-  lockd: Lockd,
+  acquirer: Acquirer,
   lease: AcquireResult,
   requested: AcquireTxn,
 ): Promise<ShellTxn["origin"]> {
+  const { shell, lockd, mode } = acquirer;
   const { txnId, leaseId } = lease;
   const before = shellTxn(shell);
   if (before !== undefined && before.txnId === requested.txnId && before.txnId !== txnId) {
-    await reportLoss(shell, lockd, before.txnId).catch(async (error: unknown) => {
+    await reportLoss(acquirer, before.txnId, locationText(mode)).catch(async (error: unknown) => {
       await orUnknown(lockd.release(lease));
       throw error;
     });

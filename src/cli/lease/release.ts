@@ -160,7 +160,7 @@ export async function releaseByForce(
     return await writePreview(flags, await previewRelease(lockd, request, call));
   const { txnId, leaseId } = request;
   refuseToDecide(txnId, shell.env);
-  await shell.recordAsked(txnId);
+  await shell.recordAsked(txnId, "rollback");
   await recordRollback(txnId, shell.env);
   await recordRelease(request, shell.env);
   const status = await lockd.status(request, withoutRetries(call)).catch(() => undefined);

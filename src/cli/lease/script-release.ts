@@ -1,13 +1,10 @@
-/** The release of a script's own lease: what it may decide, and what the script must be told. */
-import { LockdError } from "../../api/errors.ts";
 import type { StatusResult } from "../../api/keys.ts";
-import type { LockdCall } from "../../api/lockd.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { isQueueKey } from "../../api/names.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { shellWord } from "../../platform/text.ts";
 import { holderOf, recordRelease, recordRollback } from "../../runner/txn/nested-commands.ts";
-import { connect } from "../connection/connect.ts";
 import type { ConnectInput } from "../connection/mode.ts";
 import { note } from "../output/output.ts";
 import { ancestors } from "../shell/ancestors.ts";
@@ -16,6 +13,7 @@ import * as rules from "../shell/shell-rules.ts";
 import { type ShellLease, shellLeasesMax } from "../shell/shell-state.ts";
 import { confirmedChanges } from "../shell/txn-history.ts";
 import { changesText, nameOf, namesText } from "../txn/txn-output.ts";
+import { askStoreOf, briefCall, orUnknown } from "./earlier-store.ts";
 import type { Holder } from "./lease-command.ts";
 import { isHeldUnder, type ReleasedLease, releaseLease } from "./release.ts";
 
@@ -35,9 +33,6 @@ interface ReleasePlan {
   /** False also for a `--rollback` that releases its key alone. */
   readonly rollback: boolean;
 }
-
-/** Timeout for asking about another lease, whose server may be frozen. */
-const statusMsMax = 2_000;
 
 /** Changes nothing. @throws UsageError if the lease is on another island or store */
 export async function planRelease(release: ScriptRelease): Promise<ReleasePlan> {
@@ -66,8 +61,7 @@ export async function planRelease(release: ScriptRelease): Promise<ReleasePlan> 
 /** True if the store has changes that no command has recorded, as when a script uses curl. */
 async function hasUnknownChanges({ shell, lockd, lease, call }: ScriptRelease): Promise<boolean> {
   const { txnId = "" } = lease;
-  const limited = withoutRetries({ ...call, timeoutMs: statusMsMax });
-  const txn = await lockd.transactions.explain({ txnId }, limited).catch(() => undefined);
+  const txn = await orUnknown(lockd.transactions.explain({ txnId }, { ...call, ...briefCall }));
   const { staged } = shell.history(txnId);
   const changedLeases = new Set(staged.flatMap(({ leaseId }) => leaseId ?? []));
   const all = txn?.participants.filter(({ key }) => key !== "") ?? [];
@@ -88,9 +82,10 @@ export async function releaseForScript(
   const isOwn = known !== undefined || isHeld || !rules.hasLease(shell, leaseId);
   // A caller has not asked for what its child does to its changes.
   const speaksForAll = child === undefined || (child.hasStaged && !child.haveOthersStaged);
-  const isRequest = isOwn && speaksForAll && (rollback || isChanged);
+  const isRequest =
+    isOwn && !history.released.has(leaseId) && speaksForAll && (rollback || isChanged);
   const isLate = release.rollback && isCommitted(release, plan);
-  if (isRequest) await shell.recordAsked(txnId);
+  if (isRequest) await shell.recordAsked(txnId, rollback ? "rollback" : "commit");
   if (isRequest && rollback) await recordRollback(txnId, shell.env);
   if (isOwn) await recordRelease(lease, shell.env);
   const expectedChanges = (isHeld && confirmedChanges(history, leaseId)) || undefined;
@@ -98,7 +93,7 @@ export async function releaseForScript(
     releaseLease(lockd, { ...lease, rollback, expectedChanges }, call, status),
   );
   const isLost = result.lost === true || (!rollback && isChanged && lacksLease(release, plan));
-  if (isLost && child === undefined && !isRequest) await shell.recordAsked(txnId);
+  if (isLost && !child && !isRequest && !history.asked) await shell.recordAsked(txnId, "commit");
   const hasDecided = isHeld ? rollback || isChanged : isChanged && rollback && !isLate;
   if (hasDecided || isLost) {
     await shell.recordOutcome(txnId, rollback || isLost ? "rollback" : "commit", location);
@@ -107,9 +102,9 @@ export async function releaseForScript(
   if (isLate) note(`the rollback comes too late: transaction ${txnId} was committed before`);
   if (child !== undefined && hasDecided && !isLost) warnOfChild(release);
   await noteWhatRemains(release, !isHeld);
-  // A script that knows of the rollback, and only tidies up its earlier keys, has not failed again.
-  const isTidying =
-    history.isAsked && history.outcome === "rollback" && !rules.isExported(shell, leaseId);
+  // A script that tidies up its earlier keys after its own rollback has not failed.
+  const isEarlier = !release.input.typed.has("lease") && !rules.isExported(shell, leaseId);
+  const isTidying = isEarlier && history.asked === "rollback";
   if (!isLost) return result;
   return isTidying ? { released: true } : { released: true, lost: true };
 }
@@ -161,18 +156,9 @@ async function noteWhatRemains(release: ScriptRelease, didNothing: boolean): Pro
 
 /** Asks the lease's own store. Without a response, the lease counts as held. */
 async function isStillHeld(release: ScriptRelease, lease: ShellLease): Promise<boolean> {
-  const { shell, input } = release;
-  const call = withoutRetries({ ...release.call, timeoutMs: statusMsMax });
-  const address = { namespace: lease.namespace, key: lease.key };
-  try {
-    if (lease.location === release.location) {
-      return isHeldUnder(await release.lockd.status(address, call), lease);
-    }
-    const untyped = { ...input, flags: { config: input.flags.config }, typed: new Set<string>() };
-    const { lockd } = await connect(rules.withTarget(shell, untyped, lease.target));
-    return isHeldUnder(await lockd.status(address, call).finally(() => lockd.close()), lease);
-  } catch (error) {
-    if (error instanceof LockdError) return true;
-    throw error;
-  }
+  const { namespace, key, location } = lease;
+  const ask = (lockd: Lockd) => lockd.status({ namespace, key }, { ...release.call, ...briefCall });
+  const isHere = location === release.location;
+  const status = await (isHere ? orUnknown(ask(release.lockd)) : askStoreOf(release, lease, ask));
+  return status === undefined || isHeldUnder(status, lease);
 }

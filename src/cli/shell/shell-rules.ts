@@ -170,9 +170,9 @@ export function txnOfLease(shell: ShellView, lease: ShellLease): string | undefi
 
 /** For a local transaction of which the store has no record: true if it must not be joined. */
 export function isTxnSpent(shell: ShellView, { txnId, origin }: ShellTxn): boolean {
-  const { acquiredBy, released, staged, outcome, isAsked } = shell.history(txnId);
+  const { acquiredBy, released, staged, outcome, asked } = shell.history(txnId);
   if (staged.length > 0) return false;
-  if (outcome !== undefined) return isAsked || outcome === "commit";
+  if (outcome !== undefined) return asked !== undefined || outcome === "commit";
   const own = shell.state.leases.filter((lease) => lease.txnId === txnId);
   const leaseIds = [...acquiredBy.keys(), ...own.map(({ leaseId }) => leaseId)];
   return origin === "acquire" && leaseIds.every((leaseId) => released.has(leaseId));

@@ -24,6 +24,8 @@ export interface ShellLease {
   readonly location: string;
   /** The variables that lead a command there. */
   readonly target: Variables;
+  /** True if its transaction is known to be local. */
+  readonly isLocal?: boolean | undefined;
   /** The `--island` that its acquire named or inherited. */
   readonly island?: string | undefined;
 }

@@ -46,7 +46,7 @@ const leaseNames = prefixed([
 /** Ended leases that a shell remembers, so that a late release can say what became of them. */
 const endedLeasesMax = 4;
 
-type LeaseUse = Pick<ShellLease, "ttlSeconds" | "target" | "island">;
+type LeaseUse = Pick<ShellLease, "ttlSeconds" | "target" | "island" | "isLocal">;
 
 export function shellLease(
   {
@@ -64,7 +64,7 @@ export function shellLease(
   return { namespace, key, leaseId, fencingToken, txnId, version, location, ...rest };
 }
 
-export interface Acquired {
+export interface Acquired extends Pick<ShellLease, "isLocal"> {
   readonly input: ConnectInput;
   readonly lease: AcquireResult & { readonly ttlSeconds: number };
   readonly mode: Mode;
@@ -75,7 +75,7 @@ export interface Acquired {
 export async function withShellState(
   shell: Shell,
   assignments: readonly Assignment[],
-  { input, lease, mode, origin }: Acquired,
+  { input, lease, mode, origin, isLocal }: Acquired,
 ): Promise<Assignment[]> {
   const valuesOf = (names: readonly string[]): Variables => {
     const found = assignments.filter(([name]) => names.includes(name));
@@ -84,7 +84,8 @@ export async function withShellState(
   };
   const { ttlSeconds } = lease;
   const island = input.typed.has("island") ? input.flags.island : inheritedIsland(shell, input);
-  const added = shellLease(lease, mode, { ttlSeconds, island, target: valuesOf(targetNames) });
+  const target = valuesOf(targetNames);
+  const added = shellLease(lease, mode, { ttlSeconds, island, isLocal, target });
   const leases = [...(await keptLeases(shell, added)), added];
   const settings = valuesOf(settingNames);
   const { replaced, copies } = replacedSettings(shell, settings);

@@ -37,15 +37,18 @@ export class Shell implements ShellView {
   }
 
   /** An operator's rollback of somebody's transaction is not what that script has asked for. */
-  async recordAsked(txnId: string): Promise<void> {
+  async recordAsked(txnId: string, outcome: Outcome): Promise<void> {
     const own = [shellTxn(this), this.state.txn, ...this.state.leases];
-    if (own.some((one) => one?.txnId === txnId)) await this.record(txnId, { kind: "asked" });
+    if (!own.some((one) => one?.txnId === txnId)) return;
+    await this.record(txnId, { kind: "asked", outcome });
   }
 
   async recordOutcome(txnId: string, outcome: Outcome, location: string): Promise<void> {
-    const { staged } = this.history(txnId);
-    // A store that has none of the changes is probably theirs, under another address.
-    const isPart = txnLocalOf(txnId, this.env) && staged.some((one) => one.location === location);
+    const leases = this.state.leases.filter((lease) => lease.txnId === txnId);
+    const parts = [...leases, ...this.history(txnId).staged];
+    const isLocal = txnLocalOf(txnId, this.env) ?? leases.some((lease) => lease.isLocal);
+    // A store that has no part of the transaction is probably its own, under another address.
+    const isPart = isLocal && parts.some((one) => one.location === location);
     await this.record(txnId, { kind: "decided", outcome, location: isPart ? location : undefined });
   }
 
@@ -77,7 +80,7 @@ export class Shell implements ShellView {
     send: () => Promise<Result>,
   ): Promise<Result> {
     if (txnId === undefined || txnId !== shellTxn(this)?.txnId) return await send();
-    await this.recordAsked(txnId);
+    await this.recordAsked(txnId, outcome);
     const result = await this.deciding(txnId, locationText(mode), send);
     await this.recordOutcome(txnId, outcome, locationText(mode));
     return result;

@@ -28,7 +28,7 @@ export type TxnEvent =
   | ({ readonly kind: "staged" } & StagedChange)
   | { readonly kind: "released"; readonly leaseId: string }
   /** The script has asked for a commit or rollback, which may have failed. */
-  | { readonly kind: "asked" }
+  | { readonly kind: "asked"; readonly outcome: Outcome }
   /** With a location, the outcome says nothing of what other stores have under the same id. */
   | { readonly kind: "decided"; readonly outcome: Outcome; readonly location?: string | undefined }
   /** A lease that no longer fits into the shell's variable. */
@@ -46,8 +46,8 @@ export interface TxnHistory {
   wasAsked: boolean;
   /** Undefined again after a further change, which reuses the id of a committed transaction. */
   outcome?: Outcome | undefined;
-  /** False again after a further change. */
-  isAsked: boolean;
+  /** What the script has asked for since its last change; a rollback if it has asked for both. */
+  asked?: Outcome | undefined;
   readonly overflow: ShellLease[];
 }
 
@@ -58,7 +58,6 @@ export function historyOf(events: readonly TxnEvent[]): TxnHistory {
     outcomes: new Map(),
     staged: [],
     wasAsked: false,
-    isAsked: false,
     overflow: [],
   };
   for (const event of events) addEvent(history, event);
@@ -77,11 +76,11 @@ function addEvent(history: TxnHistory, event: TxnEvent): void {
   else if (event.kind === "overflow") history.overflow.push(event.lease);
   else if (event.kind === "asked") {
     history.wasAsked = true;
-    history.isAsked = true;
+    if (history.asked !== "rollback") history.asked = event.outcome;
   } else if (event.kind === "staged") {
     history.staged.push(event);
     history.outcome = undefined;
-    history.isAsked = false;
+    history.asked = undefined;
   } else if (event.kind === "released") {
     history.released.add(event.leaseId);
     history.staged = history.staged.filter(({ leaseId }) => leaseId !== event.leaseId);

@@ -51,7 +51,7 @@ export abstract class DecideCommand extends BaseCommand {
     };
     // The checks need the transaction open, but a request counts even if it fails them.
     const { target, request } = await resolve().finally(async () => {
-      if (!isDry) await this.shell.recordAsked(txnId);
+      if (!isDry) await this.shell.recordAsked(txnId, state);
     });
     if (!isDry) return await decide(target, request, call, flags);
     const would = await wouldDecide(target.connection.lockd, request, call);

@@ -12,6 +12,7 @@ import { type ShellLease, shellLeasesMax } from "../../../src/cli/shell/shell-st
 import { withShellState } from "../../../src/cli/shell/shell-variables.ts";
 
 const txnId = "dcnjl0il0ohlhqk43p30";
+const asked = { kind: "asked", outcome: "commit" } as const;
 const mode = { kind: "inline", storeUrl: "disk:///store", source: "default" } as const;
 
 let directory: string;
@@ -89,21 +90,21 @@ test.each([
 });
 
 test("a history survives a cut line, and is deleted by a new file after two days", async () => {
-  await appendEvent(txnId, { kind: "asked" }, env);
+  await appendEvent(txnId, asked, env);
   const [name = ""] = readdirSync(path.join(directory, "scripts"));
   const file = path.join(directory, "scripts", name);
   appendFileSync(file, `\n{"txnId":"${txnId}","ki`);
-  await appendEvent(txnId, { kind: "asked" }, env);
-  await appendEvent(txnId.replace("dcnj", "dcnk"), { kind: "asked" }, env);
+  await appendEvent(txnId, asked, env);
+  await appendEvent(txnId.replace("dcnj", "dcnk"), asked, env);
   expect(readEvents(txnId, env)).toHaveLength(2);
   utimesSync(file, 0, new Date(Date.now() - 49 * 3_600_000));
-  await appendEvent(txnId.replace("dcnj", "dcnl"), { kind: "asked" }, env);
+  await appendEvent(txnId.replace("dcnj", "dcnl"), asked, env);
   expect(readEvents(txnId, env)).toEqual([]);
 });
 
 test("without a writable cache, the history is in the temporary directory", async () => {
   vi.stubEnv("TMPDIR", directory);
   env.LOCKD_CACHE_DIR = path.join(import.meta.filename, "cache");
-  await appendEvent(txnId, { kind: "asked" }, env);
-  expect(readEvents(txnId, env)).toMatchObject([{ kind: "asked" }]);
+  await appendEvent(txnId, asked, env);
+  expect(readEvents(txnId, env)).toMatchObject([asked]);
 });
