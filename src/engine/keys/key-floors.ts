@@ -36,9 +36,12 @@ export class KeyFloors {
   firstRecord(view: View, name: string): KeyRecord {
     // No retention deletes the state of a message.
     if (isQueueKey(keyOfRecordName(name))) return absentRecord;
-    const floors = view.assume(this.#ref(namespaceOfRecord(name)));
-    if (floors === undefined) return absentRecord;
-    return { ...absentRecord, tokenFloor: floors.token, versionFloor: floors.version };
+    return absentAbove(view.assume(this.#ref(namespaceOfRecord(name))));
+  }
+
+  /** As `firstRecord`, for a decision without a write, which would not notice stale floors. */
+  readFirstRecord(view: View, name: string): KeyRecord {
+    return absentAbove(view.read({ ...this.#ref(namespaceOfRecord(name)), isUnlocked: true }));
   }
 
   /** For the batch that deletes these records; empty if the floors are high enough. */
@@ -53,6 +56,11 @@ export class KeyFloors {
   #ref(namespace: string): Ref<Floors> {
     return { kind: this.#kind, name: floorsPrefix + namespace };
   }
+}
+
+function absentAbove(floors: Floors | undefined): KeyRecord {
+  if (floors === undefined) return absentRecord;
+  return { ...absentRecord, tokenFloor: floors.token, versionFloor: floors.version };
 }
 
 /** The token of a key, or the floor of a namespace; else 0. @throws StoreFailure "corrupt" */

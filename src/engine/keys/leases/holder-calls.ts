@@ -65,7 +65,10 @@ export async function release(
     wasReleased = view.isOvertaken || record.binding?.leaseId === claim.leaseId;
     requireWriter(caller, record, claim);
     const checked = { claim, rollback, decide, isJoined, expectedChanges, expectedVersion };
-    return releaseLease(record, checked, nowMs);
+    // The floors tell a record that a retention has deleted from one that the store has lost.
+    const needsFloors = expectedChanges !== undefined && record.fencingToken === 0;
+    const current = needsFloors ? deps.keys.floors.readFirstRecord(view, name) : record;
+    return releaseLease(current, checked, nowMs);
   });
   if (ended.released) return ended;
   if (ended.lease === undefined) {
