@@ -5,6 +5,9 @@ import type { Run } from "./run.ts";
 
 /** The commands before the first wrong one are a right script too. */
 export function rightEvents({ events, verdict }: Run): readonly Event[] {
+  // A command that has only asked for the island of its key has not acted on the shell's lease.
+  const refused = events.findIndex(({ stderr }) => stderr.includes("another island; add --"));
+  if (refused !== -1) return events.slice(0, refused);
   return verdict.hasWrongEffect ? events.slice(0, -1) : events;
 }
 
