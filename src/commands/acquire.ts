@@ -14,9 +14,9 @@ import { firstGiven, parseTtlSeconds } from "../platform/values.ts";
 export default class Acquire extends BaseCommand {
   static override summary = "Take the exclusive lease of a key";
   static override description =
-    "Prints assignments for eval, so that get, update and release need no flags afterwards. " +
-    "Without a key one is generated (a UUIDv7). Exit code 5: somebody else holds the key. " +
-    "Exit code 4: the transaction of lockd txn begin has expired, and lost changes.";
+    "Prints assignments for eval, so that later commands need no flags. Without a key one is " +
+    "generated (a UUIDv7). Exit code 5: somebody else holds the key; " +
+    "4: a begun transaction is lost.";
   static override examples = [
     'lease=$(lockd acquire orders --ttl 30s --no-wait) || exit; eval "$lease"',
     "lockd acquire -k migrations/2026 --if-not-exists --wait 1m --json",

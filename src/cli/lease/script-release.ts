@@ -160,5 +160,5 @@ async function isStillHeld(release: ScriptRelease, lease: ShellLease): Promise<b
   const ask = (lockd: Lockd) => lockd.status({ namespace, key }, { ...release.call, ...briefCall });
   const isHere = location === release.location;
   const status = await (isHere ? orUnknown(ask(release.lockd)) : askStoreOf(release, lease, ask));
-  return status === undefined || isHeldUnder(status, lease);
+  return status === undefined || (isHeldUnder(status, lease) && status.inDoubt !== true);
 }
