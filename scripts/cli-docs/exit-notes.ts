@@ -46,12 +46,12 @@ type Notes = Readonly<Record<number, string>>;
 /** Additional exit codes, and more specific meanings, by command. */
 const notesByCommand: Readonly<Record<string, Notes>> = {
   acquire: {
-    4: "`--if-not-exists` and the key exists, or the transaction is decided already",
+    4: "`--if-not-exists` and the key exists, or the transaction is decided already, or a begun transaction has lost changes",
     5: busy,
     ...interrupted,
   },
   keepalive: { 6: "the lease is gone: stop what it guarded", ...interrupted },
-  release: { 4: "what was staged cannot be committed any more" },
+  release: { 4: "what was staged cannot be committed any more", 6: "the staged changes are lost" },
   run: {
     0: "the command ended with 0 or was skipped; otherwise its own code, 128 + n after signal n",
     5: `${busy}; \`-E\` chooses another code`,

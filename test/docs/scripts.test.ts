@@ -40,7 +40,7 @@ describe.each([existsSync("/bin/dash") ? "dash" : "sh", "bash"])("%s", (shell) =
   test.each(Object.entries(results))("%s", async (heading, states) => {
     const ended = await run(shell, recipe(page, heading), Object.keys(states));
     expect(ended).toMatchObject({ code: 0, states, held: [] });
-    expect(ended.stderr).not.toContain("warning");
+    expect(ended.stderr).not.toMatch(/warning|still/);
   });
 
   test.each(["false", "kill $$"])("the trap rolls back after %s", async (failure) => {

@@ -66,6 +66,25 @@ test("a lost transaction fails every acquire until a commit is asked for, howeve
   expect(stderr).toContain('lost (default:a); start again with eval "$(lockd txn begin)"');
 });
 
+test("a change whose rollback has failed is not committed by the next attempt", async () => {
+  const { lines, stderr } = await run(`
+    begin; take a; put; lockd txn rollback --server "unix://$PWD/none" --retries -1 || :
+    take b; put; free; show a; show b`);
+  expect(lines).toEqual(["a=null HELD", "b=1 FREE"]);
+  expect(stderr).toContain("still staged, and not committed: default:a");
+});
+
+test.each([
+  ["begin; take a; put; (take lock; free --rollback); take b", "was rolled back earlier"],
+  ["begin; take a; put; sh child.sh; take b", "was committed earlier"],
+  ["begin; take a; put; begin", "not committed: default:a"],
+  ['take a; put; take b --store "disk://$PWD/b"; lockd txn commit', "not committed: default:a"],
+  ['take a -n x; take b; eval "$(lockd release -o env)"; free || :', "lockd release a -n x"],
+])("`%s` says: %s", async (script, text) => {
+  const { stderr } = await run(script, { "child.sh": "take c; put; free" });
+  expect(stderr).toContain(text);
+});
+
 test("an operator's rollback is not one that the script has asked for", async () => {
   const { lines } = await run(`
     begin; take a; put
@@ -114,6 +133,7 @@ const enqueue = 'lockd enqueue q x --txn-id "$LOCKD_CLIENT_TXN_ID" >/dev/null';
 
 test.each([
   ["nothing", "take lock", "a=1 FREE"],
+  ["nothing, and ends in exec", "take lock; exec lockd release --rollback >&2", "a=1 FREE"],
   ["its own key", "take lock; put", "exit 6"],
   ["its caller's key, before its acquire", "(put); take lock", "exit 6"],
   ["a message", `take lock; ${enqueue}`, "exit 6"],
@@ -124,7 +144,7 @@ test.each([
     { "child.sh": `${steps}; free --rollback` },
   );
   expect(lines).toEqual(["lock=null FREE", result]);
-  expect(stderr.includes("use lockd run lock --")).toBe(result === "exit 6");
+  expect(stderr.includes("use lockd run lock -n default --")).toBe(result === "exit 6");
 });
 
 test("a subshell, and a later step that sources the variables, are no child scripts", async () => {

@@ -12,7 +12,13 @@ import { type ConnectInput, locationText } from "../connection/mode.ts";
 import { type FormatFlags, note } from "../output/output.ts";
 import { ancestors, callingScript } from "../shell/ancestors.ts";
 import type { Shell } from "../shell/shell.ts";
-import { isTxnSpent, openBegunTxn, shellTxn } from "../shell/shell-rules.ts";
+import {
+  isTxnAbandoned,
+  isTxnSpent,
+  openBegunTxn,
+  shellTxn,
+  unnoticedOutcome,
+} from "../shell/shell-rules.ts";
 import type { ShellTxn } from "../shell/shell-state.ts";
 import { type JoinResult, joinTxn } from "../txn/join-txn.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
@@ -54,15 +60,21 @@ export async function acquireTxn(
   if (txnId !== undefined) {
     // With --json nothing is exported, so the shell would not learn the transaction's cluster id.
     const options = { ...call, mayExport: flags.json !== true && flags.output !== "json" };
-    return { txnId, joins: true, ...(await joinTxn(acquirer, txnId, env, options)) };
+    const joining = await joinTxn(acquirer, txnId, env, options);
+    const joins = Boolean(flags["txn-id"]) || !isTxnAbandoned(acquirer.shell, txnId);
+    return { txnId: joins ? txnId : await newTxnId(), joins, ...joining };
   }
   if (txnLocalOf(undefined, env) === false) {
     note(`transaction ${env.LOCKD_CLIENT_TXN_ID} is over; the new one is local to this island`);
   }
   const serverChoosesId = flags.implicit === true || flags["idempotency-key"] !== undefined;
   if (serverChoosesId) return { txnId: undefined, joins: false, txnLocal: undefined };
+  return { txnId: await newTxnId(), joins: false, txnLocal: true };
+}
+
+async function newTxnId(): Promise<string> {
   const { mintTxnId } = await import("../../client/txn/own-txn.ts");
-  return { txnId: mintTxnId(Date.now()), joins: false, txnLocal: true };
+  return mintTxnId(Date.now());
 }
 
 /** A shell keeps exporting the id of a transaction that has ended, which must not be joined. */
@@ -140,6 +152,11 @@ export async function acceptGrant(
     });
   }
   const isNew = !requested.joins || txnId !== requested.txnId;
+  const outcome = isNew ? unnoticedOutcome(shell) : undefined;
+  if (outcome !== undefined) {
+    const done = outcome === "commit" ? "committed" : "rolled back";
+    note(`warning: the begun transaction was ${done} earlier; this acquire starts a new one`);
+  }
   if (isNew)
     await shell.record(txnId, { kind: "started", command: "acquire", script: callingScript() });
   await shell.record(txnId, { kind: "acquired", leaseId, by: isNew ? [] : ancestors() });

@@ -1,10 +1,12 @@
 /** The base of the commands that use a lease: it finds the lease, and connects to its store. */
-import { failure, LeaseLostError } from "../../api/errors.ts";
+import { failure, LeaseLostError, LockdError } from "../../api/errors.ts";
 import type { LeaseAddress } from "../../api/keys.ts";
 import type { Lockd } from "../../api/lockd.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { BaseCommand } from "../base-command.ts";
 import { locationText } from "../connection/mode.ts";
+import { heldText } from "../shell/shell-notes.ts";
 import * as rules from "../shell/shell-rules.ts";
 import type { ShellLease } from "../shell/shell-state.ts";
 import { nameOf } from "../txn/txn-output.ts";
@@ -49,6 +51,10 @@ export abstract class LeaseCommand extends BaseCommand {
     const addressOf = (known: ShellLease | undefined): LeaseAddress =>
       leaseInput(this.#flagsOf(known, flags), argument, { ...options, env: input.env });
     const first = this.#meant(flags, argument);
+    const hasNone = (first ?? flags.lease ?? rules.lastLeaseId(shell)) === undefined;
+    const others = hasNone && options.isRelease && heldText(rules.unreleasedLeases(shell));
+    if (others)
+      throw new UsageError(`this shell has no such lease, but has not released ${others}`);
     // A missing lease is reported before any failure to connect.
     addressOf(first);
     const isChosen = rules.isTargetChosen(shell, input);
@@ -60,17 +66,21 @@ export abstract class LeaseCommand extends BaseCommand {
     return { lockd, location, lease, known: rules.knownLease(shell, lease) };
   }
 
-  /** @throws txn_mismatch for a key that the commit of the begun transaction would leave out */
+  /** `stage` refuses a key that the commit of the begun transaction would leave out. */
   protected async connectAsWriter(flags: LeaseFlags, argument?: string): Promise<Writer> {
     const { shell, words } = this;
     const holder = await this.connectAsHolder(flags, argument, { txn: "required", words });
     const { lease, known } = holder;
     const begun = rules.openBegunTxn(shell);
     const isOutside = begun !== undefined && lease.txnId !== begun && !flags["txn-id"];
-    if (known !== undefined && isOutside && rules.mayBeHeld(shell, known)) {
-      const cause = `${nameOf(known)} was acquired before transaction ${begun} began`;
-      const cure = "acquire it after `lockd txn begin`, or change it after the commit";
-      throw failure("txn_mismatch", `${cause}, and is no part of it; ${cure}`);
+    if (known !== undefined && isOutside) {
+      // Under this id the store refuses the change, or reports that the lease has ended.
+      const explain = (error: unknown) => Promise.reject(outsideError(error, known, begun));
+      return {
+        ...holder,
+        lease: { ...lease, txnId: begun },
+        stage: (send) => send().catch(explain),
+      };
     }
     const name = nameOf(known ?? { ...lease, namespace: lease.namespace ?? "default" });
     const change = { name, leaseId: lease.leaseId, location: (known ?? holder).location };
@@ -138,4 +148,11 @@ export abstract class LeaseCommand extends BaseCommand {
       "txn-id": txnId,
     };
   }
+}
+
+function outsideError(error: unknown, lease: ShellLease, begun: string): unknown {
+  if (!(error instanceof LockdError) || error.code !== "txn_mismatch") return error;
+  const reason = `${nameOf(lease)} was acquired before transaction ${begun} began`;
+  const cure = "acquire it after `lockd txn begin`, or change it after the commit";
+  return failure("txn_mismatch", `${reason}, and is no part of it; ${cure}`, { cause: error });
 }

@@ -3,16 +3,16 @@ import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { isQueueKey } from "../../api/names.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { shellWord } from "../../platform/text.ts";
-import { holderOf, recordRelease, recordRollback } from "../../runner/txn/nested-commands.ts";
+import { recordRelease, recordRollback } from "../../runner/txn/nested-commands.ts";
 import type { ConnectInput } from "../connection/mode.ts";
 import { note } from "../output/output.ts";
 import { ancestors } from "../shell/ancestors.ts";
 import type { Shell } from "../shell/shell.ts";
+import { heldText, keyWords, noteStaged } from "../shell/shell-notes.ts";
 import * as rules from "../shell/shell-rules.ts";
 import { type ShellLease, shellLeasesMax } from "../shell/shell-state.ts";
 import { confirmedChanges } from "../shell/txn-history.ts";
-import { changesText, nameOf, namesText } from "../txn/txn-output.ts";
+import { nameOf } from "../txn/txn-output.ts";
 import { askStoreOf, briefCall, orUnknown } from "./earlier-store.ts";
 import type { Holder } from "./lease-command.ts";
 import { isHeldUnder, type ReleasedLease, releaseLease } from "./release.ts";
@@ -51,7 +51,8 @@ export async function planRelease(release: ScriptRelease): Promise<ReleasePlan> 
   const wasChanged = known !== undefined && staged.some((one) => one.leaseId === known.leaseId);
   // Go servers report neither a token nor staged changes.
   const isChanged = isHeld && status?.fencingToken ? status.staged : wasChanged;
-  const child = known && rules.childScript(shell, known, ancestors());
+  const child =
+    known && rules.childScript(shell, known, { pid: process.pid, ancestors: ancestors() });
   const isAlone = async (): Promise<boolean> =>
     outcome === "commit" || (child?.hasStaged === false && !(await hasUnknownChanges(release)));
   const rollback = release.rollback && (isChanged || !isHeld || !(await isAlone()));
@@ -100,8 +101,8 @@ export async function releaseForScript(
   }
   if (isHeld || known !== undefined) await shell.record(txnId, { kind: "released", leaseId });
   if (isLate) note(`the rollback comes too late: transaction ${txnId} was committed before`);
-  if (child !== undefined && hasDecided && !isLost) warnOfChild(release);
-  await noteWhatRemains(release, !isHeld);
+  if (known && child && hasDecided && !isLost) warnOfChild(known, rollback);
+  await noteWhatRemains(release, plan);
   // A script that tidies up its earlier keys after its own rollback has not failed.
   const isEarlier = !release.input.typed.has("lease") && !rules.isExported(shell, leaseId);
   const isTidying = isEarlier && history.asked === "rollback";
@@ -126,32 +127,29 @@ function isCommitted({ shell, lease, known }: ScriptRelease, plan: ReleasePlan):
   return status.fencingToken === known.fencingToken && status.version > known.version;
 }
 
-function warnOfChild({ lease, rollback }: ScriptRelease): void {
+function warnOfChild(lease: ShellLease, rollback: boolean): void {
   const done = rollback ? "rolled back" : "committed";
   note(
     `warning: this release has ${done} the whole transaction of the script's caller; for a ` +
-      `transaction of its own, use lockd run ${shellWord(lease.key ?? "KEY")} -- COMMAND, or ` +
+      `transaction of its own, use lockd run ${keyWords(lease)} -- COMMAND, or ` +
       'eval "$(lockd txn begin)" before the acquire',
   );
 }
 
-async function noteWhatRemains(release: ScriptRelease, didNothing: boolean): Promise<void> {
+async function noteWhatRemains(release: ScriptRelease, plan: ReleasePlan): Promise<void> {
   const { shell, lease } = release;
-  const unreleased = rules.shellLeases(shell).filter((one) => rules.mayBeHeld(shell, one));
+  const txn = rules.shellTxn(shell);
+  // After `txn begin`, the script means to keep its earlier changes apart.
+  const isLeftOut = ({ txnId }: ShellLease): boolean =>
+    txn?.origin !== "begin" && txnId !== lease.txnId && shell.history(txnId).staged.length > 0;
+  const suspects = rules.unreleasedLeases(shell).filter((one) => !plan.isHeld || isLeftOut(one));
   const held: ShellLease[] = [];
-  for (const one of didNothing ? unreleased.slice(-shellLeasesMax) : []) {
+  for (const one of suspects.slice(-shellLeasesMax)) {
     if (await isStillHeld(release, one)) held.push(one);
   }
-  if (held.length > 0) note(`this shell still holds ${namesText(held)}; release each by its name`);
-  const txns = [lease, rules.shellTxn(shell), ...held];
-  for (const txnId of new Set(txns.flatMap((one) => one?.txnId ?? []))) {
-    const { staged } = shell.history(txnId);
-    // An enclosing run commits by itself.
-    if (staged.length === 0 || holderOf(txnId, shell.env) !== undefined) continue;
-    const byRelease = staged.some((one) => one.leaseId) ? "release a changed key, or " : "";
-    const cure = `to commit, ${byRelease}run lockd txn commit ${txnId}`;
-    note(`still staged, and not committed: ${changesText(staged)}; ${cure}`);
-  }
+  if (!plan.isHeld && held.length > 0) note(`this shell still holds ${heldText(held)}`);
+  const txnIds = new Set([lease, txn, ...held].flatMap((one) => one?.txnId ?? []));
+  for (const txnId of txnIds) noteStaged(shell, txnId, plan.child?.hasStaged === false);
 }
 
 /** Asks the lease's own store. Without a response, the lease counts as held. */

@@ -9,9 +9,9 @@ function programs(): ProcessCommand[] {
   return processesAbove().filter(({ command }, at, all) => command !== all[at + 1]?.command);
 }
 
-/** A process that becomes another program by `exec` gets another id. */
+/** `PID:HASH`, because a process can become another program by `exec`. */
 function idOf({ pid, command }: ProcessCommand): string {
-  return hash("sha256", `${pid} ${command}`, "base64url").slice(0, 8);
+  return `${pid}:${hash("sha256", command, "base64url").slice(0, 4)}`;
 }
 
 /** Nearest first. Empty where processes cannot be seen. */

@@ -12,13 +12,14 @@
  * 6. A child script that has staged nothing rolls back only its own key.
  */
 
+import type { Outcome } from "../../api/islands.ts";
 import type { LeaseAddress } from "../../api/keys.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { choosesTarget, withTxnTarget } from "../connection/exported-target.ts";
 import type { ConnectInput, Variables } from "../connection/mode.ts";
 import { leasesOfKey, listedLeases } from "../lease/listed-leases.ts";
 import { type ShellLease, type ShellState, type ShellTxn, userEnvironment } from "./shell-state.ts";
-import type { Ancestors, TxnHistory } from "./txn-history.ts";
+import type { Ancestors, StagedChange, TxnHistory } from "./txn-history.ts";
 
 /** All that the rules look at. */
 export interface ShellView {
@@ -37,7 +38,7 @@ export function lastLeaseId({ env }: ShellView): string | undefined {
 }
 
 /** The leases that the shell has taken and remembers, some of which have ended. */
-export function shellLeases(shell: ShellView): readonly ShellLease[] {
+function shellLeases(shell: ShellView): readonly ShellLease[] {
   const { leases } = shell.state;
   const txnIds = [...new Set(leases.map(({ txnId }) => txnId))];
   return [...txnIds.flatMap((txnId) => shell.history(txnId).overflow), ...leases];
@@ -64,6 +65,10 @@ export function isExported(shell: ShellView, leaseId: string): boolean {
 export function mayBeHeld(shell: ShellView, { txnId, leaseId }: ShellLease): boolean {
   const { released, outcomes } = shell.history(txnId);
   return !released.has(leaseId) && !outcomes.has(leaseId);
+}
+
+export function unreleasedLeases(shell: ShellView): readonly ShellLease[] {
+  return shellLeases(shell).filter((lease) => mayBeHeld(shell, lease));
 }
 
 /** What the command line says of a lease. */
@@ -178,10 +183,25 @@ export function isTxnSpent(shell: ShellView, { txnId, origin }: ShellTxn): boole
   return origin === "acquire" && leaseIds.every((leaseId) => released.has(leaseId));
 }
 
+/** True after a failed `txn rollback`: a further lease could commit what was to be discarded. */
+export function isTxnAbandoned(shell: ShellView, txnId: string): boolean {
+  const { askedById, staged } = shell.history(txnId);
+  return askedById === "rollback" && staged.length > 0;
+}
+
+/** The outcome of a begun transaction whose end its script may not have noticed. */
+export function unnoticedOutcome(shell: ShellView): Outcome | undefined {
+  const txn = shellTxn(shell);
+  if (txn?.origin !== "begin") return undefined;
+  const { outcome, wasAsked, askedById, acquiredBy } = shell.history(txn.txnId);
+  if (outcome === "commit") return wasAsked ? undefined : outcome;
+  return askedById === undefined && acquiredBy.size > 1 ? outcome : undefined;
+}
+
 /** Where a transaction has its first change or lease. */
 export function txnLocation(shell: ShellView, txnId: string): string | undefined {
   const [change] = shell.history(txnId).staged;
-  const held = shellLeases(shell).find((one) => one.txnId === txnId && mayBeHeld(shell, one));
+  const held = unreleasedLeases(shell).find((one) => one.txnId === txnId);
   return (change ?? held)?.location;
 }
 
@@ -208,17 +228,23 @@ export interface ChildScript {
 export function childScript(
   shell: ShellView,
   { txnId, leaseId }: ShellLease,
-  ancestors: Ancestors,
+  command: { readonly pid: number; readonly ancestors: Ancestors },
 ): ChildScript | undefined {
   const { start, acquiredBy, staged } = shell.history(txnId);
-  const script = ancestors.find((one) => acquiredBy.get(leaseId)?.includes(one));
-  if (script === undefined) return undefined;
+  // The script may have become this command by `exec`, as `bash -c` does for its last one.
+  const programs = [`${command.pid}:`, ...command.ancestors];
+  const atAcquire = (program = ""): string | undefined =>
+    acquiredBy.get(leaseId)?.find((one) => one.split(":")[0] === program.split(":")[0]);
+  const depth = programs.findIndex(atAcquire);
+  if (depth === -1) return undefined;
+  const script = [programs[depth], atAcquire(programs[depth])];
+  const isOwn = ({ by }: StagedChange): boolean => by.some((one) => script.includes(one));
   const txn = shellTxn(shell);
   const isOfRunner = txn?.txnId === txnId && txn.origin === "runner";
-  const isOfCaller = ancestors.indexOf(start?.script ?? "") > ancestors.indexOf(script);
+  const isOfCaller = programs.indexOf(start?.script ?? "") > depth;
   if (!isOfRunner && !isOfCaller) return undefined;
   return {
-    hasStaged: staged.some(({ by }) => by.length === 0 || by.includes(script)),
-    haveOthersStaged: staged.some(({ by }) => !by.includes(script)),
+    hasStaged: staged.some((change) => change.by.length === 0 || isOwn(change)),
+    haveOthersStaged: !staged.every(isOwn),
   };
 }

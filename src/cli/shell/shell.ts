@@ -37,10 +37,10 @@ export class Shell implements ShellView {
   }
 
   /** An operator's rollback of somebody's transaction is not what that script has asked for. */
-  async recordAsked(txnId: string, outcome: Outcome): Promise<void> {
+  async recordAsked(txnId: string, outcome: Outcome, { isById = false } = {}): Promise<void> {
     const own = [shellTxn(this), this.state.txn, ...this.state.leases];
     if (!own.some((one) => one?.txnId === txnId)) return;
-    await this.record(txnId, { kind: "asked", outcome });
+    await this.record(txnId, { kind: "asked", outcome, isById });
   }
 
   async recordOutcome(txnId: string, outcome: Outcome, location: string): Promise<void> {

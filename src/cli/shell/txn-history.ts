@@ -28,7 +28,7 @@ export type TxnEvent =
   | ({ readonly kind: "staged" } & StagedChange)
   | { readonly kind: "released"; readonly leaseId: string }
   /** The script has asked for a commit or rollback, which may have failed. */
-  | { readonly kind: "asked"; readonly outcome: Outcome }
+  | { readonly kind: "asked"; readonly outcome: Outcome; readonly isById?: boolean }
   /** With a location, the outcome says nothing of what other stores have under the same id. */
   | { readonly kind: "decided"; readonly outcome: Outcome; readonly location?: string | undefined }
   /** A lease that no longer fits into the shell's variable. */
@@ -48,6 +48,8 @@ export interface TxnHistory {
   outcome?: Outcome | undefined;
   /** What the script has asked for since its last change; a rollback if it has asked for both. */
   asked?: Outcome | undefined;
+  /** What its last `txn commit` or `txn rollback` has asked for since then. */
+  askedById?: Outcome | undefined;
   readonly overflow: ShellLease[];
 }
 
@@ -76,11 +78,13 @@ function addEvent(history: TxnHistory, event: TxnEvent): void {
   else if (event.kind === "overflow") history.overflow.push(event.lease);
   else if (event.kind === "asked") {
     history.wasAsked = true;
+    if (event.isById) history.askedById = event.outcome;
     if (history.asked !== "rollback") history.asked = event.outcome;
   } else if (event.kind === "staged") {
     history.staged.push(event);
     history.outcome = undefined;
     history.asked = undefined;
+    history.askedById = undefined;
   } else if (event.kind === "released") {
     history.released.add(event.leaseId);
     history.staged = history.staged.filter(({ leaseId }) => leaseId !== event.leaseId);

@@ -20,6 +20,7 @@ import { destructiveFlags } from "../flags.ts";
 import { type FormatFlags, formatOf, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { Shell } from "../shell/shell.ts";
+import { noteStaged } from "../shell/shell-notes.ts";
 import { joinTxn } from "./join-txn.ts";
 import type { TxnCluster, TxnTarget } from "./txn-cluster.ts";
 import { participantFlags, participantsInput, txnArgs, txnFlags, txnInput } from "./txn-input.ts";
@@ -51,7 +52,7 @@ export abstract class DecideCommand extends BaseCommand {
     };
     // The checks need the transaction open, but a request counts even if it fails them.
     const { target, request } = await resolve().finally(async () => {
-      if (!isDry) await this.shell.recordAsked(txnId, state);
+      if (!isDry) await this.shell.recordAsked(txnId, state, { isById: true });
     });
     if (!isDry) return await decide(target, request, call, flags);
     const would = await wouldDecide(target.connection.lockd, request, call);
@@ -118,6 +119,8 @@ export async function decide(
   if (result.state === "pending") return;
   if (formatOf(flags) !== "json") await noteParticipants(target, result, call);
   if (result.state !== request.state) throw decidedOtherwiseError(result);
+  // Each store decides its own part of a local transaction.
+  noteStaged(shell, request.txnId);
 }
 
 async function sendDecision(

@@ -6,6 +6,8 @@ import { exportLine, unsetLine } from "../../cli/output/eval-output.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { callingScript } from "../../cli/shell/ancestors.ts";
+import { noteStaged } from "../../cli/shell/shell-notes.ts";
+import { openBegunTxn } from "../../cli/shell/shell-rules.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../../cli/txn/txn-locality.ts";
 
 export default class TxnBegin extends BaseCommand {
@@ -44,7 +46,12 @@ export default class TxnBegin extends BaseCommand {
     const json = { txn_id: txnId, islands, cluster_id: clusterId };
     // Over islands a named server only stands for its cluster.
     const address = !islands && namesTarget(this.input) ? await this.#connectionLines(txnId) : "";
-    await this.shell.record(txnId, { kind: "started", command: "begin", script: callingScript() });
+    const { shell } = this;
+    const script = callingScript();
+    const earlier = openBegunTxn(shell);
+    // A child script that begins its own transaction does not abandon its caller's.
+    if (earlier && shell.history(earlier).start?.script === script) noteStaged(shell, earlier);
+    await shell.record(txnId, { kind: "started", command: "begin", script });
     await writeResult(flags, json, asLines(lines) + address);
   }
 

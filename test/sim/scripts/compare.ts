@@ -5,10 +5,23 @@ import type { Run } from "./run.ts";
 
 /** The commands before the first wrong one are a right script too. */
 export function rightEvents({ events, verdict }: Run): readonly Event[] {
-  // A command that has only asked for the island of its key has not acted on the shell's lease.
-  const refused = events.findIndex(({ stderr }) => stderr.includes("another island; add --"));
+  const refused = events.findIndex((event, at) => missesOwnLease(event, events.slice(0, at)));
   if (refused !== -1) return events.slice(0, refused);
   return verdict.hasWrongEffect ? events.slice(0, -1) : events;
+}
+
+/** True if a command asks for the lease or the island of a key that its script has acquired. */
+function missesOwnLease({ step, stderr }: Event, before: readonly Event[]): boolean {
+  if (!("naming" in step) || !/another island; add --|--lease is required/.test(stderr))
+    return false;
+  const last = before.findLast(
+    (event) =>
+      event.exitCode === 0 &&
+      (event.step.kind === "acquire" ||
+        (event.step.kind === "release" && event.step.naming !== "plain")) &&
+      event.step.key === step.key,
+  );
+  return last?.step.kind === "acquire" || stderr.includes("another island");
 }
 
 export interface Difference {

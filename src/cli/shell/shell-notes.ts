@@ -1,0 +1,31 @@
+/** Tells a script what it still holds, and what it has not committed. */
+import { plainText, shellWord } from "../../platform/text.ts";
+import { holderOf } from "../../runner/txn/nested-commands.ts";
+import { note } from "../output/output.ts";
+import { txnLocalOf } from "../txn/txn-locality.ts";
+import { changesText, namesText } from "../txn/txn-output.ts";
+import type { ShellView } from "./shell-rules.ts";
+import type { ShellLease } from "./shell-state.ts";
+
+/** The arguments that name a lease's key, in whichever namespace or island the shell is. */
+export function keyWords({ key, namespace, island }: ShellLease): string {
+  const named = key.startsWith("-") ? `--key=${shellWord(key)}` : shellWord(key);
+  return plainText(`${named} -n ${namespace}${island ? ` --island ${shellWord(island)}` : ""}`);
+}
+
+export function heldText(leases: readonly ShellLease[]): string | undefined {
+  const last = leases.at(-1);
+  return last && `${namesText(leases)}; name each, as in: lockd release ${keyWords(last)}`;
+}
+
+/** @param isCallers the changes are not this script's to commit */
+export function noteStaged(shell: ShellView, txnId: string, isCallers = false): void {
+  const { staged } = shell.history(txnId);
+  // An enclosing run commits by itself.
+  if (staged.length === 0 || holderOf(txnId, shell.env) !== undefined) return;
+  const rights = txnLocalOf(txnId, shell.env) === false ? "with a coordinator's rights " : "";
+  const byId = `${rights}run lockd txn commit ${txnId}`;
+  const way = staged.some(({ leaseId }) => leaseId) ? `release a changed key, or ${byId}` : byId;
+  const next = isCallers ? "the script's caller decides that" : `to commit, ${way}`;
+  note(`still staged, and not committed: ${changesText(staged)}; ${next}`);
+}
