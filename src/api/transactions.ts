@@ -28,6 +28,8 @@ export interface ExpectedParticipant {
   readonly key: string;
   /** For a key: how many changes were confirmed. With 0, it only has to be held. */
   readonly changes?: number | undefined;
+  /** For a key without changes: its lease, whose holder may have released it. */
+  readonly leaseId?: string | undefined;
 }
 
 export interface DecideRequest {

@@ -84,7 +84,8 @@ export function participantsOf({ leases, others }: StoreParticipants): readonly 
 export function expectedOf({ info, confirmedChanges }: HeldLease): ExpectedParticipant {
   // A grant has the key as it was asked for, and servers of 0.3.0 do not fold a participant.
   const key = normalizeKey(info.key, !info.folded);
-  return { namespace: info.namespace, key, changes: confirmedChanges };
+  const leaseId = confirmedChanges === 0 ? info.leaseId : undefined;
+  return { namespace: info.namespace, key, changes: confirmedChanges, leaseId };
 }
 
 export interface DecideOptions {

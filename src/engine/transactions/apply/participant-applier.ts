@@ -165,8 +165,10 @@ export class ParticipantApplier {
     if (unknown !== undefined) return unknown;
     const keys = expected.filter(isKey);
     const records = view.readAll(keys.map((one) => this.#deps.keys.ref(nameOf(one))));
-    return keys.find(({ changes }, at) => {
+    return keys.find(({ changes, leaseId }, at) => {
       const record = records[at];
+      // A binding outlives the release of its lease, but not its expiry.
+      if (!changes && leaseId !== undefined && record?.binding?.leaseId === leaseId) return false;
       return record?.lease?.txnId !== txnId || lacksChanges(record, changes);
     });
   }
