@@ -46,7 +46,7 @@ type Notes = Readonly<Record<number, string>>;
 /** Additional exit codes, and more specific meanings, by command. */
 const notesByCommand: Readonly<Record<string, Notes>> = {
   acquire: {
-    4: "`--if-not-exists` and the key exists, or the transaction is decided already, or a begun transaction has lost changes",
+    4: "`--if-not-exists` and the key exists, or the transaction is decided or has lost changes",
     5: busy,
     ...interrupted,
   },

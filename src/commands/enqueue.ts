@@ -77,7 +77,7 @@ export default class Enqueue extends BaseCommand {
     }
     const payload = payloadInput(this.words, typed, flags);
     const send = () => queues.enqueue({ ...address, ...messageOptions }, payload, call);
-    const result = await this.shell.staging(txnId, change, send);
+    const result = await this.shell.staging(txnId, change, send, (sent) => !sent.duplicate);
     await writeResult(flags, enqueueJson(result), enqueueText(result));
   }
 }

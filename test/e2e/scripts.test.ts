@@ -17,6 +17,8 @@ show() {
 }
 `;
 
+const enqueue = 'lockd enqueue q x --txn-id "$LOCKD_CLIENT_TXN_ID" >/dev/null';
+
 async function run(script: string, files: Readonly<Record<string, string>> = {}) {
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.remove());
@@ -56,7 +58,7 @@ test("a rollback after the commit says so, and frees its unchanged key", async (
   expect(stderr.match(/comes too late/g)).toHaveLength(2);
 });
 
-test("a lost transaction fails every acquire until a commit is asked for, however that ends", async () => {
+test("a lost transaction fails every acquire until a commit is asked for", async () => {
   const { lines, stderr } = await run(`
     begin; take a; put; expire a
     take b || echo "exit $?"; take b || echo "exit $?"; show b
@@ -107,7 +109,7 @@ test("a release fails if the store has lost its lease and its change", async () 
   expect(lines).toEqual(["exit 6"]);
 });
 
-test("a run or release fails if the store has kept its lease, but lost its last change", async () => {
+test("a run or release fails if the store has lost its last change", async () => {
   const sqlite = createRequire(import.meta.url).resolve("better-sqlite3");
   const copy = `new (require("${sqlite}"))(process.argv[1]).backup(process.argv[2])`;
   const { lines } = await run(
@@ -129,7 +131,30 @@ test("commands that change nothing are not missed at the commit", async () => {
   expect(lines).toEqual(["a=1 FREE"]);
 });
 
-const enqueue = 'lockd enqueue q x --txn-id "$LOCKD_CLIENT_TXN_ID" >/dev/null';
+test("a run commits after its command has freed an unchanged key from elsewhere", async () => {
+  const sandbox = new Sandbox();
+  const server = await sandbox.serve();
+  onTestFinished(async () => {
+    server.child.kill();
+    await server.ended;
+    sandbox.remove();
+  });
+  const command = "lockd update -k a -d 1; env -u LOCKD_RUN_KEYS lockd release";
+  const script = `lockd run b --also a -s ${server.url} -- sh -ec '${command}' >&2; show a`;
+  expect(await sandbox.runScript(functions + script)).toMatchObject({ stdout: "a=1 FREE\n" });
+});
+
+test("a lease of which only the variables are known is in no begun transaction", async () => {
+  const { stderr } = await run(`
+    take a; put; expire a; unset LOCKD_CLIENT_SHELL; export LOCKD_CACHE_DIR=other; take a`);
+  expect(stderr).toMatch(/warning: .* its changes are lost/);
+});
+
+test("a duplicate message is not named as staged", async () => {
+  const { stderr } = await run(`
+    lockd enqueue q x --dedupe-key d; take a; ${enqueue} --dedupe-key d; free`);
+  expect(stderr).not.toContain("staged");
+});
 
 test.each([
   ["nothing", "take lock", "a=1 FREE"],

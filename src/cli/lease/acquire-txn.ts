@@ -146,6 +146,8 @@ export async function acceptGrant(
   const { txnId, leaseId } = lease;
   const before = shellTxn(shell);
   if (before !== undefined && before.txnId === requested.txnId && before.txnId !== txnId) {
+    // A background job may have decided it while this acquire waited.
+    shell.refresh(before.txnId);
     await reportLoss(acquirer, before.txnId, locationText(mode)).catch(async (error: unknown) => {
       await orUnknown(lockd.release(lease));
       throw error;

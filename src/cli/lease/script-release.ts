@@ -42,12 +42,7 @@ export async function planRelease(release: ScriptRelease): Promise<ReleasePlan> 
   const status = await lockd.status(lease, withoutRetries(call)).catch(() => undefined);
   const mayBeHeld = known !== undefined && rules.mayBeHeld(shell, known);
   const isHeld = status === undefined ? mayBeHeld : isHeldUnder(status, lease);
-  const isElsewhere = !isHeld && mayBeHeld && known.location !== release.location;
-  if (isElsewhere && (await isStillHeld(release, known))) {
-    const there = known.island ? `island ${known.island}` : known.location;
-    const cause = `${nameOf(known)} is held on ${there}, and not on ${release.location}`;
-    throw new UsageError(`${cause}, which is another island or store; nothing was released`);
-  }
+  if (known && status && !isHeld) await refuseOtherStore(release, known, status);
   const wasChanged = known !== undefined && staged.some((one) => one.leaseId === known.leaseId);
   // Go servers report neither a token nor staged changes.
   const isChanged = isHeld && status?.fencingToken ? status.staged : wasChanged;
@@ -57,6 +52,29 @@ export async function planRelease(release: ScriptRelease): Promise<ReleasePlan> 
     outcome === "commit" || (child?.hasStaged === false && !(await hasUnknownChanges(release)));
   const rollback = release.rollback && (isChanged || !isHeld || !(await isAlone()));
   return { status, isHeld, isChanged, child, rollback };
+}
+
+/** @throws UsageError if the lease, or a change that is not committed, is on another store */
+async function refuseOtherStore(
+  release: ScriptRelease,
+  lease: ShellLease,
+  here: StatusResult,
+): Promise<void> {
+  const { leaseId, location, island } = lease;
+  const { released, outcomes, staged, asked } = release.shell.history(lease.txnId);
+  if (location === release.location || released.has(leaseId)) return;
+  const outcome = outcomes.get(leaseId);
+  if (outcome === "commit" || (outcome !== undefined && asked === outcome)) return;
+  const there = await statusOf(release, lease);
+  // Two addresses may lead to one store.
+  const fields = ["leaseId", "fencingToken", "version", "stateEtag", "updatedAtUnix"] as const;
+  if (fields.every((field) => there?.[field] === here[field])) return;
+  const hasChange = outcome !== undefined || staged.some((one) => one.leaseId === leaseId);
+  if (there !== undefined && !isHeldUnder(there, lease) && !hasChange) return;
+  throw new UsageError(
+    `${nameOf(lease)} was acquired on ${island ? `island ${island}` : location}, and ` +
+      `${release.location} is another island or store; nothing was released`,
+  );
 }
 
 /** True if the store has changes that no command has recorded, as when a script uses curl. */
@@ -110,11 +128,10 @@ export async function releaseForScript(
   return isTidying ? { released: true } : { released: true, lost: true };
 }
 
-/** True if the store that was asked cannot have committed the lease's change. */
-function lacksLease({ known, location }: ScriptRelease, { status, isHeld }: ReleasePlan): boolean {
+/** True if the store has gone back to before the lease, and so has not committed its change. */
+function lacksLease({ known }: ScriptRelease, { status, isHeld }: ReleasePlan): boolean {
   if (known?.version === undefined || status === undefined || isHeld) return false;
-  const hasGoneBack = status.fencingToken < known.fencingToken && status.version <= known.version;
-  return hasGoneBack || location !== known.location;
+  return status.fencingToken < known.fencingToken && status.version <= known.version;
 }
 
 /** True if the changes that a rollback is meant for are committed already. */
@@ -145,18 +162,18 @@ async function noteWhatRemains(release: ScriptRelease, plan: ReleasePlan): Promi
   const suspects = rules.unreleasedLeases(shell).filter((one) => !plan.isHeld || isLeftOut(one));
   const held: ShellLease[] = [];
   for (const one of suspects.slice(-shellLeasesMax)) {
-    if (await isStillHeld(release, one)) held.push(one);
+    const status = await statusOf(release, one);
+    if (status === undefined || isHeldUnder(status, one)) held.push(one);
   }
   if (!plan.isHeld && held.length > 0) note(`this shell still holds ${heldText(held)}`);
   const txnIds = new Set([lease, txn, ...held].flatMap((one) => one?.txnId ?? []));
   for (const txnId of txnIds) noteStaged(shell, txnId, plan.child?.hasStaged === false);
 }
 
-/** Asks the lease's own store. Without a response, the lease counts as held. */
-async function isStillHeld(release: ScriptRelease, lease: ShellLease): Promise<boolean> {
+/** Asks the lease's own store. Undefined without a response. */
+function statusOf(release: ScriptRelease, lease: ShellLease): Promise<StatusResult | undefined> {
   const { namespace, key, location } = lease;
   const ask = (lockd: Lockd) => lockd.status({ namespace, key }, { ...release.call, ...briefCall });
   const isHere = location === release.location;
-  const status = await (isHere ? orUnknown(ask(release.lockd)) : askStoreOf(release, lease, ask));
-  return status === undefined || (isHeldUnder(status, lease) && status.inDoubt !== true);
+  return isHere ? orUnknown(ask(release.lockd)) : askStoreOf(release, lease, ask);
 }

@@ -153,7 +153,10 @@ export function shellTxn(shell: ShellView): ShellTxn | undefined {
   if (txnId === undefined) return undefined;
   if (txnId === state.txn?.txnId) return state.txn;
   if (txnId === env.LOCKD_TXN_ID && env.LOCKD_LEASE_ID) return { txnId, origin: "runner" };
-  return { txnId, origin: shell.history(txnId).start?.command === "acquire" ? "other" : "begin" };
+  // The variables of a lease may come from another machine, or from an earlier release.
+  const isOfLease = lastLeaseId(shell) !== state.leaseId;
+  const { command = isOfLease ? "acquire" : "begin" } = shell.history(txnId).start ?? {};
+  return { txnId, origin: command === "begin" ? "begin" : "other" };
 }
 
 /** The shell's transaction, if it was begun and the script still counts on it. */

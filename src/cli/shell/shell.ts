@@ -33,6 +33,11 @@ export class Shell implements ShellView {
 
   async record(txnId: string, event: TxnEvent): Promise<void> {
     await appendEvent(txnId, event, this.env);
+    this.refresh(txnId);
+  }
+
+  /** Has the history read again at its next use. */
+  refresh(txnId: string): void {
     this.#histories.delete(txnId);
   }
 

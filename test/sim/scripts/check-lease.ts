@@ -30,6 +30,10 @@ export function checkUse(
     if (step.kind !== "get") verdict.check("ownLease", exitCode !== 0);
     return;
   }
+  // The server that the user has exported wins over that of the lease.
+  const { LOCKD_CLIENT_SERVER: home } = model.userVariables;
+  const staysHome = home !== undefined && event.env.LOCKD_CLIENT_SERVER === home;
+  if (staysHome && step.naming === "no island" && lease.key.island !== "eu") return;
   if (asksForIsland(event)) return;
   const { key } = lease;
   // A commit must cover an update since `txn begin`, so that of an older lease may be refused.
@@ -72,7 +76,7 @@ export function checkRelease(model: Model, scope: Scope, event: Event<"release">
   } else if (step.naming === "wrong island" || asksForIsland(event)) {
     if (isHeld(lease, before)) {
       model.verdict.check("wrongIsland", exitCode !== 0 && stderr.includes("island"));
-    } else if (!lease.isReleased && !step.rollback && model.changeOf(lease)?.state === "staged") {
+    } else if (!lease.isReleased && model.changeOf(lease)?.state === "staged") {
       model.verdict.check("wrongIsland", exitCode !== 0);
       if (exitCode === lostExitCode) lease.txn.isEnded = true;
     }
