@@ -123,7 +123,7 @@ export async function releaseForScript(
   await noteWhatRemains(release, plan);
   // A script that tidies up its earlier keys after its own rollback has not failed.
   const isEarlier = !release.input.typed.has("lease") && !rules.isExported(shell, leaseId);
-  const isTidying = isEarlier && history.asked === "rollback";
+  const isTidying = isEarlier && history.asked === "rollback" && history.outcomes.has(leaseId);
   if (!isLost) return result;
   return isTidying ? { released: true } : { released: true, lost: true };
 }
