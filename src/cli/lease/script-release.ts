@@ -61,10 +61,11 @@ async function refuseOtherStore(
   here: StatusResult,
 ): Promise<void> {
   const { leaseId, location, island } = lease;
-  const { released, outcomes, staged } = release.shell.history(lease.txnId);
+  const { released, outcomes, staged, ownRollbacks } = release.shell.history(lease.txnId);
   if (location === release.location || released.has(leaseId)) return;
   const outcome = outcomes.get(leaseId);
-  if (outcome === "commit") return;
+  const isIntended = ownRollbacks.some((at = location) => at === location);
+  if (outcome === "commit" || (outcome === "rollback" && isIntended)) return;
   const there = await statusOf(release, lease);
   // Two addresses may lead to one store.
   const fields = ["leaseId", "fencingToken", "version", "stateEtag", "updatedAtUnix"] as const;

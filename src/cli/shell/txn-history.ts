@@ -41,6 +41,8 @@ export interface TxnHistory {
   readonly released: Set<string>;
   /** What became of the changes under each lease. */
   readonly outcomes: Map<string, Outcome>;
+  /** The locations of the rollbacks that the script has asked for; undefined stands for all. */
+  readonly ownRollbacks: (string | undefined)[];
   /** The changes without a known outcome. */
   staged: StagedChange[];
   wasAsked: boolean;
@@ -58,6 +60,7 @@ export function historyOf(events: readonly TxnEvent[]): TxnHistory {
     acquiredBy: new Map(),
     released: new Set(),
     outcomes: new Map(),
+    ownRollbacks: [],
     staged: [],
     wasAsked: false,
     overflow: [],
@@ -95,5 +98,6 @@ function addEvent(history: TxnHistory, event: TxnEvent): void {
     }
     history.staged = history.staged.filter((change) => !isCovered(change));
     history.outcome = event.outcome;
+    if (history.asked === "rollback") history.ownRollbacks.push(event.location);
   }
 }
