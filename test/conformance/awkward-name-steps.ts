@@ -307,6 +307,22 @@ const queueSteps: readonly Step[] = [
   deliveryStep(queueCalls.subscribe, true, false),
   deliveryStep(queueCalls.subscribeWithState, true, true),
   [
+    queueCalls.ack,
+    async (scenario) => {
+      const { lockd, namespace, storedKey, owner, expect } = scenario;
+      const txnId = await acquire(scenario);
+      const { newVersion } = await lockd.update(scenario.lease, json({ n: 3 }));
+      await lockd.queues.enqueue({ namespace, queue }, json(1));
+      const request = { namespace, queue, owner, txnId, visibilityTimeoutSeconds: 600 };
+      const expected = [{ namespace, key: storedKey, changes: 1 }];
+      for (const { payload, state: _, ...delivery } of await lockd.queues.dequeue(request)) {
+        await bytesOf(payload);
+        await lockd.queues.ack({ ...delivery, expected });
+      }
+      expect(await lockd.status(address(scenario))).toMatchObject({ version: newVersion });
+    },
+  ],
+  [
     queueCalls.enqueue,
     async ({ lockd, namespace, group, expect }) => {
       const request = { namespace, queue: "kept", group, dedupeKey: group, unique: group };
