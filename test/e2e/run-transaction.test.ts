@@ -47,6 +47,17 @@ describe.concurrent.each(transports)("%s", (transport) => {
     echo '{"n":2}' | lockd update >/dev/null
     echo text | lockd attachments put --name note --file - >/dev/null`;
 
+  test.each([
+    ["below-file", "/dev/null/tmp", "true"],
+    ["below-proc", "/proc/none", "lockd release"],
+  ])("a change is committed although TMPDIR is unusable: %s", async (key, TMPDIR, last) => {
+    const command = ["--", "sh", "-ec", `lockd update -d '{"n":1}'; ${last}`];
+    const words = ["run", key, ...sandbox.storeFlags, ...command];
+    const { code, stderr } = await sandbox.run(words, { env: { ...sandbox.pathEnv(), TMPDIR } });
+    expect(code, stderr).toBe(0);
+    expect([await stateOf(key), await isHeld(key)]).toEqual([{ n: 1 }, false]);
+  });
+
   test("exit code 0 commits everything in the transaction", async () => {
     await lockd("enqueue", "done-in", "-d", "taken");
     const { code, stderr } = await run("done", everything("done"));

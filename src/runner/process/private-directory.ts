@@ -1,5 +1,6 @@
 /** The directory of a runner's temporary files, which a cleaner of /tmp may remove at any time. */
-import { lstat, mkdir } from "node:fs/promises";
+import { lstat, rm } from "node:fs/promises";
+import { makeDirectory } from "../../platform/files/make-directory.ts";
 import { writing } from "../../platform/files/replace-file.ts";
 
 /**
@@ -9,9 +10,14 @@ import { writing } from "../../platform/files/replace-file.ts";
  */
 export function ensurePrivateDirectory(directory: string, firstOwner?: number): Promise<number> {
   return writing(directory, async () => {
-    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await makeDirectory(directory, 0o700);
     const found = await lstat(directory);
     if (found.isDirectory() && found.uid === (firstOwner ?? found.uid)) return found.uid;
     throw new Error("somebody else has replaced it");
   });
+}
+
+/** Never rejects: an unusable TMPDIR must not prevent a commit, or change the exit code. */
+export async function removeTemporary(fileOrDirectory: string): Promise<void> {
+  await rm(fileOrDirectory, { recursive: true, force: true }).catch(() => {});
 }

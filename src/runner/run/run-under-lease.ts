@@ -2,7 +2,6 @@
 
 import assert from "node:assert";
 import { randomUUID } from "node:crypto";
-import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
@@ -14,6 +13,7 @@ import { type HaltReason, supervise } from "../fencing/supervisor.ts";
 import { type LeaseWatch, orphanRenewalsOf, Watchdog } from "../fencing/watchdog.ts";
 import { childScope, markedEnvironment, RunningChild } from "../process/child-process.ts";
 import type { Linger } from "../process/linger.ts";
+import { removeTemporary } from "../process/private-directory.ts";
 import { survivorText } from "../process/process-tree.ts";
 import { SignalRelay } from "../process/signals.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
@@ -112,7 +112,7 @@ export async function runCommandUnderLease(
     await lastRun?.close();
     relay.stop();
     await database?.close();
-    await rm(directory, { recursive: true, force: true });
+    await removeTemporary(directory);
   }
 }
 

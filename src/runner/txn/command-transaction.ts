@@ -4,7 +4,6 @@
  * this class knows which keys take part, and on which islands.
  */
 
-import { rm } from "node:fs/promises";
 import path from "node:path";
 import { failure, type LockdError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
@@ -22,6 +21,7 @@ import {
   leaseHost,
   type RunClock,
 } from "../fencing/deadlines.ts";
+import { removeTemporary } from "../process/private-directory.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
 import type { CommandSql } from "../sql/command-sql.ts";
 import {
@@ -250,7 +250,7 @@ export class NestedKeys {
     this.#onLost = undefined;
     await this.#read();
     await Promise.all([...this.#held.values()].map(({ keeper }) => keeper.stop()));
-    await rm(this.#deps.file, { force: true });
+    await removeTemporary(this.#deps.file);
   }
 
   /** Renews every key now. @throws when one is lost or cannot be renewed */

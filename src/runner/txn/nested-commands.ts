@@ -4,7 +4,7 @@
  * LOCKD_CLIENT_TXN_ID are also set where nobody would commit what is sent under them.
  */
 
-import { appendFile, mkdir } from "node:fs/promises";
+import { appendFile } from "node:fs/promises";
 import path from "node:path";
 import { ForbiddenError, failure, LockdError } from "../../api/errors.ts";
 import type {
@@ -17,6 +17,7 @@ import type {
 import { acquiredKey, foldKey, keyName, literalKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { meansLeaseLost } from "../../client/leases/lease-keeper.ts";
+import { makeDirectory } from "../../platform/files/make-directory.ts";
 import { tmpdirAdvice, unwritable } from "../../platform/files/replace-file.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { runLeasesVariable } from "../process/process-tree.ts";
@@ -141,7 +142,7 @@ async function append(txnId: string | undefined, line: string, env: Env): Promis
   const file = files.find((one) => one !== undefined && path.basename(one) === keysFileName(txnId));
   if (file === undefined) return;
   try {
-    await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
+    await makeDirectory(path.dirname(file), 0o700);
     await appendFile(file, line, { mode: 0o600 });
   } catch (error) {
     const holder = holderOf(txnId, env);
