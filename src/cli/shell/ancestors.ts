@@ -1,5 +1,4 @@
 /** The programs above this command, by which a child script is told from its caller. */
-import { hash } from "node:crypto";
 import type { ProcessCommand } from "../../runner/process/process-entry.ts";
 import { processesAbove } from "../../runner/process/process-table.ts";
 import type { Ancestors } from "./txn-history.ts";
@@ -11,6 +10,8 @@ function programs(): ProcessCommand[] {
 
 /** `PID:HASH`, because a process can become another program by `exec`. */
 function idOf({ pid, command }: ProcessCommand): string {
+  // Loaded here, because commands that only read start faster without it.
+  const { hash } = process.getBuiltinModule("node:crypto");
   return `${pid}:${hash("sha256", command, "base64url").slice(0, 4)}`;
 }
 
