@@ -62,11 +62,12 @@ test("release --force needs consent, and rolls the holder's transaction back", a
     eval "$(lockd acquire stuck --owner ann --ttl 10m)"
     lockd update -d 1 >/dev/null
     eval "$(lockd acquire second --ttl 10m)"
-    lockd get stuck 2>/dev/null || echo "staged $?"
+    lockd get stuck -q
+    LOCKD_CLIENT_SHELL= lockd get stuck 2>/dev/null || echo "staged $?"
     lockd release stuck --force || echo "refused $?"
     lockd release stuck --force --yes -o text
     lockd release stuck --force --yes -o text
     lockd get stuck --public -q`);
-  expect(stdout).toBe("staged 6\nrefused 2\nreleased: true\nreleased: false\nnull\n");
+  expect(stdout).toBe("1\nstaged 6\nrefused 2\nreleased: true\nreleased: false\nnull\n");
   expect(stderr).toMatch(/stuck is held by ann.*say --yes.*nobody holds default\/stuck/s);
 });
