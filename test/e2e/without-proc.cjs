@@ -1,6 +1,7 @@
 /**
  * Preloaded into lockd and its watchdog, this hides /proc, and gives `ps` the limits that it has on
- * macOS. With TEST_PS=refused there is no `ps` either, as in a sandbox there.
+ * macOS. With TEST_PS=refused there is no `ps` either, as in a sandbox there. While the file
+ * TEST_PS_STALL exists, a listing of all processes hangs.
  */
 const childProcess = require("node:child_process");
 const fs = require("node:fs");
@@ -12,7 +13,7 @@ for (const name of ["existsSync", "openSync", "readFileSync", "readdirSync", "re
 }
 
 const { spawn, spawnSync } = childProcess;
-const { NODE_OPTIONS, TEST_PS } = process.env;
+const { NODE_OPTIONS, TEST_PS, TEST_PS_STALL } = process.env;
 
 childProcess.spawn = (file, words, options) => {
   if (file !== process.execPath) {
@@ -20,7 +21,8 @@ childProcess.spawn = (file, words, options) => {
     if (process.env.TEST_DIE_AT_SPAWN) process.kill(process.pid, "SIGKILL");
     return child;
   }
-  return spawn(file, words, { ...options, env: { ...options.env, NODE_OPTIONS, TEST_PS } });
+  const env = { ...options.env, NODE_OPTIONS, TEST_PS, TEST_PS_STALL };
+  return spawn(file, words, { ...options, env });
 };
 
 const wordsOfMacOs = /^(-[Aop]|-ww|e?ww|[\d,]+|(pid|ppid|pgid|stat|tty|lstart|ucomm|command)=)$/;
@@ -29,6 +31,9 @@ childProcess.spawnSync = (file, words, options) => {
   if (file !== "ps") return spawnSync(file, words, options);
   if (TEST_PS === "refused") return spawnSync("/absent/ps", words, options);
   if (!words.every((word) => wordsOfMacOs.test(word))) throw new Error(`macOS: ps ${words}`);
+  while (words[0] === "-A" && TEST_PS_STALL && fs.existsSync(TEST_PS_STALL)) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50);
+  }
   const result = spawnSync(file, words, options);
   if (words[0] !== "eww") return result;
   const plain = spawnSync(file, ["ww", ...words.slice(1)], options).stdout.split("\n");

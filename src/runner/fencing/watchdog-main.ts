@@ -12,6 +12,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { createReadStream } from "node:fs";
 import { Socket } from "node:net";
 import type { Readable } from "node:stream";
+import { parentPort } from "node:worker_threads";
 import { exitCodes } from "../../api/error-registry.ts";
 import { LeaseClock } from "../../platform/lease-clock.ts";
 import { startTimeOf } from "../process/process-table.ts";
@@ -23,13 +24,11 @@ import {
   sendTo,
   terminateTree,
 } from "../process/process-tree.ts";
+import { DeadlineThread, pauseAtDeadlines, pollMs } from "./deadline-thread.ts";
 import type { OrphanRenewals, SupervisedLease, WatchdogMessage } from "./watchdog.ts";
 
 /** Milliseconds between checks whether an unkillable command is still alive. */
 const survivorPollMs = 1_000;
-
-/** Milliseconds between checks of the clock (the machine may have slept), and between kills. */
-const pollMs = 250;
 
 /**
  * Kills before the watchdog gives up. A process that survives ten seconds of SIGKILL will survive
@@ -75,6 +74,7 @@ class OrphanKeeper {
 }
 
 const clock = new LeaseClock();
+const deadlineThread = new DeadlineThread(clock, process.argv[1] ?? "");
 const leases = new Map<string, WatchedLease>();
 
 class WatchedLease {
@@ -88,11 +88,12 @@ class WatchedLease {
   constructor(lease: SupervisedLease) {
     this.#lease = lease;
     const { leaseId, scope, sharedGroup } = lease;
-    this.#tree = { leaseId, scope, sharedGroup, pid: undefined, seen: new Map() };
+    const isOverdue = () => clock.nowMs() >= (this.#lease.killAt ?? Number.POSITIVE_INFINITY);
+    this.#tree = { leaseId, scope, sharedGroup, pid: undefined, seen: new Map(), isOverdue };
   }
 
   receive(message: Partial<SupervisedLease>): void {
-    this.#lease = { ...this.#lease, ...message };
+    this.#update(message);
     const { pid } = message;
     if (pid !== undefined) this.#tree = { ...this.#tree, pid, startTime: startTimeOf(pid) };
     // Start over, even if killing was given up.
@@ -103,6 +104,7 @@ class WatchedLease {
   forget(): void {
     clearTimeout(this.#timer);
     leases.delete(this.#lease.leaseId);
+    deadlineThread.delete(this.#lease.leaseId);
   }
 
   /** Called when the parent has died. */
@@ -121,8 +123,15 @@ class WatchedLease {
       }
     }
     const { killAt = Number.POSITIVE_INFINITY, graceMs } = this.#lease;
-    this.#lease = { ...this.#lease, killAt: Math.min(killAt, clock.nowMs() + graceMs) };
+    this.#update({ killAt: Math.min(killAt, clock.nowMs() + graceMs) });
     this.#poll();
+  }
+
+  #update(changes: Partial<SupervisedLease>): void {
+    this.#lease = { ...this.#lease, ...changes };
+    const { leaseId, scope, pid, killAt } = this.#lease;
+    if (scope !== "group" || pid === undefined || killAt === undefined) return;
+    deadlineThread.set(leaseId, { group: pid, killAt });
   }
 
   #poll(): void {
@@ -191,7 +200,8 @@ function listen(): void {
   });
   input.on("end", orphanAll);
   input.on("error", orphanAll);
+  for (const name of ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"]) process.on(name, () => {});
 }
 
-listen();
-for (const name of ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const) process.on(name, () => {});
+if (parentPort === null) listen();
+else pauseAtDeadlines(parentPort, clock);

@@ -66,6 +66,8 @@ export interface ChildOptions {
   readonly scope: ChildScope;
   readonly sharedGroup?: SharedGroup | undefined;
   readonly linger: Linger;
+  /** See `ProcessTree.isOverdue`. */
+  readonly isOverdue: () => boolean;
   /** File descriptor for its standard input. Default: our own. */
   readonly stdin?: number | undefined;
   /** The same for its standard error. */
@@ -187,6 +189,7 @@ export class RunningChild {
       startTime: startTimeOf(pid),
       seen: new Map(),
       groups: new Set<number>(),
+      isOverdue: options.isOverdue,
     };
     return new RunningChild(child, tree, options.linger);
   }

@@ -40,6 +40,8 @@ export interface ProcessTree {
   readonly groups?: Set<number>;
   /** Only in the scope `tree`, and without /proc. */
   readonly sharedGroup?: SharedGroup | undefined;
+  /** True from the time at which the command must be killed. */
+  readonly isOverdue?: () => boolean;
 }
 
 /** The command's process id, or undefined if the id has been reused. */
@@ -68,7 +70,7 @@ export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
   // Records the processes as seen, before the signal ends their parents.
   const found = processesOf(tree);
   if (tree.scope === "group") {
-    const isSent = sendTo(-pid, signal);
+    const isSent = signalGroup(tree, pid, signal);
     // Programs such as `timeout` begin a group of their own.
     for (const entry of leftovers(tree, new Set())) {
       if (entry.group !== pid) sendTo(entry.pid, signal);
@@ -90,9 +92,15 @@ export function signalLeftovers(
 ): readonly ProcessEntry[] {
   const left = leftovers(tree, outsiders);
   const group = tree.scope === "group" ? ownPid(tree) : undefined;
-  if (group !== undefined) sendTo(-group, signal);
+  if (group !== undefined) signalGroup(tree, group, signal);
   for (const entry of left) if (entry.group !== group) sendTo(entry.pid, signal);
   return left;
+}
+
+/** The deadline may have passed during a listing. A group that was paused then must not resume. */
+function signalGroup(tree: ProcessTree, group: number, signal: NodeJS.Signals): boolean {
+  if (signal === "SIGCONT" && tree.isOverdue?.()) return true;
+  return sendTo(-group, signal);
 }
 
 /** Kills every process under the lease, including daemons. Returns those it found and killed. */

@@ -191,6 +191,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
       command,
       env,
       linger: run.linger,
+      isOverdue: () => clock.nowMs() >= killAt(leases.hold),
       onPid: (pid) => watch?.update({ pid }),
     });
   } catch (error) {

@@ -5,7 +5,7 @@ import type { Writable } from "node:stream";
 import type { Delivery } from "../../api/queues.ts";
 import { closePayload, savePayload } from "../../client/queue/deliveries.ts";
 import { untilAborted } from "../../platform/pause.ts";
-import { type RunClock, termAt } from "../fencing/deadlines.ts";
+import { killAt, type RunClock, termAt } from "../fencing/deadlines.ts";
 import type { SupervisedChild } from "../fencing/supervisor.ts";
 import { type CleanupOptions, markedEnvironment, RunningChild } from "../process/child-process.ts";
 import type { CutOff, Linger } from "../process/linger.ts";
@@ -170,6 +170,7 @@ export class MessageCommand implements SupervisedChild {
           // Its own group, so that Ctrl-C reaches only the worker and the command can finish.
           scope: "group",
           linger: deps.linger,
+          isOverdue: () => deps.clock.nowMs() >= killAt(held.hold),
           stdin: input.fd,
           stderr: this.#stderrPipe?.fd,
           onPid,
