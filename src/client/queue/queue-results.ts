@@ -3,6 +3,7 @@ import { plainJson } from "../../api/json-text.ts";
 import type { QueuedMessage as ProtocolMessage } from "../../api/observation.ts";
 import type * as protocol from "../../api/queues.ts";
 import { dateOf, withoutEmpty } from "../calls/results.ts";
+import { presumedOwn } from "../retry/repeats.ts";
 import type {
   DeadLetter,
   EnqueueResult,
@@ -18,7 +19,7 @@ function msOf(seconds: number | undefined): number | undefined {
 }
 
 export function enqueueResult(result: protocol.EnqueueResult): EnqueueResult {
-  return {
+  const converted = {
     namespace: result.namespace,
     queue: result.queue,
     messageId: result.messageId,
@@ -31,6 +32,8 @@ export function enqueueResult(result: protocol.EnqueueResult): EnqueueResult {
     visibilityMs: result.visibilityTimeoutSeconds * 1_000,
     ...withoutEmpty({ correlationId: result.correlationId, txnId: result.txnId }),
   };
+  if (presumedOwn.has(result)) presumedOwn.add(converted);
+  return converted;
 }
 
 export function queueStats(result: protocol.QueueStats): QueueStats {

@@ -51,6 +51,12 @@ export function withOwnId({ dedupeKey }: EnqueueRequest, call: TransportCall): T
 }
 
 /**
+ * Results that count as no duplicate only because of their correlation id. An earlier call may have
+ * had the same id, so a commit must not demand that their message is part of its transaction.
+ */
+export const presumedOwn = new WeakSet<object>();
+
+/**
  * A repeated enqueue that has met its own first attempt is no duplicate to the caller. A key that
  * the client has added proves that. Under the caller's dedupe key, the correlation id does.
  * @param request as the caller has made it
@@ -64,5 +70,8 @@ export function withoutOwnDuplicate(
   // With a source id, it may have found the message of another call.
   if (!result.duplicate || sourceId) return result;
   const isOwn = dedupeKey === undefined || result.correlationId === repeatedId?.trim();
-  return isOwn ? { ...result, duplicate: result.replaced !== undefined } : result;
+  if (!isOwn) return result;
+  const own = { ...result, duplicate: result.replaced !== undefined };
+  if (dedupeKey !== undefined) presumedOwn.add(own);
+  return own;
 }

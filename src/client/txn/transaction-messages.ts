@@ -20,6 +20,7 @@ import type {
   QueueMessage,
   StatefulMessage,
 } from "../queue/queue-types.ts";
+import { presumedOwn } from "../retry/repeats.ts";
 import { assertFinished, hadNoEffect, lostDequeueError, type Unfinished } from "./failed-calls.ts";
 import type { ReleaseOrAck } from "./own-txn.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
@@ -205,7 +206,7 @@ export class TransactionMessages {
       const first = staged[0] ?? sent[0];
       if (admit && first?.txnId === txnId) this.#firstEnqueued ??= first;
       this.hasEnqueued = true;
-      this.#staged.push(...staged.map(participantOf));
+      this.#staged.push(...staged.filter((result) => !presumedOwn.has(result)).map(participantOf));
       if ((staged.length > 0 || hasDatabase) && !this.#isOver) this.#keepOpen();
       return sent;
     } finally {

@@ -5,6 +5,7 @@ import type { LockdClient } from "../../../src/client/types.ts";
 import { createClient } from "../../../src/index.ts";
 import { type RealServer, startRealServer } from "../../support/real-server.ts";
 import { cut, failed, ok, ScriptedServer } from "../../support/scripted-server.ts";
+import { MockProxy } from "../transports/http/mock-proxy.ts";
 
 let server: RealServer;
 let client: LockdClient;
@@ -36,6 +37,25 @@ test("a body that throws commits no change whose response it has not seen yet", 
   slow.mockRestore();
   expect(await client.loadOr("in-flight", null)).toBeNull();
 });
+
+test.for(["earlier", "own"])(
+  "a transaction commits after a repeated enqueue has met the %s message of its dedupe key",
+  async (name, context) => {
+    const proxy = await MockProxy.before(server.url);
+    const proxied = createClient({ endpoints: proxy.url });
+    context.onTestFinished(() => proxied.close());
+    const options = { dedupeKey: "order-7", correlationId: "request-7" };
+    if (name === "earlier") await proxied.enqueue(name, "earlier", options);
+    proxy.loses = { path: "/v1/queue/enqueue" };
+    await proxied.transaction(async (tx) => {
+      await (await tx.acquire(name)).save({ n: 1 });
+      await tx.enqueue(name, "own", options);
+    });
+    expect(proxy.loses).toBeUndefined();
+    expect(await client.load(name)).toEqual({ n: 1 });
+    expect((await server.lockd.queues.list({ queue: name })).queues).toMatchObject([{ ready: 1 }]);
+  },
+);
 
 test("many clients take the same keys in any order: none waits, no count is lost", async () => {
   const keys = ["many/a", "many/b", "many/c", "many/d"];
