@@ -6,6 +6,7 @@ import {
   leftovers,
   type ProcessTree,
   sendTo,
+  signalLeftovers,
   signalTree,
 } from "../../../src/runner/process/process-tree.ts";
 import { psTable } from "../../../src/runner/process/ps.ts";
@@ -37,4 +38,13 @@ test("ps gives the start time by which such a process is recognized", async (con
   vi.stubEnv("TZ", "America/St_Johns");
   context.onTestFinished(() => void vi.unstubAllEnvs());
   expect(psTable().find(({ pid }) => pid === child.pid)?.startTime).toBe(found.startTime);
+});
+
+test.for([false, true])("leftovers are resumed unless overdue: %s", (isOverdue, context) => {
+  const kill = vi.spyOn(process, "kill").mockReturnValue(true);
+  context.onTestFinished(() => kill.mockRestore());
+  const pid = 2 ** 30;
+  signalLeftovers({ leaseId: "late", scope: "group", pid, isOverdue: () => isOverdue }, "SIGCONT");
+  const resumed = kill.mock.calls.filter(([, signal]) => signal === "SIGCONT");
+  expect(resumed).toEqual(isOverdue ? [] : [[-pid, "SIGCONT"]]);
 });
