@@ -1,5 +1,5 @@
 /**
- * Pauses each command's process group at its deadline, from a thread of the watchdog.
+ * Pauses each command's process groups at its deadline, from a thread of the watchdog.
  *
  * Killing a command takes several listings of all processes, which block the watchdog's main
  * thread. With `ps`, or with many commands, a deadline would pass meanwhile. This thread lists
@@ -20,7 +20,8 @@ export interface GroupDeadline {
 }
 
 interface ThreadMessage {
-  readonly leaseId: string;
+  /** Names one group of one lease. */
+  readonly id: string;
   /** Undefined when the command has ended. */
   readonly deadline: GroupDeadline | undefined;
   readonly sleptMs: number;
@@ -39,15 +40,19 @@ export class DeadlineThread {
     this.#program = program;
   }
 
-  set(leaseId: string, deadline: GroupDeadline): void {
-    this.#deadlines.set(leaseId, deadline);
-    if (this.#thread !== undefined) this.#send(leaseId);
+  get isRunning(): boolean {
+    return this.#thread !== undefined;
+  }
+
+  set(id: string, deadline: GroupDeadline): void {
+    this.#deadlines.set(id, deadline);
+    if (this.#thread !== undefined) this.#send(id);
     // With /proc, a single command's group is killed before any listing, and needs no thread.
     else if (this.#deadlines.size > 1 || !hasProc()) this.#start();
   }
 
-  delete(leaseId: string): void {
-    if (this.#deadlines.delete(leaseId)) this.#send(leaseId);
+  delete(id: string): void {
+    if (this.#deadlines.delete(id)) this.#send(id);
   }
 
   /** A thread that fails must not end the watchdog. The next deadline starts another one. */
@@ -56,25 +61,25 @@ export class DeadlineThread {
     this.#thread?.on("error", () => {
       this.#thread = undefined;
     });
-    for (const leaseId of this.#deadlines.keys()) this.#send(leaseId);
+    for (const id of this.#deadlines.keys()) this.#send(id);
   }
 
-  #send(leaseId: string): void {
-    const deadline = this.#deadlines.get(leaseId);
+  #send(id: string): void {
+    const deadline = this.#deadlines.get(id);
     const { sleptMs } = this.#clock;
-    this.#thread?.postMessage({ leaseId, deadline, sleptMs } satisfies ThreadMessage);
+    this.#thread?.postMessage({ id, deadline, sleptMs } satisfies ThreadMessage);
   }
 }
 
 /** The thread's program. */
 export function pauseAtDeadlines(port: MessagePort, clock: LeaseClock): void {
   const groups = new Map<string, WatchedGroup>();
-  port.on("message", ({ leaseId, deadline, sleptMs }: ThreadMessage) => {
+  port.on("message", ({ id, deadline, sleptMs }: ThreadMessage) => {
     clock.follow(sleptMs);
-    const group = groups.get(leaseId) ?? new WatchedGroup(clock);
+    const group = groups.get(id) ?? new WatchedGroup(clock);
     group.watch(deadline);
-    if (deadline === undefined) groups.delete(leaseId);
-    else groups.set(leaseId, group);
+    if (deadline === undefined) groups.delete(id);
+    else groups.set(id, group);
   });
 }
 

@@ -15,8 +15,10 @@ import type { Readable } from "node:stream";
 import { parentPort } from "node:worker_threads";
 import { exitCodes } from "../../api/error-registry.ts";
 import { LeaseClock } from "../../platform/lease-clock.ts";
-import { startTimeOf } from "../process/process-table.ts";
+import type { ProcessEntry } from "../process/process-entry.ts";
+import { processTable, startTimeOf } from "../process/process-table.ts";
 import {
+  groupsAmong,
   isForeign,
   killTree,
   type ProcessTree,
@@ -78,6 +80,8 @@ const deadlineThread = new DeadlineThread(clock, process.argv[1] ?? "");
 const leases = new Map<string, WatchedLease>();
 
 class WatchedLease {
+  /** The process groups that the thread pauses at the deadline. */
+  readonly #groups = new Set<number>();
   #lease: SupervisedLease;
   #tree: ProcessTree;
   #kills = 0;
@@ -103,13 +107,21 @@ class WatchedLease {
 
   forget(): void {
     clearTimeout(this.#timer);
-    leases.delete(this.#lease.leaseId);
-    deadlineThread.delete(this.#lease.leaseId);
+    const { leaseId } = this.#lease;
+    leases.delete(leaseId);
+    for (const group of this.#groups) deadlineThread.delete(`${leaseId}/${group}`);
+  }
+
+  addGroups(table: readonly ProcessEntry[]): void {
+    const known = this.#groups.size;
+    for (const group of groupsAmong(table, this.#tree)) this.#groups.add(group);
+    if (this.#groups.size > known) this.#sendDeadlines();
   }
 
   /** Called when the parent has died. */
   orphan(): void {
     this.#isOrphan = true;
+    findGroups();
     if (processesOf(this.#tree).some(isForeign)) this.#renewLease();
     // From now on, new orphans in that group may come from the next commands of lockd's caller.
     this.#tree = { ...this.#tree, sharedGroup: undefined };
@@ -129,9 +141,14 @@ class WatchedLease {
 
   #update(changes: Partial<SupervisedLease>): void {
     this.#lease = { ...this.#lease, ...changes };
+    this.#sendDeadlines();
+  }
+
+  #sendDeadlines(): void {
     const { leaseId, scope, pid, killAt } = this.#lease;
     if (scope !== "group" || pid === undefined || killAt === undefined) return;
-    deadlineThread.set(leaseId, { group: pid, killAt });
+    this.#groups.add(pid);
+    for (const group of this.#groups) deadlineThread.set(`${leaseId}/${group}`, { group, killAt });
   }
 
   #poll(): void {
@@ -151,6 +168,7 @@ class WatchedLease {
   }
 
   #kill(): void {
+    if (this.#kills === 0) findGroups();
     this.#kills += 1;
     killTree(this.#tree);
     // Keep watching while the parent lives: it may be paused just before starting the child.
@@ -165,6 +183,16 @@ class WatchedLease {
     this.forget();
     endWhenIdle();
   }
+}
+
+/**
+ * Programs such as `timeout` begin a group of their own. Before the slow work on one command, a
+ * single listing finds those groups for all commands.
+ */
+function findGroups(): void {
+  if (!deadlineThread.isRunning) return;
+  const table = processTable();
+  for (const lease of leases.values()) lease.addGroups(table);
 }
 
 function receive({ sleptMs, isOver, ...message }: WatchdogMessage): void {

@@ -70,10 +70,10 @@ export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
   // Records the processes as seen, before the signal ends their parents.
   const found = processesOf(tree);
   if (tree.scope === "group") {
-    const isSent = signalGroup(tree, pid, signal);
+    const isSent = signalMember(tree, -pid, signal);
     // Programs such as `timeout` begin a group of their own.
     for (const entry of leftovers(tree, new Set())) {
-      if (entry.group !== pid) sendTo(entry.pid, signal);
+      if (entry.group !== pid) signalMember(tree, entry.pid, signal);
     }
     return isSent;
   }
@@ -92,22 +92,25 @@ export function signalLeftovers(
 ): readonly ProcessEntry[] {
   const left = leftovers(tree, outsiders);
   const group = tree.scope === "group" ? ownPid(tree) : undefined;
-  if (group !== undefined) signalGroup(tree, group, signal);
-  for (const entry of left) if (entry.group !== group) sendTo(entry.pid, signal);
+  if (group !== undefined) signalMember(tree, -group, signal);
+  for (const entry of left) if (entry.group !== group) signalMember(tree, entry.pid, signal);
   return left;
 }
 
-/** The deadline may have passed during a listing. A group that was paused then must not resume. */
-function signalGroup(tree: ProcessTree, group: number, signal: NodeJS.Signals): boolean {
+/** The deadline may have passed during a listing. What was paused then must not resume. */
+function signalMember(tree: ProcessTree, target: number, signal: NodeJS.Signals): boolean {
   if (signal === "SIGCONT" && tree.isOverdue?.()) return true;
-  return sendTo(-group, signal);
+  return sendTo(target, signal);
 }
 
 /** Kills every process under the lease, including daemons. Returns those it found and killed. */
 export function killTree(tree: ProcessTree): readonly ProcessEntry[] {
   // Where marks may be hidden, parents must live until their newest children have been seen.
-  if (!hasProc()) signalAll(tree, "SIGSTOP");
-  return signalAll(tree, "SIGKILL");
+  const paused = hasProc() ? [] : signalAll(tree, "SIGSTOP");
+  // The system resumes a paused group when its parent dies, so no listing may come in between.
+  for (const { pid } of paused.toReversed()) sendTo(pid, "SIGKILL");
+  const killed = [...paused, ...signalAll(tree, "SIGKILL")];
+  return [...new Map(killed.map((entry) => [entry.pid, entry])).values()];
 }
 
 function signalAll(tree: ProcessTree, signal: NodeJS.Signals): readonly ProcessEntry[] {
@@ -130,6 +133,15 @@ function signalAll(tree: ProcessTree, signal: NodeJS.Signals): readonly ProcessE
 export function processesOf(tree: ProcessTree): readonly ProcessEntry[] {
   const table = processTable();
   return table.length === 0 ? unlisted(tree) : membersAmong(table, tree);
+}
+
+/** The process groups of the command and its descendants, without any further listing. */
+export function groupsAmong(table: readonly ProcessEntry[], tree: ProcessTree): readonly number[] {
+  const first = table.find(
+    ({ pid, startTime }) => pid === tree.pid && startTime === tree.startTime,
+  );
+  const family = familyOf(table, first === undefined ? [] : [first.pid]);
+  return table.map(({ group }) => group).filter((group) => family.has(group));
 }
 
 /** Also records them as seen. */

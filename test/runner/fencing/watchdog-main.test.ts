@@ -6,7 +6,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { LeaseClock } from "../../../src/platform/lease-clock.ts";
 import { pauseAtDeadlines } from "../../../src/runner/fencing/deadline-thread.ts";
 import type { WatchdogMessage } from "../../../src/runner/fencing/watchdog.ts";
-import { hasProc } from "../../../src/runner/process/process-table.ts";
+import { hasProc, processTable } from "../../../src/runner/process/process-table.ts";
 
 vi.mock("node:worker_threads", () => ({ Worker: vi.fn(), parentPort: null }));
 vi.mock("node:os", () => ({ uptime: () => 0 }));
@@ -14,8 +14,9 @@ vi.mock("node:perf_hooks", () => ({ performance: { now: () => Date.now() } }));
 vi.mock("../../../src/runner/process/process-table.ts", () => ({
   hasProc: vi.fn(),
   exists: () => true,
-  processTable: () => [],
-  startTimeOf: () => undefined,
+  processTable: vi.fn(),
+  startTimeOf: () => 7,
+  environmentsOf: () => new Map(),
 }));
 // Without kills, every SIGSTOP comes from the thread.
 vi.mock("../../../src/runner/process/process-tree.ts", async (original) => ({
@@ -50,6 +51,7 @@ beforeEach(async () => {
   threads = [];
   vi.useFakeTimers({ now: 0 });
   vi.mocked(hasProc).mockReturnValue(false);
+  vi.mocked(processTable).mockReturnValue([]);
   vi.mocked(Worker).mockImplementation(FakeThread as unknown as typeof Worker);
   vi.spyOn(process, "stdin", "get").mockReturnValue(input as typeof process.stdin);
   vi.spyOn(process, "on").mockReturnThis();
@@ -108,4 +110,30 @@ test.each([
   vi.setSystemTime(nowMs);
   input.emit("end");
   expect(signals).toEqual(expected);
+});
+
+function groupLeader(pid: number, parent: number, startTime = 7) {
+  const session = parent === 1 ? pid : parent;
+  return { pid, parent, group: pid, session, startTime, name: "sh", zombie: false, blocked: false };
+}
+
+test("the first kill finds the further groups of all commands, but not of a reused id", () => {
+  const reused = [groupLeader(43, 1, 8), groupLeader(53, 43, 8)];
+  vi.mocked(processTable).mockReturnValueOnce([groupLeader(42, 1), groupLeader(52, 42), ...reused]);
+  send(41);
+  for (const pid of [42, 43]) send(pid, { killAt: 1_100 });
+  vi.advanceTimersByTime(1_099);
+  expect(signals).toEqual(["SIGSTOP -41"]);
+  vi.advanceTimersByTime(1);
+  expect(signals).toContain("SIGSTOP -52");
+  expect(signals).not.toContain("SIGSTOP -53");
+});
+
+test("an overdue orphan's further group is paused first, and stays paused", () => {
+  vi.mocked(processTable).mockReturnValue([groupLeader(41, 1), groupLeader(51, 41)]);
+  send(41);
+  vi.setSystemTime(1_000);
+  input.emit("end");
+  expect(signals.slice(0, 4)).toEqual(["SIGSTOP -41", "SIGSTOP -51", "SIGTERM -41", "SIGTERM 51"]);
+  expect(signals).not.toContain("SIGCONT 51");
 });
