@@ -43,7 +43,9 @@ describe.concurrent("without calls on sockets", () => {
   test.for(["run", "work"])("the watchdog acts after kill -9 of %s", async (verb, context) => {
     const { start, appears } = confined(context);
     await start(["enqueue", "q", "-d", "x"]).ended;
-    const script = "trap 'touch stopped; exit' TERM; touch begun; sleep 600 & wait";
+    // The first sleep may get its signal before the shell does, which must not end the script.
+    const waiting = "sleep 600 & wait; sleep 600 & wait";
+    const script = `trap 'touch stopped; exit' TERM; touch begun; ${waiting}`;
     const running = start([verb, "q", "--", "sh", "-c", script]);
     await appears("begun");
     running.child.kill("SIGKILL");
