@@ -1,5 +1,4 @@
 /** A queue's name, types and defaults in one object, on the public calls of a client. */
-import { LockdConfigError } from "../../api/errors.ts";
 import { normalizeQueue } from "../../api/names.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { NotText } from "../../platform/bytes/text-encoding.ts";
@@ -33,7 +32,7 @@ interface Definition {
  * each program can define the queues that it uses.
  *
  * @example
- *   const mails = defineQueue<Mail, Receipt>(lockd, "mails", { schema, maxAttempts: 3 });
+ *   const mails = defineQueue<Mail, Receipt>(lockd, "mails", { schema });
  *   await mails.enqueue(mail);
  *   const group = mails.work(({ payload }) => send(payload), { workers: 4 });
  * @throws LockdConfigError, and LockdApiError with code invalid_queue or invalid_namespace
@@ -108,17 +107,19 @@ function payloadText({ queue, schema }: Definition, payload: unknown, name = "pa
   return text;
 }
 
-/** @throws PermanentError if the payload is wrong; other errors if it could not be read */
+/**
+ * A refusal by the schema is an ordinary failure: a worker of another release may accept the job.
+ * @throws PermanentError only if the payload is not JSON
+ */
 async function receivedPayload({ queue, schema }: Definition, { message }: ConsumerContext) {
+  let value: unknown;
   try {
-    const value = message.payloadBytes === 0 ? null : await message.payload.json();
-    return schema === undefined ? value : checkedPayload({ queue, schema }, value, "payload");
+    value = message.payloadBytes === 0 ? null : await message.payload.json();
   } catch (error) {
-    const isNotJson = error instanceof SyntaxError || error instanceof NotText;
-    const wrong = isNotJson ? wrongPayload(queue, `it is not JSON: ${error.message}`) : error;
-    const isWrong = wrong instanceof LockdConfigError && wrong.code === "invalid_payload";
-    throw isWrong ? new PermanentError(wrong.message) : error;
+    if (!(error instanceof SyntaxError || error instanceof NotText)) throw error;
+    throw new PermanentError(wrongPayload(queue, `it is not JSON: ${error.message}`).message);
   }
+  return schema === undefined ? value : checkedPayload({ queue, schema }, value, "payload");
 }
 
 /** An option that is undefined keeps its default. */

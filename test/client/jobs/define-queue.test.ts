@@ -38,7 +38,7 @@ describe.each(Object.entries(schemas))("a schema of %s", (_, schema) => {
     expect(await all(client.queues.list())).toEqual([]);
   });
 
-  test("makes a dead letter of a wrong payload at once, without the handler", async () => {
+  test("fails a wrong payload without the handler; only what is not JSON dies at once", async () => {
     const { client, clock } = queueFixture();
     const payloads = [JSON.stringify(wrong), "{", Buffer.from([0xff, 0xfe, 0x7b]), null, right];
     for (const payload of payloads) await client.enqueue("orders", payload);
@@ -49,7 +49,7 @@ describe.each(Object.entries(schemas))("a schema of %s", (_, schema) => {
     expect(seen).toEqual([right]);
     const letters = await all(client.queues.deadLetters("orders"));
     expect(letters).toMatchObject(
-      ["payload.items[1].price: ", "not JSON", "not JSON", "payload: "].map((text) => ({
+      ["not JSON", "not JSON"].map((text) => ({
         attempts: 1,
         lastError: {
           reason: "permanent_failure",
@@ -57,7 +57,27 @@ describe.each(Object.entries(schemas))("a schema of %s", (_, schema) => {
         },
       })),
     );
+    expect(await all(client.queues.peek("orders"))).toMatchObject(
+      ["payload.items[1].price: ", "payload: "].map((text) => ({
+        failureAttempts: 1,
+        lastError: { code: "invalid_payload", message: expect.stringContaining(text) },
+      })),
+    );
   });
+});
+
+test.each([{}, { transaction: true }])("a newer worker gets a refused job: %o", async (own) => {
+  const { client, clock } = queueFixture();
+  const newer = defineQueue(client, "q", { schema: z.enum(["mail", "sms"]) });
+  const older = defineQueue(client, "q", { schema: z.enum(["mail"]) });
+  await newer.enqueueMany([{ payload: "sms" }, { payload: "mail" }], { group: "g" });
+  const seen: string[] = [];
+  const old = older.work(({ payload }) => seen.push(payload), { ...(own as object), onError() {} });
+  await clock.advance(300_000);
+  await old.stop();
+  stopAtEnd(newer.work(({ payload }) => seen.push(payload)));
+  await clock.advance(900_000);
+  expect(seen).toEqual(["sms", "mail"]);
 });
 
 test("the input is stored, so a transform applies once; the check sees its JSON", async () => {
