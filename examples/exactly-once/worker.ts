@@ -28,6 +28,6 @@ const group = paymentsOf(lockd).work(
   },
 );
 
-process.once("SIGTERM", () => void group.drain());
+process.on("SIGTERM", () => void group.drain());
 await group.done;
 await lockd.close();

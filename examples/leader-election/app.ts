@@ -5,7 +5,7 @@ import { FencedTarget, StaleToken } from "../support/fenced-target.ts";
 
 const [name = "", store = "", file = ""] = process.argv.slice(2);
 const ending = new AbortController();
-process.once("SIGTERM", () => ending.abort());
+process.on("SIGTERM", () => ending.abort());
 // For the example: freeze between two writes. Frozen within one, it would keep the target locked.
 process.once("SIGTSTP", () => process.kill(process.pid, "SIGSTOP"));
 

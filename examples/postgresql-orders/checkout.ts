@@ -41,7 +41,7 @@ const server = createServer(async (request, response) => {
   }
 }).listen(Number(port), "127.0.0.1");
 
-for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => server.close());
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => server.close());
 await once(server, "close");
 await lockd.close();
 await pool.end();

@@ -30,7 +30,7 @@ const group = orders.work(
   },
 );
 
-for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => void group.drain());
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => void group.drain());
 await group.done;
 await lockd.close();
 await pool.end();

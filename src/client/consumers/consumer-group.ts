@@ -44,7 +44,7 @@ const consumerOptions = {
  *   const group = startConsumers(client, [
  *     { queue: "jobs", workers: 4, handler: ({ message }) => work(message) },
  *   ]);
- *   process.once("SIGTERM", () => group.drain());
+ *   process.on("SIGTERM", () => group.drain());
  *   await group.done;
  * @throws LockdConfigError when nothing, or something impossible, is to be consumed
  */
