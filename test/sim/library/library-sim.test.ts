@@ -28,8 +28,18 @@ test("each situation really happens", { timeout }, async () => {
   expect([...missing]).toEqual([]);
 });
 
+test.each([
+  { scenario: "overlap", seeds: 60 },
+  { scenario: "stall", seeds: 20 },
+] as const)("calls make progress: $scenario", { timeout }, async ({ scenario, seeds }) => {
+  for (const seed of seedsFrom(1, seeds)) {
+    expect((await runLibrarySeed(seed, { scenario })).violations, `seed ${seed}`).toEqual([]);
+  }
+});
+
 test.each(libraryMutants)("found within the budget: $name", { timeout }, async (mutant) => {
   const { value: seed } = await seedsShowing(mutant).next();
   expect(seed, `a seed that violates "${mutant.property}"`).toBeDefined();
-  expect((await runLibrarySeed(seed)).violations).toEqual([]);
+  const { scenario = "faults" } = mutant;
+  expect((await runLibrarySeed(seed, { scenario })).violations).toEqual([]);
 });

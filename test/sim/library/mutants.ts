@@ -2,7 +2,7 @@
 import path from "node:path";
 import { type Patch, patchedCopy, type Sources } from "../patched-source.ts";
 import type { Property } from "./oracle.ts";
-import type { LibraryCode } from "./stage.ts";
+import type { LibraryCode, StageOptions } from "./stage.ts";
 
 export const librarySources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src"),
@@ -23,6 +23,7 @@ export interface LibraryMutant {
   readonly name: string;
   /** The check that must notice it. */
   readonly property: Property;
+  readonly scenario?: StageOptions["scenario"];
   readonly patches: readonly Patch[];
 }
 

@@ -15,6 +15,8 @@ const silenceMs = 30_000;
 
 export class Network {
   readonly scheduler: Scheduler;
+  /** Added to the time that each packet takes. */
+  distanceMs = 0;
   readonly #faults: Faults;
   readonly #rng: Rng;
   /** Links that are cut, as `to:<node>` and `from:<node>`. */
@@ -37,7 +39,7 @@ export class Network {
 
   delayMs(): number {
     const isSlow = this.#faults.strikes("net-slow");
-    return isSlow ? this.#rng.between(20, 3_000) : this.#rng.between(0.05, 3);
+    return this.distanceMs + (isSlow ? this.#rng.between(20, 3_000) : this.#rng.between(0.05, 3));
   }
 
   /** If a packet is lost now: how long it takes until the two ends notice. */

@@ -41,6 +41,14 @@ export interface Plan {
   readonly losesWrites: boolean;
 }
 
+export const calmPlan: Plan = {
+  workload: "enqueues",
+  damping: 0,
+  troubles: [],
+  focus: [],
+  losesWrites: false,
+};
+
 export function drawPlan(rng: Rng): Plan {
   const workload = rng.weighted({ keys: 5, enqueues: 2, jobs: 3 });
   const damping = rng.pick([0, 0.3, 1]);

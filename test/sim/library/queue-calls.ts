@@ -45,7 +45,7 @@ function enqueue(stage: Stage, program: Program, pick: () => EnqueueOptions): Pr
   const { client, rng, signal } = program;
   const options = rng.chance(0.1) ? { ...pick(), priority: refusedPriority } : pick();
   const timeoutMs = rng.chance(0.1) ? rng.between(1, 20) : undefined;
-  const call = begin(stage, program, options);
+  const call = beginEnqueue(stage, program, options);
   call.mayFail = timeoutMs !== undefined || options.priority !== undefined;
   const limits = rng.chance(0.8) ? { signal, timeoutMs } : { timeoutMs };
   const dedupeKey = rng.chance(0.2) ? call.mark : undefined;
@@ -55,7 +55,7 @@ function enqueue(stage: Stage, program: Program, pick: () => EnqueueOptions): Pr
 }
 
 async function enqueueMany(stage: Stage, program: Program, pick: () => EnqueueOptions) {
-  const calls = [pick(), pick(), pick()].map((options) => begin(stage, program, options));
+  const calls = [pick(), pick(), pick()].map((options) => beginEnqueue(stage, program, options));
   const messages = calls.map((call) => ({ ...call.options, payload: payloadOf(call) }));
   const sending = program.client.enqueueMany(queue, messages, { signal: program.signal });
   const followed = calls.map((call, at) => {
@@ -68,7 +68,7 @@ async function enqueueMany(stage: Stage, program: Program, pick: () => EnqueueOp
   await Promise.all(followed);
 }
 
-function begin({ oracle }: Stage, program: Program, options: EnqueueOptions): Call {
+export function beginEnqueue({ oracle }: Stage, program: Program, options: EnqueueOptions): Call {
   return Object.assign(oracle.begin(program, "enqueue"), { options, places: [queue] });
 }
 

@@ -5,10 +5,14 @@ import { runLibrarySeed } from "./simulation.ts";
 
 const budget = 500;
 
-export async function* seedsShowing({ patches, property }: LibraryMutant): AsyncGenerator<number> {
+export async function* seedsShowing({
+  patches,
+  property,
+  scenario = "faults",
+}: LibraryMutant): AsyncGenerator<number> {
   const code = await codeOf(patches);
   for (const seed of seedsFrom(1, budget)) {
-    const { violations } = await runLibrarySeed(seed, { code });
+    const { violations } = await runLibrarySeed(seed, { code, scenario });
     if (violations.some((violation) => violation.property === property)) yield seed;
   }
 }

@@ -11,8 +11,10 @@ import { Rng } from "../rng.ts";
 import type { Replayed } from "../seed-selection.ts";
 import { Fleet } from "./fleet.ts";
 import { keys } from "./key-calls.ts";
+import { playOverlap } from "./overlap.ts";
 import { replaceSockets } from "./sockets.ts";
 import { type LibraryCode, Stage, type StageOptions } from "./stage.ts";
+import { playStall } from "./stall.ts";
 
 export const product: LibraryCode = { clientOver, startConsumers, HttpLockd };
 
@@ -58,12 +60,14 @@ async function applyOutcomes({ nodes, oracle, rng }: Stage): Promise<void> {
   }
 }
 
+const scenarios = { faults: playOut, overlap: playOverlap, stall: playStall };
+
 /** Runs one seed to its end, or to its first violation. */
 export async function runLibrarySeed(
   seed: number,
-  { trace = false, code = product }: Partial<StageOptions> = {},
+  { trace = false, code = product, scenario = "faults" }: Partial<StageOptions> = {},
 ): Promise<LibraryReport> {
-  const stage = new Stage(new Rng(seed, "library"), { code, trace });
+  const stage = new Stage(new Rng(seed, "library"), { code, trace, scenario });
   const { oracle, scheduler } = stage;
   stage.note(JSON.stringify(stage.plan));
   const repeatKey = () => `key-${stage.nextNumber()}`.padEnd(16, "-");
@@ -72,10 +76,10 @@ export async function runLibrarySeed(
     replaced(crypto, "randomUUID", () => repeatKey as never),
     replaceSockets(stage),
     // Programs make few calls at once, so only narrow lanes make them wait in the client.
-    replaced(lanePlaces, "all", (places) => (seed % 4 === 0 ? 1 : places)),
+    replaced(lanePlaces, "all", (places) => (scenario === "faults" && seed % 4 === 0 ? 1 : places)),
   ];
   let isDone = false;
-  playOut(stage).then(
+  scenarios[scenario](stage).then(
     () => (isDone = true),
     (error: unknown) => oracle.crashed(error),
   );

@@ -11,7 +11,7 @@ import { StoreTruth } from "../store-truth.ts";
 import { Trace } from "../trace.ts";
 import { Network } from "./network.ts";
 import { Oracle } from "./oracle.ts";
-import { drawPlan, type Plan } from "./plan.ts";
+import { calmPlan, drawPlan, type Plan } from "./plan.ts";
 import type { Sockets } from "./sockets.ts";
 
 /** The product, or a copy of it with a seeded bug. */
@@ -24,6 +24,8 @@ export interface LibraryCode {
 export interface StageOptions {
   readonly code: LibraryCode;
   readonly trace: boolean;
+  /** `faults` checks safety; the others check progress, and have no further faults. */
+  readonly scenario: "faults" | "overlap" | "stall";
 }
 
 export class Stage {
@@ -45,10 +47,10 @@ export class Stage {
   #number = 0;
   isHealed = false;
 
-  constructor(rng: Rng, { code, trace: isTraced }: StageOptions) {
+  constructor(rng: Rng, { code, trace: isTraced, scenario }: StageOptions) {
     this.rng = rng;
     this.code = code;
-    this.plan = drawPlan(rng.fork("plan"));
+    this.plan = scenario === "faults" ? drawPlan(rng.fork("plan")) : calmPlan;
     this.scheduler = new Scheduler(rng.fork("ties"));
     this.trace = new Trace(isTraced);
     const exclusive = rng.chance(0.6);
