@@ -1,5 +1,6 @@
 /** The last error of a message, in the form in which it is stored. */
 import { LockdError } from "./errors.ts";
+import { causeAfterStatement, crashCause, withoutStatement } from "./failure-causes.ts";
 import { mapStrings, parsePassThrough, plainJson, printJson } from "./json-text.ts";
 
 /** Limit of a last error as JSON: it is part of a record that is written often. */
@@ -10,6 +11,9 @@ const textLengths = [8_192, 4_096, 2_048, 1_024, 256, 64];
 
 /** Length of the summary that replaces an error which is still too long after that. */
 const summaryLength = 2_048;
+
+/** Characters of a message before its causes, which must still fit into the line of a list. */
+const headLengthMax = 80;
 
 /** The message of any thrown value, and its code if it is a `LockdError`. */
 export function errorInfo(error: unknown): { readonly message: string; readonly code?: string } {
@@ -54,20 +58,29 @@ export function reasonText(value: unknown): string {
   const { reason, previous, detail, message, causes, stderr } = error as Record<string, unknown>;
   const inner = previous ?? detail ?? message;
   if (inner === undefined) return oneLine(reason ?? error);
-  // A command's exit status says little, so the last line of its stderr follows.
-  const lastLine = typeof stderr === "string" && stderr.trim().split("\n").slice(-1);
-  const text = withCauses(reasonText(inner), lastLine || causes);
+  // A command's exit status says little, so its crash or the last line of its stderr follows.
+  const printed = typeof stderr === "string" ? stderr.trimEnd() : undefined;
+  const below = causes ?? (printed && [crashCause(printed) ?? printed.split("\n").at(-1)]);
+  const text = withCauses(reasonText(inner), below, headLengthMax);
   return reason === undefined ? text : `${oneLine(reason)}: ${text}`;
 }
 
-/** Appends the causes that the text does not quote already, as many wrapping errors do. */
-export function withCauses(text: string, causes: unknown): string {
-  if (!Array.isArray(causes)) return text;
+/**
+ * Appends the causes that the message does not quote already, as many wrapping errors do. An SQL
+ * statement is left out if its cause is known: it is long, and differs from job to job.
+ * @param lengthMax characters of a message that causes follow
+ */
+export function withCauses(message: string, causes: unknown, lengthMax: number): string {
+  const text = causeAfterStatement(message) ?? message;
+  if (!Array.isArray(causes) || causes.length === 0) return text;
+  const own = withoutStatement(text);
   let added = "";
-  for (const cause of causes.map(oneLine)) {
-    if (!text.includes(cause) && !added.includes(cause)) added += added ? `; ${cause}` : cause;
+  for (const whole of causes.map(oneLine)) {
+    const cause = causeAfterStatement(whole) ?? withoutStatement(whole);
+    if (!own.includes(cause) && !added.includes(cause)) added += added ? `; ${cause}` : cause;
   }
-  return text && added ? `${text}: ${added}` : text + added;
+  if (own === "" || added === "") return own + added;
+  return `${own.length > lengthMax ? `${beginningOf(own, lengthMax - 1)}…` : own}: ${added}`;
 }
 
 function oneLine(value: unknown): string {

@@ -179,7 +179,7 @@ async function totalOf(
 }
 
 /** Reasons are truncated to this in the table; JSON output and `dlq show` have the full text. */
-const reasonLengthMax = 100;
+const reasonLengthMax = 180;
 
 export function letterTable(letters: readonly DeadLetter[]): string {
   const rows = letters.map((letter) => [

@@ -9,7 +9,7 @@ import { payloadStartText } from "./payload-start.ts";
 
 const payloadWidth = 100;
 const progressWidth = 60;
-const errorWidth = 100;
+const errorWidth = 160;
 
 function untilText(message: QueuedMessage): string {
   if (message.state === "ready") return "-";

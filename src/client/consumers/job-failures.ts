@@ -64,7 +64,7 @@ export function warnOfFailure(client: ClientBase, message: Message, error: unkno
   const { warned } = client.shared;
   if (warned.has(key)) return;
   warned.add(key);
-  const whole = withCauses(thrownInfo(error).message, causeMessages(error));
+  const whole = withCauses(thrownInfo(error).message, causeMessages(error), warnedLengthMax / 2);
   const reason = escapeControls(beginningOf(whole, warnedLengthMax));
   const text = `message ${message.messageId} of queue ${queue} failed: ${reason}`;
   const detail = "Further failures on this queue are not printed. Pass onError to see them all.";

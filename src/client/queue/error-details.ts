@@ -3,6 +3,7 @@
  * fields of an error can hold credentials. Every read may throw: it may be a getter or a proxy.
  */
 import { consumerStartTitle, placeOf } from "../../api/error-lines.ts";
+import { causeAfterStatement } from "../../api/failure-causes.ts";
 import { beginningOf, errorInfo } from "../../api/last-error.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { withoutSecrets } from "../../platform/text.ts";
@@ -45,7 +46,14 @@ export function causeMessages(error: unknown): string[] {
     // An AggregateError often has no message, and its code only repeats what its errors say.
     return textOf(cause, "message") || (errorsOf(cause).length > 0 ? "" : textOf(cause, "code"));
   });
-  return [...new Set(texts.map((text) => shortLine(masked(text))))].filter((text) => text !== "");
+  // A long message is cut when it is stored, and would lose a cause at its end.
+  const own = causeAfterLongStatement(textOf(error, "message")) ?? "";
+  const all = [own, ...texts.map((text) => causeAfterLongStatement(text) ?? text)];
+  return [...new Set(all.map((text) => shortLine(masked(text))))].filter((text) => text !== "");
+}
+
+function causeAfterLongStatement(message: string): string | undefined {
+  return message.length > lineLengthMax ? causeAfterStatement(message) : undefined;
 }
 
 function causesOf(error: unknown): unknown[] {
@@ -100,7 +108,7 @@ function linesOf(error: unknown): string[] {
   return [title, ...frames].map((line) => shortLine(masked(line)));
 }
 
-function shortLine(text: string): string {
+export function shortLine(text: string): string {
   return text.length > lineLengthMax ? `${beginningOf(text, lineLengthMax - 1)}…` : text;
 }
 

@@ -1,12 +1,13 @@
 /** The nack of a failure. Its last error has what was given, and the details that fit. */
 import { types } from "node:util";
 import { LockdError } from "../../api/errors.ts";
+import { crashCause } from "../../api/failure-causes.ts";
 import { isJsonObject, printJson } from "../../api/json-text.ts";
 import { isShort } from "../../api/last-error.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { NackRequest } from "../../api/queues.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
-import { causeMessages, masked, stackLines, thrownInfo } from "./error-details.ts";
+import { causeMessages, masked, shortLine, stackLines, thrownInfo } from "./error-details.ts";
 import { copyOfLastError } from "./message-fields.ts";
 import type { MessageHost } from "./message-parts.ts";
 import type { Failure } from "./permanent-error.ts";
@@ -64,7 +65,13 @@ export function failureSender(failure: StoredFailure, keepsDetails = true): Fail
     full = withField(full, "stack", stack.length, (count) => stack.slice(0, count).join("\n"));
   }
   if (stderr !== undefined) {
-    const end = [...masked(stderr)].slice(-stderrLengthMax);
+    const whole = masked(stderr);
+    const end = [...whole].slice(-stderrLengthMax);
+    // A long stack trace pushes its title out of the stored end.
+    const cause = crashCause(whole);
+    if (cause !== undefined && cause !== crashCause(end.join(""))) {
+      full = withField(full, "causes", 1, () => [shortLine(cause)]);
+    }
     full = withField(full, "stderr", end.length, (count) => end.slice(-count).join(""));
   }
   return (nack) =>

@@ -9,7 +9,11 @@ const comparedMax = { pieces: 80, length: 1_000 };
 /** Stands for the ids, numbers and addresses that differ within a group. */
 const wildcard = "#";
 
-const word = /([\w@#]+(?:[.+-][\w@]+)*)/;
+/** A job's own value, as the errors of PostgreSQL, Java and MySQL quote it. */
+const quotedValue =
+  /(?<=for (?:type|enum|input) [\w ]{1,40}: )"[^"]*"|(?<=Duplicate entry )'[^']*'/;
+
+const word = new RegExp(String.raw`(${quotedValue.source}|[\w@#]+(?:[.+-][\w@]+)*)`);
 
 /** A few values that recur, such as HTTP statuses, are different causes rather than ids. */
 const variantsMax = 4;
@@ -38,7 +42,7 @@ export function exactCause(message: ListedMessage): string {
 }
 
 function masked(piece: string): string {
-  return /[\d@]/.test(piece) ? wildcard : piece;
+  return /[\d@]|^["'].*\p{L}.*["']$/u.test(piece) ? wildcard : piece;
 }
 
 /** True if the message belongs to the group that has this `cause`. */
