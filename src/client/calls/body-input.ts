@@ -8,6 +8,7 @@ import { describeFailure } from "../../platform/text.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { copyOfBody } from "../arguments/copies.ts";
 import type { BodyInput, BodySource } from "./call-types.ts";
+import { type Destination, warnOfLostData } from "./lost-data.ts";
 
 /** A body that can be resent: a function is called once per attempt, a stream is spooled. */
 export async function replayableBody(input: BodyInput): Promise<SpooledBody> {
@@ -36,7 +37,7 @@ export async function oneShotBody(input: BodyInput): Promise<BodyIn> {
 }
 
 /** JSON text of a value. @throws LockdConfigError when it has none */
-export function jsonBody(value: unknown): Uint8Array {
+export function jsonBody(value: unknown, destination?: Destination): Uint8Array {
   let text: unknown;
   try {
     text = JSON.stringify(value);
@@ -44,8 +45,9 @@ export function jsonBody(value: unknown): Uint8Array {
     const message = `the value has no JSON form: ${describeFailure(cause).detail}`;
     throw new LockdConfigError("invalid_option", message, { cause });
   }
-  if (typeof text === "string") return Buffer.from(text);
-  throw invalidOption("a value without JSON form cannot be saved");
+  if (typeof text !== "string") throw invalidOption("a value without JSON form cannot be saved");
+  if (destination !== undefined) warnOfLostData(value, text, destination);
+  return Buffer.from(text);
 }
 
 /** Converts JSON that has a byte-order mark or is in UTF-16 to plain UTF-8. @throws invalid_body */

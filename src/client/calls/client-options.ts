@@ -93,6 +93,20 @@ export function warnProgram(
   else logger.warn(event, { message });
 }
 
+/** By the options of each client, which its leases and messages have too. */
+const warnedSubjects = new WeakMap<object, Set<string>>();
+
+/** True only the first time that a client asks about this subject. */
+export function isFirstWarning(
+  options: { readonly logger: ClientLogger },
+  subject: string,
+): boolean {
+  const warned = warnedSubjects.get(options) ?? new Set();
+  if (warned.has(subject)) return false;
+  warnedSubjects.set(options, warned.add(subject));
+  return true;
+}
+
 /** The normal form of a namespace. @throws LockdConfigError */
 export function checkedNamespace(text: string): string {
   const name = text.trim().toLowerCase();

@@ -1,10 +1,14 @@
 /** A queue's name, types and defaults in one object, on the public calls of a client. */
+
+import { escapeControls } from "../../api/control-characters.ts";
 import { normalizeQueue } from "../../api/names.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { NotText } from "../../platform/bytes/text-encoding.ts";
 import { checkArguments, invalidOption } from "../arguments/argument-checks.ts";
 import { atCaller } from "../arguments/checked-calls.ts";
-import { checkClient } from "../calls/client-base.ts";
+import { type ClientBase, checkClient } from "../calls/client-base.ts";
+import { isFirstWarning, warnProgram } from "../calls/client-options.ts";
+import { type Destination, pathText, warnOfLostData } from "../calls/lost-data.ts";
 import { startConsumers } from "../consumers/consumer-group.ts";
 import type { ConsumerContext } from "../consumers/consumer-types.ts";
 import { PermanentError } from "../queue/permanent-error.ts";
@@ -12,6 +16,7 @@ import type { QueueClient } from "../queue/queue-client-types.ts";
 import { enqueueOptions } from "../queue/queue-signatures.ts";
 import type { Database, LockdClient } from "../types.ts";
 import { checkedPayload, wrongPayload } from "./payload-check.ts";
+import { withSchemaDefaults } from "./schema-defaults.ts";
 import type { JobProducer, PayloadSchema, Queue, QueueOptions } from "./typed-queue-types.ts";
 
 const signature = [
@@ -20,9 +25,8 @@ const signature = [
   ["options?", { ...enqueueOptions, schema: "any" }],
 ] as const;
 
-interface Definition {
+interface Definition extends Destination {
   readonly queue: string;
-  readonly namespace: string;
   readonly schema: PayloadSchema<unknown> | undefined;
   readonly defaults: object;
 }
@@ -88,11 +92,19 @@ function checkedDefinition(
     if (!Reflect.get(defaults, option)) continue;
     throw invalidOption(`defineQueue: a default for ${option} would merge all jobs into one`);
   }
-  return { queue, namespace: namespace ?? client.namespace, schema: schema ?? undefined, defaults };
+  const { options } = client as unknown as ClientBase;
+  return {
+    options,
+    queue,
+    namespace: namespace ?? client.namespace,
+    schema: schema ?? undefined,
+    defaults,
+  };
 }
 
 /** The JSON text of a payload. The schema checks what a worker will read of it. */
-function payloadText({ queue, schema }: Definition, payload: unknown, name = "payload"): string {
+function payloadText(definition: Definition, payload: unknown, name = "payload"): string {
+  const { queue, schema } = definition;
   let text: string | undefined;
   try {
     text = JSON.stringify(payload ?? null);
@@ -103,8 +115,19 @@ function payloadText({ queue, schema }: Definition, payload: unknown, name = "pa
   if (text === undefined || payload instanceof Promise) {
     throw wrongPayload(queue, `${name} has no JSON form`);
   }
-  if (schema !== undefined) checkedPayload({ queue, schema }, JSON.parse(text), name);
-  return text;
+  const stored =
+    schema && withSchemaDefaults(text, (input) => checkedPayload({ queue, schema }, input, name));
+  if (stored?.changing) warnOfChangingDefault(definition, name + pathText(stored.changing));
+  warnOfLostData(payload, text, definition, name);
+  return stored?.text ?? text;
+}
+
+function warnOfChangingDefault({ options, namespace, queue }: Definition, field: string): void {
+  if (!isFirstWarning(options, `defaults of ${namespace}/${queue}`)) return;
+  const text =
+    `the default of ${field} in queue ${namespace}/${queue} will differ in each attempt: ` +
+    "storing the defaults would change the schema's output; pass this field to enqueue";
+  warnProgram(options.logger, "client.queue.default_not_stored", escapeControls(text));
 }
 
 /**

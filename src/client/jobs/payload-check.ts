@@ -1,10 +1,14 @@
 /** Checks the payloads of a typed queue with its schema. */
 import { LockdConfigError } from "../../api/errors.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
+import { pathText } from "../calls/lost-data.ts";
 import type { PayloadSchema, SchemaIssue } from "./typed-queue-types.ts";
 
 /** Issues that an error names; a wrong list may have one for each of its items. */
 const namedIssuesMax = 5;
+
+const dateAdvice =
+  "JSON has dates as text, so the schema must convert them, as z.coerce.date() does";
 
 export function wrongPayload(queue: string, why: string, cause?: unknown): LockdConfigError {
   const text = `wrong payload for ${queue}: ${why}`;
@@ -38,10 +42,15 @@ export function checkedPayload<Payload>(
 }
 
 /** Such as `payload.items[2].price: expected a number`. */
-function issueText(name: string, { path = [], message }: SchemaIssue): string {
-  const steps = Array.from(path, (step) => {
-    const key = typeof step === "object" ? step.key : step;
-    return typeof key === "number" ? `[${key}]` : `.${String(key)}`;
-  });
-  return `${name}${steps.join("")}: ${message}`;
+function issueText(name: string, issue: SchemaIssue): string {
+  const keys = Array.from(issue.path ?? [], (step) => (typeof step === "object" ? step.key : step));
+  const advice = refusesDateAsText(issue) ? ` (${dateAdvice})` : "";
+  return `${name}${pathText(keys)}: ${issue.message}${advice}`;
+}
+
+/** Reads fields that the issues of zod and valibot have beyond the standard. */
+function refusesDateAsText(issue: SchemaIssue): boolean {
+  const { expected, received } = issue as { expected?: unknown; received?: unknown };
+  if (expected !== "date" && expected !== "Date") return false;
+  return !String(received).includes("Invalid Date");
 }

@@ -204,7 +204,9 @@ export class Modification {
       id,
       ifVersion: version,
       ifStateEtag: etag,
-      state: utf8Text(jsonBody(value)),
+      state: utf8Text(
+        jsonBody(value, { options: this.#client.options, namespace: this.#namespace }),
+      ),
     };
   }
 

@@ -150,7 +150,7 @@ export class StateCalls implements StateAccess {
   }
 
   save(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return this.#send(jsonBody(value), o);
+    return this.#send(this.#jsonOf(value), o);
   }
 
   async updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
@@ -158,7 +158,12 @@ export class StateCalls implements StateAccess {
   }
 
   saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return this.#sendAndRelease(jsonBody(value), o);
+    return this.#sendAndRelease(this.#jsonOf(value), o);
+  }
+
+  #jsonOf(value: unknown): Uint8Array {
+    const { options, info } = this.lease;
+    return jsonBody(value, { options, namespace: info.namespace });
   }
 
   async mutate(lql: string | readonly string[], o?: Call<MutateOptions>): Promise<UpdateResult> {

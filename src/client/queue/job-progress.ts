@@ -3,7 +3,7 @@ import { oldServerReason, progressBytesMax, storableJson } from "../../api/job-o
 import type { JsonText } from "../../api/json-text.ts";
 import type { Delivery, MessageAddress } from "../../api/queues.ts";
 import { transportOptions } from "../calls/call-options.ts";
-import { type ClientLogger, warnProgram } from "../calls/client-options.ts";
+import { type ClientLogger, isFirstWarning, warnProgram } from "../calls/client-options.ts";
 import { extendMsMax, isStaleEtag, meansMessageLost } from "./message-fields.ts";
 import type { MessageHost } from "./message-parts.ts";
 
@@ -12,17 +12,13 @@ const pauseMs = 1_000;
 
 type Job = Pick<Delivery, "queue" | "messageId">;
 
-/** The queues that each client has warned of: their other jobs would repeat the warning. */
-const warnedQueues = new WeakMap<object, Set<string>>();
-
+/** Once for each queue, whose other jobs would repeat the warning. */
 export function warnOfDroppedProgress(
   { options }: { readonly options: { readonly logger: ClientLogger } },
   { queue, messageId }: Job,
   why: string,
 ): void {
-  const warned = warnedQueues.get(options) ?? new Set();
-  if (warned.has(queue)) return;
-  warnedQueues.set(options, warned.add(queue));
+  if (!isFirstWarning(options, `progress of ${queue}`)) return;
   const text = `the progress of job ${messageId} of ${queue} is dropped: ${why}`;
   warnProgram(options.logger, "client.queue.progress_dropped", text);
 }

@@ -9,6 +9,7 @@ import {
 import type { JsonText } from "../../api/json-text.ts";
 import type { AckResult, Delivery, GivenResult } from "../../api/queues.ts";
 import { type ClientLogger, warnProgram } from "../calls/client-options.ts";
+import { type Destination, warnOfLostData } from "../calls/lost-data.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
 
 /** How the library reports a result that it has dropped. */
@@ -16,16 +17,18 @@ export function resultWarning(logger: ClientLogger): (text: string) => void {
   return (text) => warnProgram(logger, "client.queue.result_dropped", text);
 }
 
+type Job = Pick<Delivery, "namespace" | "queue" | "messageId">;
+
 export class JobResult {
   json: JsonText | undefined;
   /** Why there is no `json`, although the job had a result. */
   #dropped: string | undefined;
-  readonly #job: Pick<Delivery, "queue" | "messageId">;
-  readonly #warn: (text: string) => void;
+  readonly #job: Job;
+  readonly #options: Destination["options"];
 
-  constructor(job: Pick<Delivery, "queue" | "messageId">, warn: (text: string) => void) {
+  constructor(job: Job, options: Destination["options"]) {
     this.#job = job;
-    this.#warn = warn;
+    this.#options = options;
   }
 
   /** The fields for an ack or an extension. */
@@ -49,6 +52,9 @@ export class JobResult {
     if (value === undefined) return this;
     this.#dropped = undefined;
     this.json = storableJson(value, resultBytesMax, (why) => this.drop(why));
+    const { namespace, queue } = this.#job;
+    const destination = { options: this.#options, namespace, queue };
+    if (this.json !== undefined) warnOfLostData(value, this.json.text, destination, "result");
     return this;
   }
 
@@ -56,7 +62,8 @@ export class JobResult {
     const { queue, messageId } = this.#job;
     this.json = undefined;
     this.#dropped = why;
-    this.#warn(`the result of job ${messageId} of ${queue} is dropped: ${why}`);
+    const warn = resultWarning(this.#options.logger);
+    warn(`the result of job ${messageId} of ${queue} is dropped: ${why}`);
   }
 
   /** Takes note of a response. `set` has ruled out the other reasons to drop a result. */

@@ -27,7 +27,7 @@ import { isProxyResponse } from "../retry/failures.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
 import { nackAsFailed } from "./failure-sender.ts";
 import { checkedProgress, warnOfDroppedProgress } from "./job-progress.ts";
-import { JobResult, resultWarning } from "./job-result.ts";
+import { JobResult } from "./job-result.ts";
 import {
   addressOf,
   attributesOf,
@@ -143,7 +143,7 @@ export class Message implements QueueMessage {
     if (delivery.txnId !== "") this.txnId = delivery.txnId;
     if (delivery.correlationId !== "") this.correlationId = delivery.correlationId;
     if (state !== undefined) this.state = state;
-    this.result = delivery.keepsResult && new JobResult(this, resultWarning(host.options.logger));
+    this.result = delivery.keepsResult && new JobResult(this, host.options);
   }
 
   get notVisibleUntil(): Date {

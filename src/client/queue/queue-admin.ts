@@ -4,7 +4,6 @@ import type {
   CancelRequest,
   ConfigureRequest,
   DamagedLetter,
-  MessageAddress,
 } from "../../api/queues.ts";
 import { closedError } from "../../api/transport-call.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
@@ -64,8 +63,9 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
 
     async ack(ids, o) {
       const { stateEtag, result } = callOptions(o);
-      const jobResult = new JobResult(ids, resultWarning(client.options.logger)).set(result);
-      const request = { ...messageOf(client, ids), stateEtag, ...jobResult.given };
+      const job = messageOf(client, ids);
+      const jobResult = new JobResult(job, client.options).set(result);
+      const request = { ...job, stateEtag, ...jobResult.given };
       const call = transportOptions(client, o);
       const acked = await unknownIfAborted(call, (noted) => queues().ack(request, noted));
       jobResult.confirm(acked.resultDropped);
@@ -191,7 +191,7 @@ function addressOf(client: ClientBase, queue: string, o: InNamespace | undefined
 }
 
 /** Copies field by field: `ids` may be a message, with further and inherited properties. */
-function messageOf(client: ClientBase, ids: MessageIds): MessageAddress {
+function messageOf(client: ClientBase, ids: MessageIds): MessageIds & { namespace: string } {
   const { namespace = client.namespace, queue, messageId, leaseId, fencingToken } = ids;
   const { txnId, metaEtag, stateLeaseId, stateFencingToken } = ids;
   const state = { stateLeaseId, stateFencingToken };

@@ -18,6 +18,7 @@ import {
 } from "../calls/call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts";
 import { ClientBase } from "../calls/client-base.ts";
+import type { Destination } from "../calls/lost-data.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { isLate } from "../leases/late-grants.ts";
 import { CallLimit } from "../retry/call-limit.ts";
@@ -63,6 +64,7 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     const message = outgoingMessage(queue, payload, callOptions(o), {
       namespace: this.namespace,
       call,
+      client: this,
     });
     const { enqueues, batchedEnqueues, gatheredEnqueues } = this.shared;
     if (message.request.txnId !== undefined) {
@@ -81,7 +83,7 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     const common = callOptions(o);
     if (common.dedupeKey) throw invalidOption("enqueueMany: give each message its own dedupeKey");
     if (common.unique) throw invalidOption("enqueueMany: give each message its own unique key");
-    const defaults = { namespace: this.namespace, call };
+    const defaults = { namespace: this.namespace, call, client: this };
     const all = mapMessages(given, (one) =>
       outgoingMessage(queue, one.payload, withDefaults(one, common), defaults),
     );
@@ -177,15 +179,24 @@ export function outgoingMessage(
   queue: string,
   given: Payload,
   options: EnqueueOptions,
-  from: { readonly namespace: string; readonly call: TransportCall },
+  from: {
+    readonly namespace: string;
+    readonly call: TransportCall;
+    readonly client?: ClientBase | undefined;
+  },
 ): OutgoingMessage {
   const { namespace = from.namespace, dedupeKey } = options;
   const isJson = isJsonPayload(given);
   const contentType = contentTypeOf(isJson, options);
   const request = checkedEnqueue(queue, options, { namespace, contentType });
+  const destination = from.client && destinationOf(from.client, queue, options);
   // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
-  const payload = isJson ? jsonBody(given) : streamedBody((given ?? "") as BodyInput);
+  const payload = isJson ? jsonBody(given, destination) : streamedBody((given ?? "") as BodyInput);
   return { request, payload, isKeyed: dedupeKey !== false, call: from.call };
+}
+
+function destinationOf(client: ClientBase, queue: string, o: EnqueueOptions): Destination {
+  return { options: client.options, namespace: o.namespace ?? client.namespace, queue };
 }
 
 function contentTypeOf(isJson: boolean, { contentType }: EnqueueOptions): string | undefined {
@@ -194,23 +205,29 @@ function contentTypeOf(isJson: boolean, { contentType }: EnqueueOptions): string
 
 /** The payload and options as they are now, for an `enqueue` that is called later. */
 export function copyOfMessage<Options extends EnqueueOptions>(
+  client: ClientBase,
+  queue: string,
   payload: Payload,
   options: Options,
 ): [Payload, Options] {
   const isJson = isJsonPayload(payload);
   const contentType = contentTypeOf(isJson, options);
   const own = { ...options, contentType, attributes: copyOfJson(options.attributes) };
-  return [isJson ? jsonBody(payload) : copyOfBody(payload), own];
+  const destination = destinationOf(client, queue, options);
+  return [isJson ? jsonBody(payload, destination) : copyOfBody(payload), own];
 }
 
 /** As `copyOfMessage`, for an `enqueueMany`. @throws LockdConfigError */
 export function copyOfMessages<Options extends EnqueueOptions>(
+  client: ClientBase,
+  queue: string,
   messages: readonly NewMessage[],
   options: Options,
 ): [NewMessage[], Options] {
   const copies = mapMessages(messages, (one) => {
     const contentType = one.contentType ?? options.contentType;
-    const [payload, own] = copyOfMessage(one.payload, { ...one, contentType });
+    const given = { ...one, contentType, namespace: options.namespace };
+    const [payload, { namespace: _, ...own }] = copyOfMessage(client, queue, one.payload, given);
     return { ...own, payload };
   });
   return [copies, { ...options, attributes: copyOfJson(options.attributes) }];

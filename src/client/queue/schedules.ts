@@ -12,6 +12,7 @@ import { callOptions, secondsOf, transportOptions } from "../calls/call-options.
 import type { InNamespace } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { warnProgram } from "../calls/client-options.ts";
+import type { Destination } from "../calls/lost-data.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { inNamespace, type Signatures } from "../calls/signatures.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
@@ -63,7 +64,7 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
         cron,
         timeZone,
         queue,
-        ...payloadOf(o),
+        ...payloadOf(o, { options: client.options, namespace: namespaceOf(o), queue }),
         maxAttempts,
         maxDeliveries,
         priority,
@@ -102,14 +103,14 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
   return checkCalls(api, signatures, ["list"]);
 }
 
-function payloadOf({ payload, contentType }: ScheduleOptions) {
+function payloadOf({ payload, contentType }: ScheduleOptions, destination: Destination) {
   const given = payload ?? "";
   if (typeof given === "string") return { payload: given, payloadContentType: contentType };
   if (!isJsonPayload(given)) {
     throw invalidOption("add: payload must be a string, a plain object or an array");
   }
   return {
-    payload: utf8Text(jsonBody(given)),
+    payload: utf8Text(jsonBody(given, destination)),
     payloadContentType: contentType ?? "application/json",
   };
 }

@@ -143,7 +143,7 @@ export class TransactionMessages {
   ): Promise<EnqueuedInTransaction> {
     const options = this.#joining(o);
     const message = this.#context.admit
-      ? copyOfMessage(payload, options)
+      ? copyOfMessage(this.#client, queue, payload, options)
       : ([payload, options] as const);
     const send = async () => [await this.#client.enqueue(queue, message[0], message[1])] as const;
     return (await this.#stage("enqueue", options, send))[0];
@@ -162,7 +162,9 @@ export class TransactionMessages {
     if (this.#staged.length + this.#held.length + surelyNew > txnParticipantsMax) {
       throw tooManyParticipants(txnId);
     }
-    const messages = admit ? copyOfMessages(given, options) : ([given, options] as const);
+    const messages = admit
+      ? copyOfMessages(this.#client, queue, given, options)
+      : ([given, options] as const);
     return await this.#stage("enqueueMany", options, async () => {
       const call: Unfinished = { queue };
       unfinished.add(call);

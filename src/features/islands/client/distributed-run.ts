@@ -77,11 +77,11 @@ export class IslandsCommit implements DistributedRun {
       dequeue: async (queue, o) => await (await part(o)).dequeue(queue, o),
       dequeueWithState: async (queue, o) => await (await part(o)).dequeueWithState(queue, o),
       enqueue: async (queue, payload, o) => {
-        const message = copyOfMessage(payload, callOptions(o));
+        const message = copyOfMessage(this.#client, queue, payload, callOptions(o));
         return await send(o, (found) => found.enqueue(queue, ...message));
       },
       enqueueMany: async (queue, given, o) => {
-        const messages = copyOfMessages(given, callOptions(o));
+        const messages = copyOfMessages(this.#client, queue, given, callOptions(o));
         return await send(o, (found) => found.enqueueMany(queue, ...messages));
       },
     };

@@ -93,7 +93,7 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
     if (this.recovery.isClosed) throw invalidOption("this database was closed");
     if (forwarder === undefined) throw invalidOption("enqueue needs a database of lockd.postgres");
     const { namespace = client.namespace, correlationId = client.correlationId } = o ?? {};
-    const row = rowOf(queue, payload, { ...o, namespace, correlationId });
+    const row = rowOf(queue, payload, { ...o, namespace, correlationId }, client);
     await forwarder.write(db, row instanceof Promise ? await row : row);
   };
 

@@ -4,6 +4,7 @@ import { callerCorrelationId } from "../../../../api/header-value.ts";
 import { sourceWindowMs } from "../../../../api/message-batch.ts";
 import { orUndefined } from "../../../../api/or-undefined.ts";
 import { invalidOption, isObject } from "../../../../client/arguments/argument-checks.ts";
+import type { ClientBase } from "../../../../client/calls/client-base.ts";
 import type { OutgoingMessage } from "../../../../client/queue/enqueue-batches.ts";
 import { outgoingMessage } from "../../../../client/queue/queue-calls.ts";
 import { enqueueOptions } from "../../../../client/queue/queue-signatures.ts";
@@ -30,11 +31,12 @@ export function rowOf(
   name: string,
   given: Payload,
   options: StoredOptions & { readonly namespace: string },
+  client?: ClientBase,
 ): NewRow | Promise<NewRow> {
   if (options.txnId !== undefined) {
     throw invalidOption("enqueue: the message commits with the database, so it takes no txnId");
   }
-  const from = { namespace: options.namespace, call: {} };
+  const from = { namespace: options.namespace, call: {}, client };
   const { request, payload } = outgoingMessage(name, given, options, from);
   const { target, dedupe, contentType } = checkEnqueue(request, options.namespace);
   const stored: StoredOptions = {
