@@ -10,6 +10,8 @@ interface Queue {
   readonly next: Iterator<Waiter, undefined>;
   /** True once a call has left the lane. */
   isMoving: boolean;
+  /** Set by `preferNewest`. The stack also has calls that no longer wait. */
+  reversal?: { readonly stack: Waiter[]; readonly untilMs: number } | undefined;
 }
 
 /** A signal, or a monotonic time. */
@@ -47,7 +49,7 @@ export class Lanes {
   wait(lane: string, signal: AbortSignal | undefined, untilMs: number): Promise<boolean> {
     const limits: WaitLimit[] = signal === undefined ? [] : [signal];
     if (untilMs < Infinity) limits.push(Math.ceil(untilMs));
-    const { waiters } = this.#queueOf(lane);
+    const { waiters, reversal } = this.#queueOf(lane);
     return new Promise((resolve) => {
       const waiter: Waiter = (hasPlace) => {
         waiters.delete(waiter);
@@ -56,20 +58,28 @@ export class Lanes {
         resolve(hasPlace);
       };
       waiters.add(waiter);
+      reversal?.stack.push(waiter);
       for (const limit of limits) this.#groupOf(limit).waiters.add(waiter);
     });
   }
 
-  /** Frees a place, and hands all free places to the calls that have waited longest. */
+  /** Frees a place, and hands all free places to the calls that are next. */
   leave(lane: string): void {
     const queue = this.#queues.get(lane);
     if (queue !== undefined) queue.isMoving = true;
     let taken = this.takenIn(lane) - 1;
     for (; this.hasWaiters(lane) && taken < this.#placesIn(lane); taken += 1) {
-      queue?.next.next().value?.(true);
+      if (queue !== undefined) this.#nextIn(queue)?.(true);
     }
     if (taken > 0) this.#taken.set(lane, taken);
     else this.#taken.delete(lane);
+  }
+
+  /** Serves the newest calls first, for `ms` or until none waits. That time is never extended. */
+  preferNewest(lane: string, ms: number): void {
+    const queue = this.#queues.get(lane);
+    if (queue === undefined) return;
+    queue.reversal ??= { stack: [...queue.waiters], untilMs: this.#clock.monotonicMs() + ms };
   }
 
   takenIn(lane: string): number {
@@ -88,6 +98,16 @@ export class Lanes {
   /** Ends all waits. */
   dismiss(): void {
     for (const { waiters } of this.#queues.values()) for (const waiter of waiters) waiter(false);
+  }
+
+  #nextIn(queue: Queue): Waiter | undefined {
+    const { reversal, waiters } = queue;
+    if (reversal !== undefined && this.#clock.monotonicMs() < reversal.untilMs) {
+      const at = reversal.stack.findLastIndex((waiter) => waiters.has(waiter));
+      return reversal.stack.splice(at)[0];
+    }
+    queue.reversal = undefined;
+    return queue.next.next().value;
   }
 
   #queueOf(lane: string): Queue {

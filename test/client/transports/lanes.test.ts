@@ -108,3 +108,21 @@ test("a replayed grant counts from the start of its call, not from its sending",
   await createClient({ transport: engine, clock }).acquire("k", { ttlMs: 20_000 });
   expect(renew).toHaveBeenCalledOnce();
 });
+
+test("a lane prefers its newest calls only for a while, so the oldest cannot starve", async () => {
+  const clock = new ManualClock();
+  const lanes = new Lanes(clock, () => 1);
+  const served: string[] = [];
+  const wait = (name: string) =>
+    lanes.wait("get", undefined, Infinity).then(() => served.push(name));
+  lanes.tryEnter("get");
+  for (const name of "abc") void wait(name);
+  lanes.preferNewest("get", 100);
+  void wait("d");
+  for (let round = 0; round < 4; round += 1) {
+    lanes.preferNewest("get", 100);
+    lanes.leave("get");
+    await clock.advance(60);
+  }
+  expect(served.join("")).toBe("dcab");
+});
