@@ -133,8 +133,8 @@ export class LocalLockd implements Lockd {
     );
   };
 
-  close(): Promise<void> {
-    return this.#caller.close();
+  close(graceMs?: number): Promise<void> {
+    return this.#caller.close(graceMs);
   }
 }
 

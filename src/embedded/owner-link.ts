@@ -30,5 +30,5 @@ export interface OwnerLink {
    * @returns the pause before the call is routed anew, or the error for the caller
    */
   onStoreRefusal(error: LockdError, elapsedMs: number): number | LockdError;
-  close(): Promise<void>;
+  close(graceMs?: number): Promise<void>;
 }

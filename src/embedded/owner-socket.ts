@@ -110,8 +110,8 @@ export class OwnerSocket implements OwnerLink {
     return withDetails(error, { detail: `${error.detail} and ${where}; use its address instead` });
   }
 
-  async close(): Promise<void> {
-    await this.#lockd?.close();
+  async close(graceMs?: number): Promise<void> {
+    await this.#lockd?.close(graceMs);
   }
 
   #identity(): string | undefined {

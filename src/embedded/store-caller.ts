@@ -87,10 +87,10 @@ export class StoreCaller {
     return (this.#linked ?? (await this.#link())).isLog;
   }
 
-  close(): Promise<void> {
+  close(graceMs?: number): Promise<void> {
     this.#closed ??= this.inline.whileAwake(async () => {
       const linked = await this.#linking?.catch(() => undefined);
-      const closing = Promise.all([linked?.link?.close(), this.#closeEngines()]);
+      const closing = Promise.all([linked?.link?.close(graceMs), this.#closeEngines(graceMs)]);
       const directory = linked?.logDirectory;
       if (directory === undefined) return void (await closing);
       await unlessHung({ clock: this.clock, directory, afterMs: 0 }, async (hung) => {
@@ -102,11 +102,11 @@ export class StoreCaller {
   }
 
   /** Leaves the uploads some time to end, as a connection to a server does. */
-  async #closeEngines(): Promise<void> {
+  async #closeEngines(graceMs: number | undefined): Promise<void> {
     if (this.#uploads.size > 0) {
       const { closeTimeoutMs = closeTimeoutMsDefault } = this.#options.owner ?? {};
       const ended = Promise.allSettled(this.#uploads);
-      await withinGrace(this.clock, ended, AbortSignal.abort(), closeTimeoutMs);
+      await withinGrace(this.clock, ended, AbortSignal.abort(), graceMs ?? closeTimeoutMs);
     }
     await this.#engines.close();
   }

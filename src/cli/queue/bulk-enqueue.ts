@@ -12,7 +12,7 @@ import {
   type OutgoingMessage,
   type Producer,
 } from "../../client/queue/enqueue-batches.ts";
-import { EnqueueOrder, orderNamesOf } from "../../client/queue/enqueue-order.ts";
+import { EnqueueOrder } from "../../client/queue/enqueue-order.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { plural, shellWord } from "../../platform/text.ts";
 import type { ParsedFlags } from "../flags.ts";
@@ -133,9 +133,9 @@ export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, options: Bu
       if (!goesOn()) return;
     }
   };
-  const order = new EnqueueOrder(clock);
+  const order = new EnqueueOrder();
   const sendInOrder = async (batch: Batch<MessageLine>): Promise<void> => {
-    const { ready, leave } = order.take(orderNamesOf(batch));
+    const { ready, leave } = order.take(batch);
     try {
       await ready;
       call.signal?.throwIfAborted();

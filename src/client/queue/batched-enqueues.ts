@@ -11,42 +11,50 @@ import { unknownIfAborted } from "../calls/outcome.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { type Batched, Batcher } from "./batcher.ts";
 import type { Batch, EnqueueBatches, OutgoingMessage } from "./enqueue-batches.ts";
-import { EnqueueOrder, orderNamesOf, type Place, queueNameOf } from "./enqueue-order.ts";
+import { EnqueueOrder, orderNamesOf, queueNameOf } from "./enqueue-order.ts";
+import { sendShared, WaitingBatch } from "./shared-requests.ts";
 
 type Member = OutgoingMessage & Omit<Batched<never, EnqueueResult>, "request">;
 
+/** The place of a batch in the order, for its caller. */
+interface Turn {
+  /** Undefined if it need not wait. Gives no results if the caller is to send the batch now. */
+  readonly wait?: () => Promise<readonly EnqueueResult[] | undefined>;
+  readonly leave: () => void;
+}
+
 export class BatchedEnqueues {
   readonly batcher: Batcher<OutgoingMessage, EnqueueResult>;
-  readonly order: EnqueueOrder;
+  readonly #order = new EnqueueOrder<WaitingBatch>();
   readonly #batches: EnqueueBatches;
   readonly #clock: ClientClock;
-  /** The batches that wait for earlier ones, and that later messages may join meanwhile. */
-  readonly #waiting = new Map<Place, Member[]>();
 
   constructor(batches: EnqueueBatches, clock: ClientClock) {
     this.#batches = batches;
     this.#clock = clock;
-    this.order = new EnqueueOrder(clock);
     this.batcher = new Batcher(clock, (group) => this.#serve(group));
   }
 
-  /** Sends a message in a call of its own. */
+  /** Sends a message in a call of its own, unless it has to wait. */
   alone(message: OutgoingMessage): Promise<EnqueueResult> {
-    const names = this.#namesBehindGathered([message]);
-    return this.#inItsPlace(this.order, names, message, message.call);
+    this.#sendGatheredBefore([message]);
+    return new Promise((resolve, reject) => void this.#send([{ ...message, resolve, reject }]));
   }
 
   /** Sends messages of one queue, one batch after the other. @throws with `enqueued` set */
   async many(messages: readonly OutgoingMessage[], call: TransportCall): Promise<EnqueueResult[]> {
     const limit = new CallLimit(this.#clock, call);
     const batches = [...this.#batches.split(messages)];
-    const places = batches.map((batch) => this.order.take(this.#namesBehindGathered(batch)));
+    this.#sendGatheredBefore(messages);
+    // A later batch must not be sent before the earlier ones have succeeded.
+    const turns = batches.map((batch, at) => this.#turnOf(batch, limit, this.#order, at === 0));
     const enqueued: EnqueueResult[] = [];
     try {
       for (const [at, batch] of batches.entries()) {
-        const { ready, leave } = places[at] as Place;
-        if (ready !== undefined) await this.order.wait(ready, limit.left);
-        for await (const sent of this.#batches.inOrder(batch, limit)) {
+        const { wait, leave } = turns[at] as Turn;
+        const shared = wait && (await wait());
+        enqueued.push(...(shared ?? []));
+        for await (const sent of shared ? [] : this.#batches.inOrder(batch, limit)) {
           if ("error" in sent) throw sent.error;
           enqueued.push(...sent.results);
         }
@@ -54,70 +62,69 @@ export class BatchedEnqueues {
       }
       return enqueued;
     } catch (error) {
-      throw copyOfError(error, { enqueued: enqueued.length });
+      throw copyOfError(errorOfCall(error, call), { enqueued: enqueued.length });
     } finally {
-      for (const { leave } of places) leave();
+      for (const { leave } of turns) leave();
     }
   }
 
-  /** Their names. Gathered messages that share one were enqueued before, so they are sent now. */
-  #namesBehindGathered(messages: readonly OutgoingMessage[]): ReadonlySet<string> {
+  /** Gathered messages that share a key or group with these were enqueued before them. */
+  #sendGatheredBefore(messages: readonly OutgoingMessage[]): void {
     const names = orderNamesOf(messages);
     const isShared = names.size > 0 && !names.isDisjointFrom(orderNamesOf(this.batcher.requests));
     if (isShared) this.batcher.flush();
-    return names;
   }
 
   #serve(group: readonly Batched<OutgoingMessage, EnqueueResult>[]): void {
     const members = group.map(({ request, resolve, reject }) => ({ ...request, resolve, reject }));
     const queues = Map.groupBy(members, ({ request }) => queueNameOf(request));
     for (const ofQueue of queues.values()) {
-      for (const batch of this.#batches.split(ofQueue)) {
-        const names = orderNamesOf(batch);
-        if (names.size === 0) void this.#send(batch);
-        else if (!this.#joinWaiting(batch, names)) void this.#send(batch, this.order.take(names));
-      }
+      for (const batch of this.#batches.split(ofQueue)) void this.#send(batch);
     }
   }
 
-  /**
-   * Adds messages to the one batch that they would wait for, if that still waits itself. Otherwise
-   * a busy group would get only one call of each turn into a write.
-   */
-  #joinWaiting(batch: Batch<Member>, names: ReadonlySet<string>): boolean {
-    const [place, another] = this.order.before(names);
-    const waiting = place && another === undefined ? this.#waiting.get(place) : undefined;
-    if (place === undefined || waiting === undefined) return false;
-    const [joined] = this.#batches.split([...waiting, ...batch]);
-    if (joined?.length !== waiting.length + batch.length) return false;
-    waiting.push(...batch);
-    this.order.addNames(place, names);
-    return true;
+  #turnOf(
+    batch: Batch<OutgoingMessage>,
+    limit: CallLimit,
+    order: EnqueueOrder<WaitingBatch>,
+    mayShare: boolean,
+  ): Turn {
+    const sizeOf = () => (mayShare ? this.#batches.sizeOf(batch) : Number.POSITIVE_INFINITY);
+    const { ready, member, leave } = order.take(
+      batch,
+      () => new WaitingBatch(batch, limit, sizeOf()),
+    );
+    if (member === undefined) return { leave };
+    // The request continues the trace of its first caller.
+    void ready?.then((members) => sendShared(this.#batches, members));
+    return {
+      wait: () => member.wait(this.#clock),
+      leave() {
+        member.ended.resolve();
+        leave();
+      },
+    };
   }
 
-  async #send(given: Batch<Member>, place?: Place): Promise<void> {
-    const batch: [Member, ...Member[]] = [...given];
+  /** Settles each member. The messages of a refused batch come again with an order of their own. */
+  async #send(batch: Batch<Member>, order = this.#order): Promise<void> {
     const [{ call }] = batch;
     const limit = new CallLimit(this.#clock, call);
+    const { wait, leave } = this.#turnOf(batch, limit, order, true);
     try {
-      if (place?.ready !== undefined) {
-        // A time limit counts from each call, so a later one cannot share it.
-        if (call.timeoutMs === undefined) this.#waiting.set(place, batch);
-        await this.order.wait(place.ready, call).finally(() => this.#waiting.delete(place));
-      }
-      const left = place?.ready === undefined ? call : limit.left;
-      const results = batch.length === 1 ? undefined : await this.#together(batch, left);
-      if (results !== undefined) {
-        for (const [at, { resolve }] of batch.entries()) resolve(results[at] as EnqueueResult);
-      } else await this.#oneByOne(batch, batch.length === 1 ? left : limit.left);
+      let results = wait && (await wait());
+      const left = wait === undefined ? call : limit.left;
+      results ??=
+        batch.length === 1
+          ? [await this.#sendAlone(batch[0], left)]
+          : await this.#together(batch, left);
+      if (results === undefined) await this.#oneByOne(batch, limit.left);
+      else for (const [at, { resolve }] of batch.entries()) resolve(results[at] as EnqueueResult);
     } catch (error) {
-      const isAbort = error === call.signal?.reason;
-      for (const member of batch) {
-        const { correlationId } = member.call;
-        member.reject(isAbort ? error : copyOfError(error, correlationId ? { correlationId } : {}));
-      }
+      const isOwn = batch.length === 1 && wait === undefined;
+      for (const member of batch) member.reject(isOwn ? error : errorOfCall(error, member.call));
     } finally {
-      place?.leave();
+      leave();
     }
   }
 
@@ -127,38 +134,20 @@ export class BatchedEnqueues {
     return unknownIfAborted(shared, (noted) => this.#batches.together(batch, noted));
   }
 
-  /** For a single message, and for a batch that the server has refused as a whole. */
+  /** For a batch that the server has refused as a whole. */
   #oneByOne(batch: Batch<Member>, { timeoutMs }: TransportCall): Promise<unknown> {
-    const [only, second] = batch;
-    if (second === undefined) {
-      return this.#sendAlone(only, { ...only.call, timeoutMs }).then(only.resolve, only.reject);
-    }
-    const order = new EnqueueOrder(this.#clock);
-    const sending = batch.map((member) => {
-      const call = { ...member.call, timeoutMs };
-      const sent = this.#inItsPlace(order, orderNamesOf([member]), member, call);
-      return sent.then(member.resolve, member.reject);
-    });
-    return Promise.all(sending);
-  }
-
-  async #inItsPlace(
-    order: EnqueueOrder,
-    names: ReadonlySet<string>,
-    message: OutgoingMessage,
-    call: TransportCall,
-  ): Promise<EnqueueResult> {
-    const limit = new CallLimit(this.#clock, call);
-    const { ready, leave } = order.take(names);
-    try {
-      if (ready !== undefined) await order.wait(ready, call);
-      return await this.#sendAlone(message, ready === undefined ? call : limit.left);
-    } finally {
-      leave();
-    }
+    const order = new EnqueueOrder<WaitingBatch>();
+    const members = batch.map((member) => ({ ...member, call: { ...member.call, timeoutMs } }));
+    return Promise.all(members.map((member) => this.#send([member], order)));
   }
 
   #sendAlone(message: OutgoingMessage, call: TransportCall): Promise<EnqueueResult> {
     return unknownIfAborted(call, (noted) => this.#batches.alone(message, noted));
   }
+}
+
+/** Each caller gets its own copy of a request's error, but an abort's reason keeps its identity. */
+function errorOfCall(error: unknown, { signal, correlationId }: TransportCall): unknown {
+  if (error === signal?.reason) return error;
+  return copyOfError(error, correlationId ? { correlationId } : {});
 }

@@ -84,6 +84,14 @@ export class EnqueueBatches {
     if (batch !== undefined) yield batch;
   }
 
+  /** The fraction of a request that a batch fills; infinite if it cannot share one. */
+  sizeOf(batch: Batch<OutgoingMessage>): number {
+    if (this.#isUnsupported) return Number.POSITIVE_INFINITY;
+    const records = batch.reduce((sum, { request }) => sum + recordsOf(request), 0);
+    const bytes = batch.reduce((sum, message) => sum + bytesInBatch(message), 0);
+    return Math.max(records / batchRecordsMax, bytes / batchBytesMax);
+  }
+
   async alone(message: OutgoingMessage, call = message.call): Promise<EnqueueResult> {
     const { request, payload, isKeyed } = message;
     const needsKey = isKeyed === true && request.dedupeKey === undefined && isReplayable(payload);

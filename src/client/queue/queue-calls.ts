@@ -33,6 +33,7 @@ import type { OutgoingMessage } from "./enqueue-batches.ts";
 import { confirmDelivery } from "./late-deliveries.ts";
 import type { Message } from "./message.ts";
 import { consumerFields, maxDeliveriesDefault } from "./message-fields.ts";
+import { errorOfOpenEnqueue } from "./open-enqueues.ts";
 import { queueAdmin } from "./queue-admin.ts";
 import type { QueueClient } from "./queue-client-types.ts";
 import * as results from "./queue-results.ts";
@@ -66,18 +67,25 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
       call,
       client: this,
     });
-    const { enqueues, batchedEnqueues, gatheredEnqueues } = this.shared;
+    const { enqueues, batchedEnqueues, gatheredEnqueues, openEnqueues } = this.shared;
     if (message.request.txnId !== undefined) {
       return results.enqueueResult(await enqueues.alone(message));
     }
     // A batch can belong to one trace only.
     const isAlone = this.options.isTraced();
     const sent = isAlone ? batchedEnqueues.alone(message) : gatheredEnqueues.add(message);
-    return results.enqueueResult(await sent);
+    openEnqueues.begin();
+    try {
+      return results.enqueueResult(await sent);
+    } catch (error) {
+      throw errorOfOpenEnqueue(error, call);
+    } finally {
+      openEnqueues.end();
+    }
   };
 
   readonly enqueueMany: QueueClient["enqueueMany"] = async (queue, given, o) => {
-    const { enqueues, batchedEnqueues } = this.shared;
+    const { enqueues, batchedEnqueues, openEnqueues } = this.shared;
     const { correlationId = enqueues.newCorrelationId(), ...limits } = transportOptions(this, o);
     const call = { ...limits, correlationId };
     const common = callOptions(o);
@@ -88,8 +96,15 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
       outgoingMessage(queue, one.payload, withDefaults(one, common), defaults),
     );
     const send = (noted: TransportCall) => batchedEnqueues.many(all, noted);
-    const sent = await (common.txnId === undefined ? unknownIfAborted(call, send) : send(call));
-    return sent.map((result) => results.enqueueResult(result));
+    openEnqueues.begin();
+    try {
+      const sent = await (common.txnId === undefined ? unknownIfAborted(call, send) : send(call));
+      return sent.map((result) => results.enqueueResult(result));
+    } catch (error) {
+      throw errorOfOpenEnqueue(error, call);
+    } finally {
+      openEnqueues.end();
+    }
   };
 
   readonly dequeue: QueueClient["dequeue"] = async (queue, o) => {

@@ -6,6 +6,7 @@ import { BatchedEnqueues } from "./batched-enqueues.ts";
 import { EnqueueBatches } from "./enqueue-batches.ts";
 import type { Message } from "./message.ts";
 import type { Extender } from "./message-parts.ts";
+import { OpenEnqueues } from "./open-enqueues.ts";
 
 /** Extends the leases of messages outside the event loop, which a handler may block. */
 export interface BackgroundExtenders {
@@ -21,6 +22,7 @@ export class QueueShared extends ClientShared {
   readonly extending: BackgroundExtenders | undefined;
   readonly enqueues: EnqueueBatches;
   readonly batchedEnqueues: BatchedEnqueues;
+  readonly openEnqueues = new OpenEnqueues();
   /** Other installed versions of this library use the batcher by this name. */
   readonly gatheredEnqueues: BatchedEnqueues["batcher"];
 

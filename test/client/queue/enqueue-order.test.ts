@@ -177,3 +177,105 @@ test("close sends the enqueues that wait for earlier ones", async () => {
   expect(await rounds()).toEqual(["a", "b"]);
   await Promise.all([...calls, closed]);
 });
+
+/** A client whose first enqueue of a group is on its way. `add` gives a result or an error. */
+async function busyGroup(options: SessionOptions = {}) {
+  const slow = slowClient(options);
+  const add = (payload: string, own: object = {}) =>
+    slow.client.enqueue("q", payload, { group: "g", ...own }).catch((error: unknown) => error);
+  void add("a");
+  const [first] = await slow.sent();
+  return { ...slow, add, free: () => first?.end() };
+}
+
+test("calls with any limits share a request, and each gets its own results", async () => {
+  const { client, add, free, rounds } = await busyGroup();
+  const calls = [
+    add("b", { timeoutMs: 100, correlationId: "of-b" }),
+    client.enqueueMany("q", [{ payload: "c" }, { payload: "d" }], { group: "g" }),
+    add("e", { signal: new AbortController().signal }),
+  ];
+  await settled();
+  free();
+  expect(await rounds()).toEqual(["bcde"]);
+  const queued = (await Array.fromAsync(client.queues.peek("q"))).slice(1);
+  const results = (await Promise.all(calls)).flat();
+  expect(results).toMatchObject(queued.map(({ messageId }) => ({ messageId })));
+  expect(results[0]).toMatchObject({ correlationId: "of-b" });
+});
+
+test("a timeout or abort in a shared request ends only its own call", async () => {
+  const { add, free, clock, sent, rounds } = await busyGroup();
+  const stop = new AbortController();
+  const calls = [add("b", { signal: stop.signal }), add("c"), add("d", { timeoutMs: 100 })];
+  await sent();
+  free();
+  const [shared] = await sent();
+  void add("e");
+  stop.abort();
+  await clock.advance(100);
+  expect(await calls[0]).toBe(stop.signal.reason);
+  expect(stop.signal.reason).toMatchObject({ outcomeUnknown: true });
+  expect(await calls[2]).toMatchObject({ code: "timeout", outcomeUnknown: true });
+  expect(await sent()).toEqual([]);
+  shared?.end();
+  expect(await rounds()).toEqual(["e"]);
+  expect(await calls[1]).toHaveProperty("messageId");
+});
+
+test("a shared request that nobody waits for is given up", async () => {
+  const { client, add, free, clock, sent, rounds } = await busyGroup();
+  for (const timeoutMs of [100, 200]) void add("x", { timeoutMs });
+  await sent();
+  free();
+  const [shared] = await sent();
+  void add("b");
+  await clock.advance(200);
+  shared?.end();
+  expect(await rounds()).toEqual(["b"]);
+  expect(await Array.fromAsync(client.queues.peek("q"))).toHaveLength(2);
+});
+
+test("a wrong message in a shared request is found by halving, and fails alone", async () => {
+  const { add, free, sent, rounds } = await busyGroup({ traceContext: () => undefined });
+  const calls = [..."bxcdefgh"].map((one) => add(one, one === "x" ? { priority: 101 } : {}));
+  await sent();
+  free();
+  expect(await rounds()).toEqual(["bxcdefgh", "bxcd", "bx", "b", "x", "cd", "efgh"]);
+  expect((await Promise.all(calls)).filter((one) => one instanceof Error)).toEqual([
+    await calls[1],
+  ]);
+});
+
+test("a call that gives up after a refused request is not sent again", async () => {
+  const { add, free, clock, sent, rounds } = await busyGroup({ traceContext: () => undefined });
+  const calls = [add("x", { priority: 101 }), add("b"), add("c", { timeoutMs: 100 }), add("d")];
+  free();
+  (await sent())[0]?.end();
+  await settled();
+  await clock.advance(100);
+  expect(await calls[2]).toMatchObject({ code: "timeout", outcomeUnknown: false });
+  expect(await rounds()).toEqual(["xb", "x", "b", "d"]);
+});
+
+test("a shared request holds one batch, and no call that must not be repeated", async () => {
+  const { add, free, rounds } = await busyGroup({ traceContext: () => undefined });
+  for (let count = 0; count < 200; count += 1) void add("b");
+  void add("c", { dedupeKey: false });
+  for (let count = 0; count < 20; count += 1) void add("d".repeat(8_000));
+  free();
+  expect((await rounds()).map(({ length }) => length)).toEqual([124, 76, 1, 14, 6]);
+});
+
+test("a later batch of enqueueMany is not sent with others before its first has ended", async () => {
+  const { client, add, free, sent, rounds } = await busyGroup();
+  void add("b");
+  const messages = [{ payload: large("x") }, { payload: "y", group: "g" }];
+  const many = client.enqueueMany("q", messages).catch((error: unknown) => error);
+  const [first] = await sent();
+  free();
+  expect(await rounds()).toEqual(["b"]);
+  first?.end(failure("store_full", "full"));
+  expect(await many).toMatchObject({ code: "store_full", enqueued: 0 });
+  expect(await rounds()).toEqual([]);
+});

@@ -237,6 +237,39 @@ test("a change that was sent over a WebSocket is in doubt after an abort", async
   expect([isUnknown(await call), front.paths]).toEqual([true, []]);
 });
 
+describe("close", () => {
+  test("finishes enqueues that need further requests", async () => {
+    const { client } = await served();
+    const many = client.enqueueMany(
+      "q",
+      times(600, () => ({ payload: {} })),
+    );
+    const refused = failureOf(client.enqueue("r", {}, { priority: 101 }));
+    const beside = client.enqueue("r", {});
+    await client.close();
+    expect(await many).toHaveLength(600);
+    expect(await beside).toHaveProperty("messageId");
+    expect(await refused).toMatchObject({ code: "invalid_queue_option" });
+  });
+
+  test("keeps its time limit, and tells the other enqueues why they failed", async () => {
+    const { client, clock, stall } = await served();
+    stall.isOn = true;
+    const sent = failureOf(client.enqueue("q", {}, { group: "g" }));
+    await until(() => stall.calls === 1);
+    const waiting = failureOf(client.enqueue("q", {}, { group: "g" }));
+    const many = failureOf(client.enqueueMany("q", [{ payload: {}, group: "g" }]));
+    const closed = client.close();
+    await clock.advance(5_000);
+    await closed;
+    const message = expect.stringContaining("did not end within closeTimeoutMs");
+    expect(await sent).toMatchObject({ outcomeUnknown: true });
+    expect(await waiting).toMatchObject({ code: "timeout", message, outcomeUnknown: false });
+    expect(await many).toMatchObject({ code: "timeout", message, enqueued: 0 });
+    await expect(client.enqueue("q", {})).rejects.toMatchObject({ code: "invalid_option" });
+  });
+});
+
 describe("a call that waits in the client", () => {
   test("times out at its own time, and is not sent when the calls before it time out", async () => {
     const { client, clock, front, stall } = await served();
@@ -291,22 +324,20 @@ describe("a call that waits in the client", () => {
     expect(errors.map(isUnknown)).toEqual([...times(places, () => true), false]);
   });
 
-  test("is not sent in the place of an aborted call, just before its own abort", async () => {
+  test("gets the place of an aborted call at once if it is the newest", async () => {
     const { client, clock, stall } = await served();
     stall.isOn = true;
-    const aborts = times(2 * places, () => new AbortController());
+    const aborts = times(4 * places, () => new AbortController());
     const calls = aborts.map(({ signal }, n) => failureOf(client.enqueue(`q${n}`, {}, { signal })));
-    const last = client.enqueue("last", {});
     await until(() => stall.calls === places);
-    stall.isOn = false;
+    await clock.advance(100);
     for (const [at, abort] of aborts.entries()) {
       abort.abort();
       await calls[at];
       await settled();
     }
-    expect((await Promise.all(calls)).filter(isUnknown)).toHaveLength(places);
-    await clock.advance(250);
-    await last;
+    const wereSent = (await Promise.all(calls)).map(isUnknown);
+    expect(wereSent).toEqual(times(4 * places, (n) => n < places || n >= 3 * places));
   });
 
   test("is not abandoned at the server after its abort or timeout", async () => {
@@ -382,8 +413,7 @@ describe("a call that waits in the client", () => {
     expect(await brief).toMatchObject({ code: "acquire_timeout" });
     for (const abort of aborts) abort.abort();
     await Promise.all(first);
-    await clock.advance(250);
-    await until(() => acquire.mock.calls.some(([{ blockSeconds }]) => blockSeconds === 55.75));
+    await until(() => acquire.mock.calls.some(([{ blockSeconds }]) => blockSeconds === 56));
   });
 
   test("is still sent when the client closes, unless the time for that runs out", async () => {

@@ -2,7 +2,6 @@
  * The checks of enqueues. A *line* is the enqueues of one client for one unique key or one group,
  * in the order of their calls.
  */
-import { closedError } from "../../../src/api/transport-call.ts";
 import type { Call, Oracle } from "./oracle.ts";
 import { Aborted } from "./program.ts";
 
@@ -78,16 +77,26 @@ function checkResult(oracle: Oracle, call: Call): void {
     oracle.violate("duplicate", mark, "it has added its message, and was called a duplicate");
   }
   const isSpared = options?.replace
-    ? sharing.slice(at + 1).some(isWritten)
+    ? sharing.slice(at + 1).some(isWritten) || isReplacedByUnknown(oracle, call)
     : options?.unique && duplicate && creation;
   if (!isWritten(call) && !isSpared) {
     oracle.violate("success", mark, "it was confirmed, but its payload never reached the queue");
   }
 }
 
+/** A later replace in the same request may have given up before it got its result. */
+function isReplacedByUnknown(oracle: Oracle, call: Call): boolean {
+  const later = oracle.calls.slice(oracle.calls.indexOf(call) + 1);
+  return later.some((other) => {
+    const effect = oracle.ledger.effects[positionOf(oracle, other)];
+    const overlaps = other.program === call.program && other.madeMs < (call.heardMs ?? 0);
+    return overlaps && other.heard === "unknown" && effect?.messageId === call.result?.messageId;
+  });
+}
+
 /** Without faults, an enqueue fails only for a reason of its own. */
 function checkIndependence(oracle: Oracle, { mark, error, mayFail, program }: Call): void {
   if (error === undefined || mayFail || error instanceof Aborted) return;
-  if (program.closed !== undefined && `${error}` === `${closedError()}`) return;
+  if (program.closed !== undefined && /client was closed/.test(`${error}`)) return;
   oracle.violate("independence", mark, `it failed without a fault: ${error}`);
 }

@@ -11,7 +11,7 @@ export const librarySources: Sources = {
     (/^client\/(client$|leases\/|queue\/|consumers\/|txn\/)/.test(file) &&
       // It uses `import.meta`, which a copy lacks.
       file !== "client/queue/extending-thread") ||
-    /^client\/transports\/http\/http-(lockd|queues)$/.test(file) ||
+    /^client\/transports\/http\/(http-lockd|http-queues|remote-caller|remote-call)$/.test(file) ||
     file === "features/query/client/query-calls",
 };
 
@@ -31,6 +31,8 @@ const lateGrants = "client/leases/late-grants";
 const withLease = "client/leases/with-lease";
 const batches = "client/queue/batched-enqueues";
 const order = "client/queue/enqueue-order";
+const shared = "client/queue/shared-requests";
+const remoteCall = "client/transports/http/remote-call";
 
 const neverLate: Patch = [lateGrants, "clock.monotonicMs() >= (sentAt + sureUntil) / 2", "false"];
 const alwaysSure: Patch = [lateGrants, "clock.monotonicMs() < sureUntil", "true"];
@@ -115,7 +117,13 @@ export const libraryMutants: readonly LibraryMutant[] = [
   {
     name: "an enqueue that gives up its wait lets the next one overtake",
     property: "order",
-    patches: [[order, "Promise.all([ready, left])", "left"]],
+    patches: [
+      [
+        order,
+        "entry.hasLeft = true;",
+        "entry.hasLeft = true; this.#end(entry.queue, new Set([entry]));",
+      ],
+    ],
   },
   {
     name: "enqueueMany overtakes gathered enqueues",
@@ -125,7 +133,49 @@ export const libraryMutants: readonly LibraryMutant[] = [
   {
     name: "a failed enqueueMany blocks later enqueues",
     property: "progress",
-    patches: [[batches, "for (const { leave } of places) leave();", ""]],
+    patches: [[batches, "for (const { leave } of turns) leave();", ""]],
+  },
+  {
+    name: "enqueues that wait take a round trip each",
+    property: "progress",
+    scenario: "overlap",
+    patches: [[batches, "mayShare ? ", "false ? "]],
+  },
+  {
+    name: "requests for many groups overlap, and each frees only a few enqueues",
+    property: "progress",
+    scenario: "overlap",
+    patches: [[order, "names.size > 1", "false"]],
+  },
+  {
+    name: "the shortest timeout ends a shared request",
+    property: "independence",
+    scenario: "overlap",
+    patches: [[shared, "Math.max(", "Math.min("]],
+  },
+  {
+    name: "a timeout in a shared request denies its effect",
+    property: "failure",
+    scenario: "overlap",
+    patches: [[shared, "member.mayBeStored = true", "member.mayBeStored = false"]],
+  },
+  {
+    name: "close does not wait for enqueues",
+    property: "independence",
+    scenario: "overlap",
+    patches: [["client/client", "enqueued && (await enqueued)", "undefined"]],
+  },
+  {
+    name: "after aborts, calls are sent just before their own",
+    property: "progress",
+    scenario: "stall",
+    patches: [[remoteCall, "isAborted || this.#hasTimedOut", "this.#hasTimedOut"]],
+  },
+  {
+    name: "after timeouts, calls are sent just before their own",
+    property: "progress",
+    scenario: "stall",
+    patches: [[remoteCall, "isAborted || this.#hasTimedOut", "isAborted"]],
   },
   {
     name: "a refused enqueue fails its whole batch",

@@ -80,13 +80,13 @@ export class RemoteCaller {
       });
   }
 
-  /** Ends waiting calls, gives the others `closeTimeoutMs` to finish, then aborts them. */
-  close(): Promise<void> {
-    this.#closed ??= this.#shutDown();
+  /** Ends waiting calls, gives the others `graceMs` to finish, then aborts them. */
+  close(graceMs = this.options.closeTimeoutMs): Promise<void> {
+    this.#closed ??= this.#shutDown(graceMs);
     return this.#closed;
   }
 
-  async #shutDown(): Promise<void> {
+  async #shutDown(graceMs: number): Promise<void> {
     const { clock, closeTimeoutMs } = this.options;
     const { sender, window } = this.#shared;
     const { connections } = sender;
@@ -96,7 +96,7 @@ export class RemoteCaller {
     // The calls that wait in the client still need the connections.
     const draining = window.idle()?.then(() => connections.drain()) ?? connections.drain();
     const drained = draining.then(() => idle.abort());
-    await pause(clock, closeTimeoutMs, idle.signal).catch(() => {});
+    await pause(clock, graceMs, idle.signal).catch(() => {});
     window.close();
     await connections.destroy();
     await drained;

@@ -122,10 +122,10 @@ export class LogOwnerLink implements OwnerLink {
     return failure("store_unavailable", message, { cause: error });
   }
 
-  async close(): Promise<void> {
+  async close(graceMs?: number): Promise<void> {
     this.#closing.abort(closedError());
     await this.search?.catch(() => {});
-    await this.#prober?.close();
+    await this.#prober?.close(graceMs);
   }
 
   #startSearch(owner: LogOwner | undefined): void {

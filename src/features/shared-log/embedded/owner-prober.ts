@@ -76,9 +76,9 @@ export class OwnerProber {
     this.#stopped.abort();
   }
 
-  async close(): Promise<void> {
+  async close(graceMs?: number): Promise<void> {
     this.stop();
-    await Promise.all([...this.#clients.values()].map((lockd) => lockd.close()));
+    await Promise.all([...this.#clients.values()].map((lockd) => lockd.close(graceMs)));
   }
 
   /** An endpoint that refuses us is not probed again: servers block addresses that keep failing. */
