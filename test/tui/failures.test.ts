@@ -249,3 +249,17 @@ test.for(["D", "X", "C", "T"])("under a filter, %s says that it takes more", asy
   expect(await type("3", "\r", key)).not.toMatch(warning);
   expect(await type("no\r", "/o1x\r", key)).toMatch(warning);
 });
+
+test("the queries of many jobs form one group for each cause", async () => {
+  const { fail, type } = site();
+  const names = ["Ada", "Grace Hopper", "Edsger", "Barbara", "Donald E"];
+  const failed = (at: number, cause: string) => ({
+    message: `Failed query: insert into "bills" values ($1)\nparams: ${names[at % 5]}`,
+    causes: [cause],
+  });
+  const wrongType = (at: number) => `invalid input syntax for type integer: "${names[at]}"`;
+  await fail(8, (at) => failed(at, at < 5 ? wrongType(at) : "deadlock detected"), 1);
+  expect(await type("3", "\r")).toMatch(
+    /5 dead +Failed query: invalid input syntax for type integer: #\n.*3 dead .*: deadlock detected/,
+  );
+});

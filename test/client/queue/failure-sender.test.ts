@@ -193,3 +193,13 @@ test("a nack that is refused for lack of space is made again without the details
   const full = { message: "no", stack: expect.any(String) };
   expect(sent).toEqual([full, { message: "no" }, full]);
 });
+
+test("a cause is kept although a long stack or statement pushes it out", async () => {
+  const stderr = `java.lang.StackOverflowError\n${"\tat Bill.sum(Bill.java:3)\n".repeat(1_024)}`;
+  const crash = await stored({ error: { detail: "exit status 1" }, stderr });
+  expect(causeText(crash)).toBe("exit status 1: java.lang.StackOverflowError");
+  const query = new Error(`insert into "a" values ${"($1), ".repeat(9_000)} - deadlock detected`);
+  expect(causeText(await thrown(query))).toBe("deadlock detected");
+  const wrapped = new Error("no bill", { cause: query });
+  expect(causeText(await thrown(wrapped))).toBe("no bill: deadlock detected");
+});
