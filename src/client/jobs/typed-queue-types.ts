@@ -39,7 +39,7 @@ export interface QueueOptions<Payload, Input = Payload> extends JobDefaults {
   namespace?: string | undefined;
   /**
    * A synchronous Standard Schema. It checks the JSON of each payload, at the producer and at the
-   * worker. The input is stored, and the handler gets the output.
+   * worker. The input is stored with its defaults, and the handler gets the output.
    */
   schema?: PayloadSchema<Payload, Input> | PayloadSchema<Payload> | undefined;
 }
@@ -102,7 +102,7 @@ export interface Queue<Payload, Result = unknown, Input = Payload> extends JobPr
   ): OutboxProducer<Input>;
   /**
    * Starts workers. A job is done when the handler returns, and is tried again when it throws. A
-   * job with a wrong payload becomes a dead letter at once.
+   * job that the schema refuses is tried again too; one that is not JSON dies at once.
    */
   readonly work: <Handle = never, InTransaction extends boolean = false>(
     handler: (job: Job<Payload, Handle, InTransaction>) => Result | Promise<Result>,
