@@ -56,6 +56,27 @@ class StoppedByHook extends Error {
   override readonly name = "StoppedByHook";
 }
 
+/** A property, because a proxy of a context or an object derived from it must reach it too. */
+const makeSignal = Symbol("makeSignal");
+
+/**
+ * One getter for all jobs. V8 allocates the accessor of an object literal in the old generation,
+ * where it would keep its whole job alive until the next full collection.
+ */
+const signalProperty = {
+  enumerable: true,
+  configurable: true,
+  get(this: { [makeSignal](): AbortSignal }): AbortSignal {
+    return this[makeSignal]();
+  },
+};
+
+/** Behaves as `{ get signal() { return make(); } }`. */
+function withLazySignal(make: () => AbortSignal): { readonly signal: AbortSignal } {
+  const context = Object.defineProperty({}, makeSignal, { value: make, configurable: true });
+  return Object.defineProperty(context, "signal", signalProperty) as { signal: AbortSignal };
+}
+
 /** One worker of a consumer: a subscription whose messages the handler gets one at a time. */
 export class ConsumerWorker {
   /** Workers created in this process; makes each owner name unique. */
@@ -202,20 +223,21 @@ export class ConsumerWorker {
     const { state } = message;
     const tx = this.#transactions?.tx;
     let knowsSignal = false;
-    const value = await handler({
-      get signal() {
-        knowsSignal = true;
-        return signal();
-      },
+    const lazy = withLazySignal(() => {
+      knowsSignal = true;
+      return signal();
+    });
+    const context = Object.assign(lazy, {
       message,
       client,
       logger: client.options.logger,
       name: this.name,
       attempt: message.attempts,
-      progress: (value) => reporter.report(value),
+      progress: (value: unknown) => reporter.report(value),
       ...(state && { state }),
       ...(tx && { tx }),
     });
+    const value = await handler(context);
     if (settle === "manual" || message.settled) return;
     message.result?.set(value);
     // After a drain's timeout the message comes again.

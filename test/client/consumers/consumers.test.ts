@@ -4,6 +4,7 @@ import { apiErrorOf, failure, LockdConfigError } from "../../../src/api/errors.t
 import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import type {
   ConsumerConfig,
+  ConsumerContext,
   ConsumerFailure,
 } from "../../../src/client/consumers/consumer-types.ts";
 import { restartPauseMs, restartPolicy } from "../../../src/client/queue/retry-pauses.ts";
@@ -14,6 +15,27 @@ const forbidden = apiErrorOf("namespace_forbidden", "no", { status: 403 });
 const broken = apiErrorOf("internal_error", "oops", { status: 500 });
 
 describe("handlers", () => {
+  test("contexts share the getter of their signal, which acts as a plain property", async () => {
+    const fixture = queueFixture();
+    await fixture.client.enqueueMany("q", [{ payload: "a" }, { payload: "b" }]);
+    const contexts: ConsumerContext[] = [];
+    await using _group = startConsumers(fixture.client, [
+      { queue: "q", handler: (context) => void contexts.push(context) },
+    ]);
+    await advanceUntil(fixture, () => contexts.length === 2);
+    const getters = contexts.map(
+      (context) => Object.getOwnPropertyDescriptor(context, "signal")?.get,
+    );
+    expect(getters[0]).toBe(getters[1]);
+    expect(contexts[0]?.signal).not.toBe(contexts[1]?.signal);
+    for (const context of contexts) {
+      expect(context.signal).toBeInstanceOf(AbortSignal);
+      for (const derived of [Object.create(context), new Proxy(context, {}), { ...context }])
+        expect(derived.signal).toBe(context.signal);
+      expect(context).toStrictEqual(Object.fromEntries(Object.entries(context)));
+    }
+  });
+
   test("a throw nacks with its error; the same subscription goes on", async () => {
     const fixture = queueFixture();
     await fixture.client.enqueue("q", "a");
