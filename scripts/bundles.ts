@@ -183,6 +183,7 @@ const programs = {
   "lock-contender": "src/storage/disk/lock-contender.ts",
   "checkpointer-worker": "src/features/shared-log/storage/log/cache/checkpointer-worker.ts",
   "index-worker": "src/features/query/storage/index-worker.ts",
+  "extending-start": "src/embedded/extending-start.ts",
   "extending-main": "src/embedded/extending-main.ts",
 };
 

@@ -10,7 +10,7 @@ import type {
   ExtendingEvent,
   ExtendingTransport,
 } from "../client/queue/extending-thread.ts";
-import { ExtensionOffers } from "../client/queue/extension-offers.ts";
+import { ExtensionOffers, neededPollMs } from "../client/queue/extension-offers.ts";
 import {
   extendMsMax,
   meansMessageLost,
@@ -39,7 +39,8 @@ function post(event: ExtendingEvent): void {
   parentPort?.postMessage(event);
 }
 
-function start({ id, request, hold, correlationId }: ExtendingCommand & { kind: "start" }): void {
+function start(order: ExtendingCommand & { kind: "start" }): void {
+  const { id, request, hold, startedAt, correlationId } = order;
   let { metaEtag } = request;
   const keeper = new LeaseKeeper({
     clock,
@@ -66,6 +67,8 @@ function start({ id, request, hold, correlationId }: ExtendingCommand & { kind: 
     },
   });
   keepers.set(id, keeper);
+  // The wait for this program must not delay the extension by which a job notices a cancellation.
+  if (clock.monotonicMs() - startedAt >= neededPollMs) keeper.renewNow();
   keeper.start();
 }
 

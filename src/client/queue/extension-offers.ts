@@ -16,10 +16,17 @@ const slotBytes = 1024;
 /** An offer is taken when it has remained for one to two times this long. */
 const pollMs = 40;
 
-/** The words: each slot's id, each slot's length, and a count of offers to wake the thread. */
+/** The thread loads its program when an offer has remained for one to two times this long. */
+export const neededPollMs = 1_000;
+
+/**
+ * The words: each slot's id, each slot's length, a count of offers to wake the thread, and whether
+ * the thread's program is needed.
+ */
 const lengthsAt = slotCount;
 const countAt = 2 * slotCount;
-const textsAt = (countAt + 1) * Int32Array.BYTES_PER_ELEMENT;
+const neededAt = countAt + 1;
+const textsAt = (neededAt + 1) * Int32Array.BYTES_PER_ELEMENT;
 
 export class ExtensionOffers {
   readonly memory: SharedArrayBuffer;
@@ -29,7 +36,7 @@ export class ExtensionOffers {
 
   constructor(memory = new SharedArrayBuffer(textsAt + slotCount * slotBytes)) {
     this.memory = memory;
-    this.#words = new Int32Array(memory, 0, countAt + 1);
+    this.#words = new Int32Array(memory, 0, neededAt + 1);
     this.#texts = Buffer.from(memory, textsAt);
   }
 
@@ -51,6 +58,23 @@ export class ExtensionOffers {
       this.#free.push(slot);
       return Atomics.compareExchange(words, slot, id, 0) === id;
     };
+  }
+
+  /** Ends `untilNeeded`, also if that is called later. */
+  markNeeded(): void {
+    if (Atomics.exchange(this.#words, neededAt, 1) === 0) Atomics.notify(this.#words, neededAt);
+  }
+
+  /** On the extending thread: waits for `markNeeded`, or for an offer that remains. Takes none. */
+  async untilNeeded(): Promise<void> {
+    let seen = new Int32Array(slotCount);
+    const timer = setInterval(() => {
+      const ids = seen.map((_id, slot) => Atomics.load(this.#words, slot));
+      if (ids.some((id, slot) => id !== 0 && id === seen[slot])) this.markNeeded();
+      seen = ids;
+    }, neededPollMs);
+    await Atomics.waitAsync(this.#words, neededAt, 0).value;
+    clearInterval(timer);
   }
 
   /**

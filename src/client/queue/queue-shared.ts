@@ -1,7 +1,7 @@
 import type { Lockd } from "../../api/lockd.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { type ClientBase, ClientShared, type DrainListener } from "../calls/client-base.ts";
-import type { ResolvedSessionOptions } from "../calls/client-options.ts";
+import type { ClientLogger, ResolvedSessionOptions } from "../calls/client-options.ts";
 import { BatchedEnqueues } from "./batched-enqueues.ts";
 import { EnqueueBatches } from "./enqueue-batches.ts";
 import type { Message } from "./message.ts";
@@ -12,7 +12,13 @@ import { OpenEnqueues } from "./open-enqueues.ts";
 export interface BackgroundExtenders {
   /** True once an extender had to use the event loop, because the thread's file was not found. */
   readonly isMissing: boolean;
-  extender(message: Message, clock: ClientClock, lost: (error: unknown) => void): Extender;
+  /** `logger` gets the warning if the thread ends before the client. */
+  extender(
+    message: Message,
+    clock: ClientClock,
+    lost: (error: unknown) => void,
+    logger?: ClientLogger,
+  ): Extender;
   close(): Promise<void>;
 }
 

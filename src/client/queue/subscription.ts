@@ -206,7 +206,7 @@ async function runHandler(
   { stopped, limitMs, abandonsAtStop, txSignal, drainOver }: HandlerLimits,
   run: RunHandler,
 ): Promise<HandlerResult> {
-  const { clock, closeTimeoutMs } = client.options;
+  const { clock, closeTimeoutMs, logger } = client.options;
   const limit = { signal: abandonsAtStop ? stopped : undefined, timeoutMs: limitMs };
   const { signal: ending, done } = limitedSignal(clock, limit, "the handler");
   let lost: { readonly error: unknown } | undefined;
@@ -218,7 +218,7 @@ async function runHandler(
   };
   const { extending } = client.shared;
   const extender =
-    extending?.extender(message, clock, onLost) ?? loopExtender(message, clock, onLost);
+    extending?.extender(message, clock, onLost, logger) ?? loopExtender(message, clock, onLost);
   message.isSeen = true;
   message.extender = extender;
   message.drainOver = drainOver;

@@ -7,11 +7,12 @@ import { until } from "../../support/until.ts";
 const built = new URL("../../../dist/index.js", import.meta.url).href;
 const { createClient, openLockd, startConsumers }: typeof Library = await import(built);
 
-/** Milliseconds of the lease, and for how long the handler lets nothing else run. */
-const visibilityMs = 20_000;
-const blockedMs = 23_000;
+const [, , url = "", lease] = process.argv;
 
-const [, , url = ""] = process.argv;
+/** Milliseconds of the lease, and for how long the handler lets nothing else run. */
+const visibilityMs = Number(lease);
+const blockedMs = visibilityMs + 3_000;
+
 const client = url.startsWith("disk:")
   ? await openLockd({ store: url })
   : createClient({ endpoints: url });
