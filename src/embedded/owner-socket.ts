@@ -1,10 +1,10 @@
 import { lstatSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { setImmediate } from "node:timers";
 import { LockdApiError, type LockdError, LockdTransportError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { withDetails } from "../api/with-details.ts";
 import type { HttpLockd } from "../client/transports/http/http-lockd.ts";
+import { nextTurn } from "../platform/real-timers.ts";
 import { socketPathBytesMax, usableSocketPath } from "../platform/socket-path.ts";
 import type { OwnerFailure, OwnerLink, OwnerOptions } from "./owner-link.ts";
 
@@ -69,7 +69,7 @@ export class OwnerSocket implements OwnerLink {
     const identity = this.#identity();
     if (identity === undefined || identity === this.#dead) {
       this.#isAbsent = true;
-      setImmediate(() => {
+      nextTurn(() => {
         this.#isAbsent = false;
       });
       return undefined;

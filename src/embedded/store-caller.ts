@@ -20,6 +20,7 @@ import { OutgoingBody } from "../client/transports/outgoing-body.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import { SystemClock } from "../platform/clock.ts";
 import { withinGrace } from "../platform/pause.ts";
+import { unasked } from "../ports/clock.ts";
 import { LogOwned, type StoreFailure, storeFailureIn } from "../ports/store.ts";
 import { unlessHung } from "./hung-mount.ts";
 import { openLink } from "./inline-engine.ts";
@@ -212,7 +213,7 @@ export class StoreCaller {
       history: emptyStoreHistory,
     };
     const result = retry(() => this.#attempt(call, attempt), {
-      clock: this.clock,
+      clock: unasked(this.clock),
       signal: call.options.signal,
       policy: (error) => decide(call, error, this.#elapsedMs(call)),
     });

@@ -11,6 +11,7 @@ import type {
   ScheduledCall,
 } from "../ports/clock.ts";
 import { LeaseClock } from "./lease-clock.ts";
+import { realTimer } from "./real-timers.ts";
 
 /**
  * Longest single timer. Timers stop while the machine sleeps, so a longer delay is split up and the
@@ -46,8 +47,19 @@ export class SystemClock implements MachineClock {
     return { boot: this.#boot, upMs, wallMs };
   }
 
-  schedule(delayMs: number, run: () => void): ScheduledCall {
-    return new Timer(this.#leaseClock, delayMs, run);
+  schedule(delayMs: number, run: () => void, isUnasked = false): ScheduledCall {
+    if (!isUnasked) return new Timer(this.#leaseClock, delayMs, run);
+    // The first of two timers ends the pause, so a test can still skip it with its fake timers.
+    const cancel = (): void => {
+      for (const timer of timers.splice(0)) timer.cancel();
+    };
+    const end = (): void => {
+      if (timers.length === 0) return;
+      cancel();
+      run();
+    };
+    const timers = [realTimer(Math.ceil(delayMs), end), this.schedule(delayMs, end)];
+    return { cancel };
   }
 }
 

@@ -1,12 +1,11 @@
 /** Pauses, and waits that end with a signal. */
-import { pause as endOfPause } from "../ports/clock.ts";
-import type { ClientClock } from "./client-ports.ts";
+import { pause as endOfPause, type Timers } from "../ports/clock.ts";
 
 /** The longest delay that a Node timer accepts. */
 export const timerMsMax = 2_147_483_647;
 
 /** Keeps the process alive until it is cleared; not on a manual clock, where that would hang. */
-export function keepAwake(clock: ClientClock): NodeJS.Timeout | undefined {
+export function keepAwake(clock: Timers): NodeJS.Timeout | undefined {
   return clock.isManual === true ? undefined : setInterval(() => {}, timerMsMax);
 }
 
@@ -15,14 +14,15 @@ export function keepAwake(clock: ClientClock): NodeJS.Timeout | undefined {
  * call it keeps the process alive: a caller that waits for a lease has nothing else that would.
  */
 export async function pause(
-  clock: ClientClock,
+  clock: Timers,
   delayMs: number,
   signal: AbortSignal | undefined,
 ): Promise<void> {
   signal?.throwIfAborted();
   const awake = keepAwake(clock);
   await endOfPause(clock, delayMs, signal);
-  clearInterval(awake);
+  // Fake timers that were turned on meanwhile do not clear a real timer.
+  clearInterval(awake?.unref());
   signal?.throwIfAborted();
 }
 
@@ -39,7 +39,7 @@ export function untilAborted<T>(promise: Promise<T>, signal: AbortSignal | undef
 
 /** Settles like `work`, or with undefined once `signal` has been aborted for `graceMs`. */
 export async function withinGrace<T>(
-  clock: ClientClock,
+  clock: Timers,
   work: Promise<T>,
   signal: AbortSignal,
   graceMs: number,

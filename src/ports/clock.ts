@@ -28,9 +28,10 @@ export interface Clock {
   /** True for the clock of `lockd/testing`, which runs every timer exactly at its time. */
   readonly isManual?: boolean;
   /**
-   * Calls `run` once after `delayMs` (>= 0). A scheduled call keeps no process alive by itself.
+   * Calls `run` once after `delayMs` (>= 0). A scheduled call keeps no process alive by itself,
+   * unless it is {@link unasked}.
    */
-  schedule(delayMs: number, run: () => void): ScheduledCall;
+  schedule(delayMs: number, run: () => void, isUnasked?: boolean): ScheduledCall;
 }
 
 /** What it takes to adjust stored times for a clock's steps. */
@@ -49,6 +50,21 @@ export interface MachineTime {
 /** A machine's clocks, from which a store's clock is derived. */
 export interface MachineClock extends Clock {
   read(): MachineTime;
+}
+
+/** The part of a clock that a pause needs. */
+export type Timers = Pick<Clock, "schedule" | "isManual">;
+
+/**
+ * The timers for a pause that a call makes although its caller has not asked for it, such as a
+ * backoff. No test would advance its fake timers for that, so on the system's clock the pause also
+ * ends in real time, and keeps the process alive until then.
+ */
+export function unasked(clock: Timers): Timers {
+  return {
+    isManual: clock.isManual === true,
+    schedule: (delayMs, run) => clock.schedule(delayMs, run, true),
+  };
 }
 
 /** Waits on the given clock; an aborted signal ends it early. */

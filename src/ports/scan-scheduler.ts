@@ -2,7 +2,7 @@
  * Keeps long reads (queries, listings, scrapes and backups) from blocking the event loop. A local
  * store responds without any I/O, so awaiting it lets no other call run.
  */
-import type { Clock, Monotonic } from "./clock.ts";
+import { type Clock, type Monotonic, unasked } from "./clock.ts";
 
 /** The time slice of a scan, after which it yields to leases, other calls and other scans. */
 const scanSliceMs = 5;
@@ -47,7 +47,7 @@ export class ScanScheduler {
   #arm(): void {
     if (this.#isArmed || this.#waiting.size === 0) return;
     this.#isArmed = true;
-    this.#clock.schedule(0, () => {
+    unasked(this.#clock).schedule(0, () => {
       this.#isArmed = false;
       const [identity, queue = []] = this.#waiting.entries().next().value ?? [];
       const next = queue.shift();

@@ -1,12 +1,9 @@
-import timers from "node:timers";
+import { nextTurn } from "../platform/real-timers.ts";
 import type { Clock, Instant, Monotonic, ScheduledCall } from "../ports/clock.ts";
-
-/** Taken at once, because a test runner's fake timers replace it later. */
-export const { setImmediate: nextTurn } = timers;
 
 /** Lets all pending promise callbacks run. */
 export async function settled(): Promise<void> {
-  for (let turn = 0; turn < 3; turn += 1) await new Promise((resolve) => nextTurn(resolve));
+  for (let turn = 0; turn < 3; turn += 1) await new Promise<void>((resolve) => nextTurn(resolve));
 }
 
 /** A clock that stands still until a test advances it. */

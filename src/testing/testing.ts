@@ -1,7 +1,8 @@
 /** `lockd/testing`: the real engine and library in memory, on a clock that the test advances. */
 import { type Lockd, LockdConfigError, type OpenOptions, openLockd } from "../index.ts";
 import { pause } from "../platform/pause.ts";
-import { ManualClock, nextTurn, settled } from "./manual-clock.ts";
+import { nextTurn } from "../platform/real-timers.ts";
+import { ManualClock, settled } from "./manual-clock.ts";
 
 /** The options of `openLockd` without `store` and `clock`, and the time at the start. */
 export interface TestOptions extends Omit<OpenOptions, "store" | "clock"> {

@@ -2,6 +2,7 @@
 
 import { LeaseLostError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import { closedError } from "../../api/transport-call.ts";
+import { unasked } from "../../ports/clock.ts";
 import { callOptions, isTransient, limitedSignal } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
@@ -175,7 +176,7 @@ async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Pr
   const request = { ...lease.address(), rollback: true };
   const call = lease.transportOptions({ timeoutMs, signal: settled.signal });
   await retry(() => lease.lockd.release(request, call), {
-    clock,
+    clock: unasked(clock),
     signal: settled.signal,
     policy: (error, failures) =>
       isTransient(error) ? retryAfter(backoffPauseMs(backoff, failures, random)) : giveUp(error),
@@ -202,7 +203,7 @@ async function commit(session: Session, signal: AbortSignal | undefined): Promis
   // A closing client may roll back between two attempts. Another release would then succeed.
   const attempt = () => (session.isGivenUp ? Promise.reject(closedError()) : session.release());
   try {
-    await retry(attempt, { clock, policy });
+    await retry(attempt, { clock: unasked(clock), policy });
   } catch (error) {
     const isInDoubt = isUnknown(error);
     const hasEnded = error instanceof LeaseLostError || (await rollBack(session));
@@ -259,7 +260,7 @@ class LeaseAttempts {
       return await work(acquired, number);
     };
     const policy: RetryPolicy = (error, failures) => this.#decide(error, failures);
-    return retry(attempt, { clock: this.#client.options.clock, signal, policy });
+    return retry(attempt, { clock: unasked(this.#client.options.clock), signal, policy });
   }
 
   #decide(thrown: unknown, failures: number): RetryDecision {

@@ -1,5 +1,6 @@
 /** The library's `acquire`, which returns only a lease that is known to run. */
 import { closedError, withoutRetries } from "../../api/transport-call.ts";
+import { unasked } from "../../ports/clock.ts";
 import { isTransient, transportOptions, type WaitMs } from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
@@ -84,7 +85,7 @@ async function confirm(
     return retryAtOnce;
   };
   try {
-    return await retry(attempt, { clock, signal: limit.left.signal, policy });
+    return await retry(attempt, { clock: unasked(clock), signal: limit.left.signal, policy });
   } catch (error) {
     // Only a caller with a key of its own can come back for the lease. Otherwise it would expire.
     if (input.idempotencyKey === undefined) {

@@ -1,9 +1,6 @@
 /** Collects what callers ask for in one turn of the event loop, so that it can become one call. */
-import timers from "node:timers";
 import type { ClientClock } from "../../platform/client-ports.ts";
-
-/** Taken at once, because a test runner's fake timers replace it later. */
-const { setImmediate: nextTurn } = timers;
+import { nextTurn } from "../../platform/real-timers.ts";
 
 export interface Batched<Request, Result> {
   readonly request: Request;

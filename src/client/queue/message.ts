@@ -8,6 +8,7 @@ import type {
 } from "../../api/queues.ts";
 import type { ExpectedParticipant } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
+import { unasked } from "../../ports/clock.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
@@ -240,7 +241,7 @@ export class Message implements QueueMessage {
       return isFinal ? giveUp(error) : retryAfter(pauseMs);
     };
     const timeoutMs = Math.min(closeTimeoutMs, withinMs);
-    await retry(() => this.ack({ timeoutMs }), { clock, policy });
+    await retry(() => this.ack({ timeoutMs }), { clock: unasked(clock), policy });
   }
 
   nack(o?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void> {

@@ -2,8 +2,9 @@
  * The client's one retry loop. It knows nothing about errors: a policy decides after each failure
  * whether another attempt follows, and when. `docs/internals/retries.md` lists the policies.
  */
-import type { ClientClock } from "../../platform/client-ports.ts";
+
 import { pause } from "../../platform/pause.ts";
+import type { Timers } from "../../ports/clock.ts";
 
 export type RetryDecision =
   | { readonly kind: "retry"; readonly pauseMs: number | undefined }
@@ -27,7 +28,7 @@ export type RetryPolicy = (
 ) => RetryDecision | Promise<RetryDecision>;
 
 export interface RetryOptions {
-  readonly clock: ClientClock;
+  readonly clock: Timers;
   /** Ends a pause; the caller then gets the signal's reason. Attempts must watch it themselves. */
   readonly signal?: AbortSignal | undefined;
   readonly policy: RetryPolicy;

@@ -13,6 +13,7 @@ import type {
   TxnState,
 } from "../../api/transactions.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
+import { unasked } from "../../ports/clock.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../calls/outcome.ts";
 import { mayRetry } from "../queue/reconnect.ts";
 import { doublingPauses } from "../retry/backoff.ts";
@@ -119,7 +120,9 @@ export async function retryTxnCall<T>(
     const isLate = clock.monotonicMs() + pauseMs > endMs;
     return isLate || !isWorthRetry(error) ? giveUp(error) : retryAfter(pauseMs);
   };
-  return await retry(send, { clock, signal, policy }).catch(() => Promise.reject(error));
+  return await retry(send, { clock: unasked(clock), signal, policy }).catch(() =>
+    Promise.reject(error),
+  );
 }
 
 function isWorthRetry(error: unknown): boolean {

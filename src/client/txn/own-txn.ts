@@ -24,6 +24,7 @@ import type {
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { encodeXid } from "../../platform/xid.ts";
+import { unasked } from "../../ports/clock.ts";
 import { isTransient } from "../calls/call-options.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../calls/outcome.ts";
 import type { HeldLease } from "../leases/held-lease.ts";
@@ -132,7 +133,7 @@ export async function decideWithRetries(decision: DecideOptions): Promise<TxnSta
     const isCertain = decision.isOnlyRequest === true && failures === 1 && isUnsentTimeout(error);
     return giveUp(isCertain ? error : outcomeUnknownError(request, error));
   };
-  return await retry(attempt, { clock, policy });
+  return await retry(attempt, { clock: unasked(clock), policy });
 }
 
 /** The server has responded to a decision without an outcome. */

@@ -5,6 +5,7 @@
 
 import { failure, type LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import { untilAborted } from "../../platform/pause.ts";
+import { unasked } from "../../ports/clock.ts";
 import { callOptions, limitedSignal } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import { asUnknown } from "../calls/outcome.ts";
@@ -68,7 +69,7 @@ export async function runTransaction<T, Tx extends RunningTransaction>(
     return retryAfter(backoffPauseMs(backoff, failures, random));
   };
   try {
-    return await retry(run, { clock, signal, policy });
+    return await retry(run, { clock: unasked(clock), signal, policy });
   } finally {
     limit.done();
   }

@@ -6,7 +6,7 @@
 import { failure, LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
-import { pause } from "../../ports/clock.ts";
+import { pause, unasked } from "../../ports/clock.ts";
 import { type DeliveryDependencies, deliverTo } from "./deliver.ts";
 import { candidateRetryMs, type LiveQueue } from "./live-queue.ts";
 import { type CheckedDequeue, checkDequeue } from "./requests.ts";
@@ -132,12 +132,12 @@ export async function take(consumer: Consumer, wait: WaitOptions): Promise<Deliv
   for (let failures = 0, tries = 0; failures < failuresMax; tries += 1) {
     // A consumer that keeps losing candidates to others pauses, so that they can finish.
     if (tries % candidatesBetweenPausesMax === candidatesBetweenPausesMax - 1) {
-      await pause(clock, candidateRetryMs);
+      await pause(unasked(clock), candidateRetryMs);
     }
     const leftMs = until - clock.monotonicMs();
     if (leftMs < -overtimeMsMax) break;
     const waitMs = wait.waitMs === undefined ? undefined : Math.max(0, leftMs);
-    const offered = await nextAssignment(consumer, position, { signal, waitMs });
+    const offered = await nextAssignment(consumer, position, { ...wait, waitMs });
     if (offered === undefined) break;
     const turn = typeof offered === "string" && queue.inTurn(() => queue.next(), offered);
     const assignment = turn ? await turn : offered;
@@ -219,7 +219,8 @@ async function fill(
   while (page.length < count && clock.monotonicMs() < until) {
     const waitMs = until - clock.monotonicMs();
     const topping = { ...consumer, payloadBytesMax: bytesLeft() };
-    const next = await take(topping, { waitMs, signal }).catch(() => undefined);
+    const wait = { waitMs, signal, isUnasked: true };
+    const next = await take(topping, wait).catch(() => undefined);
     if (next === undefined) return;
     page.push(next);
   }

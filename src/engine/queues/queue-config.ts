@@ -8,7 +8,7 @@
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
-import { pause } from "../../ports/clock.ts";
+import { pause, unasked } from "../../ports/clock.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type View, type Write, whileAbsent } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
@@ -164,7 +164,7 @@ export class LiveConfig {
     });
     store.log?.notifications?.notify(topics.queue(this.#target));
     const restricts = request.paused === true || newRate !== undefined;
-    if (restricts && !store.capabilities.exclusive) await pause(clock, configMaxAgeMs);
+    if (restricts && !store.capabilities.exclusive) await pause(unasked(clock), configMaxAgeMs);
     return result;
   }
 

@@ -8,6 +8,8 @@ export interface WaitOptions {
   /** Milliseconds; 0: do not wait; undefined: wait forever. */
   readonly waitMs: number | undefined;
   readonly signal: AbortSignal | undefined;
+  /** True if lockd has chosen `waitMs`, not the caller; see `unasked` of the clock. */
+  readonly isUnasked?: boolean;
 }
 
 /** What ends a wait: the id of a candidate, or a delivery that an enqueue is about to write. */
@@ -65,7 +67,7 @@ export class WaitingConsumers {
    */
   wait(
     ticket: number,
-    { waitMs, signal }: WaitOptions,
+    { waitMs, signal, isUnasked }: WaitOptions,
     demand: Demand,
   ): Promise<Assignment | undefined> {
     return new Promise((resolve, reject) => {
@@ -92,7 +94,7 @@ export class WaitingConsumers {
       const onAbort = (): void => waiter.fail(signal?.reason);
       signal?.addEventListener("abort", onAbort, { once: true });
       if (waitMs !== undefined) {
-        deadline = this.#clock.schedule(waitMs, () => waiter.serve(undefined));
+        deadline = this.#clock.schedule(waitMs, () => waiter.serve(undefined), isUnasked);
       }
       this.#insert(waiter);
     });

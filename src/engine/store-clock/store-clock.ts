@@ -87,8 +87,8 @@ export class StoreClock implements Clock {
     return this.#time.steps;
   }
 
-  schedule(delayMs: number, run: () => void): ReturnType<Clock["schedule"]> {
-    return this.#machine.schedule(delayMs, run);
+  schedule(delayMs: number, run: () => void, isUnasked?: boolean): ReturnType<Clock["schedule"]> {
+    return this.#machine.schedule(delayMs, run, isUnasked);
   }
 
   async #resume(): Promise<void> {

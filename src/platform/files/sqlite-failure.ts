@@ -1,8 +1,8 @@
 /**
  * Translates SQLite and file system errors into store failures, and retries while SQLite is busy.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import { StoreFailure, type StoreFailureKind } from "../../ports/store.ts";
+import { sleep } from "../real-timers.ts";
 import { heldByText } from "./lock-holder.ts";
 
 /** How SQLite's result codes and Node's errno codes begin, by kind. All others are "failed". */

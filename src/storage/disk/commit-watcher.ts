@@ -6,9 +6,9 @@
  */
 import { type FSWatcher, watch } from "node:fs";
 import path from "node:path";
-// Not the global ones: programs replace those in their tests.
-import { clearTimeout, setTimeout } from "node:timers";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { realTimer } from "../../platform/real-timers.ts";
+import type { ScheduledCall } from "../../ports/clock.ts";
 
 /** The pause before a check: the shortest after an event, and then twice as long each time. */
 const pauseMsMin = 50;
@@ -21,7 +21,7 @@ export class CommitWatcher {
   #files: readonly FSWatcher[] = [];
   #version: number | undefined;
   #hasEvent = false;
-  #timer: NodeJS.Timeout;
+  #timer: ScheduledCall;
 
   /** `readVersion` returns what changes with each commit, if it can be read. */
   constructor(file: string, readVersion: () => number | undefined, changed: () => void) {
@@ -34,7 +34,7 @@ export class CommitWatcher {
   }
 
   close(): void {
-    clearTimeout(this.#timer);
+    this.#timer.cancel();
     this.#unwatchFiles();
   }
 
@@ -65,12 +65,12 @@ export class CommitWatcher {
     if (this.#hasEvent) return;
     this.#hasEvent = true;
     this.#unwatchFiles();
-    clearTimeout(this.#timer);
+    this.#timer.cancel();
     this.#timer = this.#schedule(pauseMsMin);
   }
 
-  #schedule(pauseMs: number): NodeJS.Timeout {
-    return setTimeout(() => this.#check(pauseMs), pauseMs).unref();
+  #schedule(pauseMs: number): ScheduledCall {
+    return realTimer(pauseMs, () => this.#check(pauseMs), { ref: false });
   }
 
   #check(pausedMs: number): void {

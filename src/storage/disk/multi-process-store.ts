@@ -5,9 +5,8 @@
  * begins after the last of them was requested, so that none of them is stale.
  */
 
-// Not the global one: programs replace that in their tests.
-import { setImmediate } from "node:timers";
 import { busyMsMax, retryWhileBusy } from "../../platform/files/sqlite-failure.ts";
+import { nextTurn } from "../../platform/real-timers.ts";
 import type { WrittenNames } from "../../ports/recent-writes.ts";
 import {
   type ApplyResult,
@@ -61,7 +60,7 @@ class Groups<Request, Result> {
 
   async #serveAll(): Promise<void> {
     while (this.#queue.length > 0) {
-      await new Promise((resolve) => setImmediate(resolve));
+      await new Promise<void>((resolve) => nextTurn(resolve));
       const group = this.#queue;
       this.#queue = [];
       await this.#serve(group).catch((error: unknown) => {

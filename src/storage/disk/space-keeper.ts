@@ -5,8 +5,8 @@
 import path from "node:path";
 // Not the global ones: programs replace those in their tests.
 import { clearTimeout, setTimeout } from "node:timers";
-import { setTimeout as sleep } from "node:timers/promises";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { sleep } from "../../platform/real-timers.ts";
 import type { WriteBatch } from "../../ports/store.ts";
 import type { Addition } from "../../ports/store-space.ts";
 import { bytesOfBatch } from "../common/entry-frame.ts";

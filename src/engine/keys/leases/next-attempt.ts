@@ -2,7 +2,7 @@
  * When the blocked head of a wait queue tries again without a wake-up from its own process: at the
  * holder's expiry, at the next poll, or when another process notifies it.
  */
-import type { ScheduledCall } from "../../../ports/clock.ts";
+import { type ScheduledCall, unasked } from "../../../ports/clock.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
 import type { Subscription } from "../../../ports/shared-log.ts";
 import type { WaitTarget } from "../../../ports/waiter-registry.ts";
@@ -46,7 +46,9 @@ export class NextAttempt {
   schedule(held: HeldByOther | undefined): void {
     const { clock, store } = this.#ports;
     const { name, slots } = this.#target;
-    this.#timer = clock.schedule(this.#retryMs(held), this.#wake);
+    // The caller waits for a release, not for the poll that finds the one of another client.
+    const timers = store.capabilities.exclusive ? clock : unasked(clock);
+    this.#timer = timers.schedule(this.#retryMs(held), this.#wake);
     this.#subscription ??= store.log?.notifications?.subscribe(
       slots === undefined ? topics.key(name) : topics.slots(name),
       this.#wake,

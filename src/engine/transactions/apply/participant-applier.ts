@@ -5,7 +5,7 @@
 
 import { failure, LockdError } from "../../../api/errors.ts";
 import type { ExpectedParticipant } from "../../../api/transactions.ts";
-import { pause } from "../../../ports/clock.ts";
+import { pause, unasked } from "../../../ports/clock.ts";
 import { type KeyRecord, lacksChanges, recordName } from "../../keys/key-record.ts";
 import { discarded, runningLease } from "../../keys/leases/lease-rules.ts";
 import { committed } from "../../keys/leases/release.ts";
@@ -230,7 +230,7 @@ export class ParticipantApplier {
       } catch (error) {
         if (isSeparable(error) || attempt >= attemptsMax) return error;
         report.retries += 1;
-        await pause(clock, attemptPauseMs * 2 ** (attempt - 1));
+        await pause(unasked(clock), attemptPauseMs * 2 ** (attempt - 1));
       }
     }
   }

@@ -1,8 +1,8 @@
 /** Finds candidates in an index database. Does not need a thread: a lookup takes microseconds. */
 
-import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type Database from "better-sqlite3";
 import { byBytes } from "../../../platform/bytes/buffers.ts";
+import { nextTurn } from "../../../platform/real-timers.ts";
 import { closeDatabase, hasLocks } from "../../../storage/disk/watched-database.ts";
 import {
   openForReading,
@@ -145,7 +145,7 @@ export class IndexReader {
   ): Promise<readonly string[]> {
     let keys: string[] = [];
     for (let at = 0; at < ids.length; at += keySliceMax) {
-      if (at > 0) await yieldToEventLoop();
+      if (at > 0) await new Promise<void>((resolve) => nextTurn(resolve));
       signal?.throwIfAborted();
       const slice = JSON.stringify(ids.slice(at, at + keySliceMax));
       const some = this.#statements.keys.all(slice, after, limit + 1);

@@ -8,10 +8,10 @@
  * part of a batch. That is harmless: these documents are committed already.
  */
 
-import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type Database from "better-sqlite3";
 import { keyOfRecordName, namespaceOfRecord } from "../../../engine/keys/key-record.ts";
 import { byBytes } from "../../../platform/bytes/buffers.ts";
+import { nextTurn } from "../../../platform/real-timers.ts";
 import type { NamedObject } from "../../../ports/store.ts";
 import type { OpenState } from "./document-terms.ts";
 import { openInMemory } from "./index-database.ts";
@@ -158,7 +158,7 @@ export class MemoryIndex {
           options,
         );
         if (this.bytes > options.bytesMax || shard.bytes > shardBytesMax) return false;
-        await yieldToEventLoop();
+        await new Promise<void>((resolve) => nextTurn(resolve));
       }
     }
     for (const { name, tag } of batch.records) {
@@ -234,7 +234,7 @@ export class MemoryIndex {
   ): AsyncGenerator<NamedObject> {
     for (const record of records) {
       if (performance.now() - this.#sliceStartedMs > writerSliceMs) {
-        await yieldToEventLoop();
+        await new Promise<void>((resolve) => nextTurn(resolve));
         this.#sliceStartedMs = performance.now();
       }
       signal.throwIfAborted();
