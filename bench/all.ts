@@ -32,6 +32,7 @@ for (const name of [
   "queue-http",
   "ordered-enqueues",
   "typed-jobs",
+  "job-releases",
 ]) {
   console.log(`== ${name}`);
   const file = path.join(import.meta.dirname, `${name}.ts`);

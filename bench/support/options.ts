@@ -27,11 +27,13 @@ export function chosenOf<Name extends string>(
 export const thisCheckout = path.join(import.meta.dirname, "../..");
 
 /** The version of a built checkout. If it is not built, this says so and returns undefined. */
-export function versionOfBuild(checkout: string): string | undefined {
+export function versionOfBuild(
+  checkout: string,
+  remedy = "run scripts/service.sh install release-0.4.0, or give --other-build",
+): string | undefined {
   if (existsSync(path.join(checkout, "dist/index.js"))) {
     return JSON.parse(readFileSync(path.join(checkout, "package.json"), "utf8")).version;
   }
-  const remedy = "run scripts/service.sh install release-0.4.0, or give --other-build";
   console.log(`skipped: no lockd is built in ${checkout}; ${remedy}`);
   return undefined;
 }
