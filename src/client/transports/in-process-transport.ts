@@ -35,7 +35,7 @@ export class InProcessTransport {
     } finally {
       this.#running -= 1;
       if (this.#running === 0) {
-        clearInterval(this.#keepAliveTimer);
+        clearInterval(this.#keepAliveTimer?.unref());
         this.#keepAliveTimer = undefined;
       }
     }
