@@ -4,7 +4,7 @@ import path from "node:path";
 import { describe, expect, type TestContext, test } from "vitest";
 import { procEntry } from "../../src/runner/process/process-table.ts";
 import { needsProgram } from "../support/needs.ts";
-import { until } from "../support/until.ts";
+import { until, withGrowingTime } from "../support/until.ts";
 import { Terminal } from "../tui/support/tmux.ts";
 import { Sandbox } from "./sandbox.ts";
 
@@ -115,6 +115,37 @@ describe.concurrent("after a normal end", () => {
     const job = sandboxWith("sleep 600 &", context);
     await job.sandbox.run(["enqueue", "q", "-d", "x"]);
     expect((await job.start("work q --max 1 --quiet").ended).stderr).toMatch(/killed .*--linger/);
+  });
+});
+
+describe.concurrent("the default wait of nested runs", () => {
+  /** Their waits add up to more than that time, so more time helps only a slow machine. */
+  const nestedRuns = (seconds: number) =>
+    `touch begun; for n in $(seq ${Math.floor(seconds / 5) + 1}); do
+      lockd run inner -- sh -c 'sleep 600 &' || exit
+    done`;
+
+  test.for(["run k --limit", "work q --max 1 --limit", "work q --close-timeout"])(
+    "does not count for %s",
+    async (words, context) => {
+      await withGrowingTime(async (factor) => {
+        const job = sandboxWith(`${nestedRuns(4 * factor)}; touch done`, context);
+        await job.sandbox.run(["enqueue", "q", "-d", "x"]);
+        const running = job.start(`${words} ${4 * factor}s`);
+        if (words.endsWith("timeout")) await job.begun().then(() => running.child.kill("SIGTERM"));
+        return (await running.ended).code === 0 && job.has("done");
+      });
+    },
+  );
+
+  test("does not keep an endless command from its limit", async (context) => {
+    const job = sandboxWith(`while :; do ${nestedRuns(0)}; done`, context);
+    expect((await job.start("run k --limit 3s").ended).code).toBe(124);
+  });
+
+  test("lets their leftovers finish", async (context) => {
+    const job = sandboxWith("lockd run inner -- sh -c '(sleep 0.3; touch done) &'", context);
+    expect([(await job.start("run k --limit 1h").ended).code, job.has("done")]).toEqual([0, true]);
   });
 });
 

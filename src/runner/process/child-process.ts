@@ -14,6 +14,7 @@ import {
   lingeringText,
   overLingerText,
 } from "./linger.ts";
+import { reportLinger } from "./nested-linger.ts";
 import type { ProcessEntry } from "./process-entry.ts";
 import { hasProc, processTable, startTimeOf } from "./process-table.ts";
 import {
@@ -204,6 +205,16 @@ export class RunningChild {
     return this.#mode === "lingering" && isRequired(this.#linger);
   }
 
+  /** True once the command has exited by itself, and its leftovers cannot change its outcome. */
+  get isFinished(): boolean {
+    return this.#hasExited && !this.#isStopped && !this.hasRequiredLeftovers;
+  }
+
+  /** Ends the wait for a finished command's leftovers. Unlike `kill`, it spares the daemons. */
+  endLinger(): void {
+    this.#waitUntil = 0;
+  }
+
   /** Asks the command's processes to exit. The caller calls `kill` when their grace is over. */
   terminate(): void {
     this.#isStopped = true;
@@ -337,6 +348,7 @@ export class RunningChild {
     outsiders: Set<number>,
   ): Promise<readonly ProcessEntry[]> {
     const since = performance.now();
+    let reportedUntil = since;
     let isNoticeDue = this.#tree.scope === "tree";
     if (this.#mode === "running") this.#beginWait();
     let left = this.#stillRunning(outsiders);
@@ -351,7 +363,14 @@ export class RunningChild {
         say(lingeringText(left));
         isNoticeDue = false;
       }
-      await sleep(gonePollMs + Math.min(leftoverPollMsMax, (now - since) * leftoverPollFraction));
+      const pauseMs =
+        gonePollMs + Math.min(leftoverPollMsMax, (now - since) * leftoverPollFraction);
+      const isDefaultWait = this.#mode === "lingering" && this.#linger.text === undefined;
+      if (isDefaultWait && now - since >= leftoverMsMin) {
+        if (!reportLinger(now + pauseMs - reportedUntil)) break;
+        reportedUntil = now + pauseMs;
+      }
+      await sleep(pauseMs);
       outsiders.clear();
       left = this.#stillRunning(outsiders);
       // Ctrl-C or a service manager may have ended them; we must see our own signal first.

@@ -13,7 +13,8 @@ import { type HaltReason, supervise } from "../fencing/supervisor.ts";
 import { type LeaseWatch, orphanRenewalsOf, Watchdog } from "../fencing/watchdog.ts";
 import { childScope, markedEnvironment, RunningChild } from "../process/child-process.ts";
 import type { Linger } from "../process/linger.ts";
-import { removeTemporary } from "../process/private-directory.ts";
+import { addLingerFile } from "../process/nested-linger.ts";
+import { ensurePrivateDirectory, removeTemporary } from "../process/private-directory.ts";
 import { survivorText } from "../process/process-tree.ts";
 import { SignalRelay } from "../process/signals.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
@@ -100,6 +101,8 @@ export async function runCommandUnderLease(
   const run: Run = { ...options, ...deps, keys, sortedKeys, clock, relay, transaction, lastRun };
   try {
     await database?.listen(directory);
+    // An unusable TMPDIR only means that the waits of nested runs count for the limit.
+    if (options.limit !== undefined) await ensurePrivateDirectory(directory).catch(() => {});
     const startedAt = clock.nowMs();
     if ((await lastRun?.isDue({ signal: abortLater(relay.waiting) })) === false) {
       return options.busyExitCode ?? exitCodes.ok;
@@ -107,7 +110,7 @@ export async function runCommandUnderLease(
     const leases = await acquireKeys(run, startedAt, relay.waiting);
     const { ttlSeconds } = leases.timing;
     if (ttlSeconds < options.timing.ttlSeconds) deps.reportShortLease(leases.names, ttlSeconds);
-    return await runCommand(run, leases);
+    return await runCommand(run, leases, path.join(directory, "linger"));
   } finally {
     await lastRun?.close();
     relay.stop();
@@ -162,7 +165,7 @@ async function lastRunOf(
 }
 
 /** Runs the command under the granted leases, then commits or rolls back. */
-async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
+async function runCommand(run: Run, leases: LeaseSet, lingerFile: string): Promise<number> {
   const { clock, relay, transaction, command, say } = run;
   const limiting = run.limit && (await import("./time-limit.ts"));
   const halt = new AbortController();
@@ -174,6 +177,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     await renewForStart(leases, clock, relay.waiting);
     const { hold, timing } = leases;
     const { main, env } = commandSetup(run, leases);
+    if (run.limit !== undefined) addLingerFile(env, lingerFile);
     const marked = { leaseId: main.leaseId, ...childScope(say) };
     watchdog = new Watchdog(clock);
     watch = watchdog.watch({ ...marked, graceMs: timing.termGraceMs, killAt: killAt(hold) }, () =>
@@ -212,7 +216,8 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     say(`${message}; stopping the command`);
     halt.abort("key_lost" satisfies HaltReason);
   });
-  const limited = limiting && run.limit && new limiting.LimitedChild(child, run.limit, say);
+  const limited =
+    limiting && run.limit && new limiting.LimitedChild(child, run.limit, say, lingerFile);
   const deps = { held: leases, clock, child: limited ?? child, watch, halted: halt.signal, say };
   const supervised = await supervise({ ...deps, warn: run.warn });
   watch.done();

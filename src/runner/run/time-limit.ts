@@ -2,6 +2,7 @@
 
 import type { SupervisedChild } from "../fencing/supervisor.ts";
 import type { CleanupOptions } from "../process/child-process.ts";
+import { beginOvertime } from "../process/nested-linger.ts";
 import type { ProcessEntry } from "../process/process-entry.ts";
 import { survivorText } from "../process/process-tree.ts";
 
@@ -28,7 +29,13 @@ export class LimitedChild implements SupervisedChild {
   #mode: "running" | "stopping" | "killed" = "running";
   #timer: NodeJS.Timeout;
 
-  constructor(child: LimitableChild, limit: TimeLimit, say: (text: string) => void) {
+  /** @param lingerFile where nested runs report waits that do not count for the limit */
+  constructor(
+    child: LimitableChild,
+    limit: TimeLimit,
+    say: (text: string) => void,
+    lingerFile: string,
+  ) {
     this.#child = child;
     let hasEnded = false;
     const report = (): void => say(`${survivorText(child.survivors())}; the lease is kept`);
@@ -38,12 +45,17 @@ export class LimitedChild implements SupervisedChild {
       say("the command did not stop in time; killing it");
       if (!hasEnded) this.#timer = setTimeout(report, goneMsMax);
     };
-    this.#timer = setTimeout(() => {
+    const stop = (): void => {
       if (hasEnded && !child.hasRequiredLeftovers) return;
       this.#mode = "stopping";
       child.terminate();
       say(`the command has reached its limit of ${limit.text}; stopping it`);
       this.#timer = setTimeout(kill, limit.graceMs);
+    };
+    this.#timer = setTimeout(() => {
+      const overtimeMs = beginOvertime(lingerFile, limit.ms);
+      if (overtimeMs > 0) this.#timer = setTimeout(stop, overtimeMs);
+      else stop();
     }, limit.ms);
     this.ended = child.ended.finally(() => {
       hasEnded = true;

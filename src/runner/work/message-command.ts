@@ -9,6 +9,7 @@ import { killAt, type RunClock, termAt } from "../fencing/deadlines.ts";
 import type { SupervisedChild } from "../fencing/supervisor.ts";
 import { type CleanupOptions, markedEnvironment, RunningChild } from "../process/child-process.ts";
 import type { CutOff, Linger } from "../process/linger.ts";
+import { addLingerFile, overtimeFileOf } from "../process/nested-linger.ts";
 import type { ProcessEntry } from "../process/process-entry.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
 import {
@@ -47,6 +48,8 @@ const notStarted = -1;
  */
 export class MessageCommand implements SupervisedChild {
   readonly ended: Promise<number>;
+  /** Where nested runs report their waits for leftovers. */
+  readonly lingerFile: string;
   /** Known after `cleanUp`, if the queue keeps outcomes. */
   result: WrittenResult | undefined;
   /** The end of its stderr. Known after `cleanUp`, with `stderrTarget`. */
@@ -64,6 +67,7 @@ export class MessageCommand implements SupervisedChild {
     this.#held = held;
     this.#file = path.join(deps.directory, `${held.delivery.leaseId}.bin`);
     this.#resultFile = path.join(deps.directory, `${held.delivery.leaseId}.result`);
+    this.lingerFile = path.join(deps.directory, `${held.delivery.leaseId}.linger`);
     this.ended = this.#run(deps, onPid);
   }
 
@@ -83,6 +87,14 @@ export class MessageCommand implements SupervisedChild {
 
   get hasRequiredLeftovers(): boolean {
     return this.#child?.hasRequiredLeftovers === true;
+  }
+
+  get isFinished(): boolean {
+    return this.#child?.isFinished === true;
+  }
+
+  endLinger(): void {
+    this.#child?.endLinger();
   }
 
   terminate(): void {
@@ -116,7 +128,7 @@ export class MessageCommand implements SupervisedChild {
     await this.#child?.cleanUp(cleanup);
     this.stderr = await this.#stderrPipe?.end();
     if (this.#held.delivery.keepsResult) this.result = await readResultFile(this.#resultFile);
-    const files = [this.#file, this.#resultFile];
+    const files = [this.#file, this.#resultFile, this.lingerFile, overtimeFileOf(this.lingerFile)];
     await Promise.all(files.map((file) => rm(file, { force: true, recursive: true })));
   }
 
@@ -132,6 +144,7 @@ export class MessageCommand implements SupervisedChild {
     const base = commandEnvironment(delivery, this.#file, transaction);
     const env = markedEnvironment(base, [delivery.leaseId]);
     env[resultFileVariable] = this.#resultFile;
+    addLingerFile(env, this.lingerFile);
     // An enclosing transaction must not leak into this message's command.
     for (const name of [
       workerTxnVariable,

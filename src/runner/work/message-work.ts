@@ -12,6 +12,7 @@ import { killAt } from "../fencing/deadlines.ts";
 import { type HaltReason, type StopReason, supervise } from "../fencing/supervisor.ts";
 import type { Watchdog } from "../fencing/watchdog.ts";
 import type { CutOff } from "../process/linger.ts";
+import { beginOvertime } from "../process/nested-linger.ts";
 import { LimitedChild, type TimeLimit } from "../run/time-limit.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
 import { rolledBackBy } from "../txn/delegated-transaction.ts";
@@ -26,6 +27,9 @@ const redeliveryDelayMs = 10_000;
 
 /** The same after a transient failure of the database. During an outage the worker pauses too. */
 const transientDelayMs = 1_000;
+
+/** Milliseconds for the ack or commit of a finished command, before a stop applies to that too. */
+const settleMsMax = 5_000;
 
 export interface MessageWorkDependencies extends MessageCommandDependencies {
   readonly watchdog: Watchdog;
@@ -57,6 +61,7 @@ export class MessageWork {
   #isCancelled = false;
   #isRedeliveredLater = false;
   #pauseMs = 0;
+  #settleUntil = Number.POSITIVE_INFINITY;
 
   constructor(deps: MessageWorkDependencies, held: FencedMessage) {
     this.#deps = deps;
@@ -74,16 +79,29 @@ export class MessageWork {
     return this.#pauseMs;
   }
 
+  /** True while a stop must leave the settlement to the exit code of a finished command. */
+  get isFinishing(): boolean {
+    return this.#command?.isFinished === true && this.#deps.clock.nowMs() < this.#settleUntil;
+  }
+
+  /** @returns the milliseconds that the command gets for the waits of its nested runs */
+  beginOvertime(allowedMs: number): number {
+    return this.#command === undefined ? 0 : beginOvertime(this.#command.lingerFile, allowedMs);
+  }
+
   /** Asks the command to end; its message goes back without counting as a failure. */
   stop(): void {
-    this.#isCancelled = true;
     this.#command?.abandon();
+    if (this.isFinishing) return;
+    this.#isCancelled = true;
     this.#command?.terminate();
   }
 
   kill(): void {
-    this.#isCancelled = true;
     this.#command?.abandon();
+    this.#command?.endLinger();
+    if (this.isFinishing) return;
+    this.#isCancelled = true;
     this.#command?.kill();
     this.#held.transaction?.abandonSql();
   }
@@ -127,10 +145,11 @@ export class MessageWork {
       say(`${message}; stopping the command`);
       halt.abort("key_lost" satisfies HaltReason);
     });
-    const limited = limit && new LimitedChild(command, limit, say);
+    const limited = limit && new LimitedChild(command, limit, say, command.lingerFile);
     const deps = { held, clock, child: limited ?? command, watch, halted: halt.signal, say };
     const { stopped } = await supervise({ ...deps, warn }).finally(async () => {
       watch.done();
+      this.#settleUntil = clock.nowMs() + settleMsMax;
       await transaction?.nested.stop();
     });
     const exitCode = await command.exitCode;

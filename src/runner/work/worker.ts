@@ -27,7 +27,7 @@ import { abandonedDirectories, PayloadDirectory } from "./payload-directories.ts
 /** Longest wait of one dequeue, in seconds; then a new one is sent. */
 const waitSecondsMax = 30;
 
-/** Milliseconds to pause after a dequeue that returned at once without a message. */
+/** Milliseconds to pause after a dequeue that returned at once without a message, or between kills. */
 const pollMs = 250;
 
 /** Milliseconds between checks for lost payloads, and the timeout of one check. */
@@ -71,7 +71,8 @@ export interface WorkerDependencies
  * - Finishing: it has taken `max` messages, or was idle for `idleExitMs`. `#stopping` is aborted,
  *   and the commands in `#active` run without a time limit.
  * - Draining: the user has asked it to stop (`end`), or an error would hit every message (`#fail`).
- *   `#stopping` is aborted, and `#timer` gives the commands `closeTimeoutMs`.
+ *   `#stopping` is aborted, and `#timer` gives the commands `closeTimeoutMs`, and then any
+ *   overtime (see `nested-linger.ts`).
  * - Stopping: that time is over. The commands are told to stop, and have `termGraceMs` for it.
  * - Killing: that time is over too, or the user has asked a second time.
  *
@@ -79,7 +80,7 @@ export interface WorkerDependencies
  *
  * - Once `#stopping` is aborted, the worker never dequeues again.
  * - Only the user's second request skips the timers. The first one after an error starts them anew.
- * - `#isForced` is true only if a command was still running when the worker stopped or killed it.
+ * - `#isForced` is true only if the worker stopped or killed work that was not finishing.
  * - `#failure` keeps the first error, which `run` throws only after all commands have ended.
  */
 export class Worker {
@@ -142,19 +143,25 @@ export class Worker {
     if (running === 0) return;
     this.#deps.say(`ending; ${plural(running, "command")} may go on for ${closeTimeoutMs / 1000}s`);
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.#stop(), closeTimeoutMs);
+    this.#timer = setTimeout(() => {
+      const overtimes = [...this.#active].map((work) => work.beginOvertime(closeTimeoutMs));
+      this.#timer = setTimeout(() => this.#stop(), Math.max(0, ...overtimes));
+    }, closeTimeoutMs);
   }
 
   #stop(): void {
-    this.#isForced ||= this.#active.size > 0;
+    this.#isForced ||= [...this.#active].some((work) => !work.isFinishing);
     for (const work of this.#active) work.stop();
     this.#timer = setTimeout(() => this.#kill(), this.#deps.limits.termGraceMs);
   }
 
   #kill(): void {
     clearTimeout(this.#timer);
-    this.#isForced ||= this.#active.size > 0;
+    const finishing = [...this.#active].filter((work) => work.isFinishing).length;
+    this.#isForced ||= this.#active.size > finishing;
     for (const work of this.#active) work.kill();
+    // The commit of a finished command may hang.
+    if (finishing > 0) this.#timer = setTimeout(() => this.#kill(), pollMs);
   }
 
   /** Ends the worker after an error that would hit every message. */

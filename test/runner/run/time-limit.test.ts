@@ -21,7 +21,7 @@ function limited({ hasRequiredLeftovers = false } = {}) {
   };
   const output: string[] = [];
   const limit = { ms: 600_000, text: "10m", graceMs: 60_000 };
-  const child = new LimitedChild(command, limit, (text) => void output.push(text));
+  const child = new LimitedChild(command, limit, (text) => void output.push(text), "");
   void child.ended.then(() => child.cleanUp({} as CleanupOptions));
   return { child, done, output, exit: exit.resolve, endLeftovers: leftovers.resolve };
 }

@@ -164,10 +164,10 @@ describe("a command that leaves a process running", () => {
     ["stop", 0, { intent: "defer", delaySeconds: undefined }],
     ["kill", 0, { intent: "defer", delaySeconds: undefined }],
     ["stop", 3, { lastError: { detail: "exit status 3" } }],
-  ] as const)("is not acked after the worker's %s; exit code %i", async ([how, code, nack]) => {
+  ] as const)("--linger: no ack after a %s; exit code %i", async ([how, code, nack]) => {
     const mark = path.join(directory, `lingering-${how}-${code}`);
     const command = leaving(`sleep 0.3; touch ${mark}; exec sleep 600`, code);
-    const work = await workOn({ command, linger: { ms: 600_000, graceMs: 100 } });
+    const work = await workOn({ command, linger: forever });
     await until(() => existsSync(mark));
     work[how]();
     await work.done;

@@ -1,5 +1,5 @@
 /** When a worker asks for messages, and when it has done enough; over an engine in memory. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
@@ -207,6 +207,22 @@ describe("asked to stop", () => {
     expect(output).toEqual(["ending; 1 command may go on for 0.2s"]);
     const [again] = await engine.queues.dequeue({ queue: "in", owner: "w", waitSeconds: -1 });
     expect(again).toMatchObject({ attempts: 2, failureAttempts: 0 });
+  });
+
+  test.for([
+    { signals: 1, inTransaction: false },
+    { signals: 2, inTransaction: false },
+    { signals: 2, inTransaction: true },
+  ])("the default linger does not repeat a finished job: %j", async ({ signals, ...more }) => {
+    await put(1);
+    const mark = path.join(directory, "exited");
+    const leftover = `while kill -0 $$; do sleep 0.05; done; touch ${mark}; exec sleep 600`;
+    const working = worker(["sh", "-c", `(${leftover}) 2>/dev/null &`], {}, more);
+    const running = working.run();
+    await until(() => existsSync(mark));
+    for (let sent = 0; sent < signals; sent += 1) working.end();
+    expect([await running, await left()]).toEqual([{ forced: false }, []]);
+    expect(output.at(-1)).toContain("killed what the command left running");
   });
 
   test("after a fatal error, running commands still get their grace period", async () => {
