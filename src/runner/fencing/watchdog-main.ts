@@ -7,9 +7,12 @@
  * get SIGTERM at once and SIGKILL after their grace period, or at their deadline if that is
  * earlier. If a command survives that, its lease is renewed for as long as it lives. The watchdog
  * exits when its input has ended and no lease remains.
+ *
+ * On standard output it writes a line with the name of each signal that it gets, and answers an
+ * empty line with an empty line.
  */
 import { type ChildProcess, spawn } from "node:child_process";
-import { createReadStream } from "node:fs";
+import { createReadStream, createWriteStream } from "node:fs";
 import { Socket } from "node:net";
 import type { Readable } from "node:stream";
 import { parentPort } from "node:worker_threads";
@@ -219,16 +222,24 @@ function listen(): void {
   // In a sandbox that refuses calls on sockets, Node.js presents the input as empty.
   const input: Readable =
     process.stdin instanceof Socket ? process.stdin : createReadStream("", { fd: 0 });
+  // Unlike `process.stdout`, this stream never blocks us while the parent is paused.
+  const output = createWriteStream("", { fd: 1, autoClose: false }).on("error", () => {});
   let unfinished = "";
   input.setEncoding("utf8");
   input.on("data", (text: string) => {
     const lines = `${unfinished}${text}`.split("\n");
     unfinished = lines.pop() ?? "";
-    for (const line of lines) receive(JSON.parse(line) as WatchdogMessage);
+    for (const line of lines) {
+      // A signal that came before the question may be handled only in the loop's next iteration.
+      if (line === "") setImmediate(() => setImmediate(() => output.write("\n")));
+      else receive(JSON.parse(line) as WatchdogMessage);
+    }
   });
   input.on("end", orphanAll);
   input.on("error", orphanAll);
-  for (const name of ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"]) process.on(name, () => {});
+  for (const name of ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"]) {
+    process.on(name, () => output.write(`${name}\n`));
+  }
 }
 
 if (parentPort === null) listen();

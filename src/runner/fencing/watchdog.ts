@@ -1,16 +1,22 @@
 /** The runner's end of the watchdog process, whose own code is in `watchdog-main.ts`. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
+import type { Socket } from "node:net";
 import { fileURLToPath } from "node:url";
 import { LockdError } from "../../api/errors.ts";
 import type { LeaseAddress } from "../../api/keys.ts";
 import type { LeaseClock } from "../../platform/lease-clock.ts";
+import { isIgnored } from "../process/inherited.ts";
 import { type ChildScope, runLeasesVariable } from "../process/process-tree.ts";
 import type { SharedGroup } from "../process/shared-group.ts";
+import { endingSignals } from "../process/signals.ts";
 import type { OnIsland } from "../txn/keys-file.ts";
 
 /** How often a watchdog that has exited is replaced. After that, the commands are stopped. */
 const replacementsMax = 3;
+
+/** Milliseconds to wait for an answer. A watchdog may still be starting on a busy machine. */
+const answerMsMax = 10_000;
 
 /** What the watchdog knows of a lease; later lines override earlier ones. */
 export interface SupervisedLease {
@@ -60,7 +66,10 @@ function startError(reason: string): LockdError {
 export class Watchdog {
   readonly #clock: LeaseClock;
   readonly #watched = new Map<string, { lease: SupervisedLease; readonly onLost: () => void }>();
+  /** The calls of `catchUp` that have no answer yet, oldest first. */
+  readonly #questions: { readonly at: number; readonly answer: () => void }[] = [];
   #process: ChildProcess;
+  #signals = 0;
   #replacements = 0;
   #closed = false;
   #lost = false;
@@ -97,6 +106,24 @@ export class Watchdog {
     };
   }
 
+  /** How many ending signals the watchdog is known to have got, except those that we ignore. */
+  get signals(): number {
+    return this.#signals;
+  }
+
+  /** Waits until `signals` includes all that were sent so far. @returns false without an answer */
+  async catchUp(): Promise<boolean> {
+    const at = performance.now();
+    // A watchdog that hangs delays one job, and not every job.
+    if (this.#lost || at - (this.#questions[0]?.at ?? at) >= answerMsMax) return false;
+    this.#process.kill("SIGCONT");
+    this.#process.stdin?.write("\n");
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    this.#questions.push({ at, answer: () => resolve(true) });
+    const timer = setTimeout(resolve, answerMsMax, false);
+    return await promise.finally(() => clearTimeout(timer));
+  }
+
   /** The watchdog exits once all its watches are done. */
   close(): void {
     this.#closed = true;
@@ -113,22 +140,34 @@ export class Watchdog {
 
   #start(): ChildProcess {
     const watchdog = spawn(process.execPath, ["--no-warnings", programPath()], {
-      stdio: ["pipe", "ignore", "ignore"],
+      stdio: ["pipe", "pipe", "ignore"],
       // A session of its own: neither Ctrl-C nor Ctrl-Z of our terminal reaches it.
       detached: true,
       env: {},
     });
     watchdog.stdin?.on("error", () => {});
     watchdog.on("error", () => this.#replace());
-    watchdog.on("exit", () => this.#replace());
+    watchdog.on("close", (_code, signal) => this.#replace(signal));
+    const output = watchdog.stdout as Socket | undefined;
+    output?.on("error", () => {}).unref();
+    // Each line is written whole, and is too short to be split.
+    output?.on("data", (lines: Buffer) => {
+      for (const line of String(lines).split("\n").slice(0, -1)) {
+        if (line === "") this.#questions.shift()?.answer();
+        else if (!isIgnored(line as NodeJS.Signals)) this.#signals += 1;
+      }
+    });
     watchdog.unref();
     return watchdog;
   }
 
   /** Replaces a watchdog that exited unexpectedly. */
-  #replace(): void {
+  #replace(signal: NodeJS.Signals | null = null): void {
+    for (const { answer } of this.#questions.splice(0)) answer();
     if (this.#closed || this.#lost) return;
-    this.#replacements += 1;
+    // A watchdog dies of an ending signal only while it starts, and through no fault of its own.
+    if (signal === null || !endingSignals.includes(signal)) this.#replacements += 1;
+    else if (!isIgnored(signal)) this.#signals += 1;
     try {
       if (this.#replacements > replacementsMax) throw startError("it keeps exiting");
       this.#process = this.#start();

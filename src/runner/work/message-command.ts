@@ -8,7 +8,7 @@ import { untilAborted } from "../../platform/pause.ts";
 import { killAt, type RunClock, termAt } from "../fencing/deadlines.ts";
 import type { SupervisedChild } from "../fencing/supervisor.ts";
 import { type CleanupOptions, markedEnvironment, RunningChild } from "../process/child-process.ts";
-import type { CutOff, Linger } from "../process/linger.ts";
+import { type CutOff, isRequired, type Linger } from "../process/linger.ts";
 import { addLingerFile, overtimeFileOf } from "../process/nested-linger.ts";
 import type { ProcessEntry } from "../process/process-entry.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
@@ -20,6 +20,7 @@ import {
   workerTxnVariable,
 } from "../txn/nested-commands.ts";
 import type { FencedMessage } from "./fenced-message.ts";
+import type { Interruption } from "./interruption.ts";
 import { readResultFile, resultFileVariable, type WrittenResult } from "./result-file.ts";
 import { StderrPipe } from "./stderr-pipe.ts";
 
@@ -54,6 +55,10 @@ export class MessageCommand implements SupervisedChild {
   result: WrittenResult | undefined;
   /** The end of its stderr. Known after `cleanUp`, with `stderrTarget`. */
   stderr: string | undefined;
+  /** True if somebody else's signal may have ended it. Known after `cleanUp`. */
+  isInterrupted = false;
+  readonly #interruption: Interruption | undefined;
+  readonly #linger: Linger;
   readonly #held: FencedMessage;
   readonly #file: string;
   readonly #resultFile: string;
@@ -63,8 +68,15 @@ export class MessageCommand implements SupervisedChild {
   #isCancelled = false;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(deps: MessageCommandDependencies, held: FencedMessage, onPid: (pid: number) => void) {
+  constructor(
+    deps: MessageCommandDependencies,
+    held: FencedMessage,
+    onPid: (pid: number) => void,
+    interruption?: Interruption,
+  ) {
     this.#held = held;
+    this.#linger = deps.linger;
+    this.#interruption = interruption;
     this.#file = path.join(deps.directory, `${held.delivery.leaseId}.bin`);
     this.#resultFile = path.join(deps.directory, `${held.delivery.leaseId}.result`);
     this.lingerFile = path.join(deps.directory, `${held.delivery.leaseId}.linger`);
@@ -125,7 +137,13 @@ export class MessageCommand implements SupervisedChild {
 
   /** The files stay until then, because leftovers may still read the payload or write a result. */
   async cleanUp(cleanup: CleanupOptions): Promise<void> {
-    await this.#child?.cleanUp(cleanup);
+    const cleaned = this.#child?.cleanUp(cleanup);
+    const exitCode = await this.ended;
+    // With `--linger`, a success also depends on the leftovers, which a signal may still end.
+    if (exitCode === 0 && isRequired(this.#linger)) await cleaned;
+    const checked = !this.#isCancelled && this.#interruption?.check(exitCode);
+    const [isInterrupted] = await Promise.all([checked, cleaned]);
+    this.isInterrupted = isInterrupted === true;
     this.stderr = await this.#stderrPipe?.end();
     if (this.#held.delivery.keepsResult) this.result = await readResultFile(this.#resultFile);
     const files = [this.#file, this.#resultFile, this.lingerFile, overtimeFileOf(this.lingerFile)];

@@ -17,6 +17,7 @@ import { LimitedChild, type TimeLimit } from "../run/time-limit.ts";
 import type { CommandDatabase } from "../sql/command-database.ts";
 import { rolledBackBy } from "../txn/delegated-transaction.ts";
 import type { FencedMessage } from "./fenced-message.ts";
+import { Interruption, interruptedText } from "./interruption.ts";
 import { MessageCommand, type MessageCommandDependencies } from "./message-command.ts";
 
 /** The command cannot be run for any message. */
@@ -50,6 +51,7 @@ export interface MessageWorkDependencies extends MessageCommandDependencies {
 export class MessageWork {
   /** Resolves when the work is over; with an error if that would hit every message. */
   readonly done: Promise<unknown | undefined>;
+  readonly interruption: Interruption;
   readonly #deps: MessageWorkDependencies;
   readonly #held: FencedMessage;
   /**
@@ -66,6 +68,7 @@ export class MessageWork {
   constructor(deps: MessageWorkDependencies, held: FencedMessage) {
     this.#deps = deps;
     this.#held = held;
+    this.interruption = new Interruption(deps.watchdog);
     this.done = this.#run();
   }
 
@@ -135,7 +138,8 @@ export class MessageWork {
       { leaseId, scope: "group", graceMs: timing.termGraceMs, killAt: killAt(held.hold) },
       () => halt.abort("unwatched" satisfies HaltReason),
     );
-    const command = new MessageCommand(this.#deps, held, (pid) => watch.update({ pid }));
+    const onPid = (pid: number): void => watch.update({ pid });
+    const command = new MessageCommand(this.#deps, held, onPid, this.interruption);
     this.#command = command;
     held.message.isSeen = true;
     // A stop that comes after the command has ended matters only if it cuts leftovers off.
@@ -154,10 +158,11 @@ export class MessageWork {
     });
     const exitCode = await command.exitCode;
     held.message.isSeen = exitCode !== undefined;
+    if (command.isInterrupted && exitCode === 0) warn(interruptedText);
     const ended: CommandEnd = {
       exitCode,
       stopped,
-      cancelled: await cancelled,
+      cancelled: (await cancelled) || command.isInterrupted,
       overLimit: limited?.isOver ? limit?.text : undefined,
       cutOff: command.cutOff,
     };
@@ -316,7 +321,7 @@ export interface CommandEnd {
   readonly exitCode: number | undefined;
   /** Why the supervisor stopped it; undefined: it did not. */
   readonly stopped: StopReason | undefined;
-  /** The worker is shutting down and has cancelled the command. */
+  /** The worker is shutting down and has cancelled the command, or a process manager has. */
   readonly cancelled: boolean;
   /** The time limit as the user typed it, if the command has reached it. */
   readonly overLimit?: string | undefined;
@@ -343,7 +348,7 @@ export function settlementOf(
   if (overLimit !== undefined && !cancelled) {
     return { kind: "fail", reason: `it took longer than its limit of ${overLimit}` };
   }
-  if (cutOff === "linger") {
+  if (cutOff === "linger" && !cancelled) {
     return { kind: "fail", reason: "what it left running took longer than --linger" };
   }
   if (stopped === "key_lost") return { kind: "give_back", delayMs: redeliveryDelayMs };

@@ -129,6 +129,7 @@ export class Worker {
 
   /** Stops taking messages and lets commands finish for a while; a second call kills them. */
   end(): void {
+    for (const work of this.#active) work.interruption.noteWorkerSignal();
     if (this.#wasAskedToStop && this.#active.size > 0) {
       this.#deps.say("asked to stop again; killing the commands");
       this.#kill();

@@ -2,7 +2,16 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import {
+  afterAll,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  onTestFinished,
+  test,
+  vi,
+} from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { BodyOut } from "../../../src/api/lockd.ts";
 import type { ExtendRequest, NackRequest } from "../../../src/api/queues.ts";
@@ -172,6 +181,21 @@ describe("a command that leaves a process running", () => {
     work[how]();
     await work.done;
     expect(calls).toMatchObject([["nack", nack]]);
+  });
+
+  test("is acked although a signal to all processes comes during the default wait", async () => {
+    onTestFinished(() => void vi.restoreAllMocks());
+    const work = await workOn({
+      command: leaving("sleep 600"),
+      linger: { ms: 600_000, graceMs: 100 },
+    });
+    const check = vi.spyOn(work.interruption, "check");
+    await until(() => expect(check).toHaveResolved());
+    vi.spyOn(watchdog, "signals", "get").mockReturnValue(1);
+    work.interruption.noteWorkerSignal();
+    work.kill();
+    await work.done;
+    expect(calls).toEqual([["ack", {}]]);
   });
 
   test("is not settled if the lease is lost meanwhile, and the process is killed", async () => {
