@@ -16,6 +16,13 @@ import { endingSignals } from "../process/signals.ts";
 const spreadMs = 500;
 const pollMs = 10;
 
+/**
+ * A command may exit from a trap before anybody else is signalled. Only a wait reveals that, so it
+ * lasts a fraction of the command's time that nobody notices, up to a maximum in milliseconds.
+ */
+const blindWaitFraction = 0.02;
+const blindWaitMsMax = 100;
+
 /** Milliseconds that an interrupted job waits for its worker's signal, which may never come. */
 const workerSignalMsMax = 2_000;
 
@@ -28,11 +35,16 @@ export const interruptedText =
 export class Interruption {
   readonly #watchdog: Watchdog;
   readonly #signalsBefore: number;
+  readonly #startedAt = performance.now();
   #workerSignalAt: number | undefined;
 
   constructor(watchdog: Watchdog) {
     this.#watchdog = watchdog;
     this.#signalsBefore = watchdog.signals;
+  }
+
+  get isReported(): boolean {
+    return this.#watchdog.signals > this.#signalsBefore;
   }
 
   noteWorkerSignal(): void {
@@ -41,16 +53,17 @@ export class Interruption {
 
   /** Call this as soon as the command has ended. @returns true if it was interrupted */
   async check(exitCode: number): Promise<boolean> {
-    const isReported = (): boolean => this.#watchdog.signals > this.#signalsBefore;
+    const blindMs = (performance.now() - this.#startedAt) * blindWaitFraction;
+    if (blindMs >= 1) await sleep(Math.min(blindMs, blindWaitMsMax));
     const isEnding = (): boolean => this.#workerSignalAt !== undefined;
-    let hasAnswered = isReported() || (await this.#watchdog.catchUp());
+    let hasAnswered = this.isReported || (await this.#watchdog.catchUp());
     const diedOfSignal = endingSignals.some((name) => exitCode === 128 + constants.signals[name]);
     const suspectedAt = diedOfSignal ? performance.now() : this.#workerSignalAt;
     if (suspectedAt !== undefined) {
-      await waitFor(isReported, suspectedAt + spreadMs);
-      hasAnswered = isReported() || (await this.#watchdog.catchUp());
+      await waitFor(() => this.isReported, suspectedAt + spreadMs);
+      hasAnswered = this.isReported || (await this.#watchdog.catchUp());
     }
-    if (!isReported()) return !hasAnswered && isEnding();
+    if (!this.isReported) return !hasAnswered && isEnding();
     // Until its own signal arrives, the worker would take the job again.
     await waitFor(isEnding, performance.now() + workerSignalMsMax);
     return true;

@@ -55,7 +55,7 @@ export class MessageCommand implements SupervisedChild {
   result: WrittenResult | undefined;
   /** The end of its stderr. Known after `cleanUp`, with `stderrTarget`. */
   stderr: string | undefined;
-  /** True if somebody else's signal may have ended it. Known after `cleanUp`. */
+  /** True if somebody else's signal may have ended it. Set during `cleanUp`. */
   isInterrupted = false;
   readonly #interruption: Interruption | undefined;
   readonly #linger: Linger;
@@ -142,8 +142,8 @@ export class MessageCommand implements SupervisedChild {
     // With `--linger`, a success also depends on the leftovers, which a signal may still end.
     if (exitCode === 0 && isRequired(this.#linger)) await cleaned;
     const checked = !this.#isCancelled && this.#interruption?.check(exitCode);
-    const [isInterrupted] = await Promise.all([checked, cleaned]);
-    this.isInterrupted = isInterrupted === true;
+    this.isInterrupted = (await checked) === true;
+    await cleaned;
     this.stderr = await this.#stderrPipe?.end();
     if (this.#held.delivery.keepsResult) this.result = await readResultFile(this.#resultFile);
     const files = [this.#file, this.#resultFile, this.lingerFile, overtimeFileOf(this.lingerFile)];

@@ -32,6 +32,12 @@ const transientDelayMs = 1_000;
 /** Milliseconds for the ack or commit of a finished command, before a stop applies to that too. */
 const settleMsMax = 5_000;
 
+/**
+ * Milliseconds that a finished command's leftovers get after a signal to all processes. pm2 kills
+ * the worker after 1.6 s by default, and the job must be settled before that.
+ */
+const signalledLingerMs = 750;
+
 export interface MessageWorkDependencies extends MessageCommandDependencies {
   readonly watchdog: Watchdog;
   readonly database?: CommandDatabase | undefined;
@@ -51,7 +57,7 @@ export interface MessageWorkDependencies extends MessageCommandDependencies {
 export class MessageWork {
   /** Resolves when the work is over; with an error if that would hit every message. */
   readonly done: Promise<unknown | undefined>;
-  readonly interruption: Interruption;
+  readonly #interruption: Interruption;
   readonly #deps: MessageWorkDependencies;
   readonly #held: FencedMessage;
   /**
@@ -68,7 +74,7 @@ export class MessageWork {
   constructor(deps: MessageWorkDependencies, held: FencedMessage) {
     this.#deps = deps;
     this.#held = held;
-    this.interruption = new Interruption(deps.watchdog);
+    this.#interruption = new Interruption(deps.watchdog);
     this.done = this.#run();
   }
 
@@ -90,6 +96,14 @@ export class MessageWork {
   /** @returns the milliseconds that the command gets for the waits of its nested runs */
   beginOvertime(allowedMs: number): number {
     return this.#command === undefined ? 0 : beginOvertime(this.#command.lingerFile, allowedMs);
+  }
+
+  noteWorkerSignal(): void {
+    this.#interruption.noteWorkerSignal();
+    setTimeout(() => {
+      const cameAfterExit = this.#interruption.isReported && !this.#command?.isInterrupted;
+      if (cameAfterExit && this.isFinishing) this.#command?.endLinger();
+    }, signalledLingerMs).unref();
   }
 
   /** Asks the command to end; its message goes back without counting as a failure. */
@@ -139,7 +153,7 @@ export class MessageWork {
       () => halt.abort("unwatched" satisfies HaltReason),
     );
     const onPid = (pid: number): void => watch.update({ pid });
-    const command = new MessageCommand(this.#deps, held, onPid, this.interruption);
+    const command = new MessageCommand(this.#deps, held, onPid, this.#interruption);
     this.#command = command;
     held.message.isSeen = true;
     // A stop that comes after the command has ended matters only if it cuts leftovers off.

@@ -27,7 +27,7 @@ import { abandonedDirectories, PayloadDirectory } from "./payload-directories.ts
 /** Longest wait of one dequeue, in seconds; then a new one is sent. */
 const waitSecondsMax = 30;
 
-/** Milliseconds to pause after a dequeue that returned at once without a message, or between kills. */
+/** Milliseconds to pause after a dequeue that returned nothing at once, and between kills. */
 const pollMs = 250;
 
 /** Milliseconds between checks for lost payloads, and the timeout of one check. */
@@ -129,7 +129,7 @@ export class Worker {
 
   /** Stops taking messages and lets commands finish for a while; a second call kills them. */
   end(): void {
-    for (const work of this.#active) work.interruption.noteWorkerSignal();
+    for (const work of this.#active) work.noteWorkerSignal();
     if (this.#wasAskedToStop && this.#active.size > 0) {
       this.#deps.say("asked to stop again; killing the commands");
       this.#kill();

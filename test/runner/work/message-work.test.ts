@@ -19,6 +19,7 @@ import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import { Watchdog } from "../../../src/runner/fencing/watchdog.ts";
 import type { Linger } from "../../../src/runner/process/linger.ts";
 import { FencedMessage } from "../../../src/runner/work/fenced-message.ts";
+import { Interruption } from "../../../src/runner/work/interruption.ts";
 import { MessageWork } from "../../../src/runner/work/message-work.ts";
 import { until } from "../../support/until.ts";
 
@@ -189,11 +190,10 @@ describe("a command that leaves a process running", () => {
       command: leaving("sleep 600"),
       linger: { ms: 600_000, graceMs: 100 },
     });
-    const check = vi.spyOn(work.interruption, "check");
+    const check = vi.spyOn(Interruption.prototype, "check");
     await until(() => expect(check).toHaveResolved());
     vi.spyOn(watchdog, "signals", "get").mockReturnValue(1);
-    work.interruption.noteWorkerSignal();
-    work.kill();
+    work.noteWorkerSignal();
     await work.done;
     expect(calls).toEqual([["ack", {}]]);
   });
