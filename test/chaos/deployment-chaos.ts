@@ -1,6 +1,7 @@
 /**
  * Rolling restarts of four worker processes under load, through a server and without one: no job
- * begins twice, and each one finishes.
+ * begins twice, and each one finishes. Then a release with a wider schema replaces the workers of
+ * a typed queue, and `lockd work` is restarted by signals to all its processes.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -11,8 +12,9 @@ import path from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { freePort } from "../../examples/support/free-port.ts";
-import { createClient, type Lockd, openLockd } from "../../src/index.ts";
+import { createClient, defineQueue, type Lockd, openLockd } from "../../src/index.ts";
 import { until } from "../support/until.ts";
+import { signalWholeTrees } from "./deployment-signals.ts";
 import { startServer } from "./server-process.ts";
 
 const processes = 4;
@@ -25,8 +27,8 @@ class WorkerProcess {
   readonly #closed: Promise<unknown[]>;
   hasBegun = false;
 
-  constructor(options: object, begun: string[]) {
-    const args = ["--no-warnings", path.join(import.meta.dirname, "deployment-worker.ts")];
+  constructor(options: object, begun: string[], program = "deployment-worker.ts") {
+    const args = ["--no-warnings", path.join(import.meta.dirname, program)];
     this.#child = spawn(process.execPath, [...args, JSON.stringify(options)], {
       stdio: ["ignore", "pipe", "inherit"],
     });
@@ -91,6 +93,41 @@ async function restartAll(lockd: Lockd, optionsOf: (at: number) => object, round
   }
 }
 
+/** Jobs of both releases arrive meanwhile. @returns a summary @throws when one does not finish */
+async function widenSchema(lockd: Lockd, endpoints: string): Promise<string> {
+  const lines: string[] = [];
+  const start = (kinds: string[]) =>
+    new WorkerProcess({ endpoints, kinds }, lines, "deployment-typed-worker.ts");
+  const queue = defineQueue(lockd, "typed");
+  const workers = Array.from({ length: processes }, () => start(["mail"]));
+  let jobs = 0;
+  const produceUntilAllWork = () =>
+    until(async () => {
+      for (const kind of ["mail", "sms"]) await queue.enqueue({ job: ++jobs, kind });
+      await sleep(50);
+      return lines.includes("refused") && workers.every(({ hasBegun }) => hasBegun);
+    });
+  try {
+    await produceUntilAllWork();
+    for (const [at, worker] of workers.entries()) {
+      assert.equal(await worker.end("SIGTERM"), 0, "the exit code of a drained worker");
+      workers[at] = start(["mail", "sms"]);
+      await produceUntilAllWork();
+    }
+    const letters = await Array.fromAsync(lockd.queues.deadLetters("typed"));
+    assert.equal(letters.length, 0, "dead letters");
+    // This only spares the test the rest of the backoff.
+    await lockd.queues.retry("typed", { all: true });
+    await until(async () => assert.equal(await countIn(lockd, "typed"), 0));
+    await Promise.all(workers.map((worker) => worker.end("SIGTERM")));
+    const finished = lines.filter((line) => line !== "refused");
+    assert.deepEqual([finished.length, new Set(finished).size], [jobs, jobs], "finished jobs");
+    return `two schemas: ${jobs} jobs, ${lines.length - jobs} refusals, no dead letter`;
+  } finally {
+    await Promise.all(workers.map((worker) => worker.end("SIGKILL")));
+  }
+}
+
 export async function runDeploymentChaos(rounds: number): Promise<string> {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-deployment-"));
   const port = await freePort();
@@ -106,7 +143,11 @@ export async function runDeploymentChaos(rounds: number): Promise<string> {
     const served = await restartAll(client, wireOf, rounds);
     const alone = await restartAll(inline, () => ({ store }), rounds);
     const jobs = `${served} jobs through a server and ${alone} without one`;
-    return `${rounds} rolling restarts of ${processes} workers: ${jobs}, each run once`;
+    return [
+      `${rounds} rolling restarts of ${processes} workers: ${jobs}, each run once`,
+      await widenSchema(client, endpoints),
+      await signalWholeTrees(rounds * processes),
+    ].join("; ");
   } finally {
     await Promise.all([client.close(), inline.close()]);
     server.kill("SIGKILL");

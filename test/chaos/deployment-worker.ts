@@ -23,6 +23,6 @@ const group = startConsumers(lockd, [
     },
   },
 ]);
-process.once("SIGTERM", () => void group.drain());
+process.on("SIGTERM", () => void group.drain());
 await group.done;
 await lockd.close();
