@@ -1,10 +1,6 @@
 import { pagesOf } from "../../api/call.ts";
 import { plainJson } from "../../api/json-text.ts";
-import type {
-  CancelRequest,
-  ConfigureRequest,
-  DamagedLetter,
-} from "../../api/queues.ts";
+import type { CancelRequest, ConfigureRequest, DamagedLetter } from "../../api/queues.ts";
 import { closedError } from "../../api/transport-call.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { anySignal, callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";

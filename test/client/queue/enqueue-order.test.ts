@@ -55,6 +55,7 @@ function slowClient(options: SessionOptions = {}) {
 }
 
 const large = (letter: string): string => letter.repeat(20_000);
+const traced = { traceContext: () => undefined } as SessionOptions;
 const replace = { unique: "k", replace: true };
 
 test.each([{}, { traceContext: () => undefined }])("the latest replace wins: %o", async (own) => {
@@ -237,7 +238,7 @@ test("a shared request that nobody waits for is given up", async () => {
 });
 
 test("a wrong message in a shared request is found by halving, and fails alone", async () => {
-  const { add, free, sent, rounds } = await busyGroup({ traceContext: () => undefined });
+  const { add, free, sent, rounds } = await busyGroup(traced);
   const calls = [..."bxcdefgh"].map((one) => add(one, one === "x" ? { priority: 101 } : {}));
   await sent();
   free();
@@ -248,7 +249,7 @@ test("a wrong message in a shared request is found by halving, and fails alone",
 });
 
 test("a call that gives up after a refused request is not sent again", async () => {
-  const { add, free, clock, sent, rounds } = await busyGroup({ traceContext: () => undefined });
+  const { add, free, clock, sent, rounds } = await busyGroup(traced);
   const calls = [add("x", { priority: 101 }), add("b"), add("c", { timeoutMs: 100 }), add("d")];
   free();
   (await sent())[0]?.end();
@@ -259,7 +260,7 @@ test("a call that gives up after a refused request is not sent again", async () 
 });
 
 test("a shared request holds one batch, and no call that must not be repeated", async () => {
-  const { add, free, rounds } = await busyGroup({ traceContext: () => undefined });
+  const { add, free, rounds } = await busyGroup(traced);
   for (let count = 0; count < 200; count += 1) void add("b");
   void add("c", { dedupeKey: false });
   for (let count = 0; count < 20; count += 1) void add("d".repeat(8_000));
