@@ -25,6 +25,9 @@ const signature = [
   ["options?", { ...enqueueOptions, schema: "any" }],
 ] as const;
 
+/** Fields that a warning names; each item of a list may have its own. */
+const namedFieldsMax = 5;
+
 interface Definition extends Destination {
   readonly queue: string;
   readonly schema: PayloadSchema<unknown> | undefined;
@@ -117,16 +120,17 @@ function payloadText(definition: Definition, payload: unknown, name = "payload")
   }
   const stored =
     schema && withSchemaDefaults(text, (input) => checkedPayload({ queue, schema }, input, name));
-  if (stored?.changing) warnOfChangingDefault(definition, name + pathText(stored.changing));
+  const changing = stored?.changing?.slice(0, namedFieldsMax).map((path) => name + pathText(path));
+  if (changing !== undefined) warnOfChangingDefault(definition, changing.join(", "));
   warnOfLostData(payload, text, definition, name);
   return stored?.text ?? text;
 }
 
-function warnOfChangingDefault({ options, namespace, queue }: Definition, field: string): void {
+function warnOfChangingDefault({ options, namespace, queue }: Definition, fields: string): void {
   if (!isFirstWarning(options, `defaults of ${namespace}/${queue}`)) return;
   const text =
-    `the default of ${field} in queue ${namespace}/${queue} will differ in each attempt: ` +
-    "storing the defaults would change the schema's output; pass this field to enqueue";
+    `${fields} in queue ${namespace}/${queue} will differ in each attempt, because the schema ` +
+    "does not take back the values that it has generated; pass those to enqueue instead";
   warnProgram(options.logger, "client.queue.default_not_stored", escapeControls(text));
 }
 

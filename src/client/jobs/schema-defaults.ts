@@ -10,8 +10,8 @@ interface AddedField {
 
 interface StoredPayload {
   readonly text: string;
-  /** The path of a default that differs in each validation, and could not be stored. */
-  readonly changing?: readonly PropertyKey[] | undefined;
+  /** The paths of the fields that differ in each validation, and could not be stored. */
+  readonly changing?: readonly AddedField["path"][];
 }
 
 /**
@@ -28,18 +28,22 @@ export function withSchemaDefaults(
   const added = addedFields(output === input ? JSON.parse(text) : input, output, [], []);
   if (added.length === 0) return { text };
 
-  const defaults = new Set<AddedField>();
-  const filled = orUndefined(() => {
+  const textWith = (fields: readonly AddedField[]): string | undefined => {
     // A field that the schema never reads is no default: a transform made it, and it may be secret.
-    const trial = withFields(text, added, (field) => noteReads(field, defaults));
+    const read = new Set<AddedField>();
+    const trial = withFields(text, fields, (field) => noteReads(field, read));
     if (!isDeepStrictEqual(validate(trial), output)) return undefined;
-    return JSON.stringify(withFields(text, defaults, ({ value }) => ({ value })));
-  });
-  if (filled !== undefined) return { text: filled };
+    return JSON.stringify(withFields(text, read, ({ value }) => ({ value })));
+  };
+  const withAll = orUndefined(() => textWith(added));
+  if (withAll !== undefined) return { text: withAll };
 
+  // The field at fault may have a constant default, which need not be stored.
   const next = orUndefined(() => validate(JSON.parse(text)));
-  const changes = ({ path, value }: AddedField) => !isDeepStrictEqual(valueAt(next, path), value);
-  return { text, changing: [...defaults].find(changes)?.path };
+  const varying = added.filter(({ path, value }) => !isDeepStrictEqual(valueAt(next, path), value));
+  const withVarying = varying.length === 0 ? text : orUndefined(() => textWith(varying));
+  if (withVarying !== undefined) return { text: withVarying };
+  return { text, changing: varying.map(({ path }) => path) };
 }
 
 function addedFields(
@@ -52,7 +56,7 @@ function addedFields(
   if (Array.isArray(input) !== Array.isArray(output)) return found;
   for (const key of Array.isArray(output) ? output.keys() : Object.keys(output)) {
     const value = output[key];
-    if (value === undefined) continue;
+    if (value === undefined || typeof value === "function") continue;
     if (!Object.hasOwn(input, key)) found.push({ path: [...path, key], value });
     else if (hasFields(value)) addedFields(input[key], value, [...path, key], found);
   }

@@ -38,7 +38,7 @@ describe.each(Object.entries(schemas))("a schema of %s", (_, schema) => {
     expect(await all(client.queues.list())).toEqual([]);
   });
 
-  test("fails a wrong payload without the handler; only what is not JSON dies at once", async () => {
+  test("fails a wrong payload without the handler; what is not JSON dies at once", async () => {
     const { client, clock } = queueFixture();
     const payloads = [JSON.stringify(wrong), "{", Buffer.from([0xff, 0xfe, 0x7b]), null, right];
     for (const payload of payloads) await client.enqueue("orders", payload);

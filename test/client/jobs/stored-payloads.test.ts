@@ -72,8 +72,10 @@ describe("the defaults of a schema", () => {
       .transform((euros) => 100 * euros);
     expect(await stored(z.object({ cents }), {})).toEqual({});
     expect(await stored(z.object({ at: z.date().default(new Date(0)) }), {})).toEqual({});
+    expect(await stored(z.object({ cents, key }), {})).toEqual({ key: text });
     expect(warnings).toEqual([]);
-    for (const _ of [1, 2]) expect(await stored(z.object({ cents, key }), {})).toEqual({});
+    const renaming = z.object({ id: key }).transform(({ id }) => ({ key: id }));
+    for (const _ of [1, 2]) expect(await stored(renaming, {})).toEqual({});
     expect(warnings).toEqual([
       expect.stringContaining("payload.key in queue default/q will differ"),
     ]);

@@ -268,7 +268,7 @@ test("a shared request holds one batch, and no call that must not be repeated", 
   expect((await rounds()).map(({ length }) => length)).toEqual([124, 76, 1, 14, 6]);
 });
 
-test("a later batch of enqueueMany is not sent with others before its first has ended", async () => {
+test("a later batch of enqueueMany shares no request before its first has ended", async () => {
   const { client, add, free, sent, rounds } = await busyGroup();
   void add("b");
   const messages = [{ payload: large("x") }, { payload: "y", group: "g" }];
