@@ -14,6 +14,9 @@ const errorTitle =
 /** The next line that is not indented is a title, whatever the error is called. */
 const beforeTitle = /^(?:\s+File "|\s*\^+$)/;
 
+/** Python prints this between an error and the one that was raised from it. */
+const pythonCause = /^The above exception was the direct cause.*/m;
+
 const frame = /^\s+at /;
 
 /** Lines of a report that add nothing to its title. */
@@ -31,6 +34,12 @@ const isDetail = (line: string): boolean => details.some((detail) => detail.test
  */
 export function crashCause(stderr: string): string | undefined {
   if (!crash.test(stderr)) return undefined;
+  const [before, last] = stderr.split(pythonCause).slice(-2).map(lastErrorIn);
+  if (before === undefined || last === undefined) return last ?? before;
+  return last.includes(before.replace(/^\S+: /, "")) ? last : `${last}: ${before}`;
+}
+
+function lastErrorIn(stderr: string): string | undefined {
   const lines = stderr.split(/\r?\n/).filter((line) => line.trim() !== "");
   const report = lines.slice(lastTitleIn(lines) ?? lines.length);
   if (report.length === 0) return undefined;
@@ -62,7 +71,8 @@ function lastTitleIn(lines: readonly string[]): number | undefined {
 
 /** A statement's verb, and soon after it a character that a sentence would hardly have there. */
 const statement = new RegExp(
-  String.raw`(?:^|:\s+)\(?(?:select|insert\s+(?:\w+\s+){0,2}into|update\s+(?:\S+\s+){1,3}set|` +
+  String.raw`(?:^|:\s)(?:\s*(?:/\*|--)[^]{0,300}?)?\s*\(?` +
+    String.raw`(?:select|insert\s+(?:\w+\s+){0,2}into|update\s+(?:\S+\s+){1,3}set|` +
     String.raw`delete\s+from|with\s+(?:\S+\s+){1,2}as|(?:create|alter|drop)\s+table)` +
     String.raw`\s[^:]{0,200}?["\x60(=*$]`,
   "i",

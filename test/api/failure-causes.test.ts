@@ -43,6 +43,16 @@ test.each([
   ["ERROR: twice", ["ERROR:  twice", "ERROR:  current transaction is aborted, commands ignored"]],
   ["psql: error: refused", ["psql: error: refused", "\tIs the server running?"]],
   ["KeyError: 1; disk full", [...traceback, "KeyError: 1", "going on", "disk full"]],
+  [
+    "RuntimeError: no bill: KeyError: 1",
+    [
+      ...traceback,
+      "KeyError: 1",
+      "The above exception was the direct cause of this:",
+      ...traceback,
+      "RuntimeError: no bill",
+    ],
+  ],
   ["disk full", ["error: trying again", "disk full"]],
 ])("stderr names %s", (cause, lines) => {
   expect(causeIn(`${lines.join("\n")}\n`)).toBe(cause);
@@ -57,6 +67,8 @@ test.each([
   ['no bill: select * from "a" - timeout', ['select * from "a" - timeout'], "no bill: timeout"],
   ['Failed query: select * from "a"', undefined, 'Failed query: select * from "a"'],
   ['update of "a" failed - try later', undefined, 'update of "a" failed - try later'],
+  ['/* report */ select "a" from "b" - busy', undefined, "busy"],
+  ['-- report\nselect "a" from "b" - busy', undefined, "busy"],
   ["insert into ledger failed", ["busy"], "insert into ledger failed: busy"],
   ["x".repeat(300), ["busy"], `${"x".repeat(79)}…: busy`],
 ])("a statement is left out if its cause is known: %#", (message, causes, text) => {

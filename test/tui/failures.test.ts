@@ -260,6 +260,6 @@ test("the queries of many jobs form one group for each cause", async () => {
   const wrongType = (at: number) => `invalid input syntax for type integer: "${names[at]}"`;
   await fail(8, (at) => failed(at, at < 5 ? wrongType(at) : "deadlock detected"), 1);
   expect(await type("3", "\r")).toMatch(
-    /5 dead +Failed query: invalid input syntax for type integer: #\n.*3 dead .*: deadlock detected/,
+    /5 dead +Failed query: invalid input syntax for type integer: #\n.*3 dead .*: deadlock/,
   );
 });

@@ -9,9 +9,9 @@ const comparedMax = { pieces: 80, length: 1_000 };
 /** Stands for the ids, numbers and addresses that differ within a group. */
 const wildcard = "#";
 
-/** A job's own value, as the errors of PostgreSQL, Java and MySQL quote it. */
+/** A job's own value, as the errors of PostgreSQL, Java, MySQL and Python quote it. */
 const quotedValue =
-  /(?<=for (?:type|enum|input) [\w ]{1,40}: )"[^"]*"|(?<=Duplicate entry )'[^']*'/;
+  /(?<=for (?:type|enum|input) [\w ]{1,40}: )"[^"]*"|(?<=Duplicate entry |base 10: |to float: )'[^']*'/;
 
 const word = new RegExp(String.raw`(${quotedValue.source}|[\w@#]+(?:[.+-][\w@]+)*)`);
 
