@@ -28,6 +28,6 @@ const group = paymentsOf(lockd).work(
   },
 );
 
-process.on("SIGTERM", () => void group.drain());
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => void group.drain());
 await group.done;
 await lockd.close();

@@ -5,7 +5,7 @@ import { FencedTarget, StaleToken } from "../support/fenced-target.ts";
 
 const [name = "", store = "", file = ""] = process.argv.slice(2);
 const ending = new AbortController();
-process.on("SIGTERM", () => ending.abort());
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => ending.abort());
 // For the example: freeze between two writes. Frozen within one, it would keep the target locked.
 process.once("SIGTSTP", () => process.kill(process.pid, "SIGSTOP"));
 

@@ -44,7 +44,7 @@ const consumerOptions = {
  *   const group = startConsumers(client, [
  *     { queue: "jobs", workers: 4, handler: ({ message }) => work(message) },
  *   ]);
- *   process.on("SIGTERM", () => group.drain());
+ *   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => group.drain());
  *   await group.done;
  * @throws LockdConfigError when nothing, or something impossible, is to be consumed
  */
