@@ -2,6 +2,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import { lanePlaces } from "../../../src/client/transports/http/admission.ts";
+import { Lanes } from "../../../src/client/transports/lanes.ts";
 import { createClient, type LeaseSession, type Lockd } from "../../../src/index.ts";
 import type { WireUse } from "../../../src/platform/client-ports.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
@@ -338,6 +339,35 @@ describe("a call that waits in the client", () => {
     }
     const wereSent = (await Promise.all(calls)).map(isUnknown);
     expect(wereSent).toEqual(times(4 * places, (n) => n < places || n >= 3 * places));
+  });
+
+  test("keeps its turn for a key when an earlier waiter is aborted", async () => {
+    const { client, clock, engine } = await served();
+    await client.acquire("k", long);
+    const acquire = vi.spyOn(engine, "acquire");
+    const waits = vi.spyOn(Lanes.prototype, "wait");
+    onTestFinished(() => waits.mockRestore());
+    const [one, rest] = [new AbortController(), new AbortController()];
+    const wait = (owner: string, { signal } = rest) =>
+      failureOf(client.acquire("k", { ...long, owner, signal: AbortSignal.any([signal]) }));
+    const atServer = (count: number) =>
+      until(async () => (await engine.status({ key: "k" })).waiters === count);
+    const calls = times(2 * places - 1, () => wait("early"));
+    await atServer(2 * places - 1);
+    calls.push(wait("aborted", one));
+    await atServer(2 * places);
+    for (const owner of ["older", "newer"]) {
+      waits.mockClear();
+      calls.push(wait(owner));
+      await until(() => waits.mock.calls.some(([lane]) => lane.startsWith("waits of")));
+    }
+    await clock.advance(100);
+    acquire.mockClear();
+    one.abort();
+    await until(() => acquire.mock.calls.length > 0);
+    expect(acquire.mock.calls[0]?.[0].owner).toBe("older");
+    rest.abort();
+    await Promise.all(calls);
   });
 
   test("is not abandoned at the server after its abort or timeout", async () => {
