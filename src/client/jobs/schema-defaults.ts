@@ -25,7 +25,9 @@ export function withSchemaDefaults(
   const input: unknown = JSON.parse(text);
   const output = validate(input);
   // Some schemas fill their defaults into the input itself.
-  const added = addedFields(output === input ? JSON.parse(text) : input, output, [], []);
+  const original: unknown = output === input ? JSON.parse(text) : input;
+  // A getter of the output may work only at a worker.
+  const added = orUndefined(() => addedFields(original, output, [], [])) ?? [];
   if (added.length === 0) return { text };
 
   const textWith = (fields: readonly AddedField[]): string | undefined => {
@@ -40,7 +42,9 @@ export function withSchemaDefaults(
 
   // The field at fault may have a constant default, which need not be stored.
   const next = orUndefined(() => validate(JSON.parse(text)));
-  const varying = added.filter(({ path, value }) => !isDeepStrictEqual(valueAt(next, path), value));
+  const varying = added.filter(({ path, value }) =>
+    orUndefined(() => !isDeepStrictEqual(valueAt(next, path), value)),
+  );
   const withVarying = varying.length === 0 ? text : orUndefined(() => textWith(varying));
   if (withVarying !== undefined) return { text: withVarying };
   return { text, changing: varying.map(({ path }) => path) };
@@ -97,5 +101,5 @@ function valueAt(root: unknown, path: readonly PropertyKey[]): unknown {
 }
 
 function hasFields(value: unknown): value is Readonly<Record<PropertyKey, unknown>> {
-  return typeof value === "object" && value !== null;
+  return typeof value === "object" && value !== null && !ArrayBuffer.isView(value);
 }

@@ -64,6 +64,18 @@ describe("the defaults of a schema", () => {
     expect([payload, warnings]).toEqual([before, []]);
   });
 
+  test("are not looked for in bytes, and a getter that throws refuses nothing", async () => {
+    const { stored } = site();
+    const bytes = z.looseObject({ text: z.string() }).transform((job) => Buffer.from(job.text));
+    expect(await stored(bytes, { text: "a" })).toEqual({ text: "a" });
+    const lazy = z.object({}).transform(() => ({
+      get db(): never {
+        throw new Error("only at a worker");
+      },
+    }));
+    expect(await stored(lazy, {})).toEqual({});
+  });
+
   test("are not stored if that changes the output, and one that varies then warns", async () => {
     const { stored, warnings } = site();
     const cents = z
