@@ -34,6 +34,8 @@ export interface TransportCall extends LockdCall {
   readonly sending?: Sending | undefined;
   /** The key of an enqueue or batch that has none; used only where responses can get lost. */
   readonly repeatKey?: string | undefined;
+  /** Raises the time for which the only server may be silent, without limiting the call. */
+  readonly silenceMsMin?: number | undefined;
   /** Overrides the client's backoff for a waiting acquire. */
   readonly backoff?: Partial<AcquireBackoff> | undefined;
 }

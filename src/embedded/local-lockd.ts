@@ -136,6 +136,10 @@ export class LocalLockd implements Lockd {
   close(graceMs?: number): Promise<void> {
     return this.#caller.close(graceMs);
   }
+
+  endWaits(): void {
+    this.#caller.endWaits();
+  }
 }
 
 /** The engine caches the bytes of a small state, and the program that gets them may change them. */

@@ -17,6 +17,7 @@ import {
 import type { HttpLockd } from "../client/transports/http/http-lockd.ts";
 import { InProcessTransport } from "../client/transports/in-process-transport.ts";
 import { OutgoingBody } from "../client/transports/outgoing-body.ts";
+import { BusySet } from "../platform/bytes/busy-map.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import { SystemClock } from "../platform/clock.ts";
 import { withinGrace } from "../platform/pause.ts";
@@ -64,6 +65,8 @@ export class StoreCaller {
   readonly #routes = new WeakMap<object, Route>();
   /** The calls with a large body that are under way. Each writes a file, and then its record. */
   readonly #uploads = new Set<Promise<unknown>>();
+  /** Each ends a call that waits in the engine of this process. */
+  readonly #waits = new BusySet<AbortController>();
   #routeKind: "inline" | "owner" | undefined;
   #closed: Promise<void> | undefined;
 
@@ -100,6 +103,11 @@ export class StoreCaller {
       });
     });
     return this.#closed;
+  }
+
+  endWaits(): void {
+    this.#linked?.link?.lockd?.endWaits();
+    for (const wait of this.#waits) wait.abort(closedError());
   }
 
   /** Leaves the uploads some time to end, as a connection to a server does. */
@@ -288,10 +296,12 @@ export class StoreCaller {
     const moved = new AbortController();
     const unwatch = this.#watchRoute(route, () => moved.abort(new RouteChanged()));
     const signal = anySignal(options.signal, moved.signal);
+    this.#waits.add(moved);
     try {
       return await this.inline.run(call, { ...options, signal }, run);
     } finally {
       // Do not abort the signal: a stream that the call returned may still listen to it.
+      this.#waits.delete(moved);
       unwatch();
     }
   }

@@ -5,11 +5,12 @@
 import type { EnqueueResult } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { untilAborted } from "../../platform/pause.ts";
+import { timerMsMax, untilAborted } from "../../platform/pause.ts";
 import { limitedSignal } from "../calls/call-options.ts";
 import { asUnknown } from "../calls/outcome.ts";
 import type { CallLimit } from "../retry/call-limit.ts";
 import type { Batch, EnqueueBatches, OutgoingMessage } from "./enqueue-batches.ts";
+import { EnqueueOrder } from "./enqueue-order.ts";
 
 export class WaitingBatch {
   readonly messages: Batch<OutgoingMessage>;
@@ -50,48 +51,51 @@ export class WaitingBatch {
   }
 }
 
-/** Gives each batch its outcome, and resolves when their callers have finished with them. */
+/** Sees to it that each batch gets its outcome. */
 export async function sendShared(
   batches: EnqueueBatches,
   all: readonly WaitingBatch[],
 ): Promise<void> {
   const members = all.filter(({ hasGivenUp }) => !hasGivenUp);
-  const ended = Promise.all(members.map((member) => member.ended.promise));
-  if (members.length <= 1) members[0]?.outcome.resolve(undefined);
-  else if (!(await sendOnce(batches, members, ended))) {
-    // Halving finds a wrong message in few round trips.
-    const half = Math.ceil(members.length / 2);
-    await sendShared(batches, members.slice(0, half));
-    await sendShared(batches, members.slice(half));
-  }
-  await ended;
-}
-
-/** Makes one request. False if it was refused: nothing is stored, and the members still wait. */
-async function sendOnce(
-  batches: EnqueueBatches,
-  members: readonly WaitingBatch[],
-  ended: Promise<unknown>,
-): Promise<boolean> {
-  const unwanted = new AbortController();
-  void ended.then(() => unwanted.abort("no caller waits for this request"));
-  const longestMs = Math.max(...members.map(({ limit }) => limit.left.timeoutMs ?? Infinity));
-  const hasLimits = members.every(({ limit }) => limit.left.timeoutMs !== undefined);
-  const call: TransportCall = {
-    signal: unwanted.signal,
-    timeoutMs: hasLimits ? longestMs : undefined,
-  };
+  if (members.length <= 1) return members[0]?.outcome.resolve(undefined);
   const messages = members.flatMap((member) => member.messages) as [OutgoingMessage];
   for (const member of members) member.mayBeStored = true;
   try {
-    const results = (await batches.together(messages, call))?.slice();
-    for (const member of members) {
-      if (results === undefined) member.mayBeStored = false;
-      else member.outcome.resolve(results.splice(0, member.messages.length));
-    }
-    return results !== undefined;
+    const results = (await batches.together(messages, sharedCall(members)))?.slice();
+    if (results === undefined) return sendRefused(batches, members);
+    for (const member of members) member.outcome.resolve(results.splice(0, member.messages.length));
   } catch (error) {
     for (const { outcome } of members) outcome.reject(error);
-    return true;
+  }
+}
+
+/** A call that lasts as long as any of the members would wait. */
+function sharedCall(members: readonly WaitingBatch[]): TransportCall {
+  const unwanted = new AbortController();
+  const ended = Promise.all(members.map((member) => member.ended.promise));
+  void ended.then(() => unwanted.abort("no caller waits for this request"));
+  const { signal } = unwanted;
+  const limitsMs = members.flatMap(({ limit }) => limit.left.timeoutMs ?? []);
+  const longestMs = Math.max(...limitsMs);
+  if (limitsMs.length === members.length) return { signal, timeoutMs: longestMs };
+  return { signal, silenceMsMin: Math.min(longestMs, timerMsMax) };
+}
+
+/** Requests of half the size find a wrong message soon, and unrelated groups go side by side. */
+function sendRefused(batches: EnqueueBatches, members: readonly WaitingBatch[]): void {
+  const size = 2 / members.length;
+  const order = new EnqueueOrder<{ readonly size: number; readonly member: WaitingBatch }>();
+  for (const member of members) {
+    member.mayBeStored = false;
+    const { ready, leave } = order.take(member.messages, () => ({ size, member }));
+    void member.ended.promise.then(leave);
+    if (ready === undefined) member.outcome.resolve(undefined);
+    else
+      void ready.then((half) =>
+        sendShared(
+          batches,
+          half.map((entry) => entry.member),
+        ),
+      );
   }
 }

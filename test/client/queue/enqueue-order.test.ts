@@ -242,7 +242,7 @@ test("a wrong message in a shared request is found by halving, and fails alone",
   const calls = [..."bxcdefgh"].map((one) => add(one, one === "x" ? { priority: 101 } : {}));
   await sent();
   free();
-  expect(await rounds()).toEqual(["bxcdefgh", "bxcd", "bx", "b", "x", "cd", "efgh"]);
+  expect(await rounds()).toEqual(["bxcdefgh", "b", "xcde", "x", "cd", "e", "fgh"]);
   expect((await Promise.all(calls)).filter((one) => one instanceof Error)).toEqual([
     await calls[1],
   ]);
@@ -256,7 +256,7 @@ test("a call that gives up after a refused request is not sent again", async () 
   await settled();
   await clock.advance(100);
   expect(await calls[2]).toMatchObject({ code: "timeout", outcomeUnknown: false });
-  expect(await rounds()).toEqual(["xb", "x", "b", "d"]);
+  expect(await rounds()).toEqual(["x", "bd"]);
 });
 
 test("a shared request holds one batch, and no call that must not be repeated", async () => {
@@ -279,4 +279,15 @@ test("a later batch of enqueueMany shares no request before its first has ended"
   first?.end(failure("store_full", "full"));
   expect(await many).toMatchObject({ code: "store_full", enqueued: 0 });
   expect(await rounds()).toEqual([]);
+});
+
+test("after a refused request, unrelated groups do not wait for each other", async () => {
+  const { client, rounds } = slowClient(traced);
+  void client.enqueueMany(
+    "q",
+    [..."abcd"].map((group) => ({ payload: "-", group })),
+  );
+  client.enqueue("q", "x", { group: "a", priority: 101 }).catch(() => {});
+  for (const group of "bcd") void client.enqueue("q", group, { group });
+  expect(await rounds()).toEqual(["----", "xbcd", "x b c d"]);
 });

@@ -1,9 +1,12 @@
 /** A burst of calls waits in the client, and delays no holder. */
+
+import { PassThrough } from "node:stream";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
+import type { ClientBase } from "../../../src/client/calls/client-base.ts";
 import { lanePlaces } from "../../../src/client/transports/http/admission.ts";
 import { Lanes } from "../../../src/client/transports/lanes.ts";
-import { createClient, type LeaseSession, type Lockd } from "../../../src/index.ts";
+import { createClient, type LeaseSession, type Lockd, openLockd } from "../../../src/index.ts";
 import type { WireUse } from "../../../src/platform/client-ports.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { startRealServer } from "../../support/real-server.ts";
@@ -238,7 +241,43 @@ test("a change that was sent over a WebSocket is in doubt after an abort", async
   expect([isUnknown(await call), front.paths]).toEqual([true, []]);
 });
 
+test("a long timeout holds in a request that it shares with a call without one", async () => {
+  const { client, clock, stall } = await served();
+  stall.isOn = true;
+  const limits = [200, 120_000, undefined];
+  const calls = Promise.allSettled(
+    limits.map((timeoutMs) => client.enqueue("q", {}, { group: "g", timeoutMs })),
+  );
+  await until(() => stall.calls === 1);
+  await clock.advance(200);
+  await until(() => stall.calls === 2);
+  await clock.advance(100_000);
+  stall.resume();
+  expect((await calls).map(({ status }) => status)).toEqual(["rejected", "fulfilled", "fulfilled"]);
+});
+
 describe("close", () => {
+  test.each(["served", "embedded"])("ends waits before it waits for enqueues: %s", async (how) => {
+    const client =
+      how === "served"
+        ? (await served()).client
+        : await openLockd({ store: "mem://", closeTimeoutMs: 600_000 });
+    await client.acquire("k", long);
+    const waits = [
+      failureOf(client.dequeue("q", { owner: "w", waitMs: "forever" })),
+      failureOf(client.acquire("k", long)),
+    ];
+    const { lockd } = client as unknown as ClientBase;
+    await until(async () => (await lockd.status({ key: "k" })).waiters === 1);
+    const payload = new PassThrough();
+    const enqueued = client.enqueue("q", payload);
+    const closed = client.close();
+    for (const wait of waits) expect(String(await wait)).toContain("client was closed");
+    payload.end("job");
+    expect(await enqueued).toHaveProperty("messageId");
+    await closed;
+  });
+
   test("finishes enqueues that need further requests", async () => {
     const { client } = await served();
     const many = client.enqueueMany(

@@ -73,7 +73,7 @@ function checkResult(oracle: Oracle, call: Call): void {
   const at = sharing.indexOf(call);
   const isWritten = (other: Call): boolean => positionOf(oracle, other) >= 0;
   const isAddedBefore = sharing.slice(0, at).some((other) => other.result?.duplicate === false);
-  if (duplicate && creation?.mark === mark && !isAddedBefore) {
+  if (duplicate && creation?.mark === mark && !isAddedBefore && !hasReplacedUnknown(oracle, call)) {
     oracle.violate("duplicate", mark, "it has added its message, and was called a duplicate");
   }
   const isSpared = options?.replace
@@ -82,6 +82,15 @@ function checkResult(oracle: Oracle, call: Call): void {
   if (!isWritten(call) && !isSpared) {
     oracle.violate("success", mark, "it was confirmed, but its payload never reached the queue");
   }
+}
+
+/** An earlier call in the same request may have added the message, and have given up. */
+function hasReplacedUnknown(oracle: Oracle, call: Call): boolean {
+  if (call.result?.replaced !== true) return false;
+  return oracle.calls.slice(0, oracle.calls.indexOf(call)).some((other) => {
+    const overlaps = other.program === call.program && call.madeMs <= (other.heardMs ?? 0);
+    return overlaps && other.heard === "unknown" && other.options?.unique === call.options?.unique;
+  });
 }
 
 /** A later replace in the same request may have given up before it got its result. */

@@ -57,6 +57,7 @@ export class RemoteCaller {
   readonly options: ResolvedHttpOptions;
   readonly #shared: RemoteCallDependencies;
   readonly #closing = new AbortController();
+  readonly #waits = new AbortController();
   readonly #certificate: CertificateKeeper | undefined;
   #closed: Promise<void> | undefined;
 
@@ -67,7 +68,7 @@ export class RemoteCaller {
     const sender = new EndpointSender(options, closing);
     const settings = retrySettingsOf(options);
     this.options = options;
-    setMaxListeners(0, closing);
+    setMaxListeners(0, closing, this.#waits.signal);
     const window = new CallWindow(options.clock);
     this.#shared = { options, settings, sender, window, closing, pollSecondsMax: Infinity };
     const { credentials: first } = provided;
@@ -86,11 +87,16 @@ export class RemoteCaller {
     return this.#closed;
   }
 
+  endWaits(): void {
+    this.#waits.abort(closedError());
+  }
+
   async #shutDown(graceMs: number): Promise<void> {
     const { clock, closeTimeoutMs } = this.options;
     const { sender, window } = this.#shared;
     const { connections } = sender;
     this.#closing.abort(closedError());
+    this.endWaits();
     const renewed = this.#certificate?.close(closeTimeoutMs);
     const idle = new AbortController();
     // The calls that wait in the client still need the connections.
@@ -118,7 +124,7 @@ export class RemoteCaller {
     const { clock } = this.options;
     return {
       call: correlationId === call.correlationId ? call : { ...call, correlationId },
-      signal: waits ? anySignal(signal, this.#closing.signal) : signal,
+      signal: waits ? anySignal(signal, this.#waits.signal) : signal,
       deadlineMs: timeoutMs === undefined ? undefined : clock.monotonicMs() + timeoutMs,
     };
   }
