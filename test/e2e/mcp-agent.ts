@@ -61,7 +61,11 @@ export async function startAgent(
       output[stream] += chunk;
     });
   }
-  await client.connect(transport, patience);
+  await client.connect(transport, patience).catch(async (cause: unknown) => {
+    child.kill("SIGKILL");
+    const { code, stderr } = await ended;
+    throw new Error(`lockd mcp ended with ${code ?? child.signalCode}: ${stderr}`, { cause });
+  });
   const call: TestAgent["call"] = async (name, input = {}, signal) => {
     const options = { ...patience, ...(signal && { signal }) };
     const { content, isError } = await client.callTool({ name, arguments: { ...input } }, options);
