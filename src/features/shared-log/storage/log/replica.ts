@@ -1,4 +1,5 @@
 /** A node's copy of the log's records. It is only a cache: losing it loses nothing. */
+import { ownedBytes } from "../../../../platform/bytes/buffers.ts";
 import type { LogCache } from "../../../../ports/shared-log.ts";
 import {
   changesPrefix,
@@ -87,9 +88,9 @@ export class MemoryReplica implements Replica {
   hasMoreKeysThan: Replica["hasMoreKeysThan"] = (count) => this.#records.changes.size > count;
 
   applyFrame(entries: readonly JournalEntry[], position: LogPosition): void {
-    // Copied, or one small record would keep its whole frame in memory.
+    // Copied, or one small record would keep its frame or a block of Node's pool in memory.
     for (const { name, bytes, seq } of entries) {
-      this.#records.write({ name, seq, bytes: bytes && Buffer.from(bytes) });
+      this.#records.write({ name, seq, bytes: bytes && Buffer.from(ownedBytes([bytes]).buffer) });
     }
     this.position = position;
   }
