@@ -18,7 +18,10 @@ const frameMagic = "LKFRAME";
 const kinds = ["found", "plans", "claim", "release"] as const;
 
 /** What a frame weighs beyond its bytes: reading it costs a request. */
-const frameWeight = 32 * 1024;
+export const frameWeight = 32 * 1024;
+
+/** The same on a service that returns many frames for one request. */
+export const batchedFrameWeight = 1024;
 
 /** What a writer wants to append. */
 export interface FrameDraft {
@@ -131,6 +134,11 @@ export function positionAfter(position: LogPosition, frame: LogFrame, size: numb
     keyNote: frame.keyNote ?? position.keyNote,
     owner: ownerAfter(position.owner, frame),
   };
+}
+
+/** The cost of reading all frames so far. The stored weight is the same on every service. */
+export function weightOf({ weight, number }: LogPosition, readsInBatches: boolean): number {
+  return readsInBatches ? weight - number * (frameWeight - batchedFrameWeight) : weight;
 }
 
 /** The owner is the writer of the last claim, until its release or any frame of another writer. */

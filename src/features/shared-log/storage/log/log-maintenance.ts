@@ -1,20 +1,12 @@
 /** A writer's background work after its frames: checkpoints and garbage collection. */
 import { sizeOfBody } from "../blobs/blobs.ts";
+import { makesCheckpointDue } from "./checkpoint-interval.ts";
 import { stillHas } from "./failover-checks.ts";
 import type { LogBodies } from "./log-bodies.ts";
 import type { LogPosition } from "./log-frame.ts";
 import type { LogHandle } from "./log-handle.ts";
 import { checkpointPrefix, framePrefix, numberedName, numberOfName } from "./log-objects.ts";
 import type { LogRequests, RequestOptions } from "./log-requests.ts";
-
-/** The least weight of frames between two checkpoints: 16 small frames. */
-const intervalMin = 512 * 1024;
-
-/** An owner writes checkpoints this many times less often: commands call it and read no frames. */
-const ownerCheckpointFactorDefault = 16;
-
-/** A stopping owner does not wait for a larger checkpoint; its successor's claim makes one due. */
-const releaseCheckpointBytesMax = 8 * 1024 * 1024;
 
 /**
  * Runs a task in the background, never twice at once. A request during a run causes one more run.
@@ -58,6 +50,7 @@ export class LogMaintenance {
   );
   #collectedMs: number;
   #hasGarbage: boolean;
+  #ownFrames = 0;
 
   constructor(handle: LogHandle, bodies: LogBodies) {
     this.#handle = handle;
@@ -69,10 +62,14 @@ export class LogMaintenance {
   /** To be called after each frame of this node, with the position before it. */
   afterAppend(before: LogPosition): void {
     const { position, checkpoint, node } = this.#handle;
-    const { times, ownerCheckpointFactor = ownerCheckpointFactorDefault } = node.requests.ports;
-    const intervalBytesMin =
-      intervalMin * (position.owner === undefined ? 1 : ownerCheckpointFactor);
-    const isDue = makesCheckpointDue(before, position, checkpoint.size, intervalBytesMin);
+    const { times, blobs, ownerCheckpointFactor } = node.requests.ports;
+    this.#ownFrames += 1;
+    const isDue = makesCheckpointDue(before, position, {
+      size: checkpoint.size,
+      readsInBatches: blobs.turns !== undefined,
+      ownFrames: this.#ownFrames,
+      ownerCheckpointFactor,
+    });
     if (isDue) this.#checkpoints.request();
     const nowMs = node.requests.clock.monotonicMs();
     const isTime = nowMs - this.#collectedMs > times.cleanUpEveryMs;
@@ -121,27 +118,6 @@ export class LogMaintenance {
       telemetry.warn("storage.backend.core", `log.${what}.failed`, { error: String(error) });
     }
   }
-}
-
-/**
- * A checkpoint is due whenever the frames have added about twice its size, so the frames after it
- * never cost much more to read than the checkpoint itself. The interval is a power of two and
- * counts from the log's beginning, so that all nodes agree on which frame made it due. A checkpoint
- * is also due when the owner or the encryption metadata changes, since commands read both from its
- * head.
- */
-function makesCheckpointDue(
-  before: LogPosition,
-  after: LogPosition,
-  checkpointSize: number,
-  intervalBytesMin: number,
-): boolean {
-  if (before.keyNote !== after.keyNote) return true;
-  if (before.owner?.writer !== after.owner?.writer) {
-    return after.owner !== undefined || checkpointSize <= releaseCheckpointBytesMax;
-  }
-  const interval = 2 ** Math.round(Math.log2(Math.max(intervalBytesMin, 2 * checkpointSize)));
-  return Math.floor(before.weight / interval) < Math.floor(after.weight / interval);
 }
 
 export interface ListedCheckpoints {

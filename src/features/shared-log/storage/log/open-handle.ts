@@ -137,7 +137,7 @@ async function loadReplica(
 async function advanceToCheckpoint(handle: LogHandle, head: CheckpointHead): Promise<void> {
   const { replica, requests } = handle.node;
   const { number, storeId } = head.position;
-  if (storeId !== handle.position.storeId || isWorthLoading(head, handle.position)) return;
+  if (storeId !== handle.position.storeId || isWorthLoading(head, handle)) return;
   while (handle.position.number < number) {
     await replica.waitForCapacity();
     const from = handle.position.number + 1;

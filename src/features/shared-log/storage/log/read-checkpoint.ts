@@ -4,7 +4,7 @@ import { listLimitMax, StoreFailure } from "../../../../ports/store.ts";
 import type { JournalEntry } from "../../../../storage/common/entry-frame.ts";
 import { decodeCheckpointBlocks, decodeCheckpointHead } from "./checkpoint.ts";
 import { stillHas } from "./failover-checks.ts";
-import { decodeLogFrame, type LogPosition } from "./log-frame.ts";
+import { decodeLogFrame, weightOf } from "./log-frame.ts";
 import type { LogHandle } from "./log-handle.ts";
 import { listCheckpoints } from "./log-maintenance.ts";
 import { checkpointPrefix, framePrefix, numberedName } from "./log-objects.ts";
@@ -44,9 +44,11 @@ export async function readHead(handle: LogHandle, number: number) {
   };
 }
 
-/** True if the checkpoint costs less to read than the frames from `position` up to it. */
-export function isWorthLoading(head: CheckpointHead, position: LogPosition): boolean {
-  return head.position.weight - position.weight > 4 * head.size;
+/** True if the checkpoint costs less to read than the frames from the replica up to it. */
+export function isWorthLoading(head: CheckpointHead, { position, node }: LogHandle): boolean {
+  const readsInBatches = node.requests.ports.blobs.turns !== undefined;
+  const weight = weightOf(head.position, readsInBatches) - weightOf(position, readsInBatches);
+  return weight > 4 * head.size;
 }
 
 /**
@@ -66,7 +68,7 @@ export async function skipToCheckpoint(handle: LogHandle): Promise<void> {
     // The frame that changes the storage keys must be seen, to end their use and erase caches.
     const { storeId, keyNote } = head.position;
     if (storeId !== position.storeId || keyNote !== position.keyNote) return;
-    if (!isWorthLoading(head, position) || handle.maySkip?.() === false) return;
+    if (!isWorthLoading(head, handle) || handle.maySkip?.() === false) return;
     const entries = await changesUpTo(head, replica);
     if (entries === undefined) return;
     // The checkpoint and the replica must be of one history, also if the store has failed over.
