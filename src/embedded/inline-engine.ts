@@ -88,9 +88,10 @@ export async function openInlineEngine(
     const onFailure = options.onSweepFailure;
     const { log } = opened;
     const sweep = new InlineSweep({ engine: lockd, clock, log, dueInMs, onFailure });
-    const catchUp = () =>
+    const catchUp = (writesFirst: boolean) =>
       code.failures.callStore(async () => {
-        await Promise.all([log?.catchUp(), registry?.refresh?.()]);
+        const isDeferred = writesFirst && log?.deferCatchUp();
+        await Promise.all([isDeferred || log?.catchUp(), registry?.refresh?.()]);
       });
     return { lockd, log, sweep, catchUp };
   } catch (error) {

@@ -24,14 +24,14 @@ export class InlineEngines {
     this.#openEngine = openEngine;
   }
 
-  /** An engine that has seen every write that was acknowledged before this call. */
-  async current(): Promise<InlineEngine> {
+  /** An engine whose reads see every write that was acknowledged before this call. */
+  async current(writesFirst: boolean): Promise<InlineEngine> {
     // Opening reads to the end of the log; an opening that began earlier may have missed a write.
     const opens = this.#opening === undefined;
     this.#opening ??= this.#open();
     const engine = await this.#opening;
     while (this.#deadOwner) await this.#finishForDeadOwner();
-    if (!opens && engine.log !== undefined) await this.#catchUp(engine);
+    if (!opens && engine.log !== undefined) await this.#catchUp(engine, writesFirst);
     return engine;
   }
 
@@ -87,9 +87,9 @@ export class InlineEngines {
     await Promise.all([...open, ...this.#closing]);
   }
 
-  async #catchUp(engine: InlineEngine): Promise<void> {
+  async #catchUp(engine: InlineEngine, writesFirst = false): Promise<void> {
     try {
-      await engine.catchUp();
+      await engine.catchUp(writesFirst);
     } catch (error) {
       this.discardIfEnded(engine, error);
       throw error;

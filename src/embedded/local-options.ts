@@ -44,8 +44,12 @@ export interface InlineEngine {
   readonly lockd: Engine;
   readonly log: SharedLog | undefined;
   readonly sweep: InlineSweep;
-  /** Reads to the end of a shared log; to be awaited before each call. @throws store errors */
-  catchUp(): Promise<void>;
+  /**
+   * Reads to the end of a shared log; to be awaited before each call.
+   * @param writesFirst see `SharedLog.deferCatchUp`
+   * @throws store errors
+   */
+  catchUp(writesFirst: boolean): Promise<void>;
   /**
    * Runs a call that may change something, and waits until all that its result rests on is durable.
    * It may have written nothing, as when another process has already enqueued its message.

@@ -14,7 +14,7 @@ import type { OutgoingBody } from "../client/transports/outgoing-body.ts";
 /** What the operation table says about a call that matters for its route. */
 export type StoreOperation<Request> = Pick<
   Operation<Request, unknown>,
-  "name" | "verb" | "changes" | "repeatable" | "renews"
+  "name" | "verb" | "changes" | "repeatable" | "renews" | "byHolder"
 >;
 
 /** One attempt. `waitSeconds` is the rest of the wait; -1 when that is over, for a last check. */
@@ -40,6 +40,8 @@ export interface StoreCall extends Pick<StoreCallOptions, "body" | "waits" | "re
   /** The verb, for messages. */
   readonly operation: string;
   readonly changes: boolean;
+  /** True if the call may write to a shared log without reading it first. */
+  readonly writesFirst: boolean;
   /** Called only after a failure: for a mutate it is costly. */
   readonly isRepeatable: () => boolean;
   readonly options: LockdCall;

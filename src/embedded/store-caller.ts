@@ -212,6 +212,8 @@ export class StoreCaller {
     const call: StoreCall = {
       operation: operation.verb ?? operation.name,
       changes: operation.changes,
+      // A stream could not be sent again, if the write showed that a server has taken the store.
+      writesFirst: operation.byHolder === true && body?.replayable !== false,
       isRepeatable: options.isRepeatable ?? (() => isRepeatable(operation, request, body)),
       body,
       waits,
@@ -272,7 +274,7 @@ export class StoreCaller {
 
   /** A shared log may be slow to respond, so the call's timeout and signal hold while it opens. */
   #engine(call: StoreCall): Promise<InlineEngine> {
-    const opening = this.#engines.current();
+    const opening = this.#engines.current(call.writesFirst);
     return this.#linked?.isLog === true ? this.#awaitWithinLimits(call, opening) : opening;
   }
 

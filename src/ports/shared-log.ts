@@ -78,6 +78,12 @@ export interface SharedLog {
    */
   catchUp(): Promise<void> | undefined;
   /**
+   * For a call that will probably write without reading. If true, the call needs no `catchUp`: its
+   * first read catches up, and a frame is committed only at the end of the log anyway. False while
+   * other processes write.
+   */
+  deferCatchUp(): boolean;
+  /**
    * Await this before a response that promises something although it wrote nothing, such as "that
    * message is already queued". A database can show another process's frame that a failover would
    * still lose. Afterwards all that was read is durable. Returns undefined if that is so already.

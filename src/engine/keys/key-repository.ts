@@ -74,7 +74,8 @@ export class KeyRepository {
   readonly #keys = new RecordKind(keyCodec, {
     bytesMax: cachedBytesMax,
     isPermanent: true,
-    keepsGuess: () => true,
+    // On a shared log a wrong guess may wait for a turn, and others seldom change a held key.
+    keepsGuess: (record): boolean => !this.#ports.store.log || record?.lease !== undefined,
     chargeOf,
     growth: keyGrowth,
   });

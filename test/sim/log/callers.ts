@@ -197,7 +197,9 @@ export class Callers {
 
   async #begin(): Promise<() => number> {
     const since = this.#since();
-    if (this.#dependencies.catchesUp) await this.#dependencies.store.log.catchUp();
+    const { catchesUp, store, rng } = this.#dependencies;
+    // A deferred call must be right whatever it does next, so reads defer too.
+    if (catchesUp && !(rng.chance(0.5) && store.log.deferCatchUp())) await store.log.catchUp();
     return since;
   }
 

@@ -3,7 +3,9 @@
  * a command that reopens the store when its handle ends. When the faults end, all go on as
  * commands, so that every node can respond and an idle one has no timers.
  */
+
 import { failure } from "../../../src/api/errors.ts";
+import { keyCalls } from "../../../src/api/operations/keys.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { callStore } from "../../../src/engine/store-failure.ts";
 import type { LogNode } from "../../../src/features/shared-log/storage/log/log-handle.ts";
@@ -37,6 +39,10 @@ interface Session {
 }
 
 type Methods = Record<string, (...args: unknown[]) => unknown>;
+
+const byHolder = new Set(
+  Object.entries(keyCalls).flatMap(([name, operation]) => (operation.byHolder ? [name] : [])),
+);
 
 const groups = new Set([
   "observation",
@@ -92,7 +98,7 @@ export class EngineLife {
     const get = (_: object, name: string): unknown => {
       if (groups.has(name)) return this.#front((engine) => Reflect.get(engine, name));
       return async (...args: unknown[]) => {
-        const { engine, store } = await callStore(() => this.#caughtUp());
+        const { engine, store } = await callStore(() => this.#caughtUp(byHolder.has(name)));
         const result = await (partOf(engine) as Methods)[name]?.(...args);
         if (name !== "sweep") return result;
         // A long pause closes the engine, and only the shared sweep remembers orphans beyond that.
@@ -106,12 +112,13 @@ export class EngineLife {
     return new Proxy({}, { get });
   }
 
-  async #caughtUp(): Promise<Session> {
+  async #caughtUp(writesFirst: boolean): Promise<Session> {
     for (let isFirst = true; ; isFirst = false) {
       if (this.#isServer && this.#session === undefined) throw failure("node_passive", "passive");
       const session = this.#session ?? (await this.#opened());
       try {
-        await session.store.log.catchUp();
+        const { log } = session.store;
+        if (!(writesFirst && log.deferCatchUp())) await log.catchUp();
         return session;
       } catch (error) {
         if (!isFirst || !session.store.log.ended.aborted) throw error;

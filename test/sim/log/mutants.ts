@@ -157,6 +157,20 @@ export const logMutants: readonly LogMutant[] = [
     patches: [["command-writer", "const owned =", "waiting?.resolve(); const owned ="]],
   },
   {
+    name: "deferred",
+    bug: "a call that has deferred its poll reads without one",
+    seed: 1,
+    focus: { faults: [], serverShare: 0 },
+    patches: [["command-writer", "this.#deferred.begun += 1;", ""]],
+  },
+  {
+    name: "covered",
+    bug: "a frame stands in for the poll of a call that began after it was sent",
+    seed: 1,
+    focus: { faults: ["answer-slow"], serverShare: 0 },
+    patches: [["command-writer", "covered = begun;", "covered = this.#deferred.begun;"]],
+  },
+  {
     name: "fromBegin",
     bug: "an owner's lease runs from the response to its append",
     seed: 4,

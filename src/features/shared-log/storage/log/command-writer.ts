@@ -5,7 +5,7 @@
  */
 import type { EndRenewal } from "../../../../ports/shared-log.ts";
 import { Contention } from "./contention.ts";
-import { type LogHandle, OutcomeUnknown } from "./log-handle.ts";
+import { type LogHandle, OutcomeUnknown, unlistedMsMax } from "./log-handle.ts";
 import { LogWriter } from "./log-writer.ts";
 
 /** Within a call that began with `catchUp`, reads poll the log again after this time. */
@@ -28,6 +28,13 @@ export class CommandWriter extends LogWriter {
   /** True while the frame of a turn waits for their batches. */
   #isTurnOpen = false;
   #mustPoll = false;
+  #isPolling = false;
+  /**
+   * Counts the calls that began without a poll. A request that shows the tail of the log covers
+   * those that began before it was sent.
+   */
+  readonly #deferred = { begun: 0, covered: 0 };
+  #defersFromMs = -Infinity;
 
   /**
    * @param catchesUp true if the store's user calls `catchUp` at the start of each of its own calls
@@ -39,7 +46,24 @@ export class CommandWriter extends LogWriter {
   }
 
   beforeRead(): Promise<void> | undefined {
-    return this.#isFresh() ? undefined : this.catchUp();
+    if (this.#isFresh()) return undefined;
+    // A deferred poll holds up the reads of all calls, and a scan must not meet one at each page.
+    return this.catchUp().then(() => {
+      this.#defersFromMs = this.handle.node.requests.clock.monotonicMs() + callFreshMs;
+    });
+  }
+
+  override deferCatchUp(): boolean {
+    const { handle } = this;
+    const nowMs = handle.node.requests.clock.monotonicMs();
+    const hasReaders =
+      this.#isPolling || this.#nextPoll !== undefined || nowMs < this.#defersFromMs;
+    const isAlone = handle.giveWay.isAlone && !this.#contention.queues;
+    // After a longer time, the poll also looks for a gap in the log.
+    const isRecent = handle.msSinceTail() <= unlistedMsMax && !handle.ended.aborted;
+    if (hasReaders || !isAlone || !isRecent) return false;
+    this.#deferred.begun += 1;
+    return true;
   }
 
   catchUp(): Promise<void> {
@@ -119,7 +143,10 @@ export class CommandWriter extends LogWriter {
       return;
     }
     const startedMs = clock.monotonicMs();
-    const isCommitted = await this.send(prepared);
+    const { begun } = this.#deferred;
+    const isCommitted = await this.send(prepared, () => {
+      this.#deferred.covered = begun;
+    });
     const tookMs = clock.monotonicMs() - startedMs;
     this.#mustPoll ||= !isCommitted;
     if (isCommitted) this.#contention.noteWin(tookMs);
@@ -141,6 +168,7 @@ export class CommandWriter extends LogWriter {
 
   #isFresh(): boolean {
     const { handle } = this;
+    if (this.#deferred.covered < this.#deferred.begun) return false;
     const isRecent = this.#catchesUp && !this.#mustPoll && handle.msSinceTail() < callFreshMs;
     return isRecent && !handle.ended.aborted && handle.liveOwner() === undefined;
   }
@@ -153,6 +181,7 @@ export class CommandWriter extends LogWriter {
     const waiting = this.#nextPoll;
     this.#nextPoll = undefined;
     const before = this.handle.position.number;
+    this.#isPolling = true;
     try {
       const frames = takesTurn ? await this.#contention.takeTurn() : undefined;
       await this.handle.follow(frames && { frames, highestListed: 0 });
@@ -161,7 +190,11 @@ export class CommandWriter extends LogWriter {
     } catch (error) {
       waiting?.reject(error);
       throw error;
+    } finally {
+      this.#isPolling = false;
     }
+    // No call is deferred during a poll.
+    this.#deferred.covered = this.#deferred.begun;
     this.#mustPoll = false;
     if (this.handle.position.number > before && this.#wantsToWrite) this.#contention.noteOthers();
     waiting?.resolve();

@@ -93,6 +93,11 @@ export class GiveWay {
     });
   }
 
+  /** True if this process has not read a frame of another lately. */
+  get isAlone(): boolean {
+    return this.#requests.clock.monotonicMs() - this.#othersWroteMs > idleAfter.msMin;
+  }
+
   /** True while a hint asks others to give way to this writer. */
   get isAsking(): boolean {
     return this.#turnHint.isAsking || this.#renewalHint.isAsking;

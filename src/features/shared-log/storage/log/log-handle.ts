@@ -42,7 +42,7 @@ const readAheadMin = 3;
 const readAheadShare = 1 / 3;
 
 /** A poll this long after the last one also lists the frames. Standbys poll more often. */
-const unlistedMsMax = 1_500;
+export const unlistedMsMax = 1_500;
 
 /** A handle that is further behind than this looks for a checkpoint. */
 const replayedFramesMax = 64;

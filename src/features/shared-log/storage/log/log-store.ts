@@ -45,7 +45,11 @@ export class LogStore extends RecordStore implements PersistentStore {
   ) {
     const { handle } = writer;
     super(handle.label);
-    this.capabilities = { exclusive: writer.isOwner, watch: false };
+    this.capabilities = {
+      exclusive: writer.isOwner,
+      watch: false,
+      cheapConflicts: !writer.isOwner,
+    };
     const { time: lastWriteMs } = options.beforeClaim ?? handle.position;
     const channels = writer.isOwner ? undefined : handle.node.requests.ports.channels;
     this.#notifications = channels && new LogNotifications(writer, channels);
@@ -54,6 +58,7 @@ export class LogStore extends RecordStore implements PersistentStore {
       cache: handle.node.replica.cache,
       clock: handle.node.requests.clock,
       catchUp: () => writer.catchUp(),
+      deferCatchUp: () => writer.deferCatchUp?.() ?? false,
       turn: () => writer.turn?.(),
       beginRenewal: () => writer.beginRenewal?.(),
       confirm: () => handle.confirm(),

@@ -33,6 +33,9 @@ export abstract class LogWriter {
   /** As `SharedLog.catchUp`. */
   abstract catchUp(): Promise<void> | undefined;
 
+  /** As `SharedLog.deferCatchUp`. */
+  deferCatchUp?(): boolean;
+
   /** As `SharedLog.turn`. */
   turn?(): Promise<void> | undefined;
 

@@ -48,3 +48,31 @@ test("a read that waits behind a frame of unknown outcome gets a store failure",
     expect(await creating).toMatchObject({ kind: "unknown" });
   });
 });
+
+test("a call that has deferred its poll is not refused by an old replica", async () => {
+  const log = new TimedLog(1);
+  await log.run(async () => {
+    const one = await log.command();
+    await one.apply(create);
+    const other = await log.command();
+    await other.apply([{ kind: "delete", name: "a", when: { kind: "any" } }]);
+    expect(one.log.deferCatchUp()).toBe(true);
+    expect(await one.apply(create)).toMatchObject({ kind: "applied" });
+  });
+});
+
+test("no call defers its poll while another one reads", async () => {
+  const log = new TimedLog();
+  await log.run(async () => {
+    const store = await log.command();
+    expect(store.log.deferCatchUp()).toBe(true);
+    const reading = store.get("a");
+    expect(store.log.deferCatchUp()).toBe(false);
+    await log.scheduler.sleep(5);
+    expect(store.log.deferCatchUp()).toBe(false);
+    await reading;
+    expect(store.log.deferCatchUp()).toBe(false);
+    await log.scheduler.sleep(101);
+    expect(store.log.deferCatchUp()).toBe(true);
+  });
+});
