@@ -33,6 +33,7 @@ for (const name of [
   "ordered-enqueues",
   "typed-jobs",
   "job-releases",
+  "used-store",
 ]) {
   console.log(`== ${name}`);
   const file = path.join(import.meta.dirname, `${name}.ts`);

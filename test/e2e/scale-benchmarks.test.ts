@@ -1,4 +1,4 @@
-/** The benchmarks of several processes, of a burst and of a slow disk run. No time is asserted. */
+/** The benchmarks of processes, a used store, a burst and a slow disk run. No time is asserted. */
 import { execFile } from "node:child_process";
 import path from "node:path";
 import { promisify } from "node:util";
@@ -8,6 +8,7 @@ import { ratioTable } from "../../bench/processes/tables.ts";
 import { scratchDirectory, startLockd } from "../../bench/support/children.ts";
 import { compileSlowSyncs, delayedSyncsPerWrite } from "../../bench/support/slow-syncs.ts";
 import { needsProgram } from "../support/needs.ts";
+import { checkoutOf } from "../support/releases.ts";
 
 // Each script starts several programs, one after another.
 vi.setConfig({ testTimeout: 180_000 });
@@ -57,6 +58,14 @@ test("several processes run on PostgreSQL, with statements and claims counted", 
   // This line is missing if the engine's function is no longer found under its name.
   expect(printed).toMatch(/^\| wasted claims for a job \| \d/m);
   expect(printed).toContain("| enqueue to start, median ms |");
+});
+
+test("a used store is compared with a release", async (context) => {
+  needsProgram("/usr/lib/postgresql/*/bin/initdb", context);
+  await checkoutOf("0.5.0");
+  const printed = await outputOf("used-store.ts", ["--only=postgres", "--keys=9", "--locks=8"]);
+  expect(printed).toMatch(/statements for a lock +[1-9]/);
+  expect(printed).toMatch(/cold lockd run +[1-9]/);
 });
 
 test("a burst runs over mutual TLS", async () => {
