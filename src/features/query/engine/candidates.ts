@@ -36,6 +36,9 @@ export interface NamespaceIndex {
   /** True when `candidates` covers every commit, so that a query need not flush first. */
   readonly isAlwaysCurrent?: boolean;
 
+  /** Called before a query's first page, for an index that nothing updates in the background. */
+  beginQuery?(): void;
+
   /**
    * Keys in byte order strictly after `after` that may match; at most `limit`. Each candidate is
    * checked against the committed document by the executor. A page without keys is the last.

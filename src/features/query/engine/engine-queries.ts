@@ -127,6 +127,7 @@ export class EngineQueries implements api.Queries {
       if (waitsForIndex && index !== undefined && !index.isAlwaysCurrent) {
         if (!(await flushUnlessFull(index, namespace, signal))) index = undefined;
       }
+      if (after === undefined) index?.beginQuery?.();
       const source =
         index === undefined
           ? scanSource(this.#deps.store, namespace)

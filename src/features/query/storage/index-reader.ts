@@ -5,6 +5,7 @@ import { byBytes } from "../../../platform/bytes/buffers.ts";
 import { nextTurn } from "../../../platform/real-timers.ts";
 import { closeDatabase, hasLocks } from "../../../storage/disk/watched-database.ts";
 import {
+  metaOf,
   openForReading,
   prepareOnce,
   storeFileIdentity,
@@ -117,6 +118,11 @@ export class IndexReader {
       // An I/O error may have ended the transaction; a failing COMMIT would mask that error.
       if (this.#db.inTransaction) end.run();
     }
+  }
+
+  /** How far the index has followed the store's changes. */
+  cursor(): string {
+    return String(metaOf(this.#db, "cursor"));
   }
 
   status(namespace: string): Publication {

@@ -1,5 +1,7 @@
 /** Chooses the query index for a store: a SQLite file, an encrypted index in memory, or none. */
 import { namespaceOfRecord } from "../../../engine/keys/key-record.ts";
+import { untilAborted } from "../../../platform/pause.ts";
+import { unasked, within } from "../../../ports/clock.ts";
 import { parseStoreUrl } from "../../../storage/store-url.ts";
 import type { CandidatePage, CandidateQuery } from "../engine/candidates.ts";
 import { EncryptedTermStore } from "./encrypted-term-store.ts";
@@ -43,7 +45,8 @@ function indexOnDisk(options: OpenIndexOptions, directory: string, onLost: () =>
   const { store, limits, publishes } = options;
   const openState = store.log && ((name: string) => store.getStream(name));
   if (store.encryption === undefined) {
-    return new StoreIndex({ ...options, terms: new SqliteTermStore(directory, onLost, openState) });
+    const terms = new SqliteTermStore(directory, onLost, openState);
+    return new (publishes ? StoreIndex : InlineIndex)({ ...options, terms });
   }
   const { keys } = store.encryption;
   const encryption = { keys, limits };
@@ -102,6 +105,50 @@ export class EveryKey implements TermStore {
   }
 
   async close(): Promise<void> {}
+}
+
+/** Milliseconds that a query waits for the index. Then it scans, and the update goes on. */
+const updateWaitMsMax = 1_000;
+
+type InlineIndexDependencies = StoreIndexDependencies & { readonly terms: SqliteTermStore };
+
+/**
+ * The index file of a directory in a process that is not a server. A query brings it up to date on
+ * its first page. If there is none, or it cannot be updated in time, all pages of the query scan.
+ */
+class InlineIndex extends StoreIndex {
+  readonly #dependencies: InlineIndexDependencies;
+  /** Whether the index has all commits from before the latest query began. */
+  #isCurrent: Promise<boolean> | undefined;
+
+  constructor(dependencies: InlineIndexDependencies) {
+    super(dependencies);
+    this.#dependencies = dependencies;
+  }
+
+  beginQuery(): void {
+    this.#isCurrent = undefined;
+  }
+
+  override async candidates(query: CandidateQuery): Promise<CandidatePage> {
+    // A scan needs no index, and reports the failure if it is the store's.
+    this.#isCurrent ??= this.#update(query.namespace).catch(() => false);
+    if (await untilAborted(this.#isCurrent, query.signal)) return super.candidates(query);
+    return this.everyKey(query, await this.status(query.namespace));
+  }
+
+  async #update(namespace: string): Promise<boolean> {
+    const { store, terms, clock } = this.#dependencies;
+    const cursor = await terms.readableCursor();
+    if (cursor === undefined) return false;
+    if ((await store.changesSince?.(cursor, 1))?.objects.length === 0) return true;
+    let isFlushed = false;
+    const flushing = this.flush(namespace).then(() => {
+      isFlushed = true;
+    });
+    await within(unasked(clock), updateWaitMsMax, flushing);
+    return isFlushed;
+  }
 }
 
 /** Scanning this many keys takes about as long as starting the worker thread. */

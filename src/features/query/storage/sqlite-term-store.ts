@@ -44,6 +44,11 @@ export class SqliteTermStore implements TermStore {
     return this.#thread.call("cursor", []);
   }
 
+  /** The cursor of the file that lookups read, if there is one. It starts no thread. */
+  readableCursor(): Promise<string | undefined> {
+    return this.#read(async (reader) => reader.cursor());
+  }
+
   apply(batch: RecordBatch): Promise<BatchOutcome> {
     const { packed, buffer } = packBatch(batch);
     return this.#thread.call("apply", [packed], [buffer]);
