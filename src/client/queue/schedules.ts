@@ -125,7 +125,7 @@ function infoOf<Stored extends protocol.Schedule>(stored: Stored) {
   const { nextAtUnix, lastAtUnix, lastSkippedAtUnix, ...rest } = stored;
   return {
     ...rest,
-    ...(rest.attributes && { attributes: plainJson(rest.attributes) as Record<string, unknown> }),
+    attributes: plainJson(rest.attributes ?? {}) as Record<string, unknown>,
     nextAt: new Date(nextAtUnix * 1000),
     ...(lastAtUnix && { lastAt: new Date(lastAtUnix * 1000) }),
     ...(lastSkippedAtUnix && { lastSkippedAt: new Date(lastSkippedAtUnix * 1000) }),
