@@ -49,7 +49,7 @@ test.each<[keyof typeof programs, Mode, Work]>([
   ["modify", "served", { ...oneCall, promises: 69 }],
   ["modify", "embedded", { ...oneCall, promises: 76 }],
   ["a job", "served", { ...jobCalls, records: 4, promises: 261 }],
-  ["a job", "embedded", { ...jobCalls, records: 5, promises: 266 }],
+  ["a job", "embedded", { ...jobCalls, records: 5, promises: 272 }],
 ])("the work of %s, %s", async (name, mode, pinned) => {
   expectWork(await countWork(mode, programs[name]), pinned);
 });

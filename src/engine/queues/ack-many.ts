@@ -13,6 +13,7 @@ import {
 } from "../../api/message-batch.ts";
 import type { AckManyResult, Delivery } from "../../api/queues.ts";
 import { forItem } from "../../api/with-details.ts";
+import { unasked, within } from "../../ports/clock.ts";
 import { batchStepsMax } from "../../ports/store.ts";
 import { also, type View, type Write, writesOf } from "../records/decision.ts";
 import { unlessDamaged } from "../store-failure.ts";
@@ -42,6 +43,9 @@ type Claim = DeliveryClaim & { readonly result?: CheckedResult | undefined };
 /** The steps of a batch that are no ack or lease: the preconditions on the queue's settings. */
 const preconditionsMax = 2;
 
+/** Milliseconds for which acks wait for a scan. Their leases must not run out during a long one. */
+const refreshWaitMsMax = 100;
+
 /** A candidate that was taken for a recipient. */
 interface Candidate extends MessageLocator {
   readonly recipient: Recipient;
@@ -56,9 +60,14 @@ export async function ackMany(
   const target = checkQueue(request, deps.defaultNamespace);
   const claims = checkClaims(deps, target, request);
   return await deps.directory.with(target, async (queue) => {
+    const refresh = request.messages.some(({ next }) => next) && queue.refresh();
+    if (refresh) await within(unasked(deps.clock), refreshWaitMsMax, refresh);
+    // During a long scan the subscriptions get nothing here, and wait for it themselves.
+    const mayDeliver = !refresh || !queue.needsScan;
     const recipients: Recipient[] = [];
     for (const [index, claim] of claims.entries()) {
-      const window = request.messages[index]?.next === true ? queue.windows.of(claim) : undefined;
+      const wantsNext = mayDeliver && request.messages[index]?.next === true;
+      const window = wantsNext ? queue.windows.of(claim) : undefined;
       const subscribed = window?.reserve(call.caller);
       if (window && subscribed) {
         recipients.push({ index, window, request: subscribed, delivery: undefined });

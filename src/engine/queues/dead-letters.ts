@@ -112,7 +112,8 @@ function redrive(deps: DeadLetterDependencies, letter: Letter): Promise<Change> 
     const placed = placeMessage(records, view, at, resetCounters(letter.message, view.nowMs));
     if (placed.replaced !== undefined) return skip(letter, placed.at);
     const step = { kind: "put", next: placed.message, result: true } as const;
-    return also(records.toWrites(view, records.readIn(view, at), step), placed.writes);
+    const others = [...placed.writes, ...records.markPriorities(at, [letter.message])];
+    return also(records.toWrites(view, records.readIn(view, at), step), others);
   });
 }
 
@@ -132,7 +133,8 @@ async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Pro
       const decision = records.enqueue(view, at, next);
       if (decision.kind !== "write") return nothingToDo;
       if (decision.result.kind === "duplicate") return skip(letter, decision.result.of);
-      return { ...also(decision, stateErasure(deps, view, letter)), result: true };
+      const others = [...stateErasure(deps, view, letter), ...records.markPriorities(at, [next])];
+      return { ...also(decision, others), result: true };
     });
   const change = await writeOrDiscard(deps, copy, take, (result) => result === true);
   if (change === true) discard(payloadObjects(message));

@@ -119,6 +119,17 @@ export function groupName(target: QueueId, group: string): string {
   return nameOf(groupPrefix, target, hash("sha256", group));
 }
 
+/**
+ * The priority mark tells other processes that a message above priority 0 may be anywhere in the
+ * queue. It is stored as a group whose tail never grows old, so every release keeps it and backs it
+ * up. No other group or unique key begins with two spaces.
+ */
+export function priorityMarkName(target: QueueId): string {
+  return groupName(target, "  priority");
+}
+
+export const priorityMark = { writeId: "", tail: "ffffffff-ffff-7fff-bfff-ffffffffffff" };
+
 export function dedupeName(target: QueueId, key: string): string {
   return nameOf(dedupePrefix, target, hash("sha256", key));
 }

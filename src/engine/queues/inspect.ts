@@ -301,7 +301,7 @@ interface CountedMessages extends ReadyCounts {
 }
 
 function countsOf(set: ReadySet, isAll: boolean): CountedMessages {
-  return { ...set.counts(), retrying: set.retrying(), running: set.running(), isAll };
+  return { ...set.exactCounts(), retrying: set.retrying(), running: set.running(), isAll };
 }
 
 /** Counts for one call. All queues share one scan budget, but each gets at least one page. */

@@ -32,6 +32,15 @@ const removalsMax = 64;
 /** A process that keeps losing jobs to others reacts to a notification at most this late. */
 const wakeDelayMsMax = 200;
 
+/** Milliseconds for which a delivery may miss a message of another process that should go first. */
+const lagMsMax = 250;
+
+/**
+ * The same where notifications wake idle workers about as fast. A busy one does not listen for
+ * them, but has the log's records in memory.
+ */
+const notifiedLagMsMax = 20;
+
 /** Longest timer delay in milliseconds, because the wall clock may be changed meanwhile. */
 const timerMsMax = 60_000;
 
@@ -92,6 +101,11 @@ export class LiveQueue {
   #timer: ScheduledCall | undefined;
   #timerAt = 0;
   #pollAt = 0;
+  /** When the last scan began that did more than read ahead. */
+  #scannedAt = 0;
+  /** When the last scan or refresh began; 0 once another process is known to have written since. */
+  #refreshedAt = 0;
+  #refreshing: Promise<void> | undefined;
   /** When the rate allows the delivery that `next` last refused. */
   #allowedAt = Number.POSITIVE_INFINITY;
   #closed = false;
@@ -132,6 +146,16 @@ export class LiveQueue {
     return this.#scanner.scannedTo !== undefined && this.counts().ready === 0;
   }
 
+  /** True if a message that this process has not read may have to go before the known ones. */
+  get needsScan(): boolean {
+    if (this.#ports.store.capabilities.exclusive) return false;
+    if (this.known.hasPriorities) return !this.#scanner.sawEnd;
+    if (this.#scanner.isHeadAfter()) return true;
+    // Nothing polls an unwatched queue, so this process's own messages could starve all others.
+    const isHeadNewer = this.#watchers.size === 0 && this.known.headDueMs >= this.#scannedAt;
+    return isHeadNewer && this.#ports.clock.wallMs() >= this.#scannedAt + lagMsMax;
+  }
+
   /** How many known messages are ready, delayed or in flight. */
   counts(): ReadyCounts {
     this.known.advance(this.#ports.clock.wallMs());
@@ -162,7 +186,8 @@ export class LiveQueue {
 
   /** Called when another process may have written. */
   storeChanged(): void {
-    if (!this.isComplete && !this.isIdle) this.#rescan();
+    if (this.isIdle) this.#refreshedAt = 0;
+    else if (!this.isComplete) this.#rescan();
   }
 
   /** A write with unknown outcome may have created a message, so memory may be incomplete. */
@@ -256,12 +281,41 @@ export class LiveQueue {
     return leave;
   }
 
-  /** Loads the whole queue if this process is the only writer; otherwise does nothing. */
+  /** Loads the whole queue if this process is the only writer; otherwise see `refresh`. */
   async load(): Promise<void> {
-    if (!this.#ports.store.capabilities.exclusive) return;
+    if (!this.#ports.store.capabilities.exclusive) {
+      return this.counts().ready > 0 ? this.refresh() : undefined;
+    }
     if (!this.isComplete) await this.#joinScan();
     // That scan was outdated. The next one begins after this call, so it sees all earlier writes.
     if (!this.isComplete) await this.#joinScan();
+  }
+
+  /**
+   * Looks for messages that must go before the known ones, which may last for hours. In a queue
+   * without priorities that usually reads only the mark. Undefined if there is nothing to wait for.
+   * Never rejects: the write that follows reports a store that fails.
+   */
+  refresh(): Promise<void> | undefined {
+    const { store, clock, settings } = this.#ports;
+    if (store.capabilities.exclusive || this.#refreshing) return this.#refreshing;
+    const isFed = this.#watchers.size > 0 && store.capabilities.watch && settings.usesWatch;
+    const lagMs = store.log?.notifications === undefined ? lagMsMax : notifiedLagMsMax;
+    if (!this.needsScan && (isFed || clock.wallMs() < this.#refreshedAt + lagMs)) return undefined;
+    const { ready, delayed } = this.counts();
+    if (ready + delayed === 0) return undefined;
+    this.#refreshedAt = clock.wallMs();
+    this.#refreshing = this.#refresh()
+      .catch((error: unknown) => this.#warn(error))
+      .finally(() => {
+        this.#refreshing = undefined;
+      });
+    return this.#refreshing;
+  }
+
+  async #refresh(): Promise<void> {
+    if (!this.needsScan) await this.#scanner.readMark();
+    if (this.needsScan || this.known.hasPriorities) await this.scan();
   }
 
   /** Waits for a scan that starts after this call. Does nothing once the queue is complete. */
@@ -316,6 +370,7 @@ export class LiveQueue {
 
   async #scan(readsAhead: boolean): Promise<void> {
     this.#isScanOutdated = false;
+    if (!readsAhead) this.#scannedAt = this.#refreshedAt = this.#ports.clock.wallMs();
     await this.#scanner.read(readsAhead);
     this.storeErrors.ofScan = undefined;
     this.isComplete = this.#ports.store.capabilities.exclusive && !this.#isScanOutdated;
@@ -323,10 +378,10 @@ export class LiveQueue {
     this.serve();
   }
 
-  /** True if a page of ready messages is known, and two for each subscription. */
+  /** Without priorities, a page of ready messages is enough, and two for each subscription. */
   #knowsEnough(): boolean {
     const wanted = Math.max(this.#ports.settings.pageSize, 2 * this.#watchers.size);
-    return this.known.counts().ready >= wanted;
+    return !this.known.hasPriorities && this.known.counts().ready >= wanted;
   }
 
   /** Starts removing expired or exhausted messages from the head; true if more may remain. */

@@ -4,8 +4,9 @@
  */
 
 import { failure } from "../../api/errors.ts";
-import { also, type Decision, put, type View, type Write } from "../records/decision.ts";
+import { also, type Decision, overwrite, put, type View, type Write } from "../records/decision.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
+import { unlessDamaged } from "../store-failure.ts";
 import {
   type DedupeRecord,
   dedupeCodec,
@@ -16,6 +17,8 @@ import {
   groupName,
   isTaken,
   keyVerdict,
+  priorityMark,
+  priorityMarkName,
 } from "./groups-and-dedupe.ts";
 import {
   isStagedBy,
@@ -38,7 +41,11 @@ interface Commit {
   readonly preparedAtMs?: number;
 }
 
+/** How many priority marks a process remembers having written. */
+const marksMax = 10_000;
+
 export class QueueRecords extends MessageRecords {
+  readonly #writtenMarks = new Set<string>();
   readonly #groups = new RecordKind(groupCodec, { bytesMax: 0, isPermanent: true });
   readonly #uniqueKeys = new RecordKind(groupCodec, { bytesMax: 0, isPermanent: true });
   readonly #dedupeKeys = new RecordKind(dedupeCodec, { bytesMax: 0, isPermanent: true });
@@ -99,6 +106,29 @@ export class QueueRecords extends MessageRecords {
       return record === undefined ? [] : { ...ownerOf(name), messageId: record.tail };
     });
     if (newest.length > 0) this.readAllIn(view, newest);
+  }
+
+  /**
+   * Belongs once in each batch that adds `messages` to a queue. Each process writes the mark once,
+   * without a read or a lock, so enqueues never conflict over it, and a damaged one is replaced.
+   */
+  markPriorities(at: QueueId, messages: readonly Pick<Message, "priority">[]): Write[] {
+    const name = messages.some(({ priority }) => priority > 0) && priorityMarkName(at);
+    if (!name || this.#writtenMarks.has(name)) return [];
+    if (this.#writtenMarks.size >= marksMax) this.#writtenMarks.clear();
+    const write = overwrite({ kind: this.#groups, name, isUnlocked: true }, priorityMark);
+    return [{ ...write, done: () => this.#writtenMarks.add(name) }];
+  }
+
+  /** For a message that is stored already, perhaps by a release that wrote no mark. */
+  async ensureMark(at: QueueId, message: Pick<Message, "priority">): Promise<void> {
+    const [mark] = this.markPriorities(at, [message]);
+    if (mark === undefined) return;
+    await this.change((view) => {
+      const read = unlessDamaged(() => view.read(mark.ref));
+      return { kind: "write", writes: "value" in read && read.value ? [] : [mark], result: true };
+    });
+    mark.done?.();
   }
 
   /** A unique key is stored as a group. No other one begins with a space. */

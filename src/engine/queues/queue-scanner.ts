@@ -6,13 +6,17 @@
  * delayed or wait in groups, the scanner *follows* the queue instead: it asks the store which
  * messages have been written, and reads only those. When the store cannot tell, it scans again.
  *
+ * A queue with priorities is read to its end. A priority above 0 leaves a mark for that. One below
+ * 0 needs none: until a scan meets it, the messages of priority 0 before it go first anyway.
+ *
  * A read takes time, so this process's own writes during it take precedence over its result.
  */
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { recentWritesMin } from "../../ports/recent-writes.ts";
 import type { ScanScheduler } from "../../ports/scan-scheduler.ts";
 import { getManyMax, listLimitMax } from "../../ports/store.ts";
-import { callStore } from "../store-failure.ts";
+import { callStore, engineErrorOf, isDamage } from "../store-failure.ts";
+import { priorityMarkName } from "./groups-and-dedupe.ts";
 import { isMessageId, messagePrefix, nameOf, type QueueId } from "./message.ts";
 import { readSchedule } from "./message-codec.ts";
 import type { LiveConfig } from "./queue-config.ts";
@@ -55,6 +59,7 @@ export class QueueScanner {
   scanNumber = 1;
   readonly #deps: ScannerDependencies;
   readonly #prefix: string;
+  readonly #markName: string;
   /** Ids of the messages this process has written during the current read. */
   #touched: Set<string> | undefined;
   #following: Following | undefined;
@@ -64,6 +69,24 @@ export class QueueScanner {
   constructor(target: QueueId, deps: ScannerDependencies) {
     this.#deps = deps;
     this.#prefix = nameOf(messagePrefix, target);
+    this.#markName = priorityMarkName(target);
+  }
+
+  /** Finds out whether the queue has a priority mark, also a damaged one. @throws store errors */
+  async readMark(): Promise<void> {
+    const { store, known } = this.#deps;
+    if (store.capabilities.exclusive || known.hasPriorities) return;
+    try {
+      if ((await store.get(this.#markName)) === undefined) return;
+    } catch (error) {
+      if (!isDamage(error)) throw engineErrorOf(error);
+    }
+    known.hasPriorities = true;
+  }
+
+  /** True if the first ready message lies beyond `name`, as one that this process has added. */
+  isHeadAfter(name = this.scannedTo): boolean {
+    return name !== undefined && this.#prefix + (this.#deps.known.peek() ?? "") > name;
   }
 
   /** True if a message has to be read again, even if nothing more is written. */
@@ -135,13 +158,14 @@ export class QueueScanner {
       const [{ objects, more }] = await Promise.all([
         callStore(() => store.scan(this.#prefix, { after, limit })),
         after === undefined && config.refresh(),
+        pages === 1 && this.readMark(),
       ]);
       known.advance(clock.wallMs());
       for (const { name, bytes } of objects) this.#seen(name, bytes);
       after = objects.at(-1)?.name ?? after;
       this.sawEnd = !more;
       // Only a sole writer loads the whole queue.
-      if (!exclusive && knowsEnough()) break;
+      if (!exclusive && knowsEnough() && !this.isHeadAfter(after)) break;
     }
     this.scannedTo = this.sawEnd ? undefined : after;
     const lastId = this.scannedTo?.slice(this.#prefix.length);

@@ -38,6 +38,8 @@ export interface RunningJob extends DeliveryInfo {
 const rowsForEachScan = 50_000;
 
 export class ReadySet {
+  /** Set for good by a priority other than 0, or by the queue's priority mark. */
+  hasPriorities = false;
   readonly #rows = new MessageTable();
   readonly #ready: RowHeap;
   readonly #timed: RowHeap;
@@ -121,6 +123,7 @@ export class ReadySet {
     rows.due[row] = schedule.dueMs;
     rows.expires[row] = schedule.exhausted ? 1 : schedule.expiresMs;
     rows.priority[row] = schedule.priority;
+    if (schedule.priority !== 0) this.hasPriorities = true;
     rows.payloadBytes[row] = schedule.payloadBytes;
     rows.leased[row] = schedule.leased ? 1 : 0;
     if (schedule.delivery) this.#deliveries.set(row, schedule.delivery);
@@ -175,6 +178,11 @@ export class ReadySet {
   peek(): string | undefined {
     const row = this.#ready.peek();
     return row === -1 ? undefined : this.#rows.idOf(row);
+  }
+
+  /** When the first ready message became due; 0 if there is none. */
+  get headDueMs(): number {
+    return this.#rows.due[this.#ready.peek()] ?? 0;
   }
 
   /** Takes the first ready message: nobody else gets it until it is set, put back or removed. */
@@ -278,6 +286,17 @@ export class ReadySet {
     const ready = this.#ready.size;
     const inFlight = this.#leasedTimed + this.#taken;
     // A cancelled message whose turn has come is ready or taken for a moment.
+    const delayed = Math.max(0, this.#rows.count - this.#cancelled.size - ready - inFlight);
+    return { ready, delayed, inFlight };
+  }
+
+  /** As `counts`, without the cancelled messages whose turn has come. Takes time for each. */
+  exactCounts(): ReadyCounts {
+    let { ready, inFlight } = this.counts();
+    for (const row of this.#cancelled) {
+      if (this.#rows.at[row] === rowState.ready) ready -= 1;
+      if (this.#rows.at[row] === rowState.taken) inFlight -= 1;
+    }
     const delayed = Math.max(0, this.#rows.count - this.#cancelled.size - ready - inFlight);
     return { ready, delayed, inFlight };
   }

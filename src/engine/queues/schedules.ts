@@ -17,7 +17,13 @@ import { also, type Decision, put, remove, type View, writesOf } from "../record
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { loadCron, type NextOccurrence, withStepRanges } from "./cron.ts";
-import { isLeased, type Message, type MessageIds, type MessageLocator } from "./message.ts";
+import {
+  isLeased,
+  type Message,
+  type MessageIds,
+  type MessageLocator,
+  type QueueId,
+} from "./message.ts";
 import type { MessageRead } from "./message-records.ts";
 import { stateOf } from "./peek.ts";
 import type { QueueRecords } from "./queue-records.ts";
@@ -72,7 +78,7 @@ export class EngineSchedules implements api.Schedules {
     const id = checkAddress(request, defaultNamespace);
     const definition = checkDefinition(request, defaultNamespace);
     const next = await this.cron();
-    return await records.change((view): Decision<api.AddScheduleResult> => {
+    const added = await records.change((view): Decision<api.AddScheduleResult> => {
       const current = view.read(records.schedule(id));
       const isSame = JSON.stringify(current?.definition) === JSON.stringify(definition);
       if (current !== undefined && isSame && this.#waiting(view, id, current) !== undefined) {
@@ -91,6 +97,11 @@ export class EngineSchedules implements api.Schedules {
       const result = { ...this.#describe(view, id, record), outcome } as const;
       return { kind: "write", writes: [...writes, ...(ended?.writes ?? [])], result };
     });
+    await records.ensureMark(
+      { namespace: id.namespace, queue: definition.queue } as QueueId,
+      added,
+    );
+    return added;
   }
 
   async list({ cursor, ...request }: api.ScheduleListRequest): Promise<api.ScheduleList> {
@@ -154,9 +165,10 @@ export class EngineSchedules implements api.Schedules {
       };
       const last = { queue, messageId: at.messageId, atMs };
       const noted = put(records.schedule(id), { ...record, last });
+      const mark = records.markPriorities(at, [job]);
       return {
         kind: "write",
-        writes: [...writesOf(records.enqueue(view, at, job)), noted],
+        writes: [...writesOf(records.enqueue(view, at, job)), noted, ...mark],
         result,
       };
     });
@@ -215,7 +227,8 @@ export class EngineSchedules implements api.Schedules {
     const occurrence = { atMs: record.dueMs, correlationId: random.uuid() };
     const message = messageOf(id.name, definition, occurrence);
     const created = records.created(view, nextOf(id, record), message);
-    return { record, writes: [put(records.schedule(id), record), created] };
+    const mark = records.markPriorities(nextOf(id, record), [message]);
+    return { record, writes: [put(records.schedule(id), record), created, ...mark] };
   }
 
   /** Deletes the message of the next occurrence. One that is due occurs. */

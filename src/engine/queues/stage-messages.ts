@@ -109,6 +109,7 @@ export async function stageMessages(
       ...(batch && keyRef ? batchKeyWrites(view, keyRef, batch, { messages, entries }) : []),
       ...added.map(({ at, index }) => records.created(view, at, messages[index] as Message)),
       ...enlisted,
+      ...records.markPriorities(target, messages),
     ];
     return { kind: "write", writes, result: { entries } };
   };

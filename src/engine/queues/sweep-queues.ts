@@ -78,7 +78,7 @@ export class QueueSweeper {
     const isPastTtl = schedule.expiresMs > 0 && schedule.expiresMs <= nowMs;
     if ((isPastTtl || schedule.exhausted) && schedule.dueMs <= nowMs) {
       if ((await remove(this.#deps, at)).kind === "gone") run.expiredCleared += 1;
-    }
+    } else if (schedule.priority > 0) await this.#deps.records.ensureMark(at, schedule);
   }
 
   /**

@@ -197,6 +197,7 @@ function storing(
       writes.unshift(...batchKeyWrites(view, keyRef, batch, { messages, entries }));
     if (leased.length > 0) builder.add(direct.preconditions);
     writes.push(...builder.writes);
+    if (writes.length > 0) writes.push(...records.markPriorities(target, messages));
     return { kind: writes.length > 0 ? "write" : "keep", writes, result: { entries, leased } };
   };
 }
