@@ -7,6 +7,9 @@ import { isUncertain, type QueueOperation } from "./queue-network.ts";
 /** Longest time from a backup to its restore. */
 export const backupAgeMsMax = 3_000;
 
+/** On a shared store, a dequeue may miss what another node has enqueued within this time. */
+const sharedLagMs = 250;
+
 export function checkDeliveries(evidence: Evidence, report: Report): void {
   for (const [messageId, handed] of evidence.history.handed) {
     for (const delivery of handed) {
@@ -16,9 +19,7 @@ export function checkDeliveries(evidence: Evidence, report: Report): void {
     if (!evidence.clockFaults) checkHolder(evidence, messageId, report);
   }
   if (!evidence.clockFaults) checkWindows(evidence, report);
-  // On a shared store a node's view of the queue is partial and soon stale, so priority is not
-  // checked.
-  if (evidence.exclusive && evidence.isFaultFree) checkPriority(evidence, report);
+  if (evidence.isFaultFree) checkPriority(evidence, report, evidence.exclusive ? 0 : sharedLagMs);
 }
 
 /** A message is not delivered beyond its limits on deliveries and failures. */
@@ -111,8 +112,12 @@ function checkWindows({ history }: Evidence, report: Report): void {
   }
 }
 
-/** With a sole writer, no message overtakes one of higher priority that is certainly ready. */
-export function checkPriority({ history }: Pick<Evidence, "history">, report: Report): void {
+/** No message overtakes one of higher priority that has certainly been ready for `lagMs`. */
+export function checkPriority(
+  { history }: Pick<Evidence, "history">,
+  report: Report,
+  lagMs = 0,
+): void {
   const waiting: { readonly made: QueueOperation; readonly first: Handed; priority: number }[] = [];
   for (const [messageId, [first]] of history.handed) {
     const made = history.made(messageId);
@@ -136,6 +141,7 @@ export function checkPriority({ history }: Pick<Evidence, "history">, report: Re
           made.about.queue === operation.about.queue &&
           priority > lower &&
           made.returnedAt < operation.invokedAt &&
+          (lagMs === 0 || made.returnedMs + lagMs < operation.invokedMs) &&
           first.operation.invokedAt > operation.returnedAt,
       );
       if (overtaken === undefined) continue;

@@ -20,7 +20,7 @@ test("the same seed gives the same trace", async () => {
 
 const mutants = [...queueMutants, ...scheduleMutants, ...recordMutants];
 
-/** Priority is checked only with a sole writer and without faults, which few seeds draw. */
+/** Priority is checked only without faults, which few seeds draw. */
 const ofPriority = mutants.filter(({ name }) => name === "priority is forgotten");
 const faultFree = { exclusive: true, nodes: 1, clockFaults: false, rates: new Map(), groups: 0 };
 
@@ -29,6 +29,17 @@ mutantTests({
   first,
   budget,
   run: (seed, options) => runQueueScenario({ ...queueScenarioOf(seed), ...faultFree }, options),
+});
+
+/** The mark matters only to another node, in a queue that is longer than a page. */
+const ofMark = mutants.filter(({ name }) => name === "priority leaves no mark");
+const backlogged = { ...faultFree, exclusive: false, nodes: 3, queuePageSize: 1, pauseMs: 200 };
+
+mutantTests({
+  mutants: ofMark,
+  first,
+  budget,
+  run: (seed, options) => runQueueScenario({ ...queueScenarioOf(seed), ...backlogged }, options),
 });
 
 /** A stale copy of a pause needs a second writer and somebody who pauses. */
@@ -46,7 +57,7 @@ mutantTests({
 });
 
 mutantTests({
-  mutants: mutants.filter((mutant) => ![...ofPriority, ...ofPause].includes(mutant)),
+  mutants: mutants.filter((mutant) => ![...ofPriority, ...ofMark, ...ofPause].includes(mutant)),
   first,
   budget,
   hints: {
