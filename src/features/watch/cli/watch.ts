@@ -23,7 +23,9 @@ export const watchFlags = {
   prefix: Flags.string({ description: "all keys that start with this" }),
   messages: Flags.string({ description: "what happens to the messages of a queue" }),
   txn: Flags.string({ description: "all that happens under a transaction id, an xid" }),
-  all: Flags.boolean({ description: "everything, with -n in one namespace" }),
+  all: Flags.boolean({
+    description: "everything, with -n in one namespace; without a server only keys",
+  }),
   "from-version": Flags.string({
     description: "first show existing states whose version is above this; 0 for all",
   }),
