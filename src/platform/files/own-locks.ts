@@ -66,7 +66,12 @@ export function descriptorsOf(file: string): number[] | undefined {
   const wanted = orUndefined(() => statSync(file));
   const isWanted = (fd: number): boolean => {
     const found = orUndefined(() => fstatSync(fd));
-    return found !== undefined && found.ino === wanted?.ino && found.dev === wanted.dev;
+    if (found !== undefined) return found.ino === wanted?.ino && found.dev === wanted.dev;
+    // Deno refuses `fstat` of a descriptor that an addon has opened. Its entry in the list leads to
+    // the same inode, but outside Linux it may report the device of the list.
+    const entry = orUndefined(() => statSync(`${list}/${fd}`));
+    if (entry === undefined || entry.ino !== wanted?.ino) return false;
+    return entry.dev === wanted.dev || process.platform !== "linux";
   };
   return orUndefined(() => readdirSync(list).map(Number).filter(isWanted));
 }
