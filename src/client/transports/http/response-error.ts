@@ -119,7 +119,7 @@ const meanings: Readonly<Record<number, string>> = {
   413: "raise its limit on request bodies (nginx: client_max_body_size)",
   502: cannotReach,
   503: "it cannot reach lockd, or limits requests",
-  504: "it stopped waiting for lockd (nginx: proxy_read_timeout)",
+  504: "it gave up on lockd or an upload (nginx: proxy_read_timeout, Traefik: readTimeout)",
 };
 
 /** One line about a response that is not lockd's: who sent it, and what to do about it. */

@@ -242,7 +242,7 @@ test.each([
   [answer(413, "<html>\n<title>413 Too Large</title>"), /\(nginx\).* 413 "Too Large".*body_size/],
   [answer(401, "<h1>Who\nare you?</h1>"), /401 "Who are you\?"; it wants a login/],
   [answer(301, "", { location: "https://a.test/v1?t=secret" }), /to https:\/\/a\.test\/v1, and/],
-  [answer(504, { error: "Gateway Timeout" }), /http_504: a proxy/],
+  [answer(504, { error: "Gateway Timeout" }), /http_504: a proxy.*nginx: .*Traefik: /],
   [answer(502, gzipSync("down"), { "content-encoding": "gzip" }), /with 502; it cannot reach/],
   [answer(200, "<title>Sign in</title>"), /a proxy .* a web page.*login/],
   [ok(gzipSync("{}"), { "content-encoding": "gzip" }), /a proxy has compressed .* gzip/],
