@@ -7,27 +7,30 @@ on:
 permissions:
   contents: read
 
+# A commit is tested before it gets its tag (docs/internals/releasing.md), so this needs no other job.
 jobs:
-  test:
-    uses: ./.github/workflows/test.yml
-
   attach:
-    needs: test
     runs-on: ubuntu-latest
-    timeout-minutes: 10
+    timeout-minutes: 15
     permissions:
       contents: write
     env:
-      GH_TOKEN: ${{ github.token }}
-      GH_REPO: ${{ github.repository }}
       TAG: ${{ github.ref_name }}
     steps:
-      - uses: actions/download-artifact@v4
+      # The install scripts of dependencies must not find the token.
+      - uses: actions/checkout@v5
         with:
-          name: packed
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - run: npm ci --no-audit --no-fund && mv "$(npm pack | tail -n 1)" lockd.tgz
       - name: Compare the tag with the packed version
         run: test "$TAG" = "v$(tar -xzOf lockd.tgz package/package.json | jq -r .version)"
       - name: Attach the packed file
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
         run: |
           if gh release view "$TAG"; then
             gh release upload "$TAG" lockd.tgz

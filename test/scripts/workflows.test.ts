@@ -23,3 +23,9 @@ test("the workflow runs the README's test command", () => {
   const [, command] = /<!-- test-command -->\n```sh\n(.+)\n/.exec(read("README.md")) ?? [];
   expect(read(".github/workflows/test.yml")).toContain(`- run: ${command}\n`);
 });
+
+test("a tag gets its packed file without waiting for another job or system", () => {
+  const release = read(".github/workflows/release.yml");
+  expect(release.match(/runs-on: .*/g)).toEqual(["runs-on: ubuntu-latest"]);
+  expect(release).not.toMatch(/needs:|workflow_run|uses: \.\/|download-artifact/);
+});
