@@ -18,6 +18,9 @@ const nodeFlags = [
   "--no-warnings",
 ];
 
+/** As `bin/lockd.js` sets it. Without it, V8's young generation grows, and resident memory too. */
+const heapFlag = "--max-semi-space-size=16";
+
 /** Milliseconds of idleness before the server sweeps, and between two sweeps. */
 export const sweepGraceMs = 3_000;
 export const sweepIntervalMs = 1_000;
@@ -55,7 +58,7 @@ export class SoakServer {
       "--max-ttl",
       `${maxTtlSeconds}s`,
     ];
-    const args = [...nodeFlags, "--import", probe, program, "serve", ...settings];
+    const args = [...nodeFlags, heapFlag, "--import", probe, program, "serve", ...settings];
     this.#child = spawn(process.execPath, args, {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
       env: { ...process.env, LOCKD_TC_DECISION_RETENTION: "5s", LOCKD_TXN_REPLAY_INTERVAL: "1s" },
