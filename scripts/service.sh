@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Real object stores and databases on loopback, for tests and for trying lockd, and other programs
-# that the tests need. `.ci/install` installs all of them but Ceph and Wine.
+# that the tests need. `.ci/install` installs all of them but Ceph, Wine, Deno and Bun.
 #
 #   scripts/service.sh install minio|azurite       into tmp/services, or $TEST_SERVICES
 #   scripts/service.sh install kubectl             into the same folder; add kubectl/bin to the PATH
@@ -11,7 +11,7 @@
 #   scripts/service.sh install programs|ceph       Debian's packages, as root
 #   scripts/service.sh install wine                Debian's Wine, as root, and Node.js for Windows
 #   scripts/service.sh install drivers             the drivers and ORMs of the PostgreSQL guide
-#   scripts/service.sh install pnpm                from npm
+#   scripts/service.sh install pnpm|deno|bun       from npm
 #   scripts/service.sh install schemas             validators of Kubernetes and CI files, from PyPI
 #   scripts/service.sh install generator           openapi-python-client, from PyPI
 #   scripts/service.sh run minio|azurite|ceph|postgres|pgbouncer PORT [--tied]
@@ -25,6 +25,7 @@
 # of both is lockd-test-secret. POSTGRES_SETTINGS="NAME=VALUE ..." changes the stock settings. With
 # POSTGRES_PRIMARY=PORT it is a read-only standby of that one; PgBouncer pools that one in
 # transaction mode. With --tied, the input line `kill` crashes PostgreSQL, and `start` restarts it.
+# POSTGRES_BIN names the folder with the programs of another version of PostgreSQL.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -32,7 +33,7 @@ home=${TEST_SERVICES:-$root/tmp/services}
 PATH=$home/minio-server/bin:$home/azurite/node_modules/.bin:$PATH
 # Debian keeps PostgreSQL's server programs off the PATH. The newest version comes first.
 for bin in /usr/lib/postgresql/*/bin "$home"/{postgres,pgbouncer,kubectl}/bin; do PATH=$bin:$PATH; done
-PATH=$PATH:/usr/sbin
+PATH=${POSTGRES_BIN:+$POSTGRES_BIN:}$PATH:/usr/sbin
 verb=${1:-} name=${2:-} port=${3:-}
 
 needs() {
@@ -134,6 +135,17 @@ install_drivers() {
 }
 
 install_pnpm() { from_npm pnpm@12.31.0; }
+
+# PACKAGE@VERSION SCRIPT. The package's install script puts the binary for this platform in place.
+runtime_from_npm() {
+  from_npm "$1"
+  cd "$home/$name/node_modules/$name"
+  "../.bin/$name" --version >/dev/null 2>&1 || node "$2"
+}
+
+install_deno() { runtime_from_npm deno@2.9.6 install.cjs; }
+
+install_bun() { runtime_from_npm bun@1.5.0 install.js; }
 
 # Both packages contain their schemas, and so work offline.
 install_schemas() {
@@ -277,7 +289,7 @@ hand_over_data() {
 }
 
 run_postgres() {
-  needs initdb "scripts/service.sh install postgres"
+  needs "${POSTGRES_BIN:+$POSTGRES_BIN/}initdb" "scripts/service.sh install postgres"
   hand_over_data
   if [ -n "${POSTGRES_PRIMARY:-}" ]; then
     "${owner[@]}" pg_basebackup --port "$POSTGRES_PRIMARY" --pgdata db --write-recovery-conf \
@@ -358,7 +370,8 @@ case "$verb $name ${port:+port}" in
   "install minio " | "install azurite " | "install node-"[0-9][0-9]" " | "install postgres " | \
     "install pgbouncer " | "install drivers " | "install schemas " | "install programs " | \
     "install generator " | "install kubectl " | "install ceph " | "install actionlint " | \
-    "install wine " | "install pnpm " | "install release-"[0-9]*[0-9]" ")
+    "install wine " | "install pnpm " | "install deno " | "install bun " | \
+    "install release-"[0-9]*[0-9]" ")
     mkdir -p "$home"
     claim_installation
     trap 'rm -f "$home/$name.installing"' EXIT

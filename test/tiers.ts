@@ -132,6 +132,7 @@ export const rotatedGroups = [
   },
   { files: ["test/e2e/island-certificates.test.ts", "test/docs/backup.test.ts"], minutes: 3 },
   { files: ["test/docs/bundlers.test.ts"], minutes: 3 },
+  { files: ["test/runtimes/runtimes.test.ts"], minutes: 1 },
 ];
 
 export const rotatedFiles = rotatedGroups.flatMap(({ files }) => files);

@@ -72,10 +72,11 @@ test("a large body lies in small rows, and any range of it can be read", async (
 
 test("lists in pages and by bytes, whatever the database's collation", async (context) => {
   const { database: other } = await place(context);
-  await other.admin(
-    "CREATE DATABASE icu OWNER app TEMPLATE template0 ENCODING UTF8 " +
-      "LOCALE_PROVIDER icu ICU_LOCALE 'en-u-ka-shifted'",
-  );
+  // Before PostgreSQL 15 a database cannot have a collation of ICU, so only the pages are tested.
+  const [shown] = await other.query("SHOW server_version_num");
+  const hasIcu = Number(shown?.server_version_num) >= 150_000;
+  const collation = hasIcu ? "LOCALE_PROVIDER icu ICU_LOCALE 'en-u-ka-shifted'" : "";
+  await other.admin(`CREATE DATABASE icu OWNER app TEMPLATE template0 ENCODING UTF8 ${collation}`);
   const url = other.url.replace(other.name, "icu");
   const blobs = await blobsAt(url, { env: {} });
   context.onTestFinished(() => blobs.close());
