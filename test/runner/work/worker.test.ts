@@ -222,7 +222,8 @@ describe("asked to stop", () => {
     await until(() => existsSync(mark));
     for (let sent = 0; sent < signals; sent += 1) working.end();
     expect([await running, await left()]).toEqual([{ forced: false }, []]);
-    expect(output.at(-1)).toContain("killed what the command left running");
+    // If `ps` takes over a second, a line about the wait for the killed process follows.
+    expect(output.join("\n")).toContain("killed what the command left running");
   });
 
   test("after a fatal error, running commands still get their grace period", async () => {
