@@ -472,7 +472,7 @@ export class LiveQueue {
     this.scan().catch((error: unknown) => {
       this.#warn(error);
       // Waiting consumers sit out one failure, but not a store that stays unreadable.
-      if (this.storeErrors.ofScan !== undefined) this.consumers.failAll(() => error);
+      if (this.storeErrors.isLasting(error)) this.consumers.failAll(() => error);
       this.storeErrors.ofScan = error;
     });
   }

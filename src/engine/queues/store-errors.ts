@@ -3,6 +3,7 @@
  * delivered is held back for a moment, and the queue must not look empty for that.
  */
 import { LockdError } from "../../api/errors.ts";
+import { storeFailureIn } from "../../ports/store.ts";
 
 /** Damage concerns one message, which is hidden so that the others can be delivered. */
 function isOfStore(error: unknown): boolean {
@@ -15,6 +16,11 @@ export class StoreErrors {
   ofScan: unknown;
   /** By message, until its next attempt is due. */
   readonly #ofDeliveries = new Map<string, { readonly error: unknown; readonly untilMs: number }>();
+
+  /** True if a scan's error is the second in a row, or one that the next scan would repeat. */
+  isLasting(error: unknown): boolean {
+    return this.ofScan !== undefined || storeFailureIn(error)?.kind === "replaced";
+  }
 
   deliveryFailed(messageId: string, error: unknown, nowMs: number, retryMs: number): void {
     for (const [id, { untilMs }] of this.#ofDeliveries) {

@@ -101,6 +101,8 @@ export class MultiProcessStore extends DiskStore {
   #pendingBytes = 0;
   #cache: CachedRows | undefined;
   #failed: StoreFailure | undefined;
+  /** What the watcher last saw. It saves a `stat` for each group of reads. */
+  #wasReplaced = false;
 
   constructor(dependencies: MultiProcessStoreDependencies) {
     super(dependencies);
@@ -211,7 +213,18 @@ export class MultiProcessStore extends DiskStore {
 
   watch(changed: () => void): { close(): void } {
     const { rows } = this.#dependencies;
-    return new CommitWatcher(rows.path, () => rows.version(), changed);
+    const version = (): number | undefined => {
+      try {
+        rows.refuseIfReplaced();
+      } catch {
+        this.#wasReplaced = true;
+        // No database has this version, so those who wait read again, and get the error.
+        return -1;
+      }
+      this.#wasReplaced = false;
+      return rows.version();
+    };
+    return new CommitWatcher(rows.path, version, changed);
   }
 
   protected async finish(): Promise<void> {
@@ -229,6 +242,7 @@ export class MultiProcessStore extends DiskStore {
   /** If the store has an owner, its newest writes are read from its journal. */
   async #readGroup(group: readonly Queued<Read, unknown>[]): Promise<void> {
     const { rows } = this.#dependencies;
+    if (this.#wasReplaced) rows.refuseIfReplaced();
     let responses = rows.read((view) =>
       readClaim(view) === undefined ? this.#performReads(group, view, []) : undefined,
     );

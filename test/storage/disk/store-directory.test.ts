@@ -155,6 +155,19 @@ test("a lease is lost with its store, though the key is held in the new one", as
   expect([error, meansLeaseLost(error)]).toMatchObject([{ code: "store_replaced" }, true]);
 });
 
+test("a waiting dequeue fails while its directory is moved away", async () => {
+  const lockd = new LocalLockd({ store: `disk://${top}/store` });
+  onTestFinished(() => lockd.close());
+  const dequeue = (waitSeconds: number) =>
+    lockd.queues.dequeue({ queue: "q", owner: "me", waitSeconds });
+  await expect(dequeue(-1)).rejects.toMatchObject({ code: "waiting" });
+  const waiting = dequeue(0);
+  renameSync(path.join(top, "store"), path.join(top, "moved"));
+  await expect(waiting).rejects.toMatchObject({ code: "store_replaced" });
+  renameSync(path.join(top, "moved"), path.join(top, "store"));
+  await expect(dequeue(-1)).rejects.toMatchObject({ code: "waiting" });
+});
+
 test("an owner whose directory was moved writes neither there nor in the new one", async () => {
   const url = `disk://${top}/store`;
   const old = await openStore(url, { accessMode: "exclusive" });
