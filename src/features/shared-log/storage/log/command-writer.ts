@@ -7,6 +7,7 @@ import type { EndRenewal } from "../../../../ports/shared-log.ts";
 import { Contention } from "./contention.ts";
 import { type LogHandle, OutcomeUnknown, unlistedMsMax } from "./log-handle.ts";
 import { LogWriter } from "./log-writer.ts";
+import { replacementCheck } from "./replacement-check.ts";
 
 /** Within a call that began with `catchUp`, reads poll the log again after this time. */
 const callFreshMs = 100;
@@ -21,6 +22,7 @@ export class CommandWriter extends LogWriter {
   readonly isOwner = false;
   readonly #catchesUp: boolean;
   readonly #contention: Contention;
+  readonly #refuseIfReplaced = replacementCheck(this.handle);
   /** The callers that wait for a poll that has not begun yet. */
   #nextPoll: PromiseWithResolvers<void> | undefined;
   /** The callers that choose their writes in the next turn. */
@@ -187,7 +189,9 @@ export class CommandWriter extends LogWriter {
       await this.handle.follow(frames && { frames, highestListed: 0 });
       const owned = this.handle.liveOwner();
       if (owned !== undefined) throw owned;
+      await this.#refuseIfReplaced();
     } catch (error) {
+      this.#mustPoll = true;
       waiting?.reject(error);
       throw error;
     } finally {
