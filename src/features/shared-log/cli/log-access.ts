@@ -24,8 +24,10 @@ export function logAccess(
   const { mode, client } = provided;
   // A server bundle only supplies the storage key here, and is never presented to a server.
   const asClient = { ...input, flags: { ...input.flags, bundle: client } };
+  // A failure's JSON must remain all that is on stderr.
+  const ports = input.typed.has("json") && !input.isLongRunning ? { outages: undefined } : {};
   const options: LogAccess["options"] = {
-    log: { settings: commandBlobSettings(config, input.env) },
+    log: { settings: commandBlobSettings(config, input.env), ports },
     // A command that holds a lease does not queue behind other writers, because its lease would run
     // down meanwhile.
     needsPermit: !isUnderLease(input),

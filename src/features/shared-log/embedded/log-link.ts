@@ -12,6 +12,7 @@ import { type StoreFailure, storeFailureIn } from "../../../ports/store.ts";
 import type { LogUrl } from "../../../storage/store-url.ts";
 import type { OpenLogOptions } from "../storage/log/log-ports.ts";
 import { LogOwnerLink } from "./log-owner-link.ts";
+import { OutageWatch } from "./outage-watch.ts";
 
 /** Sends no request. */
 export function linkToLog(
@@ -20,7 +21,14 @@ export function linkToLog(
   clock: ClientClock,
   openInline: (log: OpenLogOptions) => Promise<InlineEngine>,
 ): StoreLink {
-  const { store, log = {}, onRoute = () => {}, onNotice = () => {} } = options;
+  const { store, onRoute = () => {}, onNotice = () => {} } = options;
+  const outages = new OutageWatch(clock, (text, isWarning) => {
+    if (link.closing.aborted) return;
+    const code = isWarning ? "LOCKD_STORE_UNAVAILABLE" : "LOCKD_STORE_AVAILABLE";
+    if (options.onNotice === undefined) process.emitWarning(text, { type: "LockdWarning", code });
+    else onNotice(text, isWarning);
+  });
+  const log: OpenLogOptions = { ...options.log, ports: { outages, ...options.log?.ports } };
   const access: OwnerAccess = async (endpoint) => ({
     ...options.owner,
     clock,

@@ -54,6 +54,13 @@ export interface Channels {
   ): Promise<ListenRefusal | undefined>;
 }
 
+export interface OutageListener {
+  /** An outage has begun, unless `responded` or `cancel` follows within seconds. */
+  suspect(store: string, reason: string): void;
+  responded(store: string): void;
+  cancel(): void;
+}
+
 export interface LogPorts {
   readonly blobs: Blobs;
   /** Undefined if the service has none. */
@@ -69,6 +76,8 @@ export interface LogPorts {
   readonly bufferBytesMax?: number | undefined;
   /** How many times less often an owner writes checkpoints than commands do; for tests. */
   readonly ownerCheckpointFactor?: number | undefined;
+  /** Hears how each read ends. It outlives the nodes of a process that has no server. */
+  readonly outages?: OutageListener | undefined;
   /** Called for each retry of a request, with its verb. */
   readonly onRetry?: ((verb: string) => void) | undefined;
 }

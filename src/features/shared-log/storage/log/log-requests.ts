@@ -15,6 +15,7 @@ import {
   type Tail,
 } from "../blobs/blobs.ts";
 import { LogClock } from "./log-clock.ts";
+import { framePrefix } from "./log-objects.ts";
 import type { LogPorts } from "./log-ports.ts";
 
 /** When to stop retrying a request. */
@@ -30,6 +31,10 @@ export interface RequestOptions {
 
 /** Bytes of a large object that one request reads. */
 const rangeBytes = 4 * 1024 * 1024;
+
+function isTransient(error: unknown): error is StoreFailure {
+  return error instanceof StoreFailure && error.kind === "unavailable";
+}
 
 export class LogRequests {
   readonly ports: LogPorts;
@@ -195,8 +200,7 @@ export class LogRequests {
         return result;
       } catch (error) {
         signal?.throwIfAborted();
-        const isTransient = error instanceof StoreFailure && error.kind === "unavailable";
-        if (!isTransient) throw error;
+        if (!isTransient(error)) throw error;
         this.lastFailure = error.message;
         if (onBusy !== undefined && error.retryAfterMs !== undefined) {
           attemptsMax = retry.attempts;
@@ -224,11 +228,23 @@ export class LogRequests {
     requestOptions: RequestOptions,
     call: () => Promise<Result>,
   ): Promise<Result> {
+    const { outages, blobs } = this.ports;
     return this.withRetries(verb, name, requestOptions, async () => {
       const sentUpMs = this.clock.upMs();
-      const result = await call();
-      this.clock.observeStoreTime(result.at, sentUpMs);
-      return result;
+      // A request to a hung mount fails too late for the warning.
+      if (blobs.label.startsWith("disk:") && name.startsWith(framePrefix))
+        outages?.suspect(blobs.label, "its file system does not respond");
+      try {
+        const result = await call();
+        outages?.responded(blobs.label);
+        this.clock.observeStoreTime(result.at, sentUpMs);
+        return result;
+      } catch (error) {
+        // Any other error reaches the caller at once.
+        if (isTransient(error)) outages?.suspect(blobs.label, error.message);
+        else outages?.cancel();
+        throw error;
+      }
     });
   }
 }
