@@ -9,11 +9,13 @@ import { ProgressReporter } from "../queue/job-progress.ts";
 import type { Message } from "../queue/message.ts";
 import type { SubscribeOptions } from "../queue/queue-types.ts";
 import { receivedMessage } from "../queue/received-message.ts";
+import { isEmptyQueue } from "../queue/reconnect.ts";
 import {
   isFatal,
   type ResolvedRestartPolicy,
   restartPauseMs,
   restartPolicy,
+  trialWaitSeconds,
 } from "../queue/retry-pauses.ts";
 import {
   handleMessage,
@@ -26,7 +28,7 @@ import type { HandlerTransactions } from "../txn/txn-ports.ts";
 import type { BatchedAcks } from "./batched-acks.ts";
 import type { ConsumerConfig, ConsumerEvent } from "./consumer-types.ts";
 import type { WorkerSignals } from "./group-signals.ts";
-import { warnOfAckAfterStop, warnOfOutage } from "./group-warnings.ts";
+import { warnOfAckAfterStop, warnOfOutage, warnOfRecovery } from "./group-warnings.ts";
 import { useRetryDelay, warnOfFailure, warnOfUnreadPayload } from "./job-failures.ts";
 import { StoreMessages } from "./message-transactions.ts";
 
@@ -101,6 +103,8 @@ export class ConsumerWorker {
   #attempt = 0;
   /** The message whose failure has ended the subscription, until that is reported. */
   #failed: Message | undefined;
+  /** True from the report of an outage until a message arrives, or the queue is found empty. */
+  #isInOutage = false;
 
   /** @throws LockdConfigError */
   constructor(
@@ -144,6 +148,7 @@ export class ConsumerWorker {
     await this.#config.onStart?.(this.#event());
     let failed = false;
     try {
+      if (this.#isInOutage) yield* this.#untilEmpty(signal);
       yield* this.#transactions?.messages(this.#config.queue, this.#subscribeOptions, signal) ??
         this.#messages(signal);
     } catch (error) {
@@ -154,10 +159,34 @@ export class ConsumerWorker {
     }
   }
 
-  async *#messages(signal: AbortSignal): AsyncGenerator<Message> {
+  /** Takes messages with a short wait, to find out whether an outage is over. */
+  async *#untilEmpty(signal: AbortSignal): AsyncGenerator<Message> {
+    const waits = this.#options.request.waitSeconds !== -1;
+    const options = { ...this.#subscribeOptions, waitMs: waits ? trialWaitSeconds * 1_000 : 0 };
+    try {
+      yield* this.#transactions?.messages(this.#config.queue, options, signal) ??
+        this.#messages(signal, { waitSeconds: waits ? trialWaitSeconds : -1 });
+    } catch (error) {
+      if (!isEmptyQueue(error)) throw error;
+    }
+    signal.throwIfAborted();
+    this.#endOutage();
+  }
+
+  #endOutage(): void {
+    if (this.#isInOutage) warnOfRecovery(this.#client, this.name);
+    this.#isInOutage = false;
+  }
+
+  async *#messages(signal: AbortSignal, trial?: { waitSeconds: number }): AsyncGenerator<Message> {
+    const request = { ...this.#options.request, ...trial };
     do {
       this.#mustResubscribe = false;
-      this.#subscription = messages(this.#client, { ...this.#options, call: { signal } });
+      this.#subscription = messages(
+        this.#client,
+        { ...this.#options, request, call: { signal } },
+        trial !== undefined,
+      );
       for await (const message of this.#subscription) {
         yield message;
         if (this.#mustResubscribe) break;
@@ -178,6 +207,7 @@ export class ConsumerWorker {
   /** Handles a message of the subscription, and then those that the acks bring. */
   async #work(first: Message): Promise<void> {
     const { ending } = this.#signals;
+    this.#endOutage();
     let message: Message | undefined = first;
     while (message !== undefined && !ending.aborted) {
       this.#inHand = message;
@@ -308,8 +338,11 @@ export class ConsumerWorker {
     const last = isFatal(error) || (maxFailures > 0 && failures > maxFailures);
     const { random } = this.#client.options;
     const pauseMs = last ? 0 : restartPauseMs(this.#policy, random, { failures, error });
-    const isUnheard = this.#config.onError === undefined && error instanceof LockdError;
-    if (isUnheard && pauseMs > 0) warnOfOutage(this.#client, this.name, error);
+    if (error instanceof LockdError && pauseMs > 0) {
+      // If a job has failed, the arrival of the next one does not show that the cause is gone.
+      this.#isInOutage = this.#failed === undefined;
+      warnOfOutage(this.#client, this.name, error, this.#config.onError !== undefined);
+    }
     await this.#report(this.#attempt, error, pauseMs).catch(({ cause }: StoppedByHook) => {
       throw cause;
     });

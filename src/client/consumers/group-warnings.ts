@@ -10,14 +10,30 @@ export function warnOfEnd({ options }: ClientBase, name: string, error: unknown)
   process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_CONSUMERS_ENDED", detail });
 }
 
-/** For a consumer without `onError`, once: wrong credentials can look like an outage for ever. */
-export function warnOfOutage({ shared }: ClientBase, name: string, error: unknown): void {
+/**
+ * Once for each outage: wrong credentials can look like an outage for ever.
+ * @param isHeard true if `onError` gets the error, so that only the outage's end needs a warning
+ */
+export function warnOfOutage(
+  { shared }: ClientBase,
+  name: string,
+  error: unknown,
+  isHeard: boolean,
+): void {
   const key = `consumer.outage ${name}`;
   if (shared.warned.has(key)) return;
   shared.warned.add(key);
+  if (isHeard) return;
   const text = `the consumer "${name}" cannot take messages, and keeps trying`;
   const detail = reasonOf(error);
   process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_CONSUMER_RETRYING", detail });
+}
+
+/** For the first worker of a consumer that gets a response after `warnOfOutage`. */
+export function warnOfRecovery({ shared }: ClientBase, name: string): void {
+  if (!shared.warned.delete(`consumer.outage ${name}`)) return;
+  const text = `the consumer "${name}" can take messages again`;
+  process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_CONSUMER_RECOVERED" });
 }
 
 /** Once: a handler that returns when its signal aborts may have given up, and its job is lost. */

@@ -65,6 +65,10 @@ export class Outages {
     this.#options = options;
   }
 
+  get isOngoing(): boolean {
+    return this.#sinceMs !== undefined;
+  }
+
   /** A request has succeeded, if only by finding the queue empty. */
   responded(): void {
     this.#isFirstRequest = false;

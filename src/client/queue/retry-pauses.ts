@@ -51,6 +51,9 @@ export const restartDefault: Readonly<ResolvedRestartPolicy> = {
   maxFailures: 0,
 };
 
+/** A worker's wait during an outage: on an empty queue, only its end shows that all is well. */
+export const trialWaitSeconds = 1;
+
 /** Fills in the defaults. @throws LockdConfigError for values out of range */
 export function restartPolicy(given: Partial<RestartPolicy> = {}): ResolvedRestartPolicy {
   const policy: ResolvedRestartPolicy = { ...restartDefault };

@@ -63,10 +63,12 @@ export function subscriptionConfig(
  * Yields messages until the server ends the stream; resubscribes after `waiting` and
  * `cas_mismatch`, and at the next server if there are several. Leaving the loop gives back
  * prefetched messages.
+ * @param endsIfEmpty throws `waiting` instead of resubscribing
  */
 export function messages(
   client: QueueHost,
   { request, call, onCloseDelayMs }: SubscriptionConfig,
+  endsIfEmpty = false,
 ): AsyncGenerator<Message> {
   const { clock } = client.options;
   const waits = (request.waitSeconds ?? 0) >= 0;
@@ -95,6 +97,7 @@ export function messages(
   }
   const policy: RetryPolicy = (error) => {
     const code = error instanceof LockdApiError ? error.code : "";
+    if (code === "waiting" && endsIfEmpty) return giveUp(error);
     if (code === "waiting" || code === "cas_mismatch") {
       return retryAfter(waits || hasDelivered ? subscribePauseMs : idlePauseMs);
     }

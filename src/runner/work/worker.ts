@@ -13,6 +13,7 @@ import { giveBack } from "../../client/queue/deliveries.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { assertPermanentFailures } from "../../client/queue/permanent-error.ts";
 import { isEmptyQueue, Outages } from "../../client/queue/reconnect.ts";
+import { trialWaitSeconds } from "../../client/queue/retry-pauses.ts";
 import { writableTmpdir } from "../../platform/files/replace-file.ts";
 import { abortLater, pause, untilAborted } from "../../platform/pause.ts";
 import { plural } from "../../platform/text.ts";
@@ -185,6 +186,8 @@ export class Worker {
       }
       const sentAt = clock.nowMs();
       const held = await this.#dequeue(waiting);
+      if (this.#outages.isOngoing && !waiting.aborted)
+        this.#deps.say("messages can be taken again");
       this.#outages.responded();
       if (held !== undefined) {
         this.#takenCount += 1;
@@ -203,6 +206,7 @@ export class Worker {
   #waitSeconds(): number {
     const { clock, limits } = this.#deps;
     if (limits.idleExitMs < 1_000) return -1;
+    if (this.#outages.isOngoing) return trialWaitSeconds;
     const idleMs = this.#active.size > 0 ? 0 : clock.nowMs() - this.#idleSince;
     return Math.min(waitSecondsMax, Math.max(1, Math.ceil((limits.idleExitMs - idleMs) / 1000)));
   }
@@ -241,7 +245,9 @@ export class Worker {
       const mayBeTaken = !(error instanceof LockdError) || error.outcomeUnknown;
       if (waiting.aborted || mayBeTaken) await transaction?.rollBack();
       if (isEmptyQueue(error)) await this.#reportLost();
-      if (waiting.aborted || isEmptyQueue(error) || meansMessageLost(error)) return undefined;
+      const isReplaced = error instanceof LockdError && error.code === "store_replaced";
+      if (waiting.aborted || isEmptyQueue(error)) return undefined;
+      if (meansMessageLost(error) && !isReplaced) return undefined;
       throw error;
     } finally {
       waiting.removeEventListener("abort", cancel);

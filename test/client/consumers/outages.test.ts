@@ -89,6 +89,24 @@ describe("a consumer", () => {
     ]);
   });
 
+  test.for([
+    { options: {}, codes: ["RETRYING", "RECOVERED"] },
+    { options: { transaction: true }, codes: ["RETRYING", "RECOVERED"] },
+    { options: { onError() {} }, codes: ["RECOVERED"] },
+  ])("reports each outage and its end on an empty queue: $options", async ({ options, codes }) => {
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+    const { client, clock, fail } = queueFixture();
+    const config = { queue: "q", workers: 2, subscribe: { waitMs: 30_000 }, handler() {} };
+    await using _group = startConsumers(client, [{ ...config, ...(options as object) }]);
+    for (let outage = 0; outage < 2; outage += 1) {
+      fail("transaction" in options ? "dequeue" : "subscribe", away, 8);
+      for (let step = 0; step < 90; step += 1) await clock.advance(1_000);
+    }
+    expect(warn.mock.calls.map(([, warning]) => Object(warning).code)).toEqual(
+      [...codes, ...codes].map((code) => `LOCKD_CONSUMER_${code}`),
+    );
+  });
+
   test("that gives up warns once for its group; one that is drained does not", async () => {
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     const { client, clock, fail } = queueFixture();

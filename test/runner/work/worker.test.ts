@@ -158,8 +158,17 @@ describe("requests that fail", () => {
     await put(1);
     refusals = [1, 2].map(() => new LockdTransportError("transport", "no route"));
     await worker(["true"]).run();
-    expect(output).toEqual(["no messages can be taken: no route; trying again"]);
+    expect(output).toEqual([
+      "no messages can be taken: no route; trying again",
+      "messages can be taken again",
+    ]);
     expect(await left()).toEqual([]);
+  });
+
+  test("a replaced store is reported, and not taken for a lost message", async () => {
+    refusals = [failure("store_replaced", "it was moved")];
+    await worker(["true"]).run();
+    expect(output).toEqual([expect.stringContaining("was moved"), "messages can be taken again"]);
   });
 
   test("a worker that does not wait ends with the error of an outage that lasts", async () => {
