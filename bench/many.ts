@@ -3,7 +3,7 @@
  * memory with many states: plain, encrypted, and on request with random text, which takes minutes.
  *
  * node bench/many.ts [held|waiters|plain|encrypted|random...] [--keys 100000]
- *   [--waiters 10000] [--states 20000]
+ *   [--waiters 10000] [--states 20000] [--program bin/lockd.js of another build]
  */
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -23,6 +23,7 @@ const { values, positionals } = parseArgs({
     keys: { type: "string", default: "100000" },
     waiters: { type: "string", default: "10000" },
     states: { type: "string", default: "20000" },
+    program: { type: "string", default: lockdProgram },
   },
 });
 const keys = Number(values.keys);
@@ -44,7 +45,8 @@ async function withServer(use: (server: Measured) => Promise<void>, isEncrypted 
     execFileSync(lockdProgram, ["auth", "new", kind], { env });
   }
   const flags = ["--bundle", path.join(directory, "server.pem"), "--disable-mtls"];
-  const server = await startLockd(`disk://${directory}/store`, isEncrypted ? flags : []);
+  const store = `disk://${directory}/store`;
+  const server = await startLockd(store, isEncrypted ? flags : [], {}, values.program);
   try {
     await use(server);
   } finally {
