@@ -8,7 +8,7 @@ import { createClient, defineQueue, openLockd } from "../../dist/index.js";
 const [task, place, ...words] = process.argv.slice(2);
 const lockd = place.startsWith("http:")
   ? createClient({ endpoints: place })
-  : await openLockd({ store: place });
+  : await openLockd({ store: place, bundlePath: process.env.STORE_BUNDLE });
 
 const ttlMs = 600_000;
 

@@ -1,10 +1,12 @@
 /** The built library under Deno and Bun, with Node.js as the control. */
-import { existsSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { type RunningProcess, Sandbox } from "../e2e/sandbox.ts";
+import { serverBundle } from "../features/query/storage/indexed-store.ts";
 import { freshDatabase } from "../support/postgres.ts";
 import { install, servicesHome } from "../support/services.ts";
+import { temporaryDirectory } from "../support/shared-stores.ts";
 
 // Deno and Bun would download a package that they do not find.
 const runtimes = {
@@ -63,6 +65,15 @@ describe.each(Object.entries(runtimes))("%s", (_name, runtime) => {
     skip(!existsSync("/proc/locks"), "needs /proc/locks");
     expect(await run(runtime, "loseLocks", sandbox.storeUrl, process.execPath)).toEqual({ n: 5 });
   });
+});
+
+test("Deno and Node.js share an encrypted directory", async () => {
+  const bundle = path.join(temporaryDirectory(), "server.pem");
+  writeFileSync(bundle, await serverBundle(), { mode: 0o600 });
+  Object.assign(sandbox.env, { STORE_BUNDLE: bundle });
+  for (const [at, name] of (["Node.js", "Deno", "Node.js"] as const).entries()) {
+    expect(await run(runtimes[name], "count", sandbox.storeUrl, "1", "1")).toEqual({ n: at + 1 });
+  }
 });
 
 test("the three runtimes count exactly on one directory", async () => {

@@ -30,6 +30,9 @@ const wrappedAt = 12;
 /** The initial value that RFC 3394 prescribes for AES key wrap. */
 const wrapIv = Buffer.alloc(8, 0xa6);
 
+/** Deno knows `id-aes256-wrap` only by this name. */
+const wrapCipher = "aes256-wrap";
+
 type ContentKind = "V" | "B";
 
 interface DataKey {
@@ -56,7 +59,7 @@ export class DataKeys {
 
   make(kind: ContentKind): DataKey {
     const bytes = randomBytes(32);
-    const wrap = createCipheriv("id-aes256-wrap", this.#wrapper(this.#activeId, "a key"), wrapIv);
+    const wrap = createCipheriv(wrapCipher, this.#wrapper(this.#activeId, "a key"), wrapIv);
     const header = Buffer.concat([
       Buffer.from([magic, kind.charCodeAt(0), formatVersion, 0]),
       Buffer.from(this.#activeId, "hex"),
@@ -69,7 +72,7 @@ export class DataKeys {
   /** The data key in a header that `checkHeader` accepts. @throws StoreFailure "corrupt" */
   unwrap(context: string, header: Buffer): KeyObject {
     const wrapper = this.#wrapper(keyIdIn(header), context);
-    const unwrap = createDecipheriv("id-aes256-wrap", wrapper, wrapIv);
+    const unwrap = createDecipheriv(wrapCipher, wrapper, wrapIv);
     try {
       return secret(unwrap.update(header.subarray(wrappedAt, headerBytes)));
     } catch {
