@@ -22,12 +22,14 @@ export function linkToLog(
   openInline: (log: OpenLogOptions) => Promise<InlineEngine>,
 ): StoreLink {
   const { store, onRoute = () => {}, onNotice = () => {} } = options;
-  const outages = new OutageWatch(clock, (text, isWarning) => {
+  const say = (code: string, text: string, isWarning: boolean): void => {
     if (link.closing.aborted) return;
-    const code = isWarning ? "LOCKD_STORE_UNAVAILABLE" : "LOCKD_STORE_AVAILABLE";
     if (options.onNotice === undefined) process.emitWarning(text, { type: "LockdWarning", code });
     else onNotice(text, isWarning);
-  });
+  };
+  const outages = new OutageWatch(clock, (text, isWarning) =>
+    say(isWarning ? "LOCKD_STORE_UNAVAILABLE" : "LOCKD_STORE_AVAILABLE", text, isWarning),
+  );
   const log: OpenLogOptions = { ...options.log, ports: { outages, ...options.log?.ports } };
   const access: OwnerAccess = async (endpoint) => ({
     ...options.owner,
@@ -43,9 +45,17 @@ export function linkToLog(
     if (!hasWarned) process.emitWarning(text, "LockdWarning");
     hasWarned = true;
   };
+  let lastEnded: AbortSignal | undefined;
   const open = async (isCrowded: boolean): Promise<InlineEngine> => {
     const engine = await openInline({ onCrowded, ...log, isCrowded, stopsAtOwner: !link.wasFree });
     const opened = engine.log;
+    // The last engine could not continue its log, and yet the store opens: it holds another log.
+    const reason = lastEnded?.reason as StoreFailure | undefined;
+    if (reason?.kind === "corrupt") {
+      const text = "the store seems to have been replaced, and this process now uses the new one";
+      say("LOCKD_STORE_REPLACED", `${text}; leases may be lost: ${reason.message}`, true);
+    }
+    lastEnded = opened?.ended;
     return opened ? { ...engine, confirmed: (call) => confirmedIn(opened, call) } : engine;
   };
   const openEngine = async (): Promise<InlineEngine> => {

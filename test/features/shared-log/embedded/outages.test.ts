@@ -56,6 +56,25 @@ test("a hung mount is reported before its request fails", async () => {
   expect(await disturb("hang", 9_000)).toHaveLength(2);
 });
 
+test("a process says when it goes on with a longer log that has replaced its own", async () => {
+  const onNotice = vi.fn();
+  const storeWith = async (keys: readonly string[]) => {
+    const blobs = new MemoryBlobs(() => Date.now());
+    const log = { ports: { blobs } };
+    const lockd = new LocalLockd({ store: "aws://never-asked", log, onNotice });
+    onTestFinished(() => lockd.close());
+    for (const key of keys) await lockd.acquire({ key, owner: "w", blockSeconds: -1 });
+    return { blobs, lockd };
+  };
+  const { blobs, lockd } = await storeWith(["a"]);
+  const longer = await storeWith(["b", "c", "d"]);
+  for (const [name, object] of longer.blobs.objects) blobs.objects.set(name, object);
+  await expect(lockd.status({ key: "b" })).rejects.toMatchObject({ code: "store_corrupt" });
+  await lockd.describe({ key: "b" });
+  await lockd.describe({ key: "c" });
+  expect(onNotice.mock.calls).toEqual([[expect.stringContaining("been replaced"), true]]);
+});
+
 test("a timer that fires late, as in a suspended process, gives no warning", () => {
   const schedule = vi.fn((_delayMs: number, _run: () => void) => ({ cancel() {} }));
   const say = vi.fn();
