@@ -55,7 +55,8 @@ async function postgres(): Promise<Place> {
       proxy.send("count");
       const [statements] = await once(proxy, "message");
       const [row] = await database.admin("SELECT pg_current_wal_insert_lsn() - '0/0' AS bytes");
-      return { "statements for a lock": statements, "KB of WAL for a lock": row?.bytes / 1_000 };
+      const wal = Number(row?.bytes) / 1_000;
+      return { "statements for a lock": statements, "KB of WAL for a lock": wal };
     },
     async stop() {
       proxy.kill();

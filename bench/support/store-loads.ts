@@ -49,7 +49,7 @@ const loads = {
   async job() {
     await lockd.enqueue("mails", order());
     const message = await lockd.dequeue("mails", { owner: "worker", waitMs: 0 });
-    if (message === undefined) throw new Error("the job was not delivered");
+    if (message === null) throw new Error("the job was not delivered");
     await message.ack();
   },
 };

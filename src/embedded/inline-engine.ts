@@ -88,7 +88,7 @@ export async function openInlineEngine(
     const onFailure = options.onSweepFailure;
     const { log } = opened;
     const sweep = new InlineSweep({ engine: lockd, clock, log, dueInMs, onFailure });
-    const catchUp = (writesFirst: boolean) =>
+    const catchUp = (writesFirst = false) =>
       code.failures.callStore(async () => {
         const isDeferred = writesFirst && log?.deferCatchUp();
         await Promise.all([isDeferred || log?.catchUp(), registry?.refresh?.()]);

@@ -49,7 +49,7 @@ export interface InlineEngine {
    * @param writesFirst see `SharedLog.deferCatchUp`
    * @throws store errors
    */
-  catchUp(writesFirst: boolean): Promise<void>;
+  catchUp(writesFirst?: boolean): Promise<void>;
   /**
    * Runs a call that may change something, and waits until all that its result rests on is durable.
    * It may have written nothing, as when another process has already enqueued its message.
