@@ -107,6 +107,20 @@ describe("a consumer", () => {
     );
   });
 
+  test("reports the end of an outage before it handles the first message", async () => {
+    const events: string[] = [];
+    vi.spyOn(process, "emitWarning").mockImplementation((_text, warning) => {
+      events.push(Object(warning).code);
+    });
+    const { client, clock, fail } = queueFixture();
+    await client.enqueue("q", "a");
+    fail("subscribe", away, 5);
+    const handler = (): void => void events.push("job");
+    await using _group = startConsumers(client, [{ queue: "q", handler }]);
+    await clock.advance(10_000);
+    expect(events).toEqual(["LOCKD_CONSUMER_RETRYING", "LOCKD_CONSUMER_RECOVERED", "job"]);
+  });
+
   test("that gives up warns once for its group; one that is drained does not", async () => {
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     const { client, clock, fail } = queueFixture();

@@ -165,6 +165,13 @@ describe("requests that fail", () => {
     expect(await left()).toEqual([]);
   });
 
+  test("a worker waits briefly during an outage, so that an empty queue shows its end", async () => {
+    await put(2);
+    refusals = [new LockdTransportError("transport", "no route")];
+    await worker(["true"], { idleExitMs: Infinity, max: 2 }).run();
+    expect(requests.map(({ waitSeconds }) => waitSeconds === 1)).toEqual([false, true, false]);
+  });
+
   test("a replaced store is reported, and not taken for a lost message", async () => {
     refusals = [failure("store_replaced", "it was moved")];
     await worker(["true"]).run();

@@ -54,3 +54,10 @@ test("every page scans while another writer holds the index", async () => {
   const holder = new Database(indexFile(directory, 1)).exec("BEGIN IMMEDIATE");
   expect(await found().finally(() => holder.close())).toBe("abcd");
 });
+
+test("a query finds the only commit that the index lacks", async () => {
+  const { there, found } = await fixture();
+  await there.query({ lql: "", refresh: "wait_for" });
+  await there.modify("e", () => ({ open: true }));
+  expect(await found()).toBe("abcde");
+});

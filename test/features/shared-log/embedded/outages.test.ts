@@ -18,18 +18,20 @@ async function program(label: string) {
   const lockd = new LocalLockd({ store: "aws://never-asked", clock, log, onNotice });
   onTestFinished(() => lockd.close());
   await lockd.status({ key: "k" });
-  return async (reads: "fail" | "hang", ms: number): Promise<string[]> => {
+  return async (reads: "fail" | "hang" | "deny", ms: number): Promise<string[]> => {
     const over = Promise.withResolvers<void>();
     const get = vi.spyOn(blobs, "get").mockImplementation(async (name) => {
       if (reads === "fail") throw new StoreFailure("unavailable", "refused");
+      if (reads === "deny") throw new StoreFailure("failed", "denied");
       return await over.promise.then(() => blobs.get(name));
     });
     const calls = Promise.all(["a", "b"].map((key) => lockd.status({ key })));
+    const ended = reads === "deny" ? expect(calls).rejects.toThrow("denied") : calls;
     await until(() => get.mock.calls.length > (reads === "fail" ? 1 : 0));
     await clock.advance(ms);
     get.mockRestore();
     over.resolve();
-    await calls;
+    await ended;
     await clock.advance(10_000);
     return notices.splice(0).map((text) => text.replace(/ at \S+Z/, ""));
   };
@@ -73,6 +75,11 @@ test("a process says when it goes on with a longer log that has replaced its own
   await lockd.describe({ key: "b" });
   await lockd.describe({ key: "c" });
   expect(onNotice.mock.calls).toEqual([[expect.stringContaining("been replaced"), true]]);
+});
+
+test("an error that reaches the caller is not taken for a hung mount", async () => {
+  const disturb = await program("disk:///mnt");
+  expect(await disturb("deny", 9_000)).toEqual([]);
 });
 
 test("a timer that fires late, as in a suspended process, gives no warning", () => {

@@ -76,3 +76,17 @@ test("no call defers its poll while another one reads", async () => {
     expect(store.log.deferCatchUp()).toBe(true);
   });
 });
+
+test("a frame in flight does not stand in for the poll of a later call", async () => {
+  const log = new TimedLog(1);
+  await log.run(async () => {
+    const slow = await log.at(60).command();
+    const fast = await log.command();
+    const creating = slow.apply(create);
+    while ((await fast.get("a")) === undefined) await fast.log.catchUp();
+    await fast.apply([{ kind: "delete", name: "a", when: { kind: "any" } }]);
+    expect(slow.log.deferCatchUp()).toBe(true);
+    await creating;
+    expect(await slow.get("a")).toBeUndefined();
+  });
+});

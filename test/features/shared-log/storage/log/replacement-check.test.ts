@@ -8,14 +8,15 @@ import { TimedLog } from "./timed-log.ts";
 
 async function idleProcess() {
   const timed = new TimedLog();
-  const { log } = await timed.run(() => timed.command());
+  const store = await timed.run(() => timed.command());
+  const { log } = store;
   const poll = async (count: number): Promise<void> => {
     for (let done = 0; done < count; done += 1) {
       await timed.scheduler.sleep(1_000);
       await log.catchUp();
     }
   };
-  return { timed, poll, name: numberedName(framePrefix, log.status().frame) };
+  return { timed, store, poll, name: numberedName(framePrefix, log.status().frame) };
 }
 
 test.for(["emptied", "replaced"])("polls fail while the store is %s", async (change) => {
@@ -33,4 +34,12 @@ test.for(["emptied", "replaced"])("polls fail while the store is %s", async (cha
 test("the check costs one read in five polls", async () => {
   const { timed, poll } = await idleProcess();
   expect(await timed.measure(() => poll(51))).toMatchObject({ get: 61, list: 0 });
+});
+
+test("a write fails once a poll has found the store emptied", async () => {
+  const { timed, store, poll, name } = await idleProcess();
+  await timed.blobs.delete([name]);
+  await expect(timed.run(() => poll(7))).rejects.toMatchObject({ kind: "replaced" });
+  const put = { kind: "put", name: "a", bytes: Buffer.from("1"), when: { kind: "any" } } as const;
+  await expect(timed.run(() => store.apply([put]))).rejects.toMatchObject({ kind: "replaced" });
 });
