@@ -54,6 +54,6 @@ test("a log that has lost its mount is neither empty nor made anew", async (cont
   await blobs.create(frame(1), bytes);
   renameSync(root, `${root}-away`);
   await expect(blobs.get(frame(2))).rejects.toThrow("is gone");
-  expect(await blobs.create(frame(2), bytes)).toMatchObject({ made: false });
+  await expect(blobs.create(frame(2), bytes)).rejects.toThrow("is gone");
   await expect(blobs.create(frame(2), bytes)).rejects.toMatchObject({ kind: "failed" });
 });
