@@ -120,6 +120,8 @@ class InlineIndex extends StoreIndex {
   readonly #dependencies: InlineIndexDependencies;
   /** Whether the index has all commits from before the latest query began. */
   #isCurrent: Promise<boolean> | undefined;
+  /** The updates that go on after their queries have stopped waiting. */
+  readonly #lateUpdates = new Set<Promise<void>>();
 
   constructor(dependencies: InlineIndexDependencies) {
     super(dependencies);
@@ -137,7 +139,14 @@ class InlineIndex extends StoreIndex {
     return this.everyKey(query, await this.status(query.namespace));
   }
 
+  /** Ends a late update after its current page; the next process continues it. */
+  override async close(): Promise<void> {
+    if (this.#lateUpdates.size > 0) this.closingPagesMax = 0;
+    await super.close();
+  }
+
   async #update(namespace: string): Promise<boolean> {
+    if (this.#lateUpdates.size > 0) return false;
     const { store, terms, clock } = this.#dependencies;
     const cursor = await terms.readableCursor();
     if (cursor === undefined) return false;
@@ -147,7 +156,10 @@ class InlineIndex extends StoreIndex {
       isFlushed = true;
     });
     await within(unasked(clock), updateWaitMsMax, flushing);
-    return isFlushed;
+    if (isFlushed) return true;
+    this.#lateUpdates.add(flushing);
+    void flushing.catch(() => {}).then(() => this.#lateUpdates.delete(flushing));
+    return false;
   }
 }
 

@@ -38,9 +38,6 @@ const rebuildClaimMs = 2 * 60 * 60 * 1_000;
 /** How often other writers may move the cursor during a run before that run gives up. */
 const overtakenMax = 200;
 
-/** Pages of changes still applied while closing; the rest waits for the next start. */
-const closingPagesMax = 6;
-
 export interface StoreIndexDependencies {
   readonly store: Store;
   readonly terms: TermStore;
@@ -61,6 +58,8 @@ interface PendingCommits {
 const log = "query.index.core";
 
 export class StoreIndex implements NamespaceIndex {
+  /** Pages of changes still applied while closing; the rest waits for the next start. */
+  protected closingPagesMax = 6;
   readonly #dependencies: StoreIndexDependencies;
   readonly #pending = new Map<string, PendingCommits>();
   #pendingCount = 0;
@@ -163,7 +162,7 @@ export class StoreIndex implements NamespaceIndex {
     this.#timer?.cancel();
     if (this.#dependencies.publishes && this.#pendingCount > 0)
       await this.#publish().catch(() => {});
-    await this.#running?.catch(() => {});
+    await (this.#next ?? this.#running)?.catch(() => {});
     await this.#dependencies.terms.close();
   }
 
@@ -237,7 +236,7 @@ export class StoreIndex implements NamespaceIndex {
     let pagesWhileClosing = 0;
     for (let overtaken = 0; overtaken < overtakenMax; ) {
       if (this.#closed) pagesWhileClosing += 1;
-      if (pagesWhileClosing > closingPagesMax) throw failure("index_unavailable", "closing");
+      if (pagesWhileClosing > this.closingPagesMax) throw failure("index_unavailable", "closing");
       const covered = new Map(this.#pending);
       const page = await this.#changes(since, limit);
       const isNeeded = page !== undefined && (page.cursor !== since || !this.#isComplete);

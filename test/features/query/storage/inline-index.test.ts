@@ -4,9 +4,11 @@ import Database from "better-sqlite3";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { indexDirectory, indexFile } from "../../../../src/features/query/storage/index-files.ts";
 import { SqliteTermStore } from "../../../../src/features/query/storage/sqlite-term-store.ts";
+import { StoreIndex } from "../../../../src/features/query/storage/store-index.ts";
 import { openLockd } from "../../../../src/index.ts";
 import { StoreFailure } from "../../../../src/ports/store.ts";
 import { storeDirectory } from "../../../embedded/local-fixture.ts";
+import { until } from "../../../support/until.ts";
 
 async function fixture() {
   const directory = await storeDirectory();
@@ -24,7 +26,7 @@ async function fixture() {
   expect(existsSync(indexDirectory(directory))).toBe(false);
   await there.query({ lql: "", refresh: "wait_for" });
   for (const key of "bcd") await commit(key);
-  return { directory, there, found };
+  return { directory, here, there, found };
 }
 
 test("a query updates an index that another process has built meanwhile", async () => {
@@ -53,6 +55,22 @@ test("every page scans while another writer holds the index", async () => {
   const { directory, found } = await fixture();
   const holder = new Database(indexFile(directory, 1)).exec("BEGIN IMMEDIATE");
   expect(await found().finally(() => holder.close())).toBe("abcd");
+});
+
+test("neither the next query nor closing waits for the rest of a long update", async () => {
+  const { here, found } = await fixture();
+  const page = Promise.withResolvers<"applied">();
+  const apply = vi.spyOn(SqliteTermStore.prototype, "apply").mockReturnValue(page.promise);
+  const flush = vi.spyOn(StoreIndex.prototype, "flush");
+  const close = vi.spyOn(StoreIndex.prototype, "close");
+  await Promise.all(Array.from({ length: 300 }, (_, at) => here.modify(`x${at}`, () => at)));
+  expect([await found(), await found()]).toEqual(["abcd", "abcd"]);
+  await until(() => apply.mock.calls.length > 0);
+  const closing = here.close();
+  await until(() => close.mock.calls.length > 0);
+  page.resolve("applied");
+  await closing;
+  expect([flush.mock.calls.length, apply.mock.calls.length]).toEqual([1, 1]);
 });
 
 test("a query finds the only commit that the index lacks", async () => {
