@@ -1,6 +1,8 @@
 /** Process warnings for a program that would otherwise take no jobs, or lose one, in silence. */
+
 import { reasonOf } from "../../api/usage-error.ts";
 import type { ClientBase } from "../calls/client-base.ts";
+import { outageReason } from "../queue/reconnect.ts";
 
 /** Programs that serve requests often never await `done`. */
 export function warnOfEnd({ options }: ClientBase, name: string, error: unknown): void {
@@ -25,7 +27,7 @@ export function warnOfOutage(
   shared.warned.add(key);
   if (isHeard) return;
   const text = `the consumer "${name}" cannot take messages, and keeps trying`;
-  const detail = reasonOf(error);
+  const detail = outageReason(error);
   process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_CONSUMER_RETRYING", detail });
 }
 

@@ -2,7 +2,7 @@
 
 import { exitCodes } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
-import { exitCodeOf } from "../../api/usage-error.ts";
+import { exitCodeOf, reasonOf } from "../../api/usage-error.ts";
 import {
   type ClientClock,
   type ClientRandom,
@@ -126,4 +126,10 @@ export async function* reconnecting<Item>(
     outages.responded();
     yield item;
   }
+}
+
+/** Why a worker takes no messages, with advice where waiting alone may not help. */
+export function outageReason(error: unknown): string {
+  const isReplaced = error instanceof LockdApiError && error.code === "store_replaced";
+  return reasonOf(error) + (isReplaced ? " (restart the worker to use a new store)" : "");
 }

@@ -12,7 +12,7 @@ import { Consumer } from "../../client/queue/consumer.ts";
 import { giveBack } from "../../client/queue/deliveries.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { assertPermanentFailures } from "../../client/queue/permanent-error.ts";
-import { isEmptyQueue, Outages } from "../../client/queue/reconnect.ts";
+import { isEmptyQueue, Outages, outageReason } from "../../client/queue/reconnect.ts";
 import { trialWaitSeconds } from "../../client/queue/retry-pauses.ts";
 import { writableTmpdir } from "../../platform/files/replace-file.ts";
 import { abortLater, pause, untilAborted } from "../../platform/pause.ts";
@@ -107,7 +107,8 @@ export class Worker {
     this.#idleSince = deps.clock.nowMs();
     this.#outages = new Outages({
       clock: deps.clock,
-      onOutage: (error) => deps.say(`no messages can be taken: ${reasonOf(error)}; trying again`),
+      onOutage: (error) =>
+        deps.say(`no messages can be taken: ${outageReason(error)}; trying again`),
     });
   }
 

@@ -175,7 +175,10 @@ describe("requests that fail", () => {
   test("a replaced store is reported, and not taken for a lost message", async () => {
     refusals = [failure("store_replaced", "it was moved")];
     await worker(["true"]).run();
-    expect(output).toEqual([expect.stringContaining("was moved"), "messages can be taken again"]);
+    expect(output).toEqual([
+      expect.stringContaining("was moved (restart the worker"),
+      "messages can be taken again",
+    ]);
   });
 
   test("a worker that does not wait ends with the error of an outage that lasts", async () => {
