@@ -6,7 +6,6 @@ import { rm } from "node:fs/promises";
 import { exitCodes } from "../../api/error-registry.ts";
 import { LockdError } from "../../api/errors.ts";
 import type { Delivery, DequeueRequest, QueueSummary, Queues } from "../../api/queues.ts";
-import { reasonOf } from "../../api/usage-error.ts";
 import { checkedQueues } from "../../client/queue/bulk-calls.ts";
 import { Consumer } from "../../client/queue/consumer.ts";
 import { giveBack } from "../../client/queue/deliveries.ts";
