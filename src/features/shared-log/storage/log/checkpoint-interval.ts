@@ -16,6 +16,9 @@ const releaseCheckpointBytesMax = 8 * 1024 * 1024;
 /** A process that has written more frames than this is no short command. */
 const commandFramesMax = 16;
 
+/** The interval on a database, in checkpoints. Rounded down, it keeps a lock at 6 KB of WAL. */
+const batchedSizes = 2.5;
+
 interface CheckpointCosts {
   /** Bytes of the newest checkpoint. */
   readonly size: number;
@@ -44,7 +47,12 @@ export function makesCheckpointDue(
     return after.owner !== undefined || size <= releaseCheckpointBytesMax;
   }
   const least = intervalMin * (after.owner === undefined ? 1 : ownerCheckpointFactor);
-  const interval = 2 ** Math.round(Math.log2(Math.max(least, 2 * size, longRunningWeight(costs))));
+  const wanted = Math.max(
+    least,
+    (readsInBatches ? batchedSizes : 2) * size,
+    longRunningWeight(costs),
+  );
+  const interval = 2 ** Math.round(Math.log2(wanted));
   // A small store keeps its frequent checkpoints, which cost less than its frames.
   const isBatched = readsInBatches && size > (least / frameWeight) * batchedFrameWeight;
   const intervalOf = (position: LogPosition) =>

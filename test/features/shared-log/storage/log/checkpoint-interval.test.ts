@@ -17,6 +17,7 @@ test.each([
   ["command", "database", 16, 16],
   ["command", "database", 17, 256],
   ["program", "database", 256, 256],
+  ["program", "database", 2700, 4096],
   ["program", "database", 4096, 4096],
   ["server", "database", 256, 249],
   ["server", "database", 4096, 4096],
