@@ -227,6 +227,11 @@ const firstSeed = 10_000;
 /** More than any run gets through. */
 const seedsMax = 1_000_000;
 
+// Simulated workers get over thousands of outages.
+process.removeAllListeners("warning").on("warning", (warning: NodeJS.ErrnoException) => {
+  if (warning.code !== "LOCKD_CONSUMER_RECOVERED") console.warn(String(warning));
+});
+
 /** Runs a number of seeds, or new seeds for a number of minutes. */
 function campaign({ flag, simulation, seeds }: SimulationEntry, minutes: number | undefined) {
   const range =
