@@ -1,4 +1,5 @@
 /** After any crash or damage to the index files, a publication makes everything findable. */
+
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import {
@@ -19,6 +20,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import type { Worker } from "node:worker_threads";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import type { NamespaceIndex } from "../../../../src/features/query/engine/candidates.ts";
 import { checkSelector } from "../../../../src/features/query/lql/selector/check-selector.ts";
 import type { AccessMode } from "../../../../src/storage/open.ts";
 import { until } from "../../../support/until.ts";
@@ -180,6 +182,8 @@ describe("an index file that is", () => {
       await expectNothingMissed(indexed);
       // A query may have been the first to see the damage.
       await indexed.index.flush("default");
+      // A query that began without an index scans to its end.
+      (indexed.index as NamespaceIndex).beginQuery?.();
       expect(await expectIndexEqualsScan(indexed)).toBe(41);
       await closed(indexed);
     });
