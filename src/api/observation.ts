@@ -30,6 +30,8 @@ export interface OverviewRequest {
   readonly order?: string | undefined;
   /** Selects leases whose `namespace/key` or owner contains this text; case does not matter. */
   readonly filter?: string | undefined;
+  /** Asks for `otherStaged` and `unlistedTransactions`. Servers before 0.6.0 ignore this. */
+  readonly withStaged?: boolean | undefined;
 }
 
 /** One held key. */
@@ -141,11 +143,18 @@ export interface Overview {
    * Absent if there are none, if `limit` is 0, and from servers of 0.1.0.
    */
   readonly awaited?: readonly StatusResult[] | undefined;
+  /** With `withStaged`: up to 1,000 leases with staged changes that `leases` leaves out, if any. */
+  readonly otherStaged?: readonly OverviewLease[] | undefined;
   readonly queues: readonly QueueSummary[];
   /** True when there are more queues than shown. */
   readonly moreQueues: boolean;
   readonly transactions: readonly TxnSummary[];
   readonly moreTransactions: boolean;
+  /**
+   * With `withStaged` and `moreTransactions`: how many recorded transactions appear neither in
+   * `transactions` nor by a staged lease. Absent if there were too many to count.
+   */
+  readonly unlistedTransactions?: number | undefined;
   /** How transactions are coordinated: within one store, or by a server with `--self`. */
   readonly tc: { readonly mode: "local" | "islands" };
   /** Only from a server with `--self`. */

@@ -53,7 +53,7 @@ function toRead(namespaces: readonly (string | undefined)[]): readonly Permissio
   return namespaces.map((namespace) => ({ access: "read", namespace }));
 }
 
-/** Limit of a response; 200 leases, 100 queues and 100 transactions stay far below it. */
+/** Limit of a response; 1,200 leases, 100 queues and 100 transactions stay far below it. */
 const responseBytesMax = 8 * 1024 * 1024;
 
 export const haStatus: is.Fields<api.HaStatus> = {
@@ -107,6 +107,7 @@ const plainCalls = plainOperations("observation", {
       limit: is.optionalInteger,
       order: is.optionalText,
       filter: is.optionalText,
+      withStaged: is.optionalFlag,
     },
     response: {
       version: is.optionalText,
@@ -121,10 +122,12 @@ const plainCalls = plainOperations("observation", {
       leases: { ...is.listOf(lease), required: true },
       cursor: is.optionalText,
       awaited: is.optionalListOf(keyCalls.status.response),
+      otherStaged: is.optionalListOf(lease),
       queues: { ...is.listOf(queueSummary), required: true },
       moreQueues: is.flag,
       transactions: { ...is.listOf(transaction), required: true, wire: "txns" },
       moreTransactions: { ...is.flag, wire: "more_txns" },
+      unlistedTransactions: { ...is.optionalInteger, optional: true, wire: "unlisted_txns" },
       tc: is.objectOf<api.Overview["tc"]>({ mode: is.oneOf(["local", "islands"], "local") }),
       islands: is.optionalObjectOf(islandsStatus),
       ha: { ...is.objectOf(haStatus), optional: true },

@@ -28,6 +28,7 @@ const overviewOptions = {
   limit: "number",
   order: "text",
   filter: "text",
+  withStaged: "flag",
 } as const satisfies OptionKinds<OverviewRequest>;
 
 export const observationSignatures = {

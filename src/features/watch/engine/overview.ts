@@ -3,6 +3,7 @@
  * released field name), and the other sections are valid.
  */
 
+import { pagesOf } from "../../../api/call.ts";
 import { failure, LockdError } from "../../../api/errors.ts";
 import type { IslandsStatus } from "../../../api/islands.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
@@ -16,7 +17,7 @@ import {
   overviewLeasesMax,
 } from "../../../api/observation.ts";
 import type { QueueSummary } from "../../../api/queues.ts";
-import type { Transactions } from "../../../api/transactions.ts";
+import type { Transactions, TxnSummary } from "../../../api/transactions.ts";
 import { type DescribeDependencies, keyStatus } from "../../../engine/keys/describe-key.ts";
 import { recordName } from "../../../engine/keys/key-record.ts";
 import type { KeyTransactions } from "../../../engine/keys/key-transactions.ts";
@@ -54,6 +55,12 @@ export interface ObservedEngine {
 /** Max queues, and max transactions, in one overview. */
 const overviewRowsMax = 100;
 
+/** Leases with staged changes in one overview, beside those of its page. */
+const stagedLeasesMax = 1_000;
+
+/** With `withStaged`, so many pages of transactions are read to count them. */
+const countedTxnPagesMax = 20;
+
 /** Keys with waiters in one overview. */
 const awaitedKeysMax = 50;
 
@@ -81,10 +88,10 @@ export async function makeOverview(
       trouble.push({ part, code: error.code, detail: error.message });
       return otherwise;
     };
-  const [queues, transactions] = await Promise.all([
+  const [queues, { beyond, ...transactions }] = await Promise.all([
     queueRows(deps, namespaces).catch(without("queues", { queues: [], moreQueues: false })),
-    txnRows(deps, call?.caller === undefined ? [] : namespaces, trouble).catch(
-      without("transactions", { transactions: [], moreTransactions: false }),
+    txnRows(deps, call?.caller === undefined ? [] : namespaces, request, trouble).catch(
+      without("transactions", { transactions: [], moreTransactions: false, beyond: undefined }),
     ),
     // Damage is to be found while this server still knows the serials.
     revokingServer &&
@@ -102,7 +109,8 @@ export async function makeOverview(
     ),
     engine.known.visit((key) => selection.add(key)).catch(without("leases", false)),
   ]);
-  const { keys, cursor } = selection.rows;
+  const { keys, cursor, otherStaged } = selection.rows;
+  const rowOf = (key: HeldKey) => leaseRow(deps, key, waitersByKey);
   const islands = await engine.islands();
   return {
     version,
@@ -120,11 +128,13 @@ export async function makeOverview(
       waiters: waitersByKey && visibleQueues.reduce((sum, [, queue]) => sum + queue.length, 0),
     },
     complete,
-    leases: keys.map((key) => leaseRow(deps, key, waitersByKey)),
+    leases: keys.map(rowOf),
     cursor,
     ...(awaited.length > 0 && { awaited }),
+    ...(otherStaged.length > 0 && { otherStaged: otherStaged.map(rowOf) }),
     ...queues,
     ...transactions,
+    ...(beyond && { unlistedTransactions: countUnlisted(beyond, [...keys, ...otherStaged]) }),
     tc: { mode: islands === undefined ? "local" : "islands" },
     ...(islands && { islands }),
     qrfState: deps.qrfState?.() ?? "disengaged",
@@ -198,26 +208,35 @@ async function queuesOfAll(inTurn: AsyncIterable<QueueSummary>) {
 /**
  * A damaged transaction is reported in `trouble` and does not hide the others. A caller who was
  * authorised for some namespaces, `within`, sees only the transactions that lie wholly in them.
+ * `beyond` has those that did not fit, if all were read.
  */
 async function txnRows(
   deps: OverviewDependencies,
   within: readonly string[],
+  { withStaged }: OverviewRequest,
   trouble: OverviewTrouble[],
 ) {
-  const page = await deps.transactions().list({ limit: overviewRowsMax });
-  const moreTransactions = page.cursor !== undefined;
-  if (within.length > 0) {
-    const transactions = page.transactions.filter(
-      ({ participants }) =>
-        participants.length > 0 &&
-        participants.every(({ namespace }) => within.includes(namespace)),
-    );
-    return { transactions, moreTransactions };
+  const isVisible = ({ participants }: TxnSummary): boolean =>
+    within.length === 0 ||
+    (participants.length > 0 && participants.every(({ namespace }) => within.includes(namespace)));
+  const read = (cursor?: string) => deps.transactions().list({ cursor, limit: overviewRowsMax });
+  const transactions: TxnSummary[] = [];
+  let hasReadAll = false;
+  for await (const page of pagesOf(read, withStaged ? countedTxnPagesMax : 1)) {
+    transactions.push(...page.transactions.filter(isVisible));
+    hasReadAll = page.cursor === undefined;
+    for (const { detail } of within.length === 0 ? page.damaged : []) {
+      trouble.push({ part: "transactions", code: "store_corrupt", detail });
+    }
   }
-  for (const { detail } of page.damaged) {
-    trouble.push({ part: "transactions", code: "store_corrupt", detail });
-  }
-  return { transactions: page.transactions, moreTransactions };
+  const rest = transactions.splice(overviewRowsMax);
+  const beyond = hasReadAll && rest.length > 0 ? rest : undefined;
+  return { transactions, moreTransactions: !hasReadAll || rest.length > 0, beyond };
+}
+
+function countUnlisted(transactions: readonly TxnSummary[], listed: readonly HeldKey[]): number {
+  const ids = new Set(listed.filter(({ staged }) => staged).map(({ lease }) => lease.txnId));
+  return transactions.filter(({ txnId }) => !ids.has(txnId)).length;
 }
 
 /** @throws invalid_observation */
@@ -245,6 +264,7 @@ function checkWindow(request: OverviewRequest, namespaces: readonly string[]) {
     after,
     limit,
     filter: filter.toLowerCase(),
+    stagedMax: request.withStaged ? stagedLeasesMax : 0,
   };
 }
 
@@ -266,6 +286,8 @@ class LeaseWindow {
   readonly #after: SortKey | undefined;
   /** Sorted; one more than the limit, to know whether there are more. */
   readonly #page: { readonly sortKey: SortKey; readonly key: HeldKey }[] = [];
+  /** Regardless of filter and page. */
+  readonly #stagedKeys: HeldKey[] = [];
 
   constructor(request: WindowRequest, nowMs: number) {
     this.#request = request;
@@ -275,11 +297,12 @@ class LeaseWindow {
 
   add(key: HeldKey): void {
     const { name, lease, expiresAtMs } = key;
-    const { prefixes, filter, order, limit } = this.#request;
+    const { prefixes, filter, order, limit, stagedMax } = this.#request;
     if (expiresAtMs <= this.#nowMs) return;
     if (!isWithin(prefixes, name)) return;
     this.keysHeld += 1;
     if (key.staged) this.staged += 1;
+    if (key.staged && this.staged <= stagedMax) this.#stagedKeys.push(key);
     if (
       filter !== "" &&
       !name.toLowerCase().includes(filter, 2) &&
@@ -297,15 +320,17 @@ class LeaseWindow {
     if (this.#page.length > limit + 1) this.#page.pop();
   }
 
-  /** The rows, and the cursor of the next page if there is one. */
-  get rows(): { readonly keys: readonly HeldKey[]; readonly cursor: string | undefined } {
+  /** The rows, the cursor of the next page if there is one, and the other staged keys. */
+  get rows() {
     const { limit, order } = this.#request;
     const shown = this.#page.slice(0, limit);
     const last = shown.at(-1);
     const more = this.#page.length > limit && last !== undefined;
     const { name = "", expiresAtMs = 0 } = last?.sortKey ?? {};
     const cursor = order === "expiry" ? `${toSeconds(expiresAtMs)}:${name}` : name;
-    return { keys: shown.map(({ key }) => key), cursor: more ? cursor : undefined };
+    const keys = shown.map(({ key }) => key);
+    const otherStaged = this.#stagedKeys.filter((key) => !keys.includes(key));
+    return { keys, cursor: more ? cursor : undefined, otherStaged };
   }
 }
 
