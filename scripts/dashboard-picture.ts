@@ -1,10 +1,11 @@
 /**
  * Writes docs/guides/dashboard.svg (`npm run docs`): sample data, drawn by the real dashboard code.
  */
+
 import { writeFileSync } from "node:fs";
 import path from "node:path";
 import manifest from "../package.json" with { type: "json" };
-import type { StatusResult } from "../src/api/lockd.ts";
+import type { IslandsStatus } from "../src/api/islands.ts";
 import type { OverviewLease } from "../src/api/observation.ts";
 import { cellWidth } from "../src/cli/output/cells.ts";
 import type { Snapshot } from "../src/tui/source/dashboard-source.ts";
@@ -19,8 +20,10 @@ export const dashboardSvgFile = path.join(import.meta.dirname, "../docs/guides/d
 /** Noon wherever this runs: the dashboard shows local time. */
 const nowMs = new Date(2026, 11, 1, 12).getTime();
 
-const label = "http://locks:9341";
-const settings = { writable: false, refreshMs: 2_000 };
+const names = ["eu", "us", "ap"];
+const urlOf = (name: string): string => `https://${name}:9341`;
+const txnId = "dc2n19irpqc3go6bsp70";
+const settings = { showsIslands: true, writable: false, refreshMs: 2_000 };
 
 function lease(key: string, owner: string, more: Partial<OverviewLease>): OverviewLease {
   const ids = { leaseId: `dc2n19irpqc3go${key.length}`, txnId: `dc2n19irpqc3gp${key.length}` };
@@ -35,41 +38,16 @@ function lease(key: string, owner: string, more: Partial<OverviewLease>): Overvi
 }
 
 const leases = [
-  lease("backup/nightly", "cron@db-1", { fencingToken: 412, remainingMs: 21_000, waiters: 1 }),
+  lease("backup/nightly", "cron@db-1", { fencingToken: 412, remainingMs: 21_000 }),
   lease("orders/1042", "billing-2", {
     fencingToken: 7,
     remainingMs: 44_000,
     version: 6,
     staged: true,
+    txnId,
   }),
-  lease("deploy/production", "ci-runner-9", { fencingToken: 88, remainingMs: 53_000, waiters: 2 }),
+  lease("deploy/production", "ci-runner-9", { fencingToken: 88, remainingMs: 53_000 }),
 ];
-
-function awaited(key: string, waits: Readonly<Record<string, number>>): StatusResult[] {
-  const waiting = Object.entries(waits).map(([owner, seconds]) => {
-    return { owner, sinceUnixMs: nowMs - seconds * 1000 };
-  });
-  const state = { held: true, stateEtag: undefined, updatedAtUnix: undefined, metadata: {} };
-  return leases.filter((one) => one.key === key).map((one) => ({ ...one, ...state, waiting }));
-}
-
-function letter(seconds: number, lastError: string) {
-  return {
-    namespace: "default",
-    queue: "emails",
-    messageId: String(seconds),
-    lastError,
-    attempts: 5,
-    failureAttempts: 5,
-    maxAttempts: 5,
-    attributes: {},
-    correlationId: "",
-    enqueuedAtUnix: 0,
-    diedAtUnix: nowMs / 1000 - seconds,
-    payloadContentType: "",
-    payloadBytes: 0,
-  };
-}
 
 function queue(name: string, counts: readonly [number, number, number, number], age: number) {
   const [ready, delayed, inFlight, dead] = counts;
@@ -79,51 +57,93 @@ function queue(name: string, counts: readonly [number, number, number, number], 
   return { ...address, ...messages, oldestAgeSeconds: age, ...work };
 }
 
-const snapshot: Snapshot = {
-  version: manifest.version,
-  mode: "server",
-  store: "disk:///lockd",
-  uptimeMs: 273_600_000,
-  draining: false,
-  nowUnixMs: nowMs,
-  counts: { keysHeld: 3, keysMatching: 3, staged: 1, liveLeases: 11, waiters: 3 },
-  complete: true,
-  leases,
-  cursor: undefined,
-  awaited: [
-    ...awaited("deploy/production", { "ci-runner-4": 81, "anna@laptop": 12 }),
-    ...awaited("backup/nightly", { "cron@db-2": 34 }),
-  ],
-  letters: [
-    letter(1_260, "552 the mailbox of bo is full"),
-    letter(185, "no such template: welcome-2"),
-  ],
-  queues: [queue("emails", [1_204, 3, 8, 2], 95), queue("thumbnails", [38, 0, 4, 0], 6)],
-  moreQueues: false,
-  transactions: [],
-  moreTransactions: false,
-  tc: { mode: "local" },
-  qrfState: "disengaged",
-  trouble: [],
-};
+function clusterAt(own: string): IslandsStatus {
+  const voters = names.map((backendHash) => ({ backendHash, storeId: backendHash }));
+  const healthy = { reachable: true, seenAtMs: nowMs, epoch: 2, open: 0, inDoubt: 0, lag: 0 };
+  return {
+    name: own,
+    backendHash: own,
+    selfEndpoint: urlOf(own),
+    joinsFrom: 0,
+    votesFrom: 0,
+    config: { clusterId: "shop", epoch: 2, islands: names, voters, previous: [] },
+    leaderEndpoint: urlOf("us"),
+    term: 4,
+    leaderExpiresAtMs: nowMs + 9_000,
+    members: names.map(urlOf),
+    witnesses: [],
+    islands: names.map((name) => {
+      return { ...healthy, name, backendHash: name, endpoint: urlOf(name), role: "voter" };
+    }),
+  };
+}
+
+function transactionOf(backendHash: string, keys: readonly string[]) {
+  return {
+    txnId,
+    state: "pending",
+    shared: true,
+    participants: keys.map((key) => ({ namespace: "default", key, backendHash, applied: false })),
+    createdAtUnix: nowMs / 1000 - 16,
+    updatedAtUnix: nowMs / 1000,
+    expiresAtUnix: nowMs / 1000 + 44,
+    tcTerm: 4,
+    inDoubt: false,
+  } as const;
+}
+
+function snapshotOf(island: string, work: Partial<Snapshot>): Snapshot {
+  const held = work.leases?.length ?? 0;
+  const staged = work.leases?.filter((one) => one.staged).length ?? 0;
+  return {
+    version: manifest.version,
+    mode: "server",
+    store: "disk:///var/lib/lockd",
+    uptimeMs: 273_600_000,
+    draining: false,
+    nowUnixMs: nowMs,
+    counts: { keysHeld: held, keysMatching: held, staged, liveLeases: held, waiters: 0 },
+    complete: true,
+    leases: [],
+    cursor: undefined,
+    queues: [],
+    moreQueues: false,
+    transactions: [],
+    moreTransactions: false,
+    tc: { mode: "islands" },
+    islands: clusterAt(island),
+    qrfState: "disengaged",
+    trouble: [],
+    ...work,
+  };
+}
+
+/** What the islands report at the poll of that number. */
+function snapshotsAt(poll: number): readonly Snapshot[] {
+  const queues = [
+    queue("emails", [604 + poll * 20, 3, 8, 0], 95),
+    queue("thumbnails", [218 - poll * 6, 0, 4, 0], 6),
+  ];
+  const order = transactionOf("eu", ["orders/1042", "q/emails/msg/1"]);
+  const stock = lease("stock/lamp", "billing-2", { staged: true, txnId, remainingMs: 44_000 });
+  return [
+    snapshotOf("eu", { leases, queues, transactions: [order] }),
+    snapshotOf("us", { leases: [stock], transactions: [transactionOf("us", [stock.key])] }),
+    snapshotOf("ap", {}),
+  ];
+}
 
 /** The first screen after a minute of work. */
 function liveFrame(): readonly Line[] {
-  const size = { columns: 100, rows: 30 };
-  const state = initialState({ ...settings, labels: [label], size, nowMs: nowMs - 60_000 });
+  const size = { columns: 100, rows: 34 };
+  const state = initialState({ ...settings, labels: names, size, nowMs: nowMs - 60_000 });
   const requestKey = requestKeyOf(pollRequest(state, 0));
-  const events = Array.from({ length: 31 }, (_, at): readonly DashboardEvent[] => {
-    const tally = new Map([
-      ["default/emails", { in: 64 + at, out: 60 + Math.round(50 * Math.sin(at / 5)) }],
-      ["default/thumbnails", { in: 2 + (at % 8), out: 2 + (at % 7) }],
-    ]);
-    return [
-      { kind: "eventsReceived", server: 0, events: [], tally },
-      { kind: "polled", server: 0, snapshot, requestKey, nowMs: nowMs - 60_000 + at * 2_000 },
-    ];
-  }).flat();
-  const following: DashboardEvent = { kind: "following", server: 0, following: "yes" };
-  const last = [following, ...events].reduce((before, event) => reduce(before, event).state, state);
+  const events = Array.from({ length: 31 }, (_, poll) =>
+    snapshotsAt(poll).map((snapshot, server): DashboardEvent => {
+      return { kind: "polled", server, snapshot, requestKey, nowMs: state.nowMs + poll * 2_000 };
+    }),
+  ).flat();
+  const last = events.reduce((before, event) => reduce(before, event).state, state);
   return screenLines({ state: last, glyphs: unicodeGlyphs });
 }
 
@@ -162,7 +182,7 @@ export function dashboardSvg(): string {
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" ` +
       `font-family="ui-monospace, Menlo, Consolas, monospace" font-size="14" xml:space="preserve">`,
-    "<title>The dashboard of lockd: what is stuck, then leases and queues</title>",
+    "<title>The dashboard of lockd: the leader, leases, a staged transaction and queues</title>",
     `<rect width="${width}" height="${height}" rx="8" fill="#0d1117"/>`,
     ...texts,
     "</svg>\n",

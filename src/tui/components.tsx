@@ -172,10 +172,17 @@ interface ScreenLineProps {
 
 function StyledLine({ line, hasColour }: ScreenLineProps) {
   if (line.spans.length === 0) return <Text> </Text>;
-  const { selected } = line;
-  const styles = hasColour && !selected ? coloured : monochrome;
+  // Reverse video would turn the style of each span into a background of its own.
+  if (line.selected) {
+    return (
+      <Text wrap="truncate-end" inverse>
+        {line.spans.map(({ text }) => text).join("")}
+      </Text>
+    );
+  }
+  const styles = hasColour ? coloured : monochrome;
   return (
-    <Text wrap="truncate-end" inverse={selected}>
+    <Text wrap="truncate-end">
       {line.spans.map(({ text, tone }, at) => (
         <Text key={String(at)} {...styles[tone]}>
           {text}

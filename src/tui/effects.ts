@@ -1,4 +1,5 @@
 /** Runs the effects that `reduce` returns and dispatches their results. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { cut } from "../cli/output/cells.ts";
 import { describeFailure } from "../platform/text.ts";
 import type { Dashboard } from "./dashboard.ts";
@@ -11,6 +12,9 @@ const clipboardBytesMax = 56_000;
 
 /** A query may have to read every document of a namespace, and a filter thousands of messages. */
 const searchTimeoutMs = 60_000;
+
+/** Longer than the interval at which a held key repeats. */
+const selectionRestMs = 200;
 
 export interface EffectPorts {
   readonly sources: readonly DashboardSource[];
@@ -68,6 +72,9 @@ async function resultOf(
       const { length } = effect.text.split("\n");
       return { kind: "copied", text: length > 1 ? `${length} lines` : cut(effect.text, 70) };
     }
+    case "rest":
+      await sleep(selectionRestMs, undefined, { ref: false });
+      return { kind: "rested", subject: effect.subject };
     case "detail": {
       const { server, subject } = effect;
       const detail = await withTimeout(

@@ -3,6 +3,9 @@
 /** Polling faster would load the server without showing a person anything more. */
 export const refreshMsMin = 250;
 
+/** A slower poll counts as failed, so that a hung server shows as unreachable. */
+export const pollTimeoutMs = 5_000;
+
 /** Leases per poll; the server returns at most 200. Further leases are fetched page by page. */
 export const leasesPerPoll = 200;
 

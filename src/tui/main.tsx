@@ -43,7 +43,8 @@ export async function runDashboard({
   const { signal } = stopping;
   const labels = sources.map(({ label }) => label);
   const start = { labels, discoversIslands: openIsland !== undefined, size: windowSize() };
-  const initial = initialState({ ...options, ...start, nowMs: Date.now() });
+  const hasPreviews = !terminal.isScreenReader;
+  const initial = initialState({ ...options, ...start, hasPreviews, nowMs: Date.now() });
   const ports = {
     sources: sources.map(({ source }) => source),
     quit: () => ending.resolve(0),

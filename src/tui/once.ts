@@ -1,4 +1,5 @@
 /** Prints one plain frame or one JSON document, for scripts and non-interactive output. */
+
 import type { Overview } from "../api/observation.ts";
 import * as is from "../api/operations/fields.ts";
 import { writeFields } from "../api/operations/fields.ts";
@@ -22,6 +23,7 @@ import {
 import { listBody, listErrorOf, noticeLines, serverTable } from "./view/lists.ts";
 import { stuckLines } from "./view/overview.ts";
 import { headLines } from "./view/screen.ts";
+import { unlistedText } from "./view/transactions.ts";
 import { focusServer } from "./view-model/keys.ts";
 import { reduce } from "./view-model/reduce.ts";
 import { rowsOf, stuckItemsOf } from "./view-model/rows.ts";
@@ -165,11 +167,13 @@ function partsOf({ state, glyphs }: RenderContext): readonly Line[] {
       return [emptyLine, line(about, " ", ...(rows[0]?.spans ?? [])), ...rows.slice(1)];
     }
     const listError = listErrorOf(shown);
+    const unlisted = screen === "transactions" && unlistedText(shown);
     return [
       emptyLine,
       line(about),
       head,
       ...rows,
+      ...(unlisted ? [line(" ", unlisted)] : []),
       ...(listError ? noticeLines(shown, listError) : []),
     ];
   });

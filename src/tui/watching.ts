@@ -7,12 +7,11 @@ import { type RetryPolicy, retry, retryAfter, StreamEnded } from "../client/retr
 import { SystemClock } from "../platform/clock.ts";
 import { describeFailure } from "../platform/text.ts";
 import type { Dashboard } from "./dashboard.ts";
-import type { DashboardSource, StoreEvent } from "./source/dashboard-source.ts";
-import { pollRequest, queueId, requestKeyOf } from "./view-model/polls.ts";
-import type { DashboardState, EventBatch, QueueTally, ServerState } from "./view-model/state.ts";
-
-/** A slower poll counts as failed, so that a hung server shows as unreachable. */
-const pollTimeoutMs = 5_000;
+import { pollTimeoutMs } from "./limits.ts";
+import { type DashboardSource, queueId, type StoreEvent } from "./source/dashboard-source.ts";
+import { pollRequest, requestKeyOf } from "./view-model/polls.ts";
+import type { QueueTally } from "./view-model/queue-history.ts";
+import type { DashboardState, EventBatch, ServerState } from "./view-model/state.ts";
 
 /** After failures, the poll interval grows from the refresh interval up to this. */
 const retryMsMax = 5_000;
@@ -157,13 +156,15 @@ function inBatches(deliver: (batch: EventBatch) => void): (event: StoreEvent) =>
   const events: StoreEvent[] = [];
   const tally = new Map<string, QueueTally>();
   let skipped = 0;
+  let hasMissed = false;
   const flush = (): void => {
     const batch = {
       events: [...gapBefore(events[0], skipped), ...events.splice(0)],
-      tally: new Map(tally),
+      tally: hasMissed ? undefined : new Map(tally),
     };
     tally.clear();
     skipped = 0;
+    hasMissed = false;
     deliver(batch);
   };
   return (event) => {
@@ -172,6 +173,7 @@ function inBatches(deliver: (batch: EventBatch) => void): (event: StoreEvent) =>
       events.shift();
       skipped += 1;
     }
+    hasMissed ||= event.kind === "missed";
     count(tally, event);
   };
 }
@@ -182,10 +184,11 @@ function gapBefore(first: StoreEvent | undefined, missed: number): readonly Stor
   return [{ id: `before ${first.id}`, kind: "missed", atUnixMs: first.atUnixMs, missed }];
 }
 
-/** Counts the messages enqueued and settled per queue. */
-function count(tally: Map<string, QueueTally>, { kind, namespace = "", queue }: StoreEvent): void {
+/** Counts the messages enqueued and acknowledged per queue. A failed job is not completed. */
+function count(tally: Map<string, QueueTally>, event: StoreEvent): void {
+  const { kind, namespace = "", queue, outcome } = event;
   const isIn = kind === "queue_enqueued";
-  if (queue === undefined || (!isIn && kind !== "queue_settled")) return;
+  if (queue === undefined || (!isIn && outcome !== "ack")) return;
   const id = queueId({ namespace, queue });
   const before = tally.get(id) ?? { in: 0, out: 0 };
   tally.set(id, { in: before.in + (isIn ? 1 : 0), out: before.out + (isIn ? 0 : 1) });

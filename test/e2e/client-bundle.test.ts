@@ -79,6 +79,12 @@ test("a run that may only write commits its messages, although its key is unchan
   expect(listed.stdout).toContain('"mails"');
 });
 
+test("the dashboard shows a default client what a run has staged", async () => {
+  const ran = await sandbox.runScript(`lockd run report --owner anna -s ${host} -b user.pem -- \
+    sh -c 'lockd update -d 1 && lockd tui --once'`);
+  expect(ran.stdout).toMatch(/pending +default\/report +anna/);
+});
+
 test("top ends when its certificate is revoked", async () => {
   const plain = await startRealServer({});
   const front = await tlsFront(bundle, plain.url);

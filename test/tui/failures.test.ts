@@ -58,7 +58,7 @@ test("Enter leads to file and line, and T retries only the failures", async () =
   await put("planned", { delaySeconds: 600 });
   expect(await type("")).toMatch(/Failing: 400 failed jobs retrying.*order 0: fetch failed/s);
   expect(screenReaderLines(driver.state).join()).toContain("400 retrying, such as: order 0");
-  expect(await type("3")).toMatch(/DELAY +RETRY .*hooks +0 +401 +400 /s);
+  expect(await type("3")).toMatch(/DELAY +RETRY .*hooks +▂ +0 +401 +400 /s);
   const page = await type("1", "\r");
   expect(page).toContain("401 delayed (400 retrying)");
   expect(page).toContain("failures by error, in 401 messages");
@@ -76,9 +76,10 @@ test("Enter leads to file and line, and T retries only the failures", async () =
 });
 
 test("a list tells a retry from a planned delay, and t makes either due", async () => {
-  const { put, fail, type, summary } = site();
+  const { put, fail, type, summary, driver } = site();
   await put("planned", { delaySeconds: 600 });
   await fail(1, () => undefined);
+  driver.dispatch({ kind: "resized", columns: 80, rows: 32 });
   const page = await type("3", "\r");
   expect(page).toMatch(/delayed until .*planned.*retrying at .* after "no error was given"/s);
   expect(await type("t")).toContain("select a delayed message");
@@ -109,7 +110,8 @@ test("failures behind a backlog are found, and not looked for at every poll", as
   await fail(1, () => "another");
   const reads = vi.spyOn(engine.observation, "messages");
   expect(await type("", "")).not.toContain("another");
-  expect(reads).toHaveBeenCalledTimes(4);
+  // Each poll reads the new messages, an error for the first screen, and the page's own list.
+  expect(reads).toHaveBeenCalledTimes(6);
   expect(await type("", "")).toContain("another");
   await fail(1, () => "a third");
   expect(await type("r")).toContain("a third");

@@ -65,7 +65,7 @@ test("queues and schedules beyond the overview's are paged and found", async () 
   }
 });
 
-test("a filter of transactions says how far it has looked, and a refusal is shown", async () => {
+test("a filter of transactions says how far it has looked, and a failure is shown", async () => {
   const { engine, type } = site();
   const [txn] = sampleSnapshot().transactions;
   const list = vi.spyOn(engine.transactions, "list").mockImplementation(async ({ cursor }) => {
@@ -79,5 +79,7 @@ test("a filter of transactions says how far it has looked, and a refusal is show
   const overview = await engine.observation.overview({});
   vi.spyOn(engine.observation, "overview").mockResolvedValue(overview);
   list.mockRejectedValue(failure("namespace_forbidden", "not for this certificate"));
-  expect(await type("\u001b")).toContain("not for this certificate");
+  expect(await type("\u001b")).toContain("not listed: more transactions");
+  list.mockRejectedValue(failure("store_unavailable", "the store is busy"));
+  expect(await type("")).toContain("the store is busy");
 });

@@ -251,5 +251,5 @@ test("a step of the clock does not count as running time", () => {
 });
 
 test("at 80 columns the keys keep HELD", () => {
-  expect(new DashboardDriver().poll().type("2").screen).toMatch(/KEY +HOLDER +TOKEN .* HELD\n/);
+  expect(new DashboardDriver().poll().type("2").screen).toMatch(/KEY .* HOLDER +TOKEN .* HELD\n/);
 });

@@ -1,7 +1,9 @@
 /** The dashboard of a cluster: finding, selecting and losing islands, and `lockd dev --islands`. */
+
 import { describe, expect, test } from "vitest";
 import { failure } from "../../src/api/errors.ts";
 import type { IslandsStatus } from "../../src/api/islands.ts";
+import type { TxnSummary } from "../../src/api/transactions.ts";
 import { cellWidth } from "../../src/cli/output/cells.ts";
 import { collectOut } from "../../src/cli/output/output.ts";
 import type { Transfers } from "../../src/features/islands/cli/dev/transfers.ts";
@@ -96,6 +98,31 @@ class ClusterDriver extends DashboardDriver {
     return screenReaderLines(this.state);
   }
 }
+
+test("a transaction over islands says so, and names the holders on those that respond", () => {
+  const driver = new ClusterDriver().hearsAll();
+  const [txn] = sampleTransactions as [TxnSummary];
+  for (const [server, own] of names.entries()) {
+    const lease = sampleLease(1, {
+      key: "sum",
+      owner: `at-${own}`,
+      staged: true,
+      txnId: txn.txnId,
+    });
+    const participants = [{ ...lease, backendHash: `hash-${own}`, applied: false }];
+    const transactions = [{ ...txn, shared: true as const, participants }];
+    const snapshot = { ...snapshotOf(own), leases: [lease], transactions };
+    const requestKey = requestKeyOf(pollRequest(driver.state, server));
+    driver.dispatch({ kind: "polled", server, snapshot, requestKey, nowMs: sampleNowMs });
+  }
+  expect(driver.type("4").screen).toMatch(
+    /sum@eu +at-eu +3s\n over islands +sum@us +at-us +3s\n +sum@ap +at-ap +3s\n/,
+  );
+  driver.press("enter").answer({ kind: "unexplained", isForbidden: true });
+  // Only this island's key is a link.
+  expect(driver.press("down").screen).toMatch(/over islands.*▸ default\/sum@eu.*sum@ap +held by/s);
+  expect(driver.press("escape").loses(1).loses(2).screen).toMatch(/at-eu +3s\n over islands\n\n/);
+});
 
 describe("finding islands", () => {
   test("each island that a server names is watched once, also one that joins later", () => {

@@ -26,7 +26,7 @@ test("P pauses and resumes, and the list and the page show the pause and the rat
   expect(driver.screen).not.toContain("DELIVERY");
   await queues.configure({ queue, rate: "100/m" });
   expect(await type("P")).toContain("Pause default/jobs?");
-  expect(await type("yes\r")).toMatch(/default\/jobs +paused, 100\/m +1 .*P resume/s);
+  expect(await type("yes\r")).toMatch(/default\/jobs +paused, 100\/m +▂ +1 .*P resume/s);
   expect(await type("\r")).toMatch(/delivery +paused, 100\/m/);
   expect(await type("P")).toContain("Resume default/jobs?");
   expect(await type("yes\r")).toMatch(/delivery +100\/m/);
@@ -94,3 +94,27 @@ test("escape sequences in a payload stay text", async () => {
   expect(screen).toMatch(/before.*after/);
   expect(screen.replaceAll("\n", "")).not.toMatch(/\p{Cc}/u);
 });
+
+test("a queue's page shows an id whole or not at all, and Y copies it", async () => {
+  const { ids, driver, type } = await dashboardWith(["a"]);
+  const [id = ""] = ids;
+  expect(await type("\r")).not.toContain(id.slice(-8));
+  expect(driver.type("Y").asked()).toEqual([{ kind: "copy", text: id }]);
+  expect(driver.dispatch({ kind: "resized", columns: 110, rows: 23 }).screen).toContain(id);
+});
+
+test.for([60, 0])(
+  "the page of a finished job, with outcomes kept for %d s",
+  async (keepSeconds) => {
+    const { queues, ids, type } = await dashboardWith(["a"]);
+    await queues.configure({ queue, keepSeconds });
+    await type("\r", "\r");
+    const deliveries = await queues.dequeue({ queue, owner: "anna" });
+    for (const message of deliveries) await queues.ack({ ...message, result: { sent: 3 } });
+    const page = await type("");
+    expect(page).toContain(ids[0]);
+    expect(page).toMatch(
+      keepSeconds ? /outcome +done.*"sent": 3/s : /has left.*set jobs .*--keep/s,
+    );
+  },
+);

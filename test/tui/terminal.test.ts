@@ -39,6 +39,8 @@ const kept = (name: string): string => readFileSync(fileOf(name), "utf8");
 
 /** Waits for the whole screen: one of its texts may be there before a key has had its effect. */
 async function compared(name: string, terminal: Terminal, ...texts: string[]): Promise<void> {
+  await terminal.shows(...texts);
+  await until(() => !terminal.screen().includes("loading ..."));
   const screen = await terminal.shows(...texts);
   if (process.env.UPDATE_SCREENS === "1") writeFileSync(fileOf(name), screen);
   await until(() => expect(terminal.screen()).toBe(kept(name)));
@@ -88,6 +90,16 @@ describe("in a terminal", () => {
     terminal.type("yes");
     terminal.press("Enter");
     await terminal.shows("release done");
+  });
+
+  test("the selected row is one bar in reverse video, without any other style", async () => {
+    const terminal = started("ordinary");
+    await terminal.shows("worker-5");
+    terminal.press("2");
+    await terminal.shows("[2 keys]");
+    const [, before = "", row] = /(.*)▸(.*20s)/.exec(terminal.colouredScreen()) ?? [];
+    expect(before).toMatch(/[[;]7m/);
+    expect(row).not.toContain("\u001b");
   });
 
   test("a filter while it is typed", async () => {

@@ -1,5 +1,5 @@
 /** Watches fake lockds that fail, hang or flood events. */
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { Dashboard } from "../../src/tui/dashboard.ts";
 import { runEffect } from "../../src/tui/effects.ts";
 import type { DashboardSource } from "../../src/tui/source/dashboard-source.ts";
@@ -79,19 +79,42 @@ test("stops while a poll hangs", async () => {
   expect(focused(made.state).phase).toBe("connecting");
 });
 
-test("a burst of events arrives in few batches, the newest kept, all counted", async () => {
-  // Each poll resets the counts.
+function talliesOf(made: Dashboard) {
+  const { mock } = vi.spyOn(made, "dispatch");
+  return () =>
+    mock.calls.flatMap(([event]) => (event.kind === "eventsReceived" ? [event.tally] : []));
+}
+
+test("only an ack is a completion, and a batch with missed events has no counts", async () => {
   const made = dashboard(60_000);
+  const tallies = talliesOf(made);
+  const settled = { id: "1", atUnixMs: 0, kind: "queue_settled", namespace: "n", queue: "q" };
+  async function* events() {
+    yield { id: "0", atUnixMs: 0, kind: "missed" };
+    await until(() => tallies().length === 1);
+    for (const outcome of ["ack", "nack", "defer", "cancelled"]) yield { ...settled, outcome };
+  }
+  const stream = events();
+  watched(Object.assign(new FakeSource(), { follow: async () => stream }), made);
+  await until(() => tallies().length === 2);
+  expect(tallies()).toEqual([undefined, new Map([["n/q", { in: 0, out: 1 }]])]);
+});
+
+test("a burst of events arrives in few batches, the newest kept, all counted", async () => {
+  const made = dashboard(60_000);
+  const tallies = talliesOf(made);
   let batches = 0;
   made.subscribe(() => {
     batches += 1;
   });
   watched(new FakeSource({ events: 10_000 }), made);
   await until(() => focused(made.state).events.at(-1)?.id === "9999");
-  const { events, rates } = focused(made.state);
+  const { events } = focused(made.state);
   expect(events.reduce((sum, { missed = 1 }) => sum + missed, 0)).toBe(10_000);
   expect(events[0]?.kind).toBe("missed");
-  expect(rates.get("default/emails")?.in).toBe(2_500);
+  expect(tallies().reduce((sum, one) => sum + (one?.get("default/emails")?.in ?? 0), 0)).toBe(
+    2_500,
+  );
   expect(batches).toBeLessThan(100);
 });
 

@@ -30,12 +30,13 @@ export async function openSources(input: ConnectInput, options: SourceOptions) {
     const probes = await ownerProbes(connection);
     opened.push(lockd, probes);
     const isInline = mode.kind === "inline";
-    const isNarrow = namespaces.length === 1 && credentials?.readable !== undefined;
+    const isRestricted = credentials?.readable !== undefined;
     return lockdSource(lockd, {
       mode: mode.kind,
       store: isInline ? label : "",
       version: isInline ? options.version : undefined,
-      eventsOf: isNarrow ? namespaces[0] : undefined,
+      eventsOf: isRestricted && namespaces.length === 1 ? namespaces[0] : undefined,
+      isRestricted,
       probes,
     });
   };

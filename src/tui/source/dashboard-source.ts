@@ -7,11 +7,18 @@ import type {
   NamesResult,
   Overview,
   OverviewCounts,
+  OverviewLease,
   OverviewOrder,
   QueuedMessage,
 } from "../../api/observation.ts";
 import type { QueryKeys } from "../../api/queries.ts";
-import type { DamagedLetter, DeadLetter, QueueStats, QueueSummary } from "../../api/queues.ts";
+import type {
+  DamagedLetter,
+  DeadLetter,
+  FinishedJob,
+  QueueStats,
+  QueueSummary,
+} from "../../api/queues.ts";
 import type { Schedule } from "../../api/schedules.ts";
 import type { TxnExplanation, TxnSummary } from "../../api/transactions.ts";
 import type { ShownLease } from "../../cli/lease/forcible-lease.ts";
@@ -39,9 +46,29 @@ export interface ListRequest {
   readonly filter: string;
 }
 
+/** A key that a transaction changes, or its messages in one queue. */
+export interface StagedChange {
+  readonly namespace: string;
+  /** The key, or with `messages` the queue. */
+  readonly name: string;
+  readonly messages?: number;
+  /** Only in a transaction over islands. */
+  readonly island: string | undefined;
+  /** True if it is in the store that the dashboard shows. */
+  readonly isHere: boolean;
+  /** Its `remainingMs` is counted down to now. */
+  readonly lease?: OverviewLease | undefined;
+}
+
+export interface ListedTxn extends TxnSummary {
+  readonly changes?: readonly StagedChange[];
+  /** Set if all that is known is one lease with a staged change, as under `withLease`. */
+  readonly onlyLease?: OverviewLease | undefined;
+}
+
 export type ListRow =
   | { readonly kind: "queue"; readonly item: QueueSummary }
-  | { readonly kind: "transaction"; readonly item: TxnSummary }
+  | { readonly kind: "transaction"; readonly item: ListedTxn }
   | { readonly kind: "schedule"; readonly item: Schedule };
 
 /** An error as shown to the user. */
@@ -65,11 +92,17 @@ export type Snapshot = Omit<Overview, "uptimeMs" | "counts"> & {
   readonly moreSchedules?: boolean | undefined;
   /** True if transactions that were not read may be in doubt. */
   readonly moreInDoubt?: boolean | undefined;
+  /** Where no events tell: by queue id, at least so many messages came since the last poll. */
+  readonly arrivals?: ReadonlyMap<string, number> | undefined;
 };
 
 export interface QueueName {
   readonly namespace: string;
   readonly queue: string;
+}
+
+export function queueId({ namespace, queue }: QueueName): string {
+  return `${namespace}/${queue}`;
 }
 
 /** A change event; a newer server may send kinds that this version does not know. */
@@ -154,8 +187,13 @@ export type Detail =
       /** Undefined once it has left the queue. */
       readonly message: DeadLetter | QueuedMessage | undefined;
       readonly payload: Content | undefined;
+      /** What became of it, if its queue keeps outcomes. */
+      readonly finished?: FinishedJob | undefined;
+      readonly result?: Content | undefined;
     }
-  | { readonly kind: "transaction"; readonly txn: TxnExplanation };
+  | { readonly kind: "transaction"; readonly txn: TxnExplanation }
+  /** A transaction that has no record, or whose explanation this client may not read. */
+  | { readonly kind: "unexplained"; readonly isForbidden: boolean };
 
 /** What the dashboard may change, each behind `--write` and a confirmation. */
 export type Action =

@@ -1,11 +1,14 @@
 /** Loads the page of a key, a queue, a message, a transaction or a search. */
+
 import { isUtf8 } from "node:buffer";
 import { beginningOfBody } from "../../api/bodies.ts";
 import { ForbiddenError, failure } from "../../api/errors.ts";
+import { printJson } from "../../api/json-text.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { literalKey } from "../../api/names.ts";
 import { namesMax, shownBytesMax } from "../../api/observation.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import type { OutcomeRequest } from "../../api/queues.ts";
 import { prettyJson } from "../../cli/output/output.ts";
 import { storedKeys } from "../../features/query/cli/stored-keys.ts";
 import { describeFailure } from "../../platform/text.ts";
@@ -30,10 +33,18 @@ export async function detailOf(lockd: Lockd, subject: Subject, signal: AbortSign
       return await queueDetail(lockd, subject, { signal });
     case "message":
       return await messageDetail(lockd, subject, { signal });
-    case "transaction": {
-      const txn = await lockd.transactions.explain({ txnId: subject.txnId }, { signal });
-      return { kind: "transaction", txn } as const;
-    }
+    case "transaction":
+      return await transactionDetail(lockd, subject.txnId, { signal });
+  }
+}
+
+async function transactionDetail(lockd: Lockd, txnId: string, call: LockdCall): Promise<Detail> {
+  try {
+    return { kind: "transaction", txn: await lockd.transactions.explain({ txnId }, call) };
+  } catch (error) {
+    const isForbidden = error instanceof ForbiddenError;
+    if (!isForbidden && describeFailure(error).code !== "txn_not_found") throw error;
+    return { kind: "unexplained", isForbidden };
   }
 }
 
@@ -72,7 +83,7 @@ async function keyDetail(
   return { kind: "key", status, state: exists ? contentOf(beginning, size) : undefined };
 }
 
-/** Looks for a message in its queue, then among the dead letters. */
+/** Looks for a message in its queue, then among the dead letters and the kept outcomes. */
 async function messageDetail(
   lockd: Lockd,
   { namespace, queue, messageId }: Subject & { readonly kind: "message" },
@@ -93,9 +104,24 @@ async function messageDetail(
     return { ...about, message: letter, payload: contentOf(beginning, letter.payloadBytes) };
   } catch (error) {
     if (describeFailure(error).code !== "message_not_found") throw error;
-    if (live !== undefined) return { ...about, message: undefined, payload: undefined };
+  }
+  if (live === undefined) {
     const detail = "it is no dead letter, and this server is too old to show other messages";
     throw failure("message_not_found", detail);
+  }
+  const outcome = about.summary.keepSeconds ? await keptOutcome(lockd, address, call) : {};
+  return { ...about, message: undefined, payload: undefined, ...outcome };
+}
+
+async function keptOutcome(lockd: Lockd, address: OutcomeRequest, call: LockdCall) {
+  try {
+    const { finished } = (await lockd.queues.outcome?.(address, call)) ?? {};
+    if (finished?.result === undefined) return { finished };
+    const bytes = Buffer.from(printJson(finished.result));
+    return { finished, result: contentOf(bytes, bytes.length) };
+  } catch (error) {
+    if (describeFailure(error).code !== "outcome_not_found") throw error;
+    return {};
   }
 }
 

@@ -1,4 +1,5 @@
 /** Adapts a `Lockd` to a `DashboardSource`. */
+
 import { ForbiddenError } from "../../api/errors.ts";
 import type { DescribeResult, Lockd } from "../../api/lockd.ts";
 import type { OverviewLease, OverviewOrder, OverviewTrouble } from "../../api/observation.ts";
@@ -7,6 +8,7 @@ import type { OwnerProbes } from "../../features/shared-log/client/owner-probes.
 import { describeFailure } from "../../platform/text.ts";
 import { leasesPerPoll } from "../limits.ts";
 import { act } from "./act.ts";
+import { countArrivals, messagesSince } from "./arrivals.ts";
 import type { DashboardSource, PollRequest, Snapshot } from "./dashboard-source.ts";
 import { detailOf } from "./details.ts";
 import { failureText, hasFailed } from "./failures.ts";
@@ -31,6 +33,8 @@ export interface SourceInfo {
   readonly version: string | undefined;
   /** Follow the events of this namespace only. */
   readonly eventsOf?: string | undefined;
+  /** True if the certificate may read only some namespaces. */
+  readonly isRestricted?: boolean;
   readonly probes?: OwnerProbes | undefined;
 }
 
@@ -39,16 +43,14 @@ export function lockdSource(
   info: SourceInfo,
   now: () => number = Date.now,
 ): DashboardSource {
-  let hasLooked = false;
-  const overview = async (request: PollRequest, signal: AbortSignal) => {
-    const found = await lockd.observation.overview(request, { signal });
-    const isUnsure = !hasLooked && (await needsSecondLook(found.queues, { signal }));
-    hasLooked = true;
-    return isUnsure ? await lockd.observation.overview(request, { signal }) : found;
-  };
+  let previous: Snapshot | undefined;
+  let hasStream = true;
   return {
     async poll(request, signal) {
-      const snapshot = await overview(request, signal).then(
+      const lacksEvents = !hasStream || previous?.mode === "inline";
+      const newer =
+        previous && lacksEvents ? await messagesSince(lockd, previous, { signal }) : undefined;
+      const snapshot = await overviewOf(lockd, request, previous === undefined, signal).then(
         // The engine does not know whether it runs behind a server.
         (found): Snapshot => ({
           ...found,
@@ -66,24 +68,9 @@ export function lockdSource(
           };
         },
       );
-      const [letters, retryErrors, list, inDoubt, { schedules, moreSchedules }] = await Promise.all(
-        [
-          oldestLetters(lockd, snapshot, request, signal),
-          errorsOfRetries(lockd, snapshot, signal),
-          withList(lockd, snapshot, request, signal),
-          withInDoubt(lockd, snapshot, signal),
-          schedulesOf(lockd, snapshot.queues, { signal }),
-        ],
-      );
-      return {
-        ...snapshot,
-        ...list,
-        ...inDoubt,
-        schedules,
-        moreSchedules,
-        ...(letters.length > 0 && { letters }),
-        ...(retryErrors.length > 0 && { retryErrors }),
-      };
+      previous = snapshot;
+      const arrivals = newer && countArrivals(newer, snapshot);
+      return { ...(await withDetails(lockd, snapshot, request, signal)), arrivals };
     },
     async owners(isLive, signal) {
       const { probes } = info;
@@ -94,12 +81,53 @@ export function lockdSource(
       try {
         return await lockd.observation.changes({ after, namespace }, { signal });
       } catch (error) {
-        if (isUnknownRoute(error) || error instanceof ForbiddenError) return undefined;
-        throw error;
+        if (!isUnknownRoute(error) && !(error instanceof ForbiddenError)) throw error;
+        hasStream = false;
+        return undefined;
       }
     },
-    detail: (subject, signal) => detailOf(lockd, subject, signal),
+    async detail(subject, signal) {
+      // The server would refuse to explain it, and log that at every poll.
+      const isForbidden = subject.kind === "transaction" && info.isRestricted === true;
+      return isForbidden ? { kind: "unexplained", isForbidden } : detailOf(lockd, subject, signal);
+    },
     act: (action, signal, onProgress = () => {}) => act(lockd, action, signal, onProgress),
+  };
+}
+
+async function overviewOf(
+  lockd: Lockd,
+  request: PollRequest,
+  isFirst: boolean,
+  signal: AbortSignal,
+) {
+  const read = () => lockd.observation.overview({ ...request, withStaged: true }, { signal });
+  const found = await read();
+  return isFirst && (await needsSecondLook(found.queues, { signal })) ? await read() : found;
+}
+
+/** Adds what the overview leaves to other calls. */
+async function withDetails(
+  lockd: Lockd,
+  snapshot: Snapshot,
+  request: PollRequest,
+  signal: AbortSignal,
+): Promise<Snapshot> {
+  const [letters, retryErrors, list, inDoubt, { schedules, moreSchedules }] = await Promise.all([
+    oldestLetters(lockd, snapshot, request, signal),
+    errorsOfRetries(lockd, snapshot, signal),
+    withList(lockd, snapshot, request, signal),
+    withInDoubt(lockd, snapshot, signal),
+    schedulesOf(lockd, snapshot.queues, { signal }),
+  ]);
+  return {
+    ...snapshot,
+    ...list,
+    ...inDoubt,
+    schedules,
+    moreSchedules,
+    ...(letters.length > 0 && { letters }),
+    ...(retryErrors.length > 0 && { retryErrors }),
   };
 }
 
@@ -148,6 +176,8 @@ async function withList(
     return { list: { screen, ...(await longList(lockd, request, request.list, { signal })) } };
   } catch (error) {
     if (signal.aborted) throw error;
+    // That screen says how many it leaves out.
+    if (screen === "transactions" && error instanceof ForbiddenError) return {};
     const part = screen === "transactions" ? screen : "queues";
     return { trouble: [...trouble, { part, ...describeFailure(error) }] };
   }

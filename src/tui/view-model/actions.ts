@@ -1,11 +1,16 @@
 /** The actions that change something: their targets, and the confirmation that they need. */
+
 import type { QueueSummary } from "../../api/queues.ts";
 import { forcibleLease } from "../../cli/lease/forcible-lease.ts";
 import { inputCharactersMax } from "../limits.ts";
-import type { Action, ControlVerb, QueueName } from "../source/dashboard-source.ts";
+import {
+  type Action,
+  type ControlVerb,
+  type QueueName,
+  queueId,
+} from "../source/dashboard-source.ts";
 import { grouped, isAtLeast } from "../view/numbers.ts";
 import { closeOverlay, selectedLink } from "./pages.ts";
-import { queueId } from "./polls.ts";
 import { type ContendedKey, keyId } from "./row.ts";
 import { selectedRow } from "./rows.ts";
 import {
@@ -20,6 +25,7 @@ import {
   withNotice,
   withWarning,
 } from "./state.ts";
+import { stagedLeases } from "./transactions.ts";
 
 export const confirmation = "yes";
 
@@ -163,11 +169,12 @@ function hidesMessages(state: DashboardState): boolean {
 
 /** Limits the action to the leases or dead letters that the dashboard has shown. */
 function limitToSeen(state: DashboardState, action: Action): Action {
-  const { leases = [], nowUnixMs = 0 } = focused(state).snapshot ?? {};
+  const { snapshot } = focused(state);
+  const { nowUnixMs = 0 } = snapshot ?? {};
   if (action.kind === "release") {
     const { txnId, leaseId } = action.lease;
-    const others = leases.filter(
-      (one) => one.staged && one.txnId === txnId && one.leaseId !== leaseId,
+    const others = stagedLeases(snapshot).filter(
+      (one) => one.txnId === txnId && one.leaseId !== leaseId,
     );
     return others.length === 0 ? action : { ...action, count: others.length + 1 };
   }

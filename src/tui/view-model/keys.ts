@@ -15,6 +15,7 @@ import {
   targetOf,
 } from "./actions.ts";
 import { isBrowsing } from "./browsing.ts";
+import { listRows } from "./layout.ts";
 import {
   browse,
   filterPanel,
@@ -33,7 +34,6 @@ import {
   firstSelection,
   type InputLine,
   type KeyPress,
-  listRows,
   noEffects,
   resetPaging,
   screenNames,
@@ -42,6 +42,7 @@ import {
   withRefresh,
   withWarning,
 } from "./state.ts";
+import { txnLinesMax } from "./transactions.ts";
 
 export function handleKeyPress(state: DashboardState, press: KeyPress): Update {
   if (press.name === "interrupt") return runCommand(state, "quit");
@@ -151,7 +152,9 @@ function handleGlobalKey(state: DashboardState, key: string): Update {
 }
 
 function handleScreenKey(state: DashboardState, press: KeyPress): Update | undefined {
-  const by = stepOf(press, listRows(state));
+  // A row of that screen may take several lines, and a page must skip none.
+  const lines = state.screen === "transactions" ? txnLinesMax : 1;
+  const by = stepOf(press, Math.max(1, Math.floor(listRows(state) / lines)));
   if (by !== undefined) return scroll(state, by);
   const key = press.name === "character" ? press.text : press.name;
   const filter = state.filters[state.screen];

@@ -3,6 +3,7 @@ import { foldKey } from "../../api/names.ts";
 import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { linksOf, panelOf } from "../view/panels.ts";
 import { isBrowsing, searchOf, searchText, turnedPage } from "./browsing.ts";
+import { panelRows } from "./layout.ts";
 import { stopsSeeking } from "./paging.ts";
 import { type ClipboardTexts, nameOf, textsOfRow } from "./row.ts";
 import {
@@ -14,7 +15,6 @@ import {
   type Overlay,
   type Page,
   type PanelOverlay,
-  panelRows,
   type Update,
 } from "./state.ts";
 
@@ -31,9 +31,13 @@ export function showPanel(state: DashboardState, panel: PanelOverlay): Update {
   return reloadPage({ ...state, overlay: { ...panel, back: state.overlay } });
 }
 
-export function openPage(state: DashboardState, subject: Subject): Update {
+export function newPage(state: DashboardState, subject: Subject): Page {
   const events = withEvents([], focused(state).events, subject);
-  return showPanel(state, { kind: "detail", subject, top: 0, events });
+  return { kind: "detail", subject, top: 0, events };
+}
+
+export function openPage(state: DashboardState, subject: Subject): Update {
+  return showPanel(state, newPage(state, subject));
 }
 
 /**
@@ -250,7 +254,7 @@ export function textsOfPanel(state: DashboardState, overlay: Overlay): Clipboard
     case "key":
       return [nameOf(subject), detail.state?.lines.join("\n")];
     case "message":
-      return [nameOf(subject), detail.payload?.lines.join("\n")];
+      return [nameOf(subject), (detail.payload ?? detail.result)?.lines.join("\n")];
     case "transaction":
       return [nameOf(subject), detail.txn.story.join("\n")];
     default: {

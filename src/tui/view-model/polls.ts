@@ -1,24 +1,21 @@
 /** Updates a server's state after a poll, a failed poll, or a batch of events. */
+
 import type { OverviewLease } from "../../api/observation.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
-import { leasesPerPoll } from "../limits.ts";
+import { leasesPerPoll, pollTimeoutMs } from "../limits.ts";
 import type { PollRequest, Snapshot, StoreEvent } from "../source/dashboard-source.ts";
 import { currentListPage, listRequest } from "./paging.ts";
+import { addPoll, addTallies } from "./queue-history.ts";
 import {
   type DashboardEvent,
   type DashboardState,
   type LeaseSpan,
-  type QueueRates,
-  type QueueTally,
   type ServerState,
   updateServer,
 } from "./state.ts";
 
 /** Events that can be scrolled through, for each server. */
 const eventsKeptMax = 500;
-
-/** Samples kept for a sparkline, one per poll. */
-const rateSamplesMax = 32;
 
 type EventOf<Kind extends DashboardEvent["kind"]> = DashboardEvent & { readonly kind: Kind };
 
@@ -33,7 +30,15 @@ export function applyPoll(state: DashboardState, event: EventOf<"polled">): Dash
     polledAtMs: nowMs,
     failure: undefined,
     spans: leaseSpans(server.spans, snapshot),
-    rates: sampleRates(server.rates, snapshot, nowMs - (server.polledAtMs ?? nowMs)),
+    history: addPoll(server.history, {
+      snapshot,
+      nowMs,
+      namespaces: state.namespaces,
+      isContinuous:
+        server.phase === "live" &&
+        nowMs - (server.polledAtMs ?? 0) <= state.refreshMs + pollTimeoutMs,
+      hasEvents: server.following === "yes" && snapshot.mode === "server",
+    }),
     pages: dropEmptyPage(server, snapshot),
   }));
   return { ...next, nowMs: Math.max(state.nowMs, nowMs) };
@@ -95,7 +100,7 @@ export function applyEvents(
   const list = state.paused ? "held" : "events";
   return updateServer(state, index, (server) => ({
     ...server,
-    rates: addCounts(server.rates, tally),
+    history: addTallies(server.history, tally),
     [list]: bounded(server[list], events),
   }));
 }
@@ -169,36 +174,4 @@ function leaseSpan(before: LeaseSpan | undefined, lease: OverviewLease, nowMs: n
   // The first renewal replaces the guess; after that, the longest remaining time is closest.
   const wholeMs = before.isRenewed ? Math.max(before.wholeMs, remainingMs) : remainingMs;
   return { wholeMs, endsAtMs, isRenewed: true };
-}
-
-const noRates: QueueRates = { in: 0, out: 0, inRate: undefined, outRate: undefined, samples: [] };
-
-type RateMap = ReadonlyMap<string, QueueRates>;
-
-export function queueId(queue: { readonly namespace: string; readonly queue: string }): string {
-  return `${queue.namespace}/${queue.queue}`;
-}
-
-function addCounts(rates: RateMap, tally: ReadonlyMap<string, QueueTally>): RateMap {
-  if (tally.size === 0) return rates;
-  const next = new Map(rates);
-  for (const [id, more] of tally) {
-    const before = next.get(id) ?? noRates;
-    next.set(id, { ...before, in: before.in + more.in, out: before.out + more.out });
-  }
-  return next;
-}
-
-/** Turns the counts since the last poll into rates, and forgets queues that are gone. */
-function sampleRates(rates: RateMap, snapshot: Snapshot, sinceMs: number): RateMap {
-  const next = snapshot.queues.map((queue): [string, QueueRates] => {
-    const id = queueId(queue);
-    const before = rates.get(id) ?? noRates;
-    if (sinceMs <= 0) return [id, before];
-    const inRate = (before.in * 1000) / sinceMs;
-    const outRate = (before.out * 1000) / sinceMs;
-    const samples = [...before.samples, inRate + outRate].slice(-rateSamplesMax);
-    return [id, { in: 0, out: 0, inRate, outRate, samples }];
-  });
-  return new Map(next);
 }

@@ -2,15 +2,18 @@
 
 import { discoverIslands } from "./islands.ts";
 import { handleKeyPress, handlePaste } from "./keys.ts";
+import { listRows } from "./layout.ts";
 import { applyDetail, reloadPage, withPageEvents, withPolls } from "./pages.ts";
 import { applyEvents, applyPoll, applyPollFailure, pollRequest } from "./polls.ts";
+import { updatePreview } from "./preview.ts";
+import { addTallies } from "./queue-history.ts";
 import { continueToEnd, keepSelection, rowsOf } from "./rows.ts";
 import {
   type DashboardEvent,
   type DashboardState,
   firstSelection,
-  listRows,
   noEffects,
+  type ServerState,
   screenNames,
   type Update,
   updateServer,
@@ -19,7 +22,15 @@ import {
 } from "./state.ts";
 
 export function reduce(state: DashboardState, event: DashboardEvent): Update {
+  const update = applyEvent(state, event);
+  const previewed = updatePreview(update.state, event);
+  return { ...previewed, effects: [...update.effects, ...previewed.effects] };
+}
+
+function applyEvent(state: DashboardState, event: DashboardEvent): Update {
   switch (event.kind) {
+    case "rested":
+      return noEffects(state);
     case "key":
       return withList(handleKeyPress(state, event.press), state);
     case "pasted":
@@ -57,7 +68,7 @@ export function reduce(state: DashboardState, event: DashboardEvent): Update {
     case "owners":
     case "following": {
       const { kind: _kind, server: index, ...change } = event;
-      return noEffects(updateServer(state, index, (server) => ({ ...server, ...change })));
+      return noEffects(updateServer(state, index, (server) => changed(server, change)));
     }
     case "detailLoaded":
       return applyDetail(state, event);
@@ -74,6 +85,12 @@ export function reduce(state: DashboardState, event: DashboardEvent): Update {
     case "copied":
       return noEffects(withNotice(state, `copied ${event.text}`, "plain"));
   }
+}
+
+/** A stream that breaks loses events, and one that resumes brings old ones. */
+function changed(server: ServerState, change: Partial<ServerState>): ServerState {
+  const history = change.following ? addTallies(server.history, undefined) : server.history;
+  return { ...server, ...change, history };
 }
 
 /** Polls at once if a key has led to a screen whose list is longer than the overview's. */

@@ -1,12 +1,18 @@
 /** One row of a screen: its id, the texts that a filter searches, and where Enter leads. */
+
 import { causeText } from "../../api/last-error.ts";
 import type { StatusResult } from "../../api/lockd.ts";
+import { literalKey } from "../../api/names.ts";
 import type { OverviewLease } from "../../api/observation.ts";
 import type { DeadLetter, QueueSummary } from "../../api/queues.ts";
 import type { Schedule } from "../../api/schedules.ts";
 import type { QueueProblem } from "../../cli/queue/queue-problems.ts";
-import type { ListRow, StoreEvent, Subject } from "../source/dashboard-source.ts";
-import { queueId } from "./polls.ts";
+import {
+  type ListRow,
+  queueId,
+  type StoreEvent,
+  type Subject,
+} from "../source/dashboard-source.ts";
 import type { ServerState } from "./state.ts";
 
 /** A key that has waiters. Servers of 0.1.0 report their number, but not their names. */
@@ -92,8 +98,10 @@ export function subjectOf(row: SubjectRow): Subject {
       const { namespace, queue } = row.of;
       return { kind: "message", namespace, queue, messageId: row.item.messageId };
     }
-    case "transaction":
-      return { kind: "transaction", txnId: row.item.txnId };
+    case "transaction": {
+      const { txnId, onlyLease: item } = row.item;
+      return item ? subjectOf({ kind: "lease", item }) : { kind: "transaction", txnId };
+    }
   }
 }
 
@@ -108,7 +116,7 @@ export function subjectOfEvent(event: StoreEvent): Subject | undefined {
 
 /** The name as commands take it: without the namespace. */
 export function nameOf(subject: Subject): string {
-  if (subject.kind === "key") return subject.key;
+  if (subject.kind === "key") return literalKey(subject);
   if (subject.kind === "stored") return subject.namespaces.join(" ");
   if (subject.kind === "queue") return subject.queue;
   return subject.kind === "message" ? subject.messageId : subject.txnId;
@@ -129,7 +137,7 @@ export function textsOfRow(row: Row): ClipboardTexts {
     }
     case "lease":
     case "contended":
-      return [row.item.key, row.item.leaseId];
+      return [literalKey(row.item), row.item.leaseId];
     case "letter":
       return [row.item.messageId, causeText(row.item.lastError)];
     case "retries":
@@ -176,8 +184,14 @@ function searchableTexts(row: Row): readonly string[] | undefined {
       return [scheduleId(row.item), queueId(row.item)];
     case "letter":
       return [queueId(row.of), row.item.messageId, causeText(row.item.lastError)];
-    case "transaction":
-      return [row.item.txnId, row.item.state, ...row.item.participants.map(keyId)];
+    case "transaction": {
+      const { txnId, state, participants, changes = [] } = row.item;
+      const held = changes.flatMap((one) => [
+        `${one.namespace}/${one.name}`,
+        one.lease?.owner ?? "",
+      ]);
+      return [txnId, state, ...participants.map(keyId), ...held];
+    }
     case "event": {
       const { kind, namespace = "", key, queue, owner = "", txnId = "", messageId = "" } = row.item;
       const what = [kind, kind.replaceAll("_", " ")];

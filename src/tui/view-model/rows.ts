@@ -5,18 +5,16 @@ import type { QueueSummary } from "../../api/queues.ts";
 import { healthOf } from "../../api/server-health.ts";
 import { isStuck, type QueueProblem, queueProblems } from "../../cli/queue/queue-problems.ts";
 import { islandProblems } from "../../features/islands/api/island-health.ts";
-import type { Snapshot } from "../source/dashboard-source.ts";
+import { queueId, type Snapshot } from "../source/dashboard-source.ts";
 import { type ListPage, nextListPage } from "../source/scan.ts";
 import { clusterReporter } from "./islands.ts";
+import { bodyRows, listRows } from "./layout.ts";
 import { currentListPage, scanOf, stopsSeeking } from "./paging.ts";
-import { queueId } from "./polls.ts";
 import { type ContendedKey, fitsFilter, fitsText, type Note, type Row, rowId } from "./row.ts";
 import {
-  bodyRows,
   type DashboardState,
   firstSelection,
   focused,
-  listRows,
   noEffects,
   type ScreenName,
   type Selection,
@@ -25,6 +23,7 @@ import {
   updateServer,
   withRefresh,
 } from "./state.ts";
+import { lineCountOf, listedTransactions } from "./transactions.ts";
 
 /** The rows of a screen that its filter keeps. */
 export function rowsOf(state: DashboardState, screen: ScreenName = state.screen): readonly Row[] {
@@ -45,6 +44,9 @@ export function selectedRow(state: DashboardState): Row | undefined {
 
 function everyRow(state: DashboardState, screen: Exclude<ScreenName, "overview">): readonly Row[] {
   const { snapshot, events } = focused(state);
+  if (screen === "transactions") {
+    return listedTransactions(state).map((item) => ({ kind: "transaction", item }));
+  }
   if (snapshot?.list?.screen === screen) return snapshot.list.items;
   switch (screen) {
     case "cluster":
@@ -53,8 +55,6 @@ function everyRow(state: DashboardState, screen: Exclude<ScreenName, "overview">
       return (snapshot?.leases ?? []).map((item) => ({ kind: "lease", item }));
     case "queues":
       return (snapshot?.queues ?? []).map((item) => ({ kind: "queue", item }));
-    case "transactions":
-      return (snapshot?.transactions ?? []).map((item) => ({ kind: "transaction", item }));
     case "schedules":
       return (snapshot?.schedules ?? []).map((item) => ({ kind: "schedule", item }));
     case "events":
@@ -149,6 +149,7 @@ export interface Section {
     | "dead"
     | "doubt"
     | "tips"
+    | "staged"
     | "leases"
     | "queues";
   readonly rows: readonly Row[];
@@ -202,7 +203,10 @@ export function firstScreen(state: DashboardState): readonly Section[] {
     (sum, { rows }) => sum + rows.length + sectionLines,
     fixedLines + (problems.length + retryRows(snapshot).length) * problemLines,
   );
-  const room = bodyRows(state) - used - listLines;
+  const pending = everyRow(state, "transactions").filter((row) => isPending(row) && fits(row));
+  const staged = fittingRows(pending, (bodyRows(state) - used) / 2 - listLines);
+  const stagedLines = staged.reduce((sum, row) => sum + heightOf(row), staged.length && listLines);
+  const room = bodyRows(state) - used - stagedLines - listLines;
   // With little room, one list is more useful than two tiny ones.
   const forBoth = leases.length > 0 && queues.length > 0 ? room - listLines : room;
   const queueRows =
@@ -212,8 +216,27 @@ export function firstScreen(state: DashboardState): readonly Section[] {
   return [
     ...first,
     ...section("leases", leases.slice(0, Math.max(0, leaseRows))),
+    ...section("staged", staged),
     ...section("queues", shownQueues),
   ];
+}
+
+/** A transaction in doubt is listed as stuck instead. */
+function isPending(row: Row): boolean {
+  return row.kind === "transaction" && row.item.state === "pending" && !row.item.inDoubt;
+}
+
+function heightOf(row: Row): number {
+  return row.kind === "transaction" ? lineCountOf(row.item) : 1;
+}
+
+/** As many of the first rows of a list as fit into that many lines. */
+export function fittingRows(rows: readonly Row[], lines: number): readonly Row[] {
+  let used = 0;
+  return rows.filter((row) => {
+    used += heightOf(row);
+    return used <= lines;
+  });
 }
 
 function weight({ ready, delayed, inFlight, dead }: QueueSummary): number {

@@ -1,4 +1,5 @@
 /** Everything the dashboard knows; changed only by `reduce`. */
+
 import type { OverviewOrder } from "../../api/observation.ts";
 import type { Transfers } from "../../features/islands/cli/dev/transfers.ts";
 import type { StoreServer } from "../../features/shared-log/client/owner-probes.ts";
@@ -13,6 +14,7 @@ import type {
   Subject,
 } from "../source/dashboard-source.ts";
 import type { ListPage } from "../source/scan.ts";
+import type { QueueHistory, Tallies } from "./queue-history.ts";
 
 /** How long a notice stays in the footer; an error takes longer to read. */
 const noticeMs = 4_000;
@@ -52,7 +54,7 @@ export interface ServerState {
   readonly pages: Readonly<Partial<Record<ScreenName, readonly ListPage[]>>>;
   /** By lease id, for the current page. */
   readonly spans: ReadonlyMap<string, LeaseSpan>;
-  readonly rates: ReadonlyMap<string, QueueRates>;
+  readonly history: QueueHistory;
   /** Oldest first, bounded. */
   readonly events: readonly StoreEvent[];
   /** Events received while paused. */
@@ -69,15 +71,6 @@ export interface LeaseSpan {
   readonly endsAtMs: number;
   /** True once a renewal was seen or the server reported the TTL. */
   readonly isRenewed: boolean;
-}
-
-/** `in` and `out` count the messages since the last poll. */
-export interface QueueRates extends QueueTally {
-  /** Per second between the last two polls; undefined until there have been two. */
-  readonly inRate: number | undefined;
-  readonly outRate: number | undefined;
-  /** Messages in and out per second, oldest first. */
-  readonly samples: readonly number[];
 }
 
 /** The result of loading a page. Both fields are absent until the first result arrives. */
@@ -166,6 +159,9 @@ export interface DashboardState {
   readonly extraScroll: Readonly<Record<ScreenName, number>>;
   readonly input: InputLine | undefined;
   readonly overlay: Overlay | undefined;
+  /** True if a high window shows the page of the selected row below its list. */
+  readonly hasPreviews: boolean;
+  readonly preview?: { readonly id: string; readonly page: Page } | undefined;
   readonly paused: boolean;
   readonly notice: Notice | undefined;
   readonly writable: boolean;
@@ -178,6 +174,7 @@ export interface DashboardState {
 export interface InitialState
   extends Pick<DashboardState, "writable" | "refreshMs" | "size" | "nowMs">,
     Partial<Pick<DashboardState, "namespaces" | "queues" | "tips" | "cachedIslands">>,
+    Partial<Pick<DashboardState, "hasPreviews">>,
     Partial<Pick<DashboardState, "showsIslands" | "discoversIslands" | "controlsIslands">> {
   readonly labels: readonly string[];
 }
@@ -207,6 +204,7 @@ export function initialState({ labels, ...options }: InitialState): DashboardSta
     extraScroll: forEachScreen(0),
     input: undefined,
     overlay: undefined,
+    hasPreviews: false,
     paused: false,
     notice: undefined,
     ...options,
@@ -222,7 +220,7 @@ export function newServer(label: string): ServerState {
     failure: undefined,
     pages: {},
     spans: new Map(),
-    rates: new Map(),
+    history: { samples: [], tallies: undefined },
     events: [],
     held: [],
     following: "no",
@@ -307,6 +305,7 @@ export type DashboardEvent =
   | ({ readonly kind: "following"; readonly server: number } & Pick<ServerState, "following">)
   | ({ readonly kind: "owners"; readonly server: number } & Pick<ServerState, "owners">)
   | ({ readonly kind: "detailLoaded"; readonly subject: Subject } & DetailResult)
+  | { readonly kind: "rested"; readonly subject: Subject }
   | { readonly kind: "transferred"; readonly transfers: Transfers }
   | { readonly kind: "actionProgressed" | "actionDone"; readonly text: string }
   | { readonly kind: "actionFailed"; readonly failure: Failure }
@@ -316,13 +315,8 @@ export type DashboardEvent =
 export interface EventBatch {
   /** The newest ones, after a `missed` event if others were left out. */
   readonly events: readonly StoreEvent[];
-  /** Messages in and out by queue id, including those of skipped events. */
-  readonly tally: ReadonlyMap<string, QueueTally>;
-}
-
-export interface QueueTally {
-  readonly in: number;
-  readonly out: number;
+  /** Includes the events that were left out; undefined if the stream itself has missed some. */
+  readonly tally: Tallies | undefined;
 }
 
 export type Effect =
@@ -332,6 +326,8 @@ export type Effect =
   /** Polls the island that was just added to the end of `servers`. */
   | { readonly kind: "watchIsland"; readonly island: ListedIsland }
   | { readonly kind: "detail"; readonly server: number; readonly subject: Subject }
+  /** Answered by `rested` after a moment. */
+  | { readonly kind: "rest"; readonly subject: Subject }
   | { readonly kind: "control"; readonly server: number; readonly verb: ControlVerb }
   | { readonly kind: "act"; readonly server: number; readonly action: Action };
 
@@ -347,30 +343,6 @@ export function noEffects(state: DashboardState): Update {
 /** An update that triggers an immediate poll. */
 export function withRefresh(state: DashboardState): Update {
   return { state, effects: [{ kind: "refresh" }] };
-}
-
-/** Tabs, servers and, if there is room, a rule. */
-export function headRows({ size }: DashboardState): number {
-  return size.rows < 14 ? 2 : 3;
-}
-
-/** Notice or input line, and the keys. */
-const footRows = 2;
-
-/** Rows between head and foot. */
-export function bodyRows(state: DashboardState): number {
-  return Math.max(1, state.size.rows - headRows(state) - footRows);
-}
-
-/** Rows of a list: the body minus the column headings. */
-export function listRows(state: DashboardState): number {
-  return Math.max(1, bodyRows(state) - 1);
-}
-
-/** Rows of a page: the body minus the title and, if there is room, an empty line. */
-export function panelRows(state: DashboardState): number {
-  const rows = bodyRows(state);
-  return Math.max(1, rows - (rows > 10 ? 2 : 1));
 }
 
 /** Shows a notice in the footer for a while. */

@@ -11,9 +11,9 @@ import {
 } from "../../features/islands/api/island-health.ts";
 import type { StoreServer } from "../../features/shared-log/client/owner-probes.ts";
 import { clusterReporter, islandNameAt } from "../view-model/islands.ts";
+import { bodyRows } from "../view-model/layout.ts";
 import { fitsText } from "../view-model/row.ts";
 import {
-  bodyRows,
   type DashboardState,
   focused,
   type ServerState,

@@ -9,7 +9,7 @@ export type ListScreen = Exclude<ScreenName, "overview" | "cluster">;
 const emptyTexts: Readonly<Record<ListScreen, string>> = {
   keys: "no key is held",
   queues: "no queue has messages",
-  transactions: "no transaction is recorded",
+  transactions: "no transaction is recorded, and nothing is staged",
   events: "nothing has happened yet",
   schedules: "no schedule is known",
 };
@@ -17,7 +17,7 @@ const emptyTexts: Readonly<Record<ListScreen, string>> = {
 export function emptyText(state: DashboardState, screen: ListScreen): Span {
   const none = emptyTexts[screen];
   const { snapshot, following } = focused(state);
-  let text = state.filters[screen] === "" ? none : `${none} that fits the filter`;
+  let text = state.filters[screen] === "" ? none : `${none.split(",")[0]} that fits the filter`;
   const server = focused(state);
   if (server.pages[screen]?.length) text = "no further row; up goes back";
   const isRead =

@@ -95,6 +95,9 @@ export const unicodeGlyphs = {
   waiting: "○",
   healthy: "✓",
   rule: "─",
+  axis: "│",
+  grows: "↑",
+  shrinks: "↓",
 };
 
 export type Glyphs = Readonly<typeof unicodeGlyphs>;
@@ -109,19 +112,10 @@ export const asciiGlyphs: Glyphs = {
   waiting: "o",
   healthy: "*",
   rule: "-",
+  axis: "|",
+  grows: "^",
+  shrinks: "v",
 };
-
-/** The newest `width` samples, scaled to the largest; only zero gets the lowest bar. */
-export function sparkline(samples: readonly number[], width: number, glyphs: Glyphs): string {
-  const shown = samples.slice(-width);
-  const largest = Math.max(0, ...shown);
-  const top = glyphs.bars.length - 1;
-  const bars = shown.map((sample) => {
-    if (sample <= 0 || largest === 0) return glyphs.bars[0] ?? "";
-    return glyphs.bars[Math.max(1, Math.round((sample / largest) * top))] ?? "";
-  });
-  return bars.join("").padStart(width);
-}
 
 /** The filled and empty parts of a bar; any fraction above zero fills at least one cell. */
 export function progressBar(fraction: number, width: number, glyphs: Glyphs): [string, string] {

@@ -1,19 +1,15 @@
-/** The tables of servers, leases, queues, transactions and events. */
+/** The tables of servers, leases, queues and events, and the list of a screen. */
 
-import { awaitedDecider } from "../../api/deciders.ts";
-import { neverUnix } from "../../api/exact-seconds.ts";
 import type { OverviewLease, QrfState } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
-import { appliedText, type TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, fitText, wrapText } from "../../cli/output/cells.ts";
 import { deliveryText, runningText, workersText } from "../../cli/queue/queue-output.ts";
-import type { StoreEvent } from "../source/dashboard-source.ts";
+import { queueId, type StoreEvent } from "../source/dashboard-source.ts";
 import { serverNoun } from "../view-model/islands.ts";
-import { queueId } from "../view-model/polls.ts";
+import { isPrinted, listRows } from "../view-model/layout.ts";
 import { keyId } from "../view-model/row.ts";
-import { rowsOf, stuckItemsOf } from "../view-model/rows.ts";
+import { fittingRows, rowsOf, stuckItemsOf } from "../view-model/rows.ts";
 import {
-  bodyRows,
   type DashboardState,
   focused,
   remainingMs,
@@ -30,7 +26,6 @@ import {
   type Span,
   selectedLines,
   span,
-  sparkline,
   type Tone,
 } from "./line.ts";
 import {
@@ -41,13 +36,23 @@ import {
   grouped,
   isAtLeast,
   momentText,
-  rateText,
 } from "./numbers.ts";
 import { scheduleTable } from "./schedules.ts";
-import { type Column, column, countCell, right, type Table, table } from "./table.ts";
+import {
+  type Column,
+  column,
+  countCell,
+  type Listing,
+  ownerCell,
+  right,
+  type Table,
+  table,
+} from "./table.ts";
+import { transactionTable } from "./transactions.ts";
+import { backlogCell, currentRate } from "./trends.ts";
 
 /** The row type differs by screen, hence `never`. */
-type TableOf = (context: RenderContext, shown: readonly never[]) => Table<never>;
+type TableOf = (context: RenderContext, shown: readonly never[]) => Listing<never>;
 
 const tables: Readonly<Record<ListScreen, TableOf>> = {
   keys: leaseTable,
@@ -60,12 +65,21 @@ const tables: Readonly<Record<ListScreen, TableOf>> = {
 export function listBody(context: RenderContext, screen: ListScreen): readonly Line[] {
   const { state } = context;
   const rows = rowsOf(state);
-  const { index, top } = state.selections[screen];
-  const shown = rows.slice(top, top + bodyRows(state) - 1).map(({ item }) => item as never);
-  const { head, row } = tables[screen](context, shown);
+  const { index, top: wanted } = state.selections[screen];
+  const height = listRows(state);
+  // Rows of several lines may push the selected one out of view.
+  const upToSelected = rows.slice(wanted, index + 1);
+  const fitting = Math.max(1, fittingRows(upToSelected.toReversed(), height).length);
+  const top = wanted + Math.max(0, upToSelected.length - fitting);
+  const count = Math.max(1, fittingRows(rows.slice(top), height).length);
+  const shown = rows.slice(top, top + count).map(({ item }) => item as never);
+  const { head, lines } = tables[screen](context, shown);
   if (rows.length === 0)
     return [head, ...noticeLines(state, listErrorOf(state) ?? emptyText(state, screen))];
-  return [head, ...withSelected(shown.map(row), index - top, state)];
+  const drawn = shown.flatMap((item, at) =>
+    top + at === index ? selectedLines(lines(item), state.size.columns) : lines(item),
+  );
+  return [head, ...drawn];
 }
 
 function withSelected(
@@ -101,11 +115,6 @@ export function nameCell(state: DashboardState, paths: readonly string[]): (path
   return (path) => span(isBare ? path.slice(prefix.length) : path, "strong");
 }
 
-/** An owner's name without the serial of its certificate, which is too wide for a table. */
-export function ownerCell(owner: string): string {
-  return owner.replace(/(CN=[^#]*)#[0-9a-f]+$/, "$1");
-}
-
 /** A lease with less time left is highlighted. */
 const soonMs = 5_000;
 
@@ -125,8 +134,11 @@ export function leaseTable(
     fencingToken === 0 ? unknown : compact(fencingToken);
   const versionOf = ({ version, staged }: OverviewLease) =>
     `${version === 0 ? "-" : compact(version)}${staged ? "*" : " "}`;
+  // Scripts may read the keys that `--once` prints.
+  const isMarked = ({ staged }: OverviewLease) => staged && !isPrinted(state);
+  const keyOf = (lease: OverviewLease) => name(keyId(lease) + (isMarked(lease) ? " *" : ""));
   const columns: readonly Column<OverviewLease>[] = [
-    column("KEY", 12, (lease) => name(keyId(lease)), { grow: 3, cut: "middle" }),
+    column(shown.some(isMarked) ? "KEY (* staged)" : "KEY", 12, keyOf, { grow: 3, cut: "middle" }),
     column("HOLDER", 8, ({ owner }) => ownerCell(owner), { grow: 2, widthMax: 28, cut: "middle" }),
     right("TOKEN", 6, tokenOf, { minWindowWidth: 70 }),
     column(barWidth === 0 ? " LEFT" : "TIME LEFT", barWidth + 1 + timeWidth, (lease) =>
@@ -161,25 +173,21 @@ function timeLeft(
   ];
 }
 
+function messages(name: "ready" | "delayed" | "retrying" | "inFlight" | "dead", tone: Tone) {
+  return (queue: QueueSummary): Span => {
+    const isLowerBound = isAtLeast(queue, name === "dead" ? "dead" : "messages");
+    if (queue[name] === undefined) return span(queue.delayed > 0 ? "?" : "0", "faint");
+    const count = countCell(queue[name], tone);
+    return isLowerBound ? span(`${count.text}+`, count.tone) : count;
+  };
+}
+
 export function queueTable(
-  { state, glyphs }: RenderContext,
+  context: RenderContext,
   shown: readonly QueueSummary[],
 ): Table<QueueSummary> {
-  const { rates, following, snapshot } = focused(state);
-  const name = nameCell(state, snapshot?.queues.map(queueId) ?? []);
-  // Without the events of a server the rates are unknown, which is not the same as zero.
-  const rateOf = (queue: QueueSummary) =>
-    following === "yes" && snapshot?.mode === "server" ? rates.get(queueId(queue)) : undefined;
-  const history = (queue: QueueSummary, width: number): Span =>
-    span(sparkline(rateOf(queue)?.samples ?? [], width, glyphs), "accent");
-  const messages = (name: "ready" | "delayed" | "retrying" | "inFlight" | "dead", tone: Tone) => {
-    return (queue: QueueSummary): Span => {
-      const isLowerBound = isAtLeast(queue, name === "dead" ? "dead" : "messages");
-      if (queue[name] === undefined) return span(queue.delayed > 0 ? "?" : "0", "faint");
-      const count = countCell(queue[name], tone);
-      return isLowerBound ? span(`${count.text}+`, count.tone) : count;
-    };
-  };
+  const { state } = context;
+  const name = nameCell(state, focused(state).snapshot?.queues.map(queueId) ?? []);
   // A pause or a rate gets a column at the cost of others, or follows the name in a narrow window.
   const longest = Math.max(0, ...shown.map((queue) => deliveryText(queue).length));
   const deliveryWidth = Math.max(longest, "DELIVERY".length);
@@ -195,11 +203,20 @@ export function queueTable(
     shown.some(({ retrying, delayed }) => (retrying ?? delayed) > 0);
   const running = (queue: QueueSummary): Span =>
     span(runningText(queue, ageText), queue.longJobs ? "bad" : queue.inFlight ? "plain" : "faint");
+  const rest = state.size.columns - (hasColumn ? deliveryWidth + 2 : 0) - (hasRetries ? 8 : 0);
+  const plotWidth = rest < 140 ? 10 : 32;
+  const hasPlot = rest >= 52 && !isPrinted(state);
+  // The plot takes the room of a column of zeros before that of another.
+  const hasDelays = !hasPlot || rest < 70 || rest >= 87 || shown.some(({ delayed }) => delayed > 0);
+  const plot = column<QueueSummary>("BACKLOG", plotWidth, (queue) =>
+    backlogCell(context, queue, plotWidth),
+  );
   const columns: readonly Column<QueueSummary>[] = [
     column("QUEUE", 14, named, { grow: 1, widthMax: 64, cut: "middle" }),
     ...(hasColumn ? [delivery] : []),
+    ...(hasPlot ? [plot] : []),
     right("READY", 6, messages("ready", "plain")),
-    right("DELAY", 6, messages("delayed", "plain"), { minWindowWidth: 58 }),
+    ...(hasDelays ? [right("DELAY", 6, messages("delayed", "plain"), { minWindowWidth: 58 })] : []),
     ...(hasRetries ? [right("RETRY", 6, messages("retrying", "caution"))] : []),
     right("FLIGHT", 6, messages("inFlight", "good")),
     right("DEAD", 6, messages("dead", "bad")),
@@ -209,56 +226,14 @@ export function queueTable(
       ({ oldestAgeSeconds: age }) => (age === undefined ? unknown : ageText(age * 1000)),
       { minWindowWidth: 50 },
     ),
-    right("IN/S", 5, (queue) => rateText(rateOf(queue)?.inRate), { minWindowWidth: 94 }),
-    right("OUT/S", 5, (queue) => rateText(rateOf(queue)?.outRate), { minWindowWidth: 94 }),
+    right("IN/S", 5, (queue) => currentRate(state, queue, "inRate"), { minWindowWidth: 94 }),
+    right("OUT/S", 5, (queue) => currentRate(state, queue, "outRate"), { minWindowWidth: 94 }),
     right("WORKERS", 7, workersText, { minWindowWidth: 66 }),
     right("RUNNING", 7, running, { minWindowWidth: 75 }),
-    column("RATE", 8, history, { grow: 1, widthMax: 32, minWindowWidth: 108 }),
   ];
-  const room = state.size.columns - (hasColumn ? deliveryWidth + 2 : 0) - (hasRetries ? 8 : 0);
+  const room = rest - (hasPlot ? plotWidth + 2 : 0) + (hasDelays ? 0 : 8);
   const fitting = columns.filter(({ minWindowWidth = 0 }) => room >= minWindowWidth);
   return table(fitting, state.size.columns, shown);
-}
-
-function transactionTable(
-  { state }: RenderContext,
-  shown: readonly TxnSummary[],
-): Table<TxnSummary> {
-  const nowSeconds = serverNowMs(state) / 1000;
-  const isNarrow = state.size.columns < 52;
-  const expiresIn = (txn: TxnSummary) => {
-    if (awaitedDecider(txn) !== undefined || txn.expiresAtUnix >= neverUnix) return "never";
-    const left = (txn.expiresAtUnix - nowSeconds) * 1000;
-    return left <= 0 ? span("over", "caution") : ageText(left);
-  };
-  const columns: readonly Column<TxnSummary>[] = [
-    column("TRANSACTION", 20, ({ txnId }) => span(txnId, "strong")),
-    column("STATE", 9, ({ state, inDoubt }) =>
-      span(inDoubt && isNarrow ? "in doubt" : state, inDoubt ? "bad" : "plain"),
-    ),
-    column("DOUBT", 8, ({ inDoubt }) => (inDoubt ? span("in doubt", "bad") : unknown), {
-      minWindowWidth: 52,
-    }),
-    right("APPLIED", 7, appliedText, { minWindowWidth: 70 }),
-    right("AGE", 7, ({ createdAtUnix }) => ageText((nowSeconds - createdAtUnix) * 1000), {
-      minWindowWidth: 61,
-    }),
-    right("EXPIRES", 7, expiresIn, { minWindowWidth: 42 }),
-    right("ISLANDS", 7, islandsOf, { minWindowWidth: 100 }),
-    right("TERM", 4, ({ tcTerm }) => String(tcTerm), { minWindowWidth: 110 }),
-    column("PARTICIPANTS", 12, participantsOf, { grow: 1, minWindowWidth: 86 }),
-  ];
-  return table(columns, state.size.columns, shown);
-}
-
-function islandsOf({ participants }: TxnSummary): string {
-  return grouped(new Set(participants.map(({ backendHash }) => backendHash)).size);
-}
-
-function participantsOf({ participants, waitsFor }: TxnSummary): Span {
-  const names = participants.map(({ namespace, key }) => `${namespace}/${key}`).join(" ");
-  if (waitsFor === undefined) return span(names, "faint");
-  return span(`waits for ${waitsFor}${names && `: ${names}`}`, "caution");
 }
 
 const eventColumns: readonly Column<StoreEvent>[] = [
@@ -303,7 +278,10 @@ export function eventDetails(event: StoreEvent): readonly string[] {
 
 /** As many whole fields as fit in `width`; the event's page has them all. */
 function detailOf(event: StoreEvent, width: number): string {
-  const [first = "", ...others] = eventDetails(event).map(clean);
+  // No command takes a part of an id.
+  const messageId = (event.messageId?.length ?? 0) > width ? undefined : event.messageId;
+  const owner = event.owner && ownerCell(event.owner);
+  const [first = "", ...others] = eventDetails({ ...event, messageId, owner }).map(clean);
   return others.reduce(
     (text, part) => (cellWidth(text + part) + 2 <= width ? `${text}  ${part}` : text),
     first,

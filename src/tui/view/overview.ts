@@ -1,15 +1,18 @@
-/** The first screen: what is stuck, the totals, the leases that end first, the fullest queues. */
+/** The first screen: what is stuck, the totals, and some staged changes, leases and queues. */
 
 import type { QueueCounted } from "../../api/queues.ts";
 import { cellWidth, cut, wrapText } from "../../cli/output/cells.ts";
 import { isFromOldServer } from "../../cli/queue/queue-output.ts";
 import { islandsSummary } from "../../features/islands/api/island-health.ts";
-import type { Snapshot } from "../source/dashboard-source.ts";
+import { queueId, type Snapshot } from "../source/dashboard-source.ts";
+import { backlogTrend } from "../view-model/backlog-trend.ts";
 import { clusterReporter, serverNoun } from "../view-model/islands.ts";
+import { bodyRows } from "../view-model/layout.ts";
 import { currentListPage } from "../view-model/paging.ts";
 import type { Note, Row } from "../view-model/row.ts";
 import { firstScreen, type Section, stuckItemsOf } from "../view-model/rows.ts";
-import { bodyRows, type DashboardState, focused, type ServerState } from "../view-model/state.ts";
+import { type DashboardState, focused, type ServerState } from "../view-model/state.ts";
+import { listedTransactions } from "../view-model/transactions.ts";
 import { ownerText } from "./cluster.ts";
 import {
   emptyLine,
@@ -34,7 +37,8 @@ import {
   problemBlock,
   retryBlock,
 } from "./stuck.ts";
-import { type Column, column, countCell, right, type Table, table } from "./table.ts";
+import { type Column, column, countCell, type Listing, right, type Table, table } from "./table.ts";
+import { transactionTable } from "./transactions.ts";
 
 export function overviewBody(context: RenderContext): readonly Line[] {
   const { lines, top, topMax } = layoutScrolled(context);
@@ -58,7 +62,7 @@ function layoutScrolled(context: RenderContext) {
     summaryLines(context),
     ...named("notes", "contended", "problems", "retrying", "dead", "doubt", "tips"),
     totalLines(state),
-    ...named("leases", "queues"),
+    ...named("leases", "staged", "queues"),
   ];
   const lines = layoutGroups(context, groups, state.selections.overview.index);
   const height = bodyRows(state);
@@ -108,9 +112,9 @@ function blockOf(context: RenderContext, { name, rows }: Section): Block {
   const { state } = context;
   const heading = (text: string) => line(" ", span(cut(text, state.size.columns - 2), "accent"));
   /** The section's name says of which type its items are. */
-  const listed = <Item>({ head, row }: Table<Item>, ...above: readonly Line[]): Block => ({
+  const listed = <Item>({ head, lines }: Listing<Item>, ...above: readonly Line[]): Block => ({
     head: [...above, head],
-    lines: ({ item }) => [row(item as Item)],
+    lines: ({ item }) => lines(item as Item),
   });
   const items = rows.map(({ item }) => item as never);
   const notes = (margin: string) => (row: Row) => {
@@ -135,6 +139,11 @@ function blockOf(context: RenderContext, { name, rows }: Section): Block {
       return doubtBlock(state);
     case "tips":
       return { head: [heading("try in another shell (y copies a line)")], lines: notes("  ") };
+    case "staged": {
+      const more = listedTransactions(state).length - rows.length;
+      const title = `staged changes${more > 0 ? ` (press 4 for ${grouped(more)} more)` : ""}`;
+      return listed(transactionTable(context, items), heading(title));
+    }
     case "leases":
       return listed(leaseTable(context, items), heading(leasesTitle(state)));
     case "queues":
@@ -180,6 +189,7 @@ function totalLines(state: DashboardState): readonly Line[] {
       "now",
       snapshot && `${totalsOf(snapshot)}${isHidden ? `; no key fits the filter "${filter}"` : ""}`,
     ],
+    ["trend", growingText(state)],
     ["store", [snapshot?.store, ownerText(server)].filter((text) => text).join(", ")],
     ["islands", islands && islandsSummary(islands) + seenBy],
   ] as const;
@@ -189,6 +199,22 @@ function totalLines(state: DashboardState): readonly Line[] {
       line(" ", span((at === 0 ? label : "").padEnd(labelWidth), "faint"), piece),
     ),
   );
+}
+
+/** Queues that the first screen names as falling behind. */
+const growingQueuesMax = 3;
+
+/** The queues whose backlog grows, on all servers, fullest first; empty if there is none. */
+function growingText({ servers }: DashboardState): string {
+  const names = servers
+    .flatMap((server) => server.snapshot?.queues.map((queue) => ({ server, queue })) ?? [])
+    .filter(({ queue }) => queue.ready > 0 || queue.retrying)
+    .filter(({ server, queue }) => backlogTrend(server, queue).kind === "grows")
+    .sort((one, other) => other.queue.ready - one.queue.ready)
+    .map(({ server, queue }) => queueId(queue) + (servers.length > 1 ? ` on ${server.label}` : ""));
+  const more = names.splice(growingQueuesMax).length;
+  if (more > 0) names.push(`and ${grouped(more)} more`);
+  return names.length === 0 ? "" : `the backlog grows in ${names.join(", ")}`;
 }
 
 function totalsOf({
@@ -218,16 +244,21 @@ function totalsOf({
 }
 
 function serversTable(context: RenderContext): Table<ServerState> {
-  const { servers, focus, size } = context.state;
+  const { servers, focus, size, showsIslands } = context.state;
   const count = (
     title: string,
     of: (snapshot: Snapshot) => number | undefined,
     tone: Tone,
     minWindowWidth = 0,
   ) =>
-    right(title, 5, ({ snapshot }: ServerState) => countCell(snapshot && of(snapshot), tone), {
-      minWindowWidth,
-    });
+    right(
+      title,
+      Math.max(5, title.length),
+      ({ snapshot }: ServerState) => countCell(snapshot && of(snapshot), tone),
+      {
+        minWindowWidth,
+      },
+    );
   const name = (one: ServerState) => span(one.label, one === servers[focus] ? "accent" : "strong");
   const widthMax = Math.max(6, ...servers.map(({ label }) => cellWidth(label)));
   // Zero would be a claim about what was not read.
@@ -240,16 +271,22 @@ function serversTable(context: RenderContext): Table<ServerState> {
     column(serverNoun(context.state).toUpperCase(), 6, name, { grow: 3, widthMax, cut: "middle" }),
     { ...phaseColumn(context), minWindowWidth: 60 },
     count("HELD", (one) => known(one.counts?.keysHeld, !one.complete), "plain", 70),
+    count(
+      "STAGED",
+      (one) => known(one.counts?.staged, !one.complete),
+      "plain",
+      showsIslands ? 80 : 88,
+    ),
     count("WAIT", (snapshot) => snapshot.counts?.waiters, "caution"),
     count("DEAD", (one) => known(stuckItemsOf(one).dead, one.moreQueues), "bad"),
     count(
       "RETRY",
       (one) => known(stuckItemsOf(one).retrying, one.moreQueues || hasUnknownRetries(one)),
       "caution",
-      86,
+      100,
     ),
     count("DOUBT", (one) => known(stuckItemsOf(one).inDoubtTxns.length, one.moreInDoubt), "bad"),
-    count("STUCK", (one) => known(problems(one), one.moreQueues || one.moreSchedules), "bad", 78),
+    count("LATE", (one) => known(problems(one), one.moreQueues || one.moreSchedules), "bad", 78),
   ];
   return table(columns, size.columns, servers);
 }

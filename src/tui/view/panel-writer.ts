@@ -3,7 +3,7 @@ import { neverUnix } from "../../api/exact-seconds.ts";
 import { cellWidth, wrapText } from "../../cli/output/cells.ts";
 import type { Content, Subject } from "../source/dashboard-source.ts";
 import { fitsText } from "../view-model/row.ts";
-import { emptyLine, type Line, line, span, type Tone } from "./line.ts";
+import { emptyLine, type Glyphs, type Line, line, span, type Tone, unicodeGlyphs } from "./line.ts";
 import { ageText, counted, momentText } from "./numbers.ts";
 
 /** Enter on a line with a `link` opens that page. */
@@ -15,16 +15,28 @@ export type Field = readonly [label: string, value: string, tone?: Tone] | false
 /** With less room beside its label, a value goes below it. */
 const valueWidthMin = 20;
 
+export interface PanelOptions {
+  readonly isScreenReader?: boolean;
+  readonly glyphs?: Glyphs;
+  /** Text after this many lines is not laid out. */
+  readonly linesMax?: number;
+}
+
 export class PanelWriter {
   readonly lines: PanelLine[] = [];
   /** For screen readers: no wrapping, and nothing that changes every second. */
   readonly isScreenReader: boolean;
   /** Leaves out the fields, texts and links that do not contain this. */
   filter = "";
+  readonly glyphs: Glyphs;
+  readonly #linesMax: number;
   readonly #width: number;
   readonly #nowMs: number;
 
-  constructor(width: number, nowMs: number, isScreenReader: boolean) {
+  constructor(width: number, nowMs: number, options: PanelOptions) {
+    const { isScreenReader = false, glyphs = unicodeGlyphs, linesMax = Infinity } = options;
+    this.glyphs = glyphs;
+    this.#linesMax = linesMax;
     this.#width = isScreenReader ? Number.MAX_SAFE_INTEGER : width;
     this.#nowMs = nowMs;
     this.isScreenReader = isScreenReader;
@@ -39,16 +51,19 @@ export class PanelWriter {
   time(unix: number | undefined): string {
     if (!unix) return "-";
     const moment = this.moment(unix * 1000);
-    const aheadMs = unix * 1000 - this.#nowMs;
     if (this.isScreenReader || unix >= neverUnix) return moment;
-    return `${moment} (${aheadMs >= 1000 ? `in ${ageText(aheadMs)}` : `${ageText(-aheadMs)} ago`})`;
+    return `${moment} (${this.#fromNow(unix)})`;
   }
 
   /** An age, as wide as any other. */
   ago(unix: number): string {
-    return this.isScreenReader
-      ? this.time(unix)
-      : `${ageText(this.#nowMs - unix * 1000)} ago`.padStart(11);
+    if (this.isScreenReader) return this.time(unix);
+    return this.#fromNow(unix).padStart(11);
+  }
+
+  #fromNow(unix: number): string {
+    const aheadMs = unix * 1000 - this.#nowMs;
+    return aheadMs >= 1000 ? `in ${ageText(aheadMs)}` : `${ageText(-aheadMs)} ago`;
   }
 
   gap(): this {
@@ -67,7 +82,7 @@ export class PanelWriter {
 
   content(name: string, { bytes, remark, lines }: Content): this {
     this.heading(`${name}, ${counted(bytes, "byte")}${remark && `, ${remark}`}`);
-    for (const text of lines) this.text(text);
+    for (const text of lines.slice(0, this.#linesMax)) this.text(text);
     return this;
   }
 
@@ -95,7 +110,7 @@ export class PanelWriter {
   }
 
   #hanging(lead: string, text: string, tone: Tone): void {
-    if (!fitsText(this.filter, [lead + text])) return;
+    if (this.lines.length >= this.#linesMax || !fitsText(this.filter, [lead + text])) return;
     const isBelow =
       this.#width - lead.length < valueWidthMin && cellWidth(lead + text) > this.#width;
     if (isBelow && lead.trim() !== "") this.lines.push(line(" ", " ", span(lead, "faint")));
@@ -113,7 +128,8 @@ function wrapKeepingPlace(text: string, width: number): readonly string[] {
   const from = Math.max(text.lastIndexOf("/"), text.lastIndexOf("\\")) + 1;
   const place = text.slice(from);
   const isSplit = pieces.length > 1 && (pieces.at(-1)?.length ?? 0) < place.length;
-  if (!isSplit || from === 0 || !/^\S+(?::|", line )\d/.test(place)) return pieces;
+  const isPath = from > 0 && !text.startsWith("://", from - 3);
+  if (!isSplit || !isPath || !/^\S+(?::|", line )\d/.test(place)) return pieces;
   const indent = Math.max(0, Math.min(text.search(/\S/) + 2, width - cellWidth(place)));
   return [...wrapText(text.slice(0, from), width), ...wrapText(" ".repeat(indent) + place, width)];
 }

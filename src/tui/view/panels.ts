@@ -1,20 +1,17 @@
 /** The content of the detail and help pages. Long lines are wrapped, never truncated. */
 
-import { awaitedDecider, deciderName } from "../../api/deciders.ts";
+import { deciderName } from "../../api/deciders.ts";
 import { errorLines, errorPlace } from "../../api/error-lines.ts";
-import { shortHash } from "../../api/island-name.ts";
 import { printJson } from "../../api/json-text.ts";
 import { causeText } from "../../api/last-error.ts";
 import type { StatusResult } from "../../api/lockd.ts";
 import { isHeldUntilDecided } from "../../api/observation.ts";
 import { storedKeysPerPage } from "../limits.ts";
-import type { Detail, StoreEvent, Subject } from "../source/dashboard-source.ts";
+import { type Detail, queueId, type StoreEvent, type Subject } from "../source/dashboard-source.ts";
 import { type BrowsingPage, isBrowsing, nextSearch, searchText } from "../view-model/browsing.ts";
-import { queueId } from "../view-model/polls.ts";
-import { keyId, subjectOfEvent } from "../view-model/row.ts";
+import { keyId, nameOf, subjectOfEvent } from "../view-model/row.ts";
 import {
   type DashboardState,
-  focused,
   type Page,
   type PanelOverlay,
   serverNowMs,
@@ -22,8 +19,9 @@ import {
 import { eventDetails, toneOf } from "./lists.ts";
 import { progressText, stateText } from "./message-text.ts";
 import { counted, grouped } from "./numbers.ts";
-import { type Field, type PanelLine, PanelWriter } from "./panel-writer.ts";
+import { type Field, type PanelLine, type PanelOptions, PanelWriter } from "./panel-writer.ts";
 import { queuePage } from "./queue-page.ts";
+import { transactionPage, unexplainedPage } from "./transaction-page.ts";
 
 export interface Panel {
   readonly title: string;
@@ -38,9 +36,9 @@ const shownEventsMax = 5;
 export function panelOf(
   state: DashboardState,
   overlay: PanelOverlay,
-  isScreenReader = false,
+  options: PanelOptions = {},
 ): Panel {
-  const out = new PanelWriter(state.size.columns - 4, serverNowMs(state), isScreenReader);
+  const out = new PanelWriter(state.size.columns - 4, serverNowMs(state), options);
   // The source filters the lists of a queue, because they may be longer than a page.
   const isQueue = overlay.kind === "detail" && overlay.subject.kind === "queue";
   const titled = (title: string): Panel => ({ title, lines: out.lines });
@@ -65,8 +63,9 @@ export function panelOf(
   const { subject, detail, failure } = overlay;
   if (failure !== undefined) out.text(`${failure.code}: ${failure.detail}`, "bad").gap();
   else if (detail === undefined) out.text("loading ...", "faint");
-  if (subject.kind === "transaction" && failure?.code === "namespace_forbidden") {
-    out.text("next: start the dashboard with --bundle tc-client.pem, or a bundle with --read-all");
+  if (subject.kind === "transaction" && detail?.kind === "unexplained") {
+    unexplainedPage(out, subject.txnId, detail.isForbidden, state);
+    eventLines(out, overlay.events ?? []);
   }
   if (detail?.kind === "key") keyPage(out, detail, overlay);
   if (subject.kind === "queue") {
@@ -79,7 +78,7 @@ export function panelOf(
     if (more || dead) return { ...titled(titleOf(subject)), paging: { before, more } };
   }
   if (detail?.kind === "message") messagePage(out, detail, overlay);
-  if (detail?.kind === "transaction") transactionPage(out, detail, state);
+  if (detail?.kind === "transaction") transactionPage(out, detail.txn, state);
   if (isBrowsing(overlay)) return searchPage(out, overlay);
   const isDead = detail?.kind === "message" && "diedAtUnix" in (detail.message ?? {});
   if (isDead) return titled(`dead letter in ${queueId(detail.summary)}`);
@@ -159,7 +158,12 @@ function keyPage(out: PanelWriter, { status, state }: DetailOf<"key">, page: Pag
     ...waiterFields(out, status),
     held && ["lease", leaseId],
     held && ["transaction", txnId],
-    ["version", `${version || "none"}${status.staged ? ", more is staged" : held ? "" : changed}`],
+    ["version", `${version || "none"}${held ? "" : changed}`],
+    status.staged === true && [
+      "staged",
+      "a change that only its holder sees until the commit",
+      "caution",
+    ],
   ]);
   eventLines(out, withGrant(page.events ?? [], status));
   if (state === undefined) out.heading("no committed state");
@@ -205,9 +209,37 @@ function eventLines(out: PanelWriter, events: readonly StoreEvent[]): void {
   }
 }
 
-function messagePage(out: PanelWriter, { message, payload }: DetailOf<"message">, page: Page) {
-  if (message === undefined) {
+/** The states of a finished job, by the outcome of its last event. */
+const endings: Readonly<Record<string, string>> = {
+  ack: "done",
+  cancelled: "cancelled",
+  expired: "expired or deleted",
+};
+
+function outcomeLines(out: PanelWriter, detail: DetailOf<"message">, page: Page): void {
+  const { finished, result, summary } = detail;
+  const outcome = finished?.state ?? endings[page.events?.at(-1)?.outcome ?? ""];
+  if (outcome === undefined) {
     out.text("It has left the queue: acknowledged, expired, deleted, or put back under a new id.");
+  }
+  out.fields([
+    outcome !== undefined && ["outcome", outcome, "strong"],
+    finished !== undefined && ["finished", out.time(finished.finishedAtUnix)],
+    finished !== undefined && ["enqueued", out.time(finished.enqueuedAtUnix)],
+    finished !== undefined && ["tried", counted(finished.attempts, "delivery", "deliveries")],
+    finished?.droppedResult !== undefined && ["no result", finished.droppedResult, "caution"],
+    ["id", nameOf(page.subject)],
+  ]);
+  if (result !== undefined) out.content("result", result);
+  if (summary.keepSeconds) return;
+  const command = `lockd queue set ${summary.queue} -n ${summary.namespace} --keep 1h`;
+  out.gap().text(`to keep the outcomes and results of later jobs:\n${command}`, "faint");
+}
+
+function messagePage(out: PanelWriter, detail: DetailOf<"message">, page: Page) {
+  const { message, payload } = detail;
+  if (message === undefined) {
+    outcomeLines(out, detail, page);
     eventLines(out, page.events ?? []);
     return;
   }
@@ -237,40 +269,6 @@ function messagePage(out: PanelWriter, { message, payload }: DetailOf<"message">
   eventLines(out, page.events ?? []);
 }
 
-const isoTimes = /(?<![\w/-])\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z/g;
-
-function transactionPage(
-  out: PanelWriter,
-  { txn }: DetailOf<"transaction">,
-  state: DashboardState,
-) {
-  out.fields([
-    ["state", `${txn.state}, ${txn.record}`, "strong"],
-    txn.waitsFor !== undefined && ["waits for", txn.waitsFor, "bad"],
-    ["created", out.time(txn.createdAtUnix)],
-    ["decided", out.time(txn.decidedAtUnix)],
-    awaitedDecider(txn) === undefined && [
-      txn.state === "pending" ? "deadline" : "remembered",
-      out.time(txn.expiresAtUnix),
-    ],
-    ["term", String(txn.tcTerm)],
-  ]);
-  // The server writes its times in UTC; the rest of the page is in local time.
-  const inLocalTime = (text: string): string => out.moment(Date.parse(text));
-  out.heading("story").text(txn.story.join("\n").replace(isoTimes, inLocalTime));
-  if (txn.participants.length > 0) out.heading("participants");
-  const { backendHash: here, islands = [] } = focused(state).snapshot?.islands ?? {};
-  for (const { namespace, key, applied, now, owner, backendHash } of txn.participants) {
-    const island = islands.find((one) => one.backendHash === backendHash)?.name;
-    const at = txn.islands === undefined ? "" : `@${island ?? shortHash(backendHash)}`;
-    const by = owner === undefined ? "" : `, held by ${owner}`;
-    const text = `${namespace}/${key}${at}  ${applied ? "applied" : "not applied"}  ${now}${by}`;
-    const isHere = txn.islands === undefined || backendHash === here;
-    if (isHere && !key.startsWith("q/")) out.link({ kind: "key", namespace, key }, [text]);
-    else out.text(text);
-  }
-}
-
 type Rows = readonly (readonly [keys: string, meaning: string])[];
 
 const always: Rows = [
@@ -278,7 +276,7 @@ const always: Rows = [
   ["up, down, k, j", "move; page up and down, home and end, g and G too"],
   ["Enter, Esc", "open the row's live page; go back"],
   ["y", "copy the name of the key, queue, message or transaction"],
-  ["Y", "copy the lease id, cause, next step, state or payload"],
+  ["Y", "copy the id, cause, next step, state, payload or result"],
   ["/", "filter any list while typing; Enter keeps, Esc clears"],
   ["s", "browse the stored keys, held or not; / narrows them"],
   ["o", "order keys by the end of their lease, or by name"],

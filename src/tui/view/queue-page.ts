@@ -1,4 +1,5 @@
-/** The page of a queue: its counts, its failures by error, its dead letters and its messages. */
+/** The page of a queue: its counts and plots, its failures by error, dead letters and messages. */
+
 import type { QueuedMessage } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { cellWidth, cut } from "../../cli/output/cells.ts";
@@ -12,10 +13,12 @@ import type {
 } from "../source/dashboard-source.ts";
 import { failureText, hasFailed } from "../source/failures.ts";
 import { firstListPage, type ListPage, type Scan } from "../source/scan.ts";
+import { backlogTrend } from "../view-model/backlog-trend.ts";
 import { type DashboardState, focused } from "../view-model/state.ts";
 import { progressText, stateText } from "./message-text.ts";
 import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
 import type { PanelWriter } from "./panel-writer.ts";
+import { plotLines, trendText } from "./trends.ts";
 
 type QueueDetail = Extract<Detail, { readonly kind: "queue" }>;
 
@@ -37,13 +40,13 @@ export function queuePage(
   const { namespace, queue, ready, delayed, inFlight } = summary;
   if (search.cause === undefined) countFields(out, detail, state);
   else out.fields([["error", search.cause, "bad"]]);
+  if (failures) plotLines(out, state, summary);
   if (failures && (failures.groups.length > 0 || summary.retrying))
     failureLines(out, summary, failures, state);
   const row = (message: ListedMessage, unix: number, text: string): void => {
     const { messageId, payloadStartBase64 } = message;
-    // Ids differ at their ends.
-    const id = state.size.columns >= 110 ? messageId : `…${messageId.slice(-8)}`;
-    const cells = [id, out.ago(unix)];
+    // No command takes a part of an id, so a narrow window leaves it to the message's page.
+    const cells = state.size.columns >= 110 ? [messageId, out.ago(unix)] : [out.ago(unix)];
     // The payload fills the line, or else takes one more.
     const room = Math.max(
       state.size.columns - 6 - cellWidth([...cells, text].join("  ")),
@@ -79,15 +82,15 @@ function countFields(out: PanelWriter, { summary, stats }: QueueDetail, state: D
     `${grouped(delayed)} delayed${retryingText(summary)}`,
     `${grouped(inFlight)} in flight`,
   ];
+  const trend = backlogTrend(focused(state), summary);
+  const isServed = focused(state).snapshot?.mode === "server";
+  const waiting = isServed ? `, ${counted(stats.waitingConsumers, "consumer")} waiting` : "";
   out.fields([
     ["messages", counts.join(", "), retrying ? "caution" : "plain"],
+    ["backlog", trendText(trend, out.isScreenReader), trend.kind === "grows" ? "caution" : "plain"],
     deliveryText(summary) !== "" && ["delivery", deliveryText(summary), "caution"],
     age !== undefined && !out.isScreenReader && ["oldest", `ready for ${ageText(age * 1000)}`],
-    ["served by", workersPhrase(stats)],
-    focused(state).snapshot?.mode === "server" && [
-      "consumers",
-      `${grouped(stats.waitingConsumers)} waiting`,
-    ],
+    ["served by", workersPhrase(stats) + waiting],
   ]);
 }
 

@@ -12,18 +12,20 @@ import {
   islandProblems,
   islandsSummary,
 } from "../../features/islands/api/island-health.ts";
+import { type ListedTxn, queueId } from "../source/dashboard-source.ts";
 import { confirmation, confirmationText } from "../view-model/actions.ts";
+import { backlogTrend } from "../view-model/backlog-trend.ts";
 import { clusterReporter } from "../view-model/islands.ts";
-import { queueId } from "../view-model/polls.ts";
+import { listRows } from "../view-model/layout.ts";
 import { keyId, type Row, scheduleId } from "../view-model/row.ts";
 import { rowsOf } from "../view-model/rows.ts";
 import {
   type DashboardState,
   focused,
-  listRows,
   type Overlay,
   type ServerState,
 } from "../view-model/state.ts";
+import { txnLinesMax } from "../view-model/transactions.ts";
 import { ownerText } from "./cluster.ts";
 import { lineText } from "./line.ts";
 import { counted, grouped, momentText } from "./numbers.ts";
@@ -31,6 +33,7 @@ import { linksOf, panelOf } from "./panels.ts";
 import { retryingText } from "./queue-page.ts";
 import { lateness } from "./schedules.ts";
 import { deadText, doubtText, healthSummaryOf, retryErrorText } from "./stuck.ts";
+import { changeText, unlistedText } from "./transactions.ts";
 
 export function screenReaderLines(state: DashboardState): readonly string[] {
   return sentencesOf(state).map(clean);
@@ -101,14 +104,17 @@ function rowSentences(state: DashboardState): readonly string[] {
   const { index, top } = state.selections[state.screen];
   if (rows.length === 0) return state.screen === "overview" ? [] : ["The list is empty."];
   if (state.screen === "overview") {
-    // Of the leases and queues, only the selected row is read aloud.
+    // Of the staged changes, leases and queues, only the selected row is read aloud.
     return rows.flatMap((row, at) => {
       if (at === index) return [`${selectedSign}${sentence(row)}`];
-      return row.kind === "lease" || row.kind === "queue" ? [] : [sentence(row)];
+      const isStaged = row.kind === "transaction" && !row.item.inDoubt;
+      return isStaged || row.kind === "lease" || row.kind === "queue" ? [] : [sentence(row)];
     });
   }
   const shown = rows.slice(top, top + listRows(state));
+  const unlisted = state.screen === "transactions" && unlistedText(state);
   return [
+    ...(unlisted ? [`${unlisted}.`] : []),
     `Row ${grouped(index + 1)} of ${grouped(rows.length)}.`,
     ...shown.map((row, at) => `${top + at === index ? selectedSign : ""}${sentence(row)}`),
   ];
@@ -135,7 +141,8 @@ function rowSentence(state: DashboardState, row: Row): string {
     case "lease": {
       const { namespace, key, owner, fencingToken, acquiredAtUnix, waiters = 0 } = row.item;
       const since = acquiredAtUnix ? ` since ${momentText(acquiredAtUnix * 1000, nowMs)}` : "";
-      const held = `held by ${owner}${since}, token ${fencingToken}`;
+      const staged = row.item.staged ? ", with a staged change" : "";
+      const held = `held by ${owner}${since}, token ${fencingToken}${staged}`;
       return clean(`Key ${namespace}/${key}, ${held}, ${waiters} waiting.`);
     }
     case "contended": {
@@ -159,7 +166,10 @@ function rowSentence(state: DashboardState, row: Row): string {
       const counts = `${waiting}, ${inFlight} in flight, ${dead} dead`;
       const delivery = deliveryText(row.item);
       const workers = workersPhrase(row.item) + runningPhrase(row.item.runningSeconds);
-      return `Queue ${namespace}/${queue}: ${delivery && `${delivery}, `}${counts}, ${workers}.`;
+      const { kind } = backlogTrend(focused(state), row.item);
+      const trend = kind === "grows" || kind === "shrinks" ? ` Its backlog ${kind}.` : "";
+      const facts = `${delivery && `${delivery}, `}${counts}, ${workers}`;
+      return `Queue ${namespace}/${queue}: ${facts}.${trend}`;
     }
     case "problem": {
       const { text, sinceSeconds, next } = row.item;
@@ -168,18 +178,27 @@ function rowSentence(state: DashboardState, row: Row): string {
     }
     case "schedule":
       return scheduleSentence(state, row.item);
-    case "transaction": {
-      const { txnId, state, participants, inDoubt } = row.item;
-      const count = `${participants.length} participants`;
-      const doubt = inDoubt ? `, in doubt, ${doubtText(row.item)}` : "";
-      return clean(`Transaction ${txnId}: ${state}, ${count}${doubt}.`);
-    }
+    case "transaction":
+      return transactionSentence(row.item);
     case "event": {
       const { kind, namespace = "", key, queue, atUnixMs } = row.item;
       const where = `${namespace}/${key ?? queue ?? ""}`;
       return clean(`${momentText(atUnixMs, nowMs)} ${kind.replaceAll("_", " ")} ${where}.`);
     }
   }
+}
+
+function transactionSentence(txn: ListedTxn): string {
+  const { txnId, state, shared, inDoubt, onlyLease, changes = [] } = txn;
+  const facts = [
+    shared ? `${state} over islands` : state,
+    ...changes
+      .slice(0, txnLinesMax)
+      .map((one) => changeText(one) + (one.lease ? ` held by ${one.lease.owner}` : "")),
+    changes.length > txnLinesMax && `and ${changes.length - txnLinesMax} more`,
+    inDoubt && `in doubt, ${doubtText(txn)}`,
+  ].filter(Boolean);
+  return `${onlyLease ? "Change under a lease" : `Transaction ${txnId}`}: ${facts.join(", ")}.`;
 }
 
 /** Seconds would be read out again at every poll. */
@@ -212,7 +231,7 @@ function overlaySentences(state: DashboardState, overlay: Overlay): readonly str
       `Typed: ${clean(overlay.typed) || "nothing yet"}.`,
     ];
   }
-  const panel = panelOf(state, overlay, true);
+  const panel = panelOf(state, overlay, { isScreenReader: true });
   const { links, index } = linksOf(panel, overlay);
   const sentences = panel.lines.map(
     (one, at) => `${at === links[index]?.first ? selectedSign : ""}${lineText(one).trim()}`,

@@ -4,19 +4,19 @@ import { cellWidth, clean, cut, fitText, wrapText } from "../../cli/output/cells
 import { transfersText } from "../../features/islands/cli/dev/transfers.ts";
 import { confirmation, confirmationText } from "../view-model/actions.ts";
 import { clusterReporter } from "../view-model/islands.ts";
+import { bodyRows, headRows, panelRows } from "../view-model/layout.ts";
 import { currentListPage, isCutShort, scanOf } from "../view-model/paging.ts";
-import { rowsOf } from "../view-model/rows.ts";
+import { previewRows } from "../view-model/preview.ts";
+import { rowsOf, selectedRow } from "../view-model/rows.ts";
 import {
-  bodyRows,
   type Confirmation,
   type DashboardState,
   focused,
-  headRows,
   type PanelOverlay,
-  panelRows,
   type ServerState,
   screenNames,
 } from "../view-model/state.ts";
+import { transactionCount } from "../view-model/transactions.ts";
 import { clusterBody, leaderSpan } from "./cluster.ts";
 import { hintsOf } from "./hints.ts";
 import {
@@ -42,6 +42,7 @@ import {
 import { ageText, clockText, durationText, grouped } from "./numbers.ts";
 import { overviewBody } from "./overview.ts";
 import { linksOf, panelOf } from "./panels.ts";
+import { unlistedText } from "./transactions.ts";
 
 /** In a smaller window the dashboard shows only the size it needs. */
 const columnsMin = 40;
@@ -70,14 +71,38 @@ function bodyLines(context: RenderContext): readonly Line[] {
   const { state } = context;
   const { overlay, screen } = state;
   if (overlay?.kind === "confirm") return confirmationBody(state, overlay);
-  if (overlay !== undefined) return panelBody(state, overlay);
-  if (screen === "overview") return overviewBody(context);
-  return screen === "cluster" ? clusterBody(context) : listBody(context, screen);
+  if (overlay !== undefined) return panelBody(context, overlay);
+  if (screen === "cluster") return clusterBody(context);
+  const list = screen === "overview" ? overviewBody(context) : listBody(context, screen);
+  const height = previewRows(state);
+  if (height === 0) return list;
+  return [...padded(list, bodyRows(state) - height), ...previewBody(context, height)];
 }
 
-function panelBody(state: DashboardState, overlay: PanelOverlay): readonly Line[] {
+/** The beginning of the selected row's page, below a rule with its title. */
+function previewBody(context: RenderContext, height: number): readonly Line[] {
+  const { state, glyphs } = context;
+  const row = selectedRow(state);
+  const overlay: PanelOverlay | undefined =
+    row?.kind === "event" ? { kind: "event", event: row.item, top: 0 } : state.preview?.page;
+  if (overlay === undefined) return [];
+  const { title, lines } = panelOf(state, overlay, { glyphs, linesMax: height });
+  const more = line("  ", span("Enter shows the rest", "faint"));
+  const shown = lines.length < height ? lines : [...lines.slice(0, height - 2), more];
+  return [ruleWith(context, span(title, "accent")), ...shown];
+}
+
+function ruleWith({ state, glyphs }: RenderContext, title: Span | undefined): Line {
   const { columns } = state.size;
-  const panel = panelOf(state, overlay);
+  const dashes = (count: number): Span => span(glyphs.rule.repeat(count), "faint");
+  if (title === undefined) return line(dashes(columns));
+  const text = ` ${cut(title.text, columns - 4)} `;
+  return line(dashes(1), span(text, title.tone), dashes(columns - 1 - cellWidth(text)));
+}
+
+function panelBody({ state, glyphs }: RenderContext, overlay: PanelOverlay): readonly Line[] {
+  const { columns } = state.size;
+  const panel = panelOf(state, overlay, { glyphs });
   const { title, lines, paging } = panel;
   const height = panelRows(state);
   const top = Math.min(overlay.top, Math.max(0, lines.length - height));
@@ -126,13 +151,9 @@ function padded(lines: readonly Line[], rows: number): readonly Line[] {
 }
 
 export function headLines(context: RenderContext): readonly Line[] {
-  const { state, glyphs } = context;
-  const { columns } = state.size;
+  const { state } = context;
   // The transfers are written into the rule, so that every screen shows them.
-  const text = state.transfers ? ` ${cut(transfersText(state.transfers), columns - 4)} ` : "";
-  const dashes = (count: number): Span => span(glyphs.rule.repeat(count), "faint");
-  const lead = text === "" ? 0 : 1;
-  const rule = line(dashes(lead), span(text, "strong"), dashes(columns - lead - cellWidth(text)));
+  const rule = ruleWith(context, state.transfers && span(transfersText(state.transfers), "strong"));
   return [tabs(context), serverStrip(context), rule].slice(0, headRows(state));
 }
 
@@ -278,6 +299,8 @@ function statusLines(state: DashboardState): readonly Line[] {
   if (listError !== undefined && pieces.length === 0) return noticeLines(state, listError);
   if (screen === "keys" && snapshot?.complete === false)
     pieces.push("not every held key is known here");
+  const unlisted = screen === "transactions" && !overlay && unlistedText(state);
+  if (unlisted) pieces.push(unlisted);
   if (state.namespaces.length > 0) pieces.push(`namespaces ${state.namespaces.join(", ")}`);
   const text = cut(pieces.join("  "), size.columns - 2);
   return text === "" ? [] : [line(" ", span(text, state.paused ? "caution" : "accent"))];
@@ -316,6 +339,9 @@ function positionText(state: DashboardState): string {
     return placeText(offset + position, snapshot.counts.keysMatching);
   }
   const scan = scanOf(server, screen);
+  const total = screen === "transactions" ? transactionCount(state) : undefined;
+  if (total !== undefined)
+    return placeText(scan && !scan.cursor ? total - count + position : offset + position, total);
   if (scan === undefined) return placeText(position, count, isCutShort(snapshot, screen));
   return placeText(offset + position, offset + count, scan.cursor !== undefined);
 }

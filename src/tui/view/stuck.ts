@@ -7,21 +7,15 @@ import { cellWidth, clean, cut, wrapText } from "../../cli/output/cells.ts";
 import { countText, isFromOldServer } from "../../cli/queue/queue-output.ts";
 import type { QueueProblem } from "../../cli/queue/queue-problems.ts";
 import { islandProblems } from "../../features/islands/api/island-health.ts";
-import type { Snapshot } from "../source/dashboard-source.ts";
-import { queueId } from "../view-model/polls.ts";
+import { queueId, type Snapshot } from "../source/dashboard-source.ts";
+import { bodyRows, isPrinted } from "../view-model/layout.ts";
 import { type ContendedKey, keyId, type Row } from "../view-model/row.ts";
 import { stuckItemsOf } from "../view-model/rows.ts";
-import {
-  bodyRows,
-  type DashboardState,
-  focused,
-  remainingMs,
-  serverNowMs,
-} from "../view-model/state.ts";
+import { type DashboardState, focused, remainingMs, serverNowMs } from "../view-model/state.ts";
 import { type Line, line, lineText, type Span, span, type Tone } from "./line.ts";
-import { nameCell, ownerCell } from "./lists.ts";
+import { nameCell } from "./lists.ts";
 import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
-import { type Column, column, right, table } from "./table.ts";
+import { type Column, column, ownerCell, right, table } from "./table.ts";
 
 /** A table whose rows may take several lines. */
 export interface Block {
@@ -281,8 +275,6 @@ export function problemBlock(state: DashboardState, rows: readonly Row[]): Block
 
 export function retryBlock(state: DashboardState, rows: readonly Row[]): Block {
   const { columns } = state.size;
-  // `--once` takes no keys.
-  const isPrinted = state.size.rows === Number.MAX_SAFE_INTEGER;
   const queues = rows.map(({ item }) => item as QueueSummary);
   const first = nameColumn("RETRYING", queues, queueId);
   const isBeside = columns >= causeBesideFrom;
@@ -293,7 +285,7 @@ export function retryBlock(state: DashboardState, rows: readonly Row[]): Block {
     const beside = isBeside ? width + 12 : undefined;
     const repair = state.writable ? "T retries them now" : "with --write, T retries them now";
     const next =
-      one === rows.at(-1) && !isPrinted
+      one === rows.at(-1) && !isPrinted(state)
         ? wrapText(`next: Enter groups them by error; ${repair}`, columns - 4)
         : [];
     return [

@@ -15,8 +15,13 @@ export interface Column<Row> extends ColumnShape {
   readonly cell: (row: Row, width: number) => Span | string | readonly Span[];
 }
 
-export interface Table<Row> {
+/** Its rows may take several lines. */
+export interface Listing<Row> {
   readonly head: Line;
+  readonly lines: (row: Row) => readonly Line[];
+}
+
+export interface Table<Row> extends Listing<Row> {
   readonly row: (row: Row) => Line;
 }
 
@@ -37,6 +42,11 @@ export function right<Item>(
   more: Partial<Column<Item>> = {},
 ): Column<Item> {
   return column(title, width, cell, { align: "right", ...more });
+}
+
+/** An owner's name without the serial of its certificate, which is too wide for a table. */
+export function ownerCell(owner: string): string {
+  return owner.replace(/(CN=[^#]*)#[0-9a-f]+$/, "$1");
 }
 
 /** A count, in `tone` unless it is zero or unknown. */
@@ -68,18 +78,17 @@ export function table<Row>(
   });
   const lay = (cells: readonly (readonly Span[])[]): Line =>
     line(" ", ...cells.flatMap((cell, at) => (at === 0 ? cell : [span(gap), ...cell])));
-  return {
-    head: lay(placed.map(({ column, fitted }) => [span(fitted(column.title), "faint")])),
-    row: (row) =>
-      lay(
-        placed.map(({ column, width: room, fitted }) => {
-          const drawn = column.cell(row, room);
-          if (isSeveral(drawn)) return drawn;
-          const { text, tone } = spanOf(drawn);
-          return [span(fitted(text), tone)];
-        }),
-      ),
-  };
+  const head = lay(placed.map(({ column, fitted }) => [span(fitted(column.title), "faint")]));
+  const lineOf = (row: Row): Line =>
+    lay(
+      placed.map(({ column, width: room, fitted }) => {
+        const drawn = column.cell(row, room);
+        if (isSeveral(drawn)) return drawn;
+        const { text, tone } = spanOf(drawn);
+        return [span(fitted(text), tone)];
+      }),
+    );
+  return { head, row: lineOf, lines: (row) => [lineOf(row)] };
 }
 
 /** A cell of several spans fills its column by itself. */

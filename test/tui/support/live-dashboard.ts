@@ -1,5 +1,7 @@
 /** The reducer and its effects over a real `Lockd`, driven by typed text. */
+
 import type { Lockd } from "../../../src/api/lockd.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
 import { runEffect } from "../../../src/tui/effects.ts";
 import { lockdSource } from "../../../src/tui/source/lockd-source.ts";
 import { pollRequest } from "../../../src/tui/view-model/polls.ts";
@@ -7,13 +9,15 @@ import { DashboardDriver } from "./driver.ts";
 
 const { signal } = new AbortController();
 
-export function liveDashboard(lockd: Lockd, writable = true) {
+export function liveDashboard(lockd: Lockd, writable = true, clock?: Pick<Clock, "wallMs">) {
   const source = lockdSource(lockd, { mode: "inline", store: "mem://", version: undefined });
   const driver = new DashboardDriver({ writable });
+  if (clock) driver.dispatch({ kind: "tick", nowMs: clock.wallMs() });
   const notices: (string | undefined)[] = [];
   const [quit, wake, watchIsland, writeTerminal] = Array(4).fill(() => {});
   const ports = { sources: [source], quit, wake, watchIsland, writeTerminal, signal };
-  const poll = async () => driver.poll(await source.poll(pollRequest(driver.state, 0), signal));
+  const poll = async () =>
+    driver.poll(await source.poll(pollRequest(driver.state, 0), signal), clock?.wallMs());
   const runEffects = async () => {
     while (driver.effects.length > 0) {
       for (const effect of driver.asked()) {

@@ -2,7 +2,7 @@
 import { failure } from "../../../src/api/errors.ts";
 import type { StatusResult } from "../../../src/api/lockd.ts";
 import type { OverviewLease } from "../../../src/api/observation.ts";
-import type { DeadLetter, QueueSummary } from "../../../src/api/queues.ts";
+import type { DeadLetter, QueueStats, QueueSummary } from "../../../src/api/queues.ts";
 import type { TxnSummary } from "../../../src/api/transactions.ts";
 import type {
   Action,
@@ -150,6 +150,14 @@ export function sampleKeyDetail(name: string, lines?: readonly string[]): Detail
   return { kind: "key", status, state: { bytes: 74, remark: "", lines: text } };
 }
 
+/** A page whose lists are empty. */
+export function sampleQueueDetail(summary: QueueSummary): Detail {
+  const none = { items: [], looked: 0, cursor: undefined };
+  const stats = { workers: summary.workers, waitingConsumers: 0 } as QueueStats;
+  const failures = { groups: [], letters: 0, messages: 0 };
+  return { kind: "queue", summary, stats, dead: none, live: none, damaged: [], failures };
+}
+
 export function sampleLetter(queue: string, at: number, cause: string): DeadLetter & QueueName {
   return {
     namespace: "default",
@@ -220,6 +228,8 @@ export class FakeSource implements DashboardSource {
   }
 
   async detail(subject: Subject): Promise<Detail> {
+    if (subject.kind === "transaction") return { kind: "unexplained", isForbidden: true };
+    if (subject.kind === "queue") return sampleQueueDetail(sampleQueues[0] as QueueSummary);
     return sampleKeyDetail(subject.kind === "key" ? subject.key : "");
   }
 

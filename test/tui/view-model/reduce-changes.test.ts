@@ -215,17 +215,6 @@ describe("time", () => {
     expect(driver.state.selections.events).toMatchObject({ index: 5, selectedId: "7" });
   });
 
-  test("rates are the events between two polls, per second", () => {
-    const driver = new DashboardDriver().poll();
-    const tally = new Map([["default/emails", { in: 10, out: 4 }]]);
-    driver.dispatch({ kind: "eventsReceived", server: 0, events: [], tally });
-    driver.poll({}, sampleNowMs + 2_000);
-    const rates = focused(driver.state).rates.get("default/emails");
-    expect(rates).toMatchObject({ inRate: 5, outRate: 2, samples: [7], in: 0, out: 0 });
-    driver.poll({ queues: [] }, sampleNowMs + 4_000);
-    expect(focused(driver.state).rates.size).toBe(0);
-  });
-
   test("a notice goes away by itself", () => {
     const driver = new DashboardDriver()
       .type("2y")

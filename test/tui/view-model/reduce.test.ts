@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
+import { listRows } from "../../../src/tui/view-model/layout.ts";
 import { pollRequest, requestKeyOf } from "../../../src/tui/view-model/polls.ts";
-import { focused, listRows, screenNames } from "../../../src/tui/view-model/state.ts";
+import { focused, screenNames } from "../../../src/tui/view-model/state.ts";
 import { DashboardDriver, leases } from "../support/driver.ts";
 import { sampleLease, sampleNowMs, sampleSnapshot } from "../support/sample-data.ts";
 

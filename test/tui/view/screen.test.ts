@@ -210,13 +210,6 @@ test("the selected row is marked, also where no styles are shown", () => {
   }
 });
 
-test("the page of a transaction that may not be read names a bundle that may", () => {
-  const failure = { code: "namespace_forbidden", detail: "lacks read access to all namespaces" };
-  const txn = { kind: "transaction", txnId: "t" } as const;
-  const overlay = { kind: "detail", subject: txn, detail: undefined, failure, top: 0 } as const;
-  expect(text({ ...made(), overlay })).toContain("--bundle tc-client.pem");
-});
-
 describe("truncated text is available in full somewhere", () => {
   const cause = `connection refused (connect ENOENT ${"/a/long/way".repeat(12)}/lockd.sock)`;
 
@@ -336,24 +329,6 @@ describe("status texts", () => {
     expect(text(state)).toContain("━━━━━ 10s");
     const { state: later } = reduce(state, { kind: "tick", nowMs: sampleNowMs + 6_000 });
     expect(text(later)).toContain("━━─── 4s");
-  });
-
-  test("rates are shown where they are counted, and not made up where they are not", () => {
-    const tally = new Map([["default/emails", { in: 12, out: 6 }]]);
-    const requestKey = requestKeyOf(pollRequest(made(), 0));
-    const nowMs = sampleNowMs + 2_000;
-    const events: readonly DashboardEvent[] = [
-      { kind: "eventsReceived", server: 0, events: [], tally },
-      { kind: "polled", server: 0, snapshot: sampleSnapshot(), requestKey, nowMs },
-      { kind: "key", press: { name: "character", text: "3" } },
-    ];
-    const seen = (following: "yes" | "unavailable"): string => {
-      const first: DashboardEvent = { kind: "following", server: 0, following };
-      const all = [first, ...events];
-      return text(all.reduce((state, event) => reduce(state, event).state, made({ columns: 110 })));
-    };
-    expect(seen("yes")).toMatch(/default\/emails .* 6\.0 +3\.0 +4 +12s +█/);
-    expect(seen("unavailable")).toMatch(/default\/emails .* - +- +4 +12s\n/);
   });
 
   test("terminals without Unicode get ASCII only", () => {

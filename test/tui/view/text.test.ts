@@ -1,12 +1,6 @@
 import { expect, test } from "vitest";
 import { cellWidth, clean, cut, fitText } from "../../../src/cli/output/cells.ts";
-import {
-  asciiGlyphs,
-  lineText,
-  progressBar,
-  sparkline,
-  unicodeGlyphs,
-} from "../../../src/tui/view/line.ts";
+import { asciiGlyphs, lineText, progressBar } from "../../../src/tui/view/line.ts";
 import {
   ageText,
   compact,
@@ -87,9 +81,6 @@ test("numbers and times", () => {
 });
 
 test("bars show at least one cell for any value above zero", () => {
-  expect(sparkline([0, 1, 50, 100], 6, unicodeGlyphs)).toBe("  ▁▂▅█");
-  expect(sparkline([0, 0], 2, asciiGlyphs)).toBe("__");
-  expect(sparkline([1, 2, 3, 4], 2, unicodeGlyphs)).toBe("▆█");
   expect(progressBar(0.001, 5, asciiGlyphs)).toEqual(["#", "...."]);
   expect(progressBar(0, 5, asciiGlyphs)).toEqual(["", "....."]);
   expect(progressBar(7, 5, asciiGlyphs)).toEqual(["#####", ""]);

@@ -1,0 +1,55 @@
+/** Keeps the page of the selected row loaded, for a window that shows it below the list. */
+
+import { unicodeGlyphs } from "../view/line.ts";
+import { overviewBody } from "../view/overview.ts";
+import { bodyRows, listRows, showsPreviews } from "./layout.ts";
+import { applyDetail, newPage, reloadPage, withPageEvents, withPolls } from "./pages.ts";
+import { subjectOf } from "./row.ts";
+import { selectedRow } from "./rows.ts";
+import {
+  type DashboardEvent,
+  type DashboardState,
+  noEffects,
+  type Page,
+  type Update,
+} from "./state.ts";
+
+const previewRowsMin = 10;
+
+/** Rows of the preview with its title; 0: none. The first screen gives it only what it has left. */
+export function previewRows(state: DashboardState): number {
+  if (!showsPreviews(state) || state.overlay || state.screen === "cluster") return 0;
+  const isFirst = state.screen === "overview";
+  const used = isFirst ? overviewBody({ state, glyphs: unicodeGlyphs }).length : 0;
+  const rows = bodyRows(state) - Math.max(used, listRows(state)) - 1;
+  return rows < previewRowsMin ? 0 : rows;
+}
+
+/** `state` already reflects the event. Nothing is fetched until the selection has rested. */
+export function updatePreview(state: DashboardState, event: DashboardEvent): Update {
+  const row = previewRows(state) === 0 ? undefined : selectedRow(state);
+  if (row === undefined || row.kind === "server" || row.kind === "note" || row.kind === "event") {
+    return noEffects(state.preview ? { ...state, preview: undefined } : state);
+  }
+  const subject = subjectOf(row);
+  const id = JSON.stringify([state.focus, subject]);
+  if (state.preview?.id !== id) {
+    const page = { ...newPage(state, subject), isLoading: true };
+    return { state: { ...state, preview: { id, page } }, effects: [{ kind: "rest", subject }] };
+  }
+  const update = asOpenPage(state, state.preview.page, event);
+  if (update?.state.overlay?.kind !== "detail") return noEffects(state);
+  return { ...update, state: { ...state, preview: { id, page: update.state.overlay } } };
+}
+
+/** What the event would do to the page if it were open. */
+function asOpenPage(state: DashboardState, page: Page, event: DashboardEvent): Update | undefined {
+  const open = { ...state, overlay: page };
+  if (event.kind === "detailLoaded") return applyDetail(open, event);
+  if (event.kind === "rested" && event.subject === page.subject) {
+    return reloadPage({ ...state, overlay: { ...page, isLoading: false } });
+  }
+  if (!("server" in event) || event.server !== state.focus) return undefined;
+  if (event.kind === "eventsReceived") return withPageEvents(open, event.events);
+  return event.kind === "polled" ? reloadPage(withPolls(open, 1)) : undefined;
+}
