@@ -119,7 +119,7 @@ running queries | features/query/engine/engine-queries queriesRunningMax
 namespaces whose index is being | features/query/engine/engine-queries backgroundFlushesMax
 the bodies of one certificate's | server/http/body-budgets heldBytesMax
 Brotli bodies of one | server/http/body-budgets decodersMax
-one certificate's share of what | engine/pool certificateShare
+one certificate's share of the remaining | engine/pool certificateShare
 time that a query | engine/pool stalledMsMax
 an upload | client/transports/http/silence-limits uploadBytesPerMsMin longWorkMsMax
 a change of a cluster's | client/transports/http/silence-limits longWorkMsMax
