@@ -15,3 +15,12 @@ export function recipes(file: string, heading?: string): [string, ...string[]] {
 export function recipe(file: string, heading?: string): string {
   return recipes(file, heading)[0];
 }
+
+/** The README's first block in that language that contains these words. */
+export function readmeBlock(language: string, words = ""): string {
+  const readme = readFileSync(path.join(import.meta.dirname, "../../README.md"), "utf8");
+  const blocks = readme.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, "gms"));
+  const block = [...blocks].map(([, code = ""]) => code).find((code) => code.includes(words));
+  assert.ok(block, `the README has no ${language} block with "${words}"`);
+  return block;
+}

@@ -1,7 +1,9 @@
 /** The packed package runs outside the clone, installed with scripts blocked. Needs a registry. */
+import { realpathSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import pins from "../../bin/node-pins.json" with { type: "json" };
+import { readmeBlock } from "../docs/recipe.ts";
 import { announceInstallation } from "../support/announce.ts";
 import { needsProgram } from "../support/needs.ts";
 import { nodeMajors } from "../tiers.ts";
@@ -10,10 +12,11 @@ import { pack, User } from "./user.ts";
 const system = `${process.platform}-${process.arch}` as keyof typeof pins;
 
 let user: User;
+let file: string;
 beforeAll(() => {
   announceInstallation("the packed file");
   user = new User("20");
-  const file = pack(user.home);
+  file = pack(user.home);
   user.run(`npm install --ignore-scripts --global ${file}`);
   user.run(`npm install --ignore-scripts ${file}`);
   const tell = "if (/lockd(.js)?$/.test(process.argv[1])) console.log(process.version);";
@@ -54,6 +57,15 @@ test.each([
   "PATH=/nowhere ../global/bin/lockd run k -- /bin/echo held",
 ])("on Node.js 20: %s", (line) => {
   expect(user.run(line).stdout).toBe("held\n");
+});
+
+test("the README installs the packed file, and the command needs neither it nor the clone", () => {
+  // The lines before these build and pack, which has been done.
+  const [, install] = readmeBlock("sh", "npm pack").split(/^mv .* lockd\.tgz\n/m);
+  const script = `set -e; cp ${file} lockd.tgz\n${install}/bin/rm lockd.tgz; command -v lockd`;
+  const command = user.run(script).stdout.trim().split("\n").at(-1) ?? "";
+  expect(realpathSync(command)).toBe(`${user.home}/.local/lib/node_modules/lockd/bin/lockd.js`);
+  expect(user.run(`${command} run k -- /bin/echo held`).stdout).toBe("held\n");
 });
 
 test("the installed server sends its OpenAPI file", () => {

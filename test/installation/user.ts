@@ -2,18 +2,11 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import {
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  realpathSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { whereIs } from "../bin/node-sandbox.ts";
+import { readmeBlock } from "../docs/recipe.ts";
 import { installedNode } from "../node-versions/installed-node.ts";
 import { until } from "../support/until.ts";
 
@@ -145,15 +138,6 @@ export function pack(directory: string): string {
     .split("\n")
     .at(-1);
   return path.join(directory, name ?? "");
-}
-
-/** The first block in that language that contains these words. */
-function readmeBlock(language: string, words = ""): string {
-  const readme = readFileSync(path.join(root, "README.md"), "utf8");
-  const blocks = readme.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, "gms"));
-  const block = [...blocks].map(([, code = ""]) => code).find((code) => code.includes(words));
-  assert.ok(block, `the README has no ${language} block with "${words}"`);
-  return block;
 }
 
 /** A machine's own Node.js 20 saves a download. */
