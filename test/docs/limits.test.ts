@@ -106,9 +106,9 @@ a WebSocket message | api/websocket/protocol messageBytesMax
 values and field names | server/websocket/session messageValuesMax
 calls in a WebSocket message | server/websocket/session messageCallsMax
 a body that is read over | api/websocket/protocol packetBodyBytesMax
-calls of one kind | client/transports/http/admission all
-calls that wait for a key | client/transports/http/admission all
-further ones | client/transports/http/admission all
+calls of one kind | client/transports/http/call-places all
+calls that wait for a key | client/transports/http/call-places all
+further ones | client/transports/http/call-places all
 waiters for one key | engine/keys/leases/wait-queues waitersPerKeyMax
 callers of one client that queue | client/leases/slots queuedCallersMax
 waiters for all keys | engine/keys/leases/wait-queues waitersMax

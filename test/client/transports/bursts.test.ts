@@ -4,7 +4,7 @@ import { PassThrough } from "node:stream";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { ClientBase } from "../../../src/client/calls/client-base.ts";
-import { lanePlaces } from "../../../src/client/transports/http/admission.ts";
+import { lanePlaces } from "../../../src/client/transports/http/call-places.ts";
 import { Lanes } from "../../../src/client/transports/lanes.ts";
 import { createClient, type LeaseSession, type Lockd, openLockd } from "../../../src/index.ts";
 import type { WireUse } from "../../../src/platform/client-ports.ts";

@@ -4,10 +4,10 @@ import { keyCalls } from "../../../src/api/operations/keys.ts";
 import { queueCalls } from "../../../src/api/operations/queues.ts";
 import type { TransportCall } from "../../../src/api/transport-call.ts";
 import {
-  Admission,
+  CallPlaces,
   CallWindow,
   lanePlaces,
-} from "../../../src/client/transports/http/admission.ts";
+} from "../../../src/client/transports/http/call-places.ts";
 import { OutgoingCall } from "../../../src/client/transports/http/outgoing-call.ts";
 import { Lanes } from "../../../src/client/transports/lanes.ts";
 import { OutgoingBody } from "../../../src/client/transports/outgoing-body.ts";
@@ -62,11 +62,11 @@ test.each([
   ["waiter", 0, "renewal"],
 ] as const)("%s: its lane yields %i places to a hundred %ss", (kind, yielded, other) => {
   const window = new CallWindow(new ManualClock());
-  const others = Array.from({ length: 150 }, () => new Admission(window, calls[other]));
-  for (const admission of others) window.begin(admission);
-  for (const admission of others.slice(100)) window.end(admission);
+  const others = Array.from({ length: 150 }, () => new CallPlaces(window, calls[other]));
+  for (const call of others) window.begin(call);
+  for (const call of others.slice(100)) window.end(call);
   let places = 0;
-  while (new Admission(window, calls[kind]).tryEnter()) places += 1;
+  while (new CallPlaces(window, calls[kind]).tryEnter()) places += 1;
   expect(places).toBe(lanePlaces.all - yielded);
 });
 

@@ -2,7 +2,7 @@
 import crypto from "node:crypto";
 import { clientOver } from "../../../src/client/client.ts";
 import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
-import { lanePlaces } from "../../../src/client/transports/http/admission.ts";
+import { lanePlaces } from "../../../src/client/transports/http/call-places.ts";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { Chaos } from "../chaos.ts";
 import { isolate } from "../databases/simulation.ts";

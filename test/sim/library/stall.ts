@@ -2,7 +2,7 @@
  * Progress after a stall: a steady load of reads over HTTP, each with a time limit, returns to its
  * rate. A call that gives up costs its connection, and a new one takes two more round trips.
  */
-import { lanePlaces } from "../../../src/client/transports/http/admission.ts";
+import { lanePlaces } from "../../../src/client/transports/http/call-places.ts";
 import { Connections } from "../../../src/client/transports/http/connections.ts";
 import type { RequestDispatcher } from "../../../src/client/transports/http/http-transport.ts";
 import { replaced } from "../replaced.ts";

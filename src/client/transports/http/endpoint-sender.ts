@@ -11,8 +11,8 @@ import {
 } from "../attempt.ts";
 import type { WebSocketOutcome } from "../websocket/websocket-call.ts";
 import type { WebSocketTransport } from "../websocket/websocket-transport.ts";
-import type { Admission } from "./admission.ts";
 import { endpointStatusOf, notTheOwner, refusalIn } from "./attempt-failure.ts";
+import type { CallPlaces } from "./call-places.ts";
 import { Connections } from "./connections.ts";
 import { EndpointHealth } from "./endpoint-health.ts";
 import type { Endpoint } from "./endpoints.ts";
@@ -45,9 +45,9 @@ export interface CallScope {
   readonly deadlineMs: number | undefined;
 }
 
-/** One attempt. Probes have no admission, because they must not wait for the calls they watch. */
+/** One attempt. Probes take no places, because they must not wait for the calls they watch. */
 interface Attempt extends AttemptTimes {
-  readonly admission?: Admission;
+  readonly places?: CallPlaces;
 }
 
 /**
@@ -80,7 +80,7 @@ export class EndpointSender {
     url: string,
     outgoing: OutgoingCall,
     scope: CallScope,
-    { limitMs, silenceMs, admission }: Attempt,
+    { limitMs, silenceMs, places }: Attempt,
   ): Promise<AttemptResult | undefined> {
     const { clock, owner, endpoints } = this.#options;
     const { signal, deadlineMs, call } = scope;
@@ -110,14 +110,14 @@ export class EndpointSender {
     let result: WebSocketOutcome;
     if (webSocket !== undefined && outgoing.form !== undefined) {
       const startedMs = clock.monotonicMs();
-      result = await overWebSocket(webSocket, outgoing, limits, { call, admission });
+      result = await overWebSocket(webSocket, outgoing, limits, { call, places });
       if (result === undefined) {
         // A consumer may have waited long for a message that is too large for the WebSocket.
         outgoing.shortenWait(clock.monotonicMs() - startedMs);
         limits = limitsLeft(limits, startedMs);
       }
     }
-    if (result === undefined && admission?.tryHttp() === false) return undefined;
+    if (result === undefined && places?.tryHttp() === false) return undefined;
     result ??= await this.#overHttp(endpoint, outgoing, limits, call);
     if ("kind" in result) {
       const leftMs =
@@ -136,7 +136,7 @@ export class EndpointSender {
     scope: CallScope,
     times: Attempt,
   ): Promise<AttemptResult | undefined> {
-    if (times.admission?.tryHttp() === false) return undefined;
+    if (times.places?.tryHttp() === false) return undefined;
     const { clock, httpTimeoutMs } = this.#options;
     const { limitMs = Infinity, silenceMs = Infinity } = times;
     const startedMs = clock.monotonicMs();
@@ -215,9 +215,9 @@ function overWebSocket(
   webSocket: WebSocketTransport,
   outgoing: OutgoingCall,
   limits: HttpLimits,
-  caller: { readonly call: TransportCall; readonly admission: Admission | undefined },
+  caller: { readonly call: TransportCall; readonly places: CallPlaces | undefined },
 ): Promise<WebSocketOutcome> | undefined {
-  const { call, admission } = caller;
+  const { call, places } = caller;
   const send = (left: HttpLimits) => {
     const connection = webSocket.ready;
     const packet = connection && outgoing.asPacket(call.correlationId);
@@ -227,9 +227,9 @@ function overWebSocket(
   if (webSocket.ready !== undefined) return send(limits);
   if (webSocket.isFull) return overWebSocket(webSocket.further(), outgoing, limits, caller);
   const startedMs = limits.clock.monotonicMs();
-  if (admission?.stage === "must-wait") webSocket.skipCooldown();
+  if (places?.stage === "must-wait") webSocket.skipCooldown();
   const need = outgoing.form?.streams === true ? "stream" : "call";
-  const isBurst = admission?.window.isBusy === true;
+  const isBurst = places?.window.isBusy === true;
   return webSocket.open(isBurst ? "burst" : need, limits).then((refusal) => {
     if (refusal) return unsentFault(refusal);
     const left = limitsLeft(limits, startedMs);

@@ -13,7 +13,7 @@ import { anySignal } from "../../calls/call-options.ts";
 import { pollGapMsMin } from "../../retry/long-polls.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream } from "../../retry/retry.ts";
 import type { RetrySettings } from "../../retry/server-call.ts";
-import { CallWindow } from "./admission.ts";
+import { CallWindow } from "./call-places.ts";
 import { type CallScope, EndpointSender } from "./endpoint-sender.ts";
 import {
   type HttpLockdOptions,

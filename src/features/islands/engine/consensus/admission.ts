@@ -119,7 +119,7 @@ export async function recordCluster(
 type Dependencies = Pick<IslandServices, "clock" | "random" | "fanOut" | "acceptor">;
 
 /** The newcomer's side of an admission. */
-export class Admission {
+export class Newcomer {
   readonly #deps: Dependencies;
   /** Ids of the undecided distributed transactions that have participants on this island. */
   readonly #undecidedIds: () => Promise<readonly string[]>;

@@ -14,7 +14,7 @@ import type { IslandOptions } from "../../ports/peers.ts";
 import { standaloneError } from "../membership/dependencies.ts";
 import { Acceptor, reportOf, UnlearnedVotes } from "./acceptor.ts";
 import { type AcceptorState, isLeaving, openState, raiseWatermarks } from "./acceptor-state.ts";
-import { Admission, checkInvitation, recordCluster } from "./admission.ts";
+import { checkInvitation, Newcomer, recordCluster } from "./admission.ts";
 import { checkConfig } from "./checked-votes.ts";
 import { Departures } from "./departures.ts";
 import type { IslandServices } from "./dependencies.ts";
@@ -64,7 +64,7 @@ export class Island implements api.Islands {
   readonly #services: IslandServices;
   readonly #txns: IslandTransactions;
   readonly #reconciler: MembershipReconciler;
-  readonly #admission: Admission;
+  readonly #newcomer: Newcomer;
   readonly #operator: OperatorChanges;
   readonly #departures: Departures;
   readonly #ending = new AbortController();
@@ -127,7 +127,7 @@ export class Island implements api.Islands {
       if (endpoint === options.node.liveLeader()?.endpoint) transactions.wake();
     });
     this.#reconciler = reconciler;
-    this.#admission = new Admission(services, () => transactions.undecidedIds());
+    this.#newcomer = new Newcomer(services, () => transactions.undecidedIds());
     this.#operator = new OperatorChanges({ ...services, directory, reconfigurer, reconciler });
     this.#departures = new Departures({
       ...services,
@@ -238,7 +238,7 @@ export class Island implements api.Islands {
       await checkInvitation(this.directory, checkConfig(request.config));
     }
     await recordCluster(this.#services, this.directory, checkConfig(request.config));
-    const { config } = await this.#admission.admit(request);
+    const { config } = await this.#newcomer.admit(request);
     this.#services.log("info", "tc.cluster.joined", { cluster_id: config?.clusterId });
     this.#reconciler.wake();
     return this.standing({});

@@ -90,7 +90,7 @@ const whenFull = "raise the pool's max, and take keys before the first tx.sql";
  * Lets lockd's transactions take all connections of a pool but one. They may all be waiting for a
  * row or a key of a prepared transaction, and finishing that one needs a connection too.
  */
-class Admission {
+class TransactionLimiter {
   #open = 0;
   readonly #waiting = new Set<() => void>();
 
@@ -113,7 +113,7 @@ class Admission {
 }
 
 /** Several stores may have opened one pool. */
-const admissions = new WeakMap<PostgresPool, Admission>();
+const limiters = new WeakMap<PostgresPool, TransactionLimiter>();
 
 export class PoolConnections implements Connections {
   readonly #pool: PostgresPool;
@@ -127,14 +127,14 @@ export class PoolConnections implements Connections {
   }
 
   async begin(first: readonly string[] = []): Promise<PooledConnection> {
-    const admission = admissions.get(this.#pool) ?? new Admission();
-    admissions.set(this.#pool, admission);
-    await admission.enter(this.#pool.options);
+    const limiter = limiters.get(this.#pool) ?? new TransactionLimiter();
+    limiters.set(this.#pool, limiter);
+    await limiter.enter(this.#pool.options);
     const client = await this.#pool.connect().catch((error) => {
-      admission.leave();
+      limiter.leave();
       throw error;
     });
-    const connection = new PooledConnection(client, this.#limitMs, admission.leave);
+    const connection = new PooledConnection(client, this.#limitMs, limiter.leave);
     await connection.send(["BEGIN", markOpen, ...first].join("; ")).catch((error) => {
       connection.release(true);
       throw error;

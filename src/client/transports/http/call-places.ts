@@ -71,13 +71,13 @@ export class CallWindow {
     return this.#openCalls > quietCallsMax;
   }
 
-  begin({ isWorking, lane }: Admission): void {
+  begin({ isWorking, lane }: CallPlaces): void {
     if (renewingLanes.has(lane)) this.#renewals += 1;
     if (isWorking) this.#workingCalls += 1;
     this.#openCalls += 1;
   }
 
-  end({ isWorking, lane }: Admission): void {
+  end({ isWorking, lane }: CallPlaces): void {
     if (renewingLanes.has(lane)) this.#renewals -= 1;
     if (isWorking) this.#workingCalls -= 1;
     this.#openCalls -= 1;
@@ -142,7 +142,7 @@ interface WaitLimits {
 }
 
 /** The places of one call. */
-export class Admission {
+export class CallPlaces {
   readonly window: CallWindow;
   /** True if the call neither takes a lease nor asks the server to wait. */
   readonly isWorking: boolean;
