@@ -78,9 +78,10 @@ export class MutualTls {
     return socket.prependOnceListener("secureConnect", () => {
       onAccepted(socket, accept);
       // If the timer is late, let the socket be read first.
-      const timer = setTimeout(setImmediate, acceptedAfterMs, () => socket.destroyed || accept());
-      socket.once("close", () => clearTimeout(timer));
-      timer.unref();
+      const timer = this.#dependencies.clock.schedule(acceptedAfterMs, () => {
+        setImmediate(() => socket.destroyed || accept());
+      });
+      socket.once("close", () => timer.cancel());
     });
   }
 

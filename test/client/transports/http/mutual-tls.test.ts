@@ -4,7 +4,6 @@ import { type AddressInfo, createServer } from "node:net";
 import tls from "node:tls";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { HttpLockdOptions } from "../../../../src/client/transports/http/http-options.ts";
-import { SystemClock } from "../../../../src/platform/clock.ts";
 import { credentialsIn } from "../../../../src/security/client-credentials.ts";
 import { TodaysClock } from "../../../server/tls/tls-fixture.ts";
 import { bareLeaf, type TestBundle, TestCa } from "../../../support/certificates.ts";
@@ -133,7 +132,8 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
   test("calls with a revoked certificate say so, and try no connection for 30 s", async () => {
     const front = await tlsFront(server, backend.url);
     front.revoke();
-    const clock = new SystemClock();
+    // In real time, a connection counts as accepted if a busy machine is slow to hang up on it.
+    const clock = new TodaysClock();
     const lockd = client(front.url, user, { clock });
     const refusedRound = async (): Promise<number> => {
       const calls = Array.from({ length: 10 }, () => failureOf(lockd.acquire(waiting())));
@@ -143,16 +143,17 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
       return front.seen.connections;
     };
     const connections = await refusedRound();
+    await clock.advance(29_999);
     expect(await refusedRound()).toBe(connections);
     front.revoke(0);
-    const later = clock.monotonicMs() + 30_000;
-    vi.spyOn(clock, "monotonicMs").mockReturnValue(later as never);
+    await clock.advance(1);
     expect(await lockd.status(key)).toMatchObject({ held: false });
   });
 
   test("a revocation ends the calls that wait, with two failed handshakes for all", async () => {
     const front = await tlsFront(server, backend.url);
-    const lockd = client(front.url);
+    // On this clock the calls wait for the probes, however long those take.
+    const lockd = client(front.url, user, { clock: new TodaysClock() });
     const request = waiting();
     await lockd.acquire(request);
     const calls = Array.from({ length: 8 }, () => failureOf(lockd.acquire(request)));
