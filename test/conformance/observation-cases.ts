@@ -1,5 +1,6 @@
 /** Overview and change stream: the same on every transport and store. */
 import type { ChangeEvent, ChangesRequest } from "../../src/api/observation.ts";
+import { scanEventId } from "../../src/features/watch/engine/ring-stream.ts";
 import {
   addressOf,
   expect,
@@ -199,8 +200,9 @@ export function changeCases(fixture: LockdFixture): void {
     await reader.until(has("lease_granted"));
     await fixture.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 1 });
     await reader.until(has("lease_expired"));
-    // Only a stream that polls, whose events are coalesced, may miss so short a renewal.
-    const isMissed = reader.events[1]?.coalesced && !reader.kinds.includes("lease_renewed");
+    // Only a stream that polls may miss the renewal: the lease can expire before its next poll.
+    const isMissed =
+      reader.events[1]?.id === scanEventId && !reader.kinds.includes("lease_renewed");
     const renewal = isMissed ? [] : ["lease_renewed"];
     expect(reader.kinds).toEqual(["ready", "lease_granted", ...renewal, "lease_expired"]);
     expect(reader.events.at(-1)).toMatchObject({ leaseId: lease.leaseId });

@@ -50,6 +50,15 @@ test("a lease that has expired by the poll shows once, with its owner", async ()
   expect(await eventsUpTo("y")).toEqual([]);
 });
 
+test("a lease that is shortened and expires between two polls shows only its expiry", async () => {
+  const { engine, clock, eventsUpTo } = await watched();
+  const lease = await engine.acquire(taking);
+  expect(await eventsUpTo("x")).toMatchObject([{ kind: "lease_granted" }]);
+  await engine.keepAlive({ ...lease, ttlSeconds: 1 });
+  await clock.advance(3_000);
+  expect(await eventsUpTo("y")).toMatchObject([{ kind: "lease_expired", leaseId: lease.leaseId }]);
+});
+
 test("leases before the stream began do not show, and one that was seen ends once", async () => {
   const { engine, eventsUpTo } = await watched(cycle);
   expect(await eventsUpTo("x")).toEqual([]);
