@@ -144,7 +144,8 @@ export async function writeServer(
   const nodeId = rolesOf(oldNames?.uris ?? []).find(({ role }) => role === "server")?.name;
   const oldHosts = [...(oldNames?.dns ?? []), ...(oldNames?.ips ?? [])];
   const island = oldLeaf && isEnrolled(oldLeaf) ? commonNameOf(oldLeaf) : undefined;
-  const hosts = island && String(options.hosts) === "*" ? oldHosts : options.hosts;
+  // A renewal that lost the hosts would lock out every client that checks them.
+  const hosts = [options.hosts, oldHosts].find((list) => list.length > 0) ?? ["*"];
   const uris = urisFor("server", nodeId ?? uuidV7(), allRights);
   const leaf = await leafBlocks(file, ca, {
     ...options,

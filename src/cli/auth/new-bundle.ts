@@ -83,10 +83,10 @@ function itemsOf(provided: readonly string[], flag: string): string[] {
   return filled;
 }
 
-/** Host names in ASCII, then IP addresses; `*` if none is given. @throws UsageError */
+/** Host names in ASCII, then IP addresses. @throws UsageError */
 export function hostsOf(provided: readonly string[] = []): string[] {
   const hosts = [...new Set(itemsOf(provided, "--hosts").map(hostOf))];
-  return hosts.length === 0 ? ["*"] : hosts.sort((one, other) => isIP(one) - isIP(other));
+  return hosts.sort((one, other) => isIP(one) - isIP(other));
 }
 
 function hostOf(text: string): string {

@@ -18,6 +18,7 @@ import { asLines } from "../output/plain-text.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
 import { bootstrapConfigText } from "./bootstrap-config.ts";
 import type { ConfigConflict } from "./config-conflicts.ts";
+import { selfOf } from "./ha-options.ts";
 import { listenAddressOf } from "./listener-options.ts";
 import { serveOptionsOf } from "./serve-options.ts";
 import { readSettings, type SettingValues } from "./settings.ts";
@@ -48,6 +49,7 @@ export async function bootstrap(input: BootstrapInput): Promise<BootstrapFiles> 
     files,
     configText: () => checkedConfigText(files, input),
     store: () => storeOf(files, input),
+    hosts: () => certifiedHosts(files, input),
     nowMs,
     telemetry,
   });
@@ -71,14 +73,31 @@ function filesOf({ directory: named, config, env }: BootstrapInput): BootstrapFi
   };
 }
 
-/** The store that the server will use; an existing config file may name it. */
-async function storeOf(
-  files: BootstrapFiles,
-  { provided, env }: BootstrapInput,
-): Promise<BootstrapStore | undefined> {
+/** The settings that the server will use, with those of an existing config file. */
+async function settingsOf(files: BootstrapFiles, { provided, env }: BootstrapInput) {
   const none = { path: undefined, values: {} };
   const config = existsSync(files.config) ? await loadConfig(files.config, env) : none;
-  const settings = settingsWith(config, provided, env);
+  return settingsWith(config, provided, env);
+}
+
+/** lockd's clients need no name in the server's certificate, but curl and Python check it. */
+async function certifiedHosts(files: BootstrapFiles, input: BootstrapInput): Promise<string[]> {
+  const { hostsOf } = await import("../auth/new-bundle.ts");
+  // A mistyped URL is refused now, because the next start would not replace the certificate.
+  const self = selfOf((await settingsOf(files, input)).self.text.trim());
+  // A machine may have a name that no certificate can hold, such as "(none)".
+  const named = [hostname(), URL.parse(self ?? "")?.hostname ?? ""].flatMap(
+    (host) => orUndefined(() => hostsOf([host.replace(/\.$/, "")])) ?? [],
+  );
+  return hostsOf(["*", "localhost", "127.0.0.1", "::1", ...named]);
+}
+
+async function storeOf(
+  files: BootstrapFiles,
+  input: BootstrapInput,
+): Promise<BootstrapStore | undefined> {
+  const { env } = input;
+  const settings = await settingsOf(files, input);
   const store = settings.store.text.trim();
   if (store === "") return undefined;
   const blobs = blobSettingsOf(settings, env);

@@ -33,7 +33,8 @@ export function haOptionsOf(settings: SettingValues): HaOptions {
   };
 }
 
-function selfOf(text: string): string | undefined {
+/** @throws UsageError */
+export function selfOf(text: string): string | undefined {
   if (text === "") return undefined;
   const url = URL.parse(text);
   // The URL is written to the store and shown in errors, so it must contain no secret.

@@ -37,6 +37,8 @@ export interface BootstrapOptions {
   configText(): string;
   /** The store that the server will use, if any. Called only before a CA is created. */
   store(): Promise<BootstrapStore | undefined>;
+  /** The names and addresses for the server's certificate. Called only if that is missing. */
+  hosts(): Promise<readonly string[]>;
   readonly nowMs: number;
   readonly telemetry: Telemetry;
 }
@@ -98,7 +100,8 @@ async function refuseStoreOfOtherCa(options: BootstrapOptions): Promise<void> {
   );
 }
 
-async function writersOf({ files, configText, nowMs }: BootstrapOptions) {
+async function writersOf(options: BootstrapOptions) {
+  const { files, configText, nowMs } = options;
   const { writeCa, writeClient, writeServer } = await import("../../security/issue-bundle.ts");
   const { makeDurableDirectory } = await import("../../platform/files/make-directory.ts");
   const subject = (commonName: string, years: number) => ({
@@ -110,8 +113,8 @@ async function writersOf({ files, configText, nowMs }: BootstrapOptions) {
   const ca = () => readCa(files.ca);
   return {
     ca: (file: string) => writeCa(file, subject("lockd-root", 10)),
-    server: (file: string) =>
-      writeServer(file, ca(), { ...subject("lockd-anywhere", 2), hosts: ["*"] }),
+    server: async (file: string) =>
+      writeServer(file, ca(), { ...subject("lockd-anywhere", 2), hosts: await options.hosts() }),
     client: (file: string) => writeClient(file, ca(), { ...subject("lockd-client", 1), claims }),
     tcClient: (file: string) => writeClient(file, ca(), subject("lockd-tc-client", 1)),
     denylist: (file: string) => replaceFile(file, ""),

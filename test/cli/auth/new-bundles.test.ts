@@ -192,7 +192,7 @@ describe("where it is written", () => {
 });
 
 describe("a bundle that is issued again", () => {
-  test("for a server keeps its node id, denylist and unknown blocks", async () => {
+  test("for a server keeps its node id, hosts, denylist and unknown blocks", async () => {
     await issue("ca");
     const first = await issue("server", "--hosts", "locks");
     await run("auth:revoke", "a1");
@@ -202,7 +202,9 @@ describe("a bundle that is issued again", () => {
     expect(second.serial).not.toBe(first.serial);
     expect([second.uris, second.denylist]).toEqual([first.uris, ["a1"]]);
     expect(blocksOf("server.pem").at(-1)).toEqual(unknown);
-    expect(second.stderr).toContain("no longer names locks");
+    expect(second.dns).toEqual(["locks"]);
+    const third = await issue("server", "--force", "--hosts", "*");
+    expect(third.stderr).toContain("no longer names locks");
   });
 
   test("beside others, or elsewhere, has their revocations and its own node id", async () => {

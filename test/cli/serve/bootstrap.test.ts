@@ -1,5 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { describe, expect, test } from "vitest";
+import { hostname } from "node:os";
+import { describe, expect, test, vi } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import {
   type BootstrapInput,
@@ -15,6 +16,8 @@ import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
 import { openTelemetry } from "../../../src/platform/telemetry.ts";
 import { openStandby, openStore, storeEncryption } from "../../../src/storage/open.ts";
 import { at, inspect, issue, run, textAt, useAuthPlace } from "../auth/auth-sandbox.ts";
+
+vi.mock("node:os", async (original) => ({ ...(await original()), hostname: vi.fn(() => "box") }));
 
 useAuthPlace();
 
@@ -53,9 +56,33 @@ test("a fresh directory gets private files for a server with mTLS on every addre
     listen: { host: "", port: 9341 },
     tls: { bundlePath: at("server.pem"), denylistPath: at("server.denylist") },
   });
-  expect(await inspect("server.pem")).toMatchObject({ subject: "CN=lockd-anywhere", dns: ["*"] });
+  expect(await inspect("server.pem")).toMatchObject({ subject: "CN=lockd-anywhere" });
   expect((await inspect("client.pem")).claims).toEqual({ default: "rw" });
   expect(await run("auth:verify")).toMatchObject({ code: 0, stderr: "" });
+});
+
+test.each([
+  ["Box.lan", "https://Locks.example.org.:1", ["box.lan", "locks.example.org"], []],
+  ["localhost", "https://192.0.2.7", [], ["192.0.2.7"]],
+  ["bücher", "https://[2001:db8::7]:1", ["xn--bcher-kva"], ["2001:db8::7"]],
+  ["(none)", "https://[::ffff:192.0.2.7]", [], ["::ffff:c000:207"]],
+  ["123456789012", "unix:///run/l.sock", [], []],
+  ["Ada's Mac", "https://a!b", [], []],
+  ["", "", [], []],
+])("on the host %j with --self %j, the certificate adds %j %j", async (host, self, dns, ips) => {
+  vi.mocked(hostname).mockReturnValueOnce(host);
+  await boot({}, { self });
+  const first = await inspect("server.pem");
+  expect(first.dns).toEqual(["*", "localhost", ...dns]);
+  expect(first.ips.toSorted()).toEqual(["127.0.0.1", "::1", ...ips].sort());
+  expect(await issue("server", "--force")).toMatchObject({ dns: first.dns, ips: first.ips });
+});
+
+test("a mistyped --self makes no certificate; the config file may name the host", async () => {
+  await expect(boot({}, { self: "locks:9341" })).rejects.toThrow("self must be a URL");
+  writeFileSync(at("config.yaml"), "self: https://locks:9341");
+  await boot();
+  expect((await inspect("server.pem")).dns).toContain("locks");
 });
 
 test("a store from a flag goes into the config file; a mistyped one makes nothing", async () => {

@@ -13,9 +13,9 @@ export default class AuthNewServer extends BaseCommand {
   static override summary = "Issue a server bundle, for mTLS and the encryption of its store";
   static override description =
     "The bundle has every right and the storage key: keep it on the server. --force renews an " +
-    "existing bundle, and keeps its node id, denylist and storage keys. A bundle of tc init or " +
-    "tc join also keeps its name, hosts and renewal, and shares no storage key with the CA. " +
-    "A running server " +
+    "existing bundle, and keeps its node id, denylist, storage keys and, without --hosts, its " +
+    "hosts. A bundle of tc init or tc join also keeps its name and renewal, and shares no " +
+    "storage key with the CA. A running server " +
     "loads the certificate; a new storage key needs a restart. Exit code 4: the file of --out " +
     "exists.";
   static override examples = [

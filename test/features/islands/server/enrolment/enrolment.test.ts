@@ -65,7 +65,8 @@ test("a client of a bootstrapped server gets the invitation's rights", async (co
   const files = { ...bundles, ...clients, denylist: host.at("deny"), config: host.at("config") };
   const { telemetry } = logLines();
   const store = async () => undefined;
-  await bootstrapNode({ files, configText: () => "", store, nowMs: Date.now(), telemetry });
+  const hosts = async () => [];
+  await bootstrapNode({ files, configText: () => "", store, hosts, nowMs: Date.now(), telemetry });
   await host.serve({ self: "", "island-name": "" });
   const claims = claimsFrom([["orders", "r"]]);
   const enrolment = await pc.connect(await host.invite("client", "worker-1", { claims }));

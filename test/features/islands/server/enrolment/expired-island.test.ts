@@ -14,7 +14,7 @@ test("it is not taken for one that is down", async (context) => {
   const status = async () => await server.lockd.islands.status({});
   await until(async () => (await status()).config?.islands.length === 2);
   await first.stop();
-  const past = { commonName: "us", hosts: ["*"], nowMs: Date.now() - 2 * dayMs, validForMs: dayMs };
+  const past = { commonName: "us", hosts: [], nowMs: Date.now() - 2 * dayMs, validForMs: dayMs };
   await writeServer(us.at("server.pem"), readCa(eu.at("ca.pem")), past);
   await us.serve(joining);
   await until(async () => (await status()).islands.some(({ expired }) => expired));
