@@ -1,5 +1,6 @@
 /** The recipes for HTTP run as printed. `REWRITE=1` puts the real responses into the pages. */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { hostname } from "node:os";
 import path from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { withNumberedIds } from "../../scripts/recording/normalise.ts";
@@ -24,7 +25,7 @@ function section(heading: string): string {
 const [plain = "", secure = ""] = guide.split("## With certificates");
 const uploading = section("Bytes and files as payloads");
 const generating = section("A generated client");
-const [worker = "", extending = "", withTls = "", generated = ""] = [
+const [locking = "", worker = "", extending = "", withTls = "", generated = ""] = [
   ...(guide + generating).matchAll(/```python\n(.*?)```/gs),
 ].map(([, block]) => block);
 
@@ -107,11 +108,58 @@ test("the worker extends, acks, and nacks a failed job with a delay", async () =
   await until(() => expect(running.stdout()).toContain("mail to bob\n"));
 });
 
-test("curl and the worker reach the built server with certificates", async () => {
-  const [issuing = "", calling = ""] = shellBlocks(secure);
-  const issued = await sandbox.runScript(issuing);
-  expect(issued.code, issued.stderr).toBe(0);
-  const server = sandbox.start(["serve", "--store", "mem://", "--listen", "127.0.0.1:0"]);
+const pages = [0, 1, 2].map((page) => `page ${page} with token 1\n`).join("");
+
+test("the lock is released after its work, also if that fails", async () => {
+  const { url, lockd } = await serverOnManualClock();
+  expect(await startWorker(url, locking).ended).toMatchObject({ code: 0, stdout: pages });
+  const failed = await startWorker(url, `${locking}        1 / 0`).ended;
+  expect(failed.stderr).toContain("ZeroDivisionError");
+  expect(await lockd.status({ key: "report" })).toMatchObject({ held: false });
+});
+
+test.each(["expired", "unreachable"])("the lock is renewed until it is %s", async (fault) => {
+  const { url, lockd, clock, stop } = await serverOnManualClock();
+  // Python's clock stands still until a file appears, so a busy machine cannot cost the lease.
+  const late = path.join(sandbox.directory, "late");
+  const program = locking
+    .replace("\n", `\ntime.monotonic = lambda: 9 if os.path.exists("${late}") else 1\n`)
+    .replace("ttl=30", "ttl=3")
+    .replace("range(3):", "range(10**6):\n        time.sleep(0.05)");
+  const running = startWorker(url, program);
+  await until(() => running.stdout() !== "");
+  const expiry = async () => (await lockd.status({ key: "report" })).expiresAtUnix ?? 0;
+  for (let renewals = 0; renewals < 2; renewals += 1) {
+    const before = await expiry();
+    await clock.advance(2_000);
+    await until(async () => (await expiry()) > before);
+  }
+  if (fault === "expired") await clock.advance(60_000);
+  else {
+    await stop();
+    writeFileSync(late, "");
+  }
+  expect((await running.ended).stderr).toMatch(/RuntimeError: lost the lease of report\n$/);
+});
+
+/** The default from Python 3.13 on. */
+const withStrictTls = `${withTls}tls.verify_flags |= ssl.VERIFY_X509_STRICT\n`;
+
+/** Calls the local port under the name `host`, which need not resolve. */
+async function expectTrusted(host: string, port: string): Promise<void> {
+  const python = `import socket, urllib.request\n${withStrictTls}
+connection = socket.create_connection(("127.0.0.1", ${port}))
+tls.wrap_socket(connection, server_hostname="${host}".strip("[]"))`;
+  const curl = `curl -fsS --cacert client.pem --cert own.pem --connect-to ::127.0.0.1:${port}`;
+  const script = `${curl} 'https://${host}/v1/get?key=a&public=1'\npython3 -c '${python}'`;
+  expect(await sandbox.runScript(script), host).toMatchObject({ code: 0, stderr: "" });
+}
+
+test("curl and Python trust a bootstrapped server under each of its names", async () => {
+  const [calling = ""] = shellBlocks(secure);
+  sandbox.env.LOCKD_CONFIG_DIR = sandbox.directory;
+  const flags = "--bootstrap . --store mem:// --listen 127.0.0.1:0 --self https://locks.localhost";
+  const server = sandbox.start(["serve", ...flags.split(" ")]);
   onTestFinished(async () => {
     server.child.kill("SIGKILL");
     await server.ended;
@@ -122,8 +170,18 @@ test("curl and the worker reach the built server with certificates", async () =>
   const asking = "curl -s --cacert client.pem --cert own.pem $URL/openapi.json | jq .openapi";
   const called = await sandbox.runScript(calling.replace("https://localhost:9341", url) + asking);
   expect(called.stdout, called.stderr).toMatch(/"message_id".*\n"3\.1\.0"\n$/);
-  const running = startWorker(url, worker.replace("\n", `\n${withTls}`));
+  const running = startWorker(url, worker.replace("\n", `\n${withStrictTls}`));
   await until(() => expect(running.stdout() + running.stderr()).toBe("mail to ada@example.org\n"));
+  const locked = startWorker(url, locking.replace("\n", `\n${withStrictTls}`));
+  expect(await locked.ended).toMatchObject({ code: 0, stdout: pages });
+  const machine = /^[a-z][a-z\d.-]*$/i.test(hostname()) ? [hostname()] : [];
+  for (const host of ["127.0.0.1", "[::1]", "locks.localhost", ...machine]) {
+    await expectTrusted(host, port() ?? "");
+  }
+  await expect(expectTrusted("locks.example.org", port() ?? "")).rejects.toThrow();
+  const security = readFileSync(path.join(guideFile, "../../operations/security.md"), "utf8");
+  await sandbox.runScript(shellBlocks(security.split("## Host names")[1] ?? "")[0] ?? "");
+  await until(() => expectTrusted("locks.example.org", port() ?? ""));
 });
 
 /** Beyond the page: every module can be imported, and the calls with bytes and states work. */
