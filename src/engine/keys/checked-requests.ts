@@ -5,7 +5,7 @@
 
 import type { Caller } from "../../api/access.ts";
 import { parseDecimal, parseEtag, parseQueryHidden } from "../../api/decimals.ts";
-import { failure } from "../../api/errors.ts";
+import { failure, missingToken } from "../../api/errors.ts";
 import { msOfSeconds } from "../../api/exact-seconds.ts";
 import type { ExpectedChanges } from "../../api/keys.ts";
 import type * as api from "../../api/lockd.ts";
@@ -43,9 +43,9 @@ export function present(raw: string | undefined): string {
   return raw === undefined ? "" : raw.trim();
 }
 
-export function requireToken(request: api.LeaseAddress): number {
+export function requireToken(request: api.LeaseAddress, use?: "read"): number {
   const token = parseDecimal(request.fencingToken, "invalid_fencing_token", "the fencing token");
-  if (token === undefined) throw failure("missing_fencing_token", "no fencing token given");
+  if (token === undefined) throw missingToken(use === "read" && !present(request.leaseId));
   return token;
 }
 
@@ -129,12 +129,15 @@ export function checkGet(request: api.GetRequest, names: KeyNames): CheckedRead 
   if (text === "") throw failure("missing_params", "no key given");
   const publicKey = publicTarget(request, text, names);
   if (publicKey !== undefined) return { target: publicKey, claim: undefined };
-  const fencingToken = requireToken(request);
+  const fencingToken = requireToken(request, "read");
   const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
   const target = { namespace, key: keyOf(text, names) };
   const leaseId = present(request.leaseId);
   if (leaseId === "") {
-    throw failure("missing_params", `${target.key}: neither a lease id nor public mode given`);
+    throw failure(
+      "missing_params",
+      `${target.key}: neither a lease id (X-Lease-ID) nor public=1 given`,
+    );
   }
   return { target, claim: { ...target, leaseId, fencingToken, txnId: undefined } };
 }

@@ -2,7 +2,7 @@
 
 import { anyNamespace } from "../../api/access.ts";
 import { parseDecimal } from "../../api/decimals.ts";
-import { failure, LockdApiError } from "../../api/errors.ts";
+import { failure, LockdApiError, missingToken } from "../../api/errors.ts";
 import type { AcquireRequest, Lockd, UpdateResult } from "../../api/lockd.ts";
 import { keepsCaseHeader, keyCalls } from "../../api/operations/keys.ts";
 import type { Exchange } from "../http/exchange.ts";
@@ -93,7 +93,7 @@ async function leaseRequest<Request>(
   } catch (error) {
     const token = exchange.header("x-fencing-token");
     if (parseDecimal(token, "invalid_fencing_token", "the fencing token") === undefined) {
-      throw failure("missing_fencing_token", "no fencing token given");
+      throw missingToken();
     }
     throw error;
   }
@@ -158,9 +158,9 @@ async function mutate(exchange: Exchange): Promise<void> {
 function requireLease(exchange: Exchange): void {
   const { key, leaseId, txnId, fencingToken } = readHead(keyCalls.remove, exchange);
   if (!key?.trim()) throw failure("missing_key", "no key given");
-  if (!leaseId) throw failure("missing_lease", "no lease id given");
-  if (!txnId) throw failure("missing_txn", "no transaction id given");
-  if (!fencingToken) throw failure("missing_fencing_token", "no fencing token given");
+  if (!leaseId) throw failure("missing_lease", "no lease id given; send the header X-Lease-ID");
+  if (!txnId) throw failure("missing_txn", "no transaction id given; send the header X-Txn-ID");
+  if (!fencingToken) throw missingToken();
 }
 
 function sendUpdated(

@@ -281,7 +281,7 @@ function checkRead(request: api.ListAttachmentsRequest, names: KeyNames): Checke
   const text = requireKeyText(request);
   const open = publicTarget(request, text, names);
   if (open !== undefined) return { target: open, claim: undefined };
-  const fencingToken = requireToken(request);
+  const fencingToken = requireToken(request, "read");
   const namespace = normalizeNamespace(request.namespace, names.defaultNamespace);
   const txnId = requireTxnId(request);
   const target = { namespace, key: keyOf(text, names) };
