@@ -91,6 +91,15 @@ function warnOfEmpty(words: readonly string[], defined: Interfaces.FlagInput): v
   }
 }
 
+/** Other queues use the word "retries" for the attempts of a job. */
+function noteRetriesOfJob(id: string, flags: Readonly<Record<string, unknown>>): void {
+  if (!/^(enqueue|schedule:add|work)$/.test(id) || flags["max-attempts"] !== undefined) return;
+  const retries = Number(flags.retries);
+  if (!Number.isInteger(retries) || retries <= 0) return;
+  const cure = `${id === "work" ? "enqueue it with" : "use"} --max-attempts ${retries + 1}`;
+  note(`note: --retries repeats calls to a server; to retry a failed job that often, ${cure}`);
+}
+
 /** Commands that make many calls or follow a stream. */
 const longRunningCommands: ReadonlySet<string> = new Set([
   "bench",
@@ -188,7 +197,7 @@ export abstract class BaseCommand extends Command {
 
   /** Prints the error and sets the exit code. */
   protected async reportFailure(error: unknown, exitCode?: number): Promise<void> {
-    const report = failureReport(parseFailure(error, this.context.id));
+    const report = failureReport(parseFailure(error, this.context.id), this.context.id);
     // What follows `--` belongs to another program.
     const asJson = this.argv.find((word) => word === "--json" || word === "--") === "--json";
     process.exitCode = exitCode ?? report.exitCode;
@@ -239,6 +248,7 @@ export abstract class BaseCommand extends Command {
     this.#isSilent = own.includes("--json") || flags.quiet === true;
     this.#keysToCheck = this.#isSilent ? [] : keys.filter((key) => typeof key === "string");
     const { id } = this.context;
+    if (typed.has("retries") && !this.#isSilent) noteRetriesOfJob(id, flags);
     const retryMode = retryModeOf(id, typed);
     const isLongRunning = longRunningCommands.has(id);
     this.#newStoreNote = new NewStoreNote(id, own.includes("--json") && !isLongRunning);

@@ -50,20 +50,24 @@ const otherNames: Readonly<Record<string, string>> = {
   get: "cat read",
   keepalive: "renew",
   ls: "list keys",
+  "mutate /count++": "incr increment",
   query: "find search",
+  "queue dlq ls": "dlq",
+  "queue ls": "jobs queues",
   release: "unlock",
-  remove: "delete rm",
+  remove: "del delete rm",
   run: "exec",
   serve: "server start",
   status: "show who",
   "tc invite": "invite",
   "tc join": "join",
-  "top --once": "ps",
+  "top --once": "ps locks leases",
   tui: "dashboard ui",
   "txn begin": "begin transaction",
   "txn commit": "commit",
   "txn rollback": "rollback",
   update: "put write",
+  "watch --all": "log logs events tail",
   work: "consume worker",
 };
 
@@ -72,8 +76,10 @@ const otherSubcommands: Readonly<Record<string, string>> = {
   connect: "tc:connect",
   enqueue: "queue:add queue:push queue:send",
   "queue dlq ls": "queue:dead queue:failed",
-  "queue dlq redrive": "queue:redrive queue:requeue",
+  "queue dlq redrive": "queue:redrive queue:requeue dlq:redrive dlq:retry",
   "schedule run": "schedule:now schedule:start schedule:trigger",
+  "txn begin": "txn:start txn:new txn:open",
+  "txn rollback": "txn:abort txn:cancel",
 };
 
 /** The last words of the commands that delete something or give it up for good. */

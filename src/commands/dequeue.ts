@@ -7,6 +7,7 @@ import { dequeueFlags, dequeueInput, queueArgs } from "../cli/queue/queue-input.
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/queue-output.ts";
 import { endEmpty, newPayloadPath, takeMessage } from "../cli/queue/receive.ts";
 import { messageChange } from "../cli/shell/shell.ts";
+import { noteOutsideTxn } from "../cli/shell/shell-notes.ts";
 import { txnTarget } from "../cli/shell/shell-rules.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
@@ -67,6 +68,8 @@ export default class Dequeue extends BaseCommand {
       endEmpty(this.context.longForm);
       return;
     }
+    // With the payload on stdout, a script reads the assignments from stderr.
+    if (txnId === undefined && mayExport) noteOutsideTxn(this.shell, "dequeue");
     await recordIsland(txnId, joining, process.env);
     await this.shell.recordStaged(txnId, messageChange(delivery.queue, connection.mode));
     const named = payloadPath === "-" ? "" : payloadPath;

@@ -14,6 +14,7 @@ import {
 } from "../cli/queue/enqueue-input.ts";
 import { namedQueue, namedQueueFlags } from "../cli/queue/queue-input.ts";
 import { messageChange } from "../cli/shell/shell.ts";
+import { noteOutsideTxn } from "../cli/shell/shell-notes.ts";
 import { txnTarget } from "../cli/shell/shell-rules.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { enclosingTxnId, recordIsland } from "../runner/txn/nested-commands.ts";
@@ -58,6 +59,7 @@ export default class Enqueue extends BaseCommand {
     await noteLongVisibility(this.input, provided.visibilityTimeoutSeconds);
     const txnId = provided.txnId ?? enclosingTxnId(process.env);
     const asJson = flags.json || flags.output === "json";
+    if (txnId === undefined && !asJson) noteOutsideTxn(this.shell, "enqueue");
     const call = this.interruptibleCall();
     const isLongRunning = flags.jsonl !== undefined;
     const input = { ...txnTarget(this.shell, this.input, txnId), isLongRunning };

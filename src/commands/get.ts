@@ -35,7 +35,7 @@ export default class Get extends LeaseCommand {
     });
     const type = flags.type as StateType;
     const written = await printState(state, { file: flags.output, type });
-    noteIfFormatName(flags.output, "--type");
+    noteIfFormatName(flags.output, `--type ${flags.output === "yaml" ? "yaml" : "json"}`);
     if (flags.quiet) return;
     // Only for people: scripts may parse the summary on stderr.
     if (!state.exists && process.stderr.isTTY && !flags.json) {

@@ -14,6 +14,7 @@ import { casInput } from "../cli/lease/lease-input.ts";
 import { formatOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeChange } from "../cli/state/change-output.ts";
 import { type StateType, sendState, stateTypes } from "../cli/state/state-format.ts";
+import { refuseKeyAndValue } from "../cli/state/update-advice.ts";
 
 export default class Update extends LeaseCommand {
   static override summary = "Stage a new state for a key you hold";
@@ -42,6 +43,7 @@ export default class Update extends LeaseCommand {
   };
 
   override async run(): Promise<void> {
+    refuseKeyAndValue(this.argv);
     const { flags, args } = await this.parse(Update);
     const { data, file } = flags;
     if ([args.input, data, file].filter((one) => one !== undefined).length > 1) {

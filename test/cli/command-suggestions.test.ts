@@ -22,6 +22,16 @@ test.each([
   ["queue requeue", "queue dlq redrive"],
   ["schedule trigger", "schedule run"],
   ["tc connect", "connect"],
+  ["del k", "remove"],
+  ["logs", "watch --all"],
+  ["locks", "top --once"],
+  ["leases", "top --once"],
+  ["jobs", "queue ls"],
+  ["dlq", "queue dlq ls"],
+  ["dlq redrive", "queue dlq redrive"],
+  ["incr k", "mutate /count++"],
+  ["txn start", "txn begin"],
+  ["txn abort", "txn rollback"],
   ["schedule rn", undefined],
 ])("%s leads to %s", (typed, meant) => {
   expect(commandFor(typed.split(" "), known)).toBe(meant);

@@ -107,11 +107,9 @@ test(
     const { eu, us, ap, pc } = await cluster(context);
     await ap.setUp("join", await eu.token("ap"));
     await untilHealthy(eu, us, ap);
-    const { stdout: txnId } = await pc.run(["txn", "begin", "--islands", "--json"]);
     for (const words of [
       ["tc", "vote", "eu"],
       ["tc", "leave", "us", "--yes"],
-      ["txn", "commit", JSON.parse(txnId).txn_id],
     ]) {
       const refused = await pc.run(words);
       expect(refused.stderr).toMatch(/tc_forbidden.*invite --client NAME --coordinator --rw-all/s);
@@ -157,6 +155,27 @@ test(
     await expectCount(pc, `b@${two}`, 6);
   },
 );
+
+test("a client that may not decide by id is led to a release", slow, async (context) => {
+  const { eu, us, pc } = await cluster(context);
+  await untilHealthy(eu, us);
+  for (const [verb, release] of [
+    ["commit", "lockd release KEY"],
+    ["rollback", "lockd release KEY --rollback"],
+  ] as const) {
+    const script = `eval "$(lockd txn begin --islands)"
+      eval "$(lockd acquire a --island eu)"; lockd mutate /n=+1
+      eval "$(lockd acquire b --island us)"; lockd mutate /n=+1
+      lockd txn ${verb} || echo "refused with $?"
+      ${release.replace("KEY", "a")}`;
+    const { code, stdout, stderr } = await pc.shell(`set -e; ${script}`);
+    expect(code, stderr).toBe(0);
+    expect(stdout).toContain("refused with 7");
+    expect(stderr).toContain(`next: run \`${release}\``);
+    await expectCount(pc, "a@eu", 1);
+    await expectCount(pc, "b@us", 1);
+  }
+});
 
 test("a coordinator's token allows tc vote", slow, async (context) => {
   const { eu, pc } = await machinesOf(context, ["eu", "pc"]);

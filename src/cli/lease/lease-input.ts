@@ -71,7 +71,7 @@ export interface LeaseInputOptions {
 }
 
 /** How to get a lease: for the one command in `words`, or for the shell. */
-function leaseAdvice(key: string, words: readonly string[] = []): string {
+export function leaseAdvice(key: string, words: readonly string[] = []): string {
   const flagOf = (word: string) => /^--(?:no-)?([\w-]+)/.exec(word)?.[1] ?? "";
   const isTarget = (word: string) =>
     flagOf(word) === "namespace" || (flagOf(word) !== "json" && flagOf(word) in globalFlags);

@@ -18,7 +18,8 @@ export interface FailureReport {
   readonly json: Readonly<Record<string, unknown>>;
 }
 
-export function failureReport(error: unknown): FailureReport {
+/** @param command the id of the command that failed */
+export function failureReport(error: unknown, command = ""): FailureReport {
   if (error instanceof PartialFailure) {
     // Report the cause, plus the progress made before it.
     const { cause, field, count } = error.part;
@@ -47,7 +48,9 @@ export function failureReport(error: unknown): FailureReport {
   if (api?.outcomeUnknown && api.status < 500 && api.code !== "waiting") {
     lines.push("an earlier attempt got no response, and may have been carried out");
   }
-  const next = isBusy ? "try waiting longer, or see `lockd status KEY`" : nextStep(error, detail);
+  const next = isBusy
+    ? "try waiting longer, or see `lockd status KEY`"
+    : nextStep(error, detail, command);
   if (next !== undefined && error.code !== "usage") lines.push(`next: ${next}`);
   return {
     exitCode,
@@ -77,7 +80,7 @@ const fileLockCodes: ReadonlySet<string> = new Set([
 ]);
 
 /** What the registry advises for the code, unless the cause shows that it cannot help. */
-function nextStep(error: LockdError, detail: string): string | undefined {
+function nextStep(error: LockdError, detail: string, command: string): string | undefined {
   const { code, cause, outcomeUnknown } = error;
   // The process that a server names is on that server's machine.
   const isLocalFile = error.endpoint === undefined && fileLockCodes.has(code);
@@ -101,6 +104,14 @@ function nextStep(error: LockdError, detail: string): string | undefined {
   if (code === "namespace_forbidden" && detail.includes("lockd tc invite")) return undefined;
   if (code.endsWith("_forbidden") && detail.includes("--rights-file")) {
     return "edit that rights file on every server; a running server notices a change by itself";
+  }
+  if (code === "tc_forbidden" && /^txn:(commit|rollback)$/.test(command)) {
+    const release = `lockd release KEY${command === "txn:commit" ? "" : " --rollback"}`;
+    return (
+      `run \`${release}\` on a key that you have changed, which decides the whole transaction; ` +
+      "to decide by id, get a certificate with `lockd tc invite --client NAME --coordinator`, " +
+      "or in a cluster that is set up by hand, trust its CA with `lockd tc trust add`"
+    );
   }
   if (code === "not_found" && detail.startsWith("the backup is empty")) {
     return "check that this is the right store; if it was lost, restore the last backup";

@@ -14,9 +14,10 @@ import { BaseCommand } from "../base-command.ts";
 import { destructiveFlags, Flags, outputFlag, progressFlag } from "../flags.ts";
 import { confirm } from "../input/prompt.ts";
 import { PartialFailure } from "../output/failure-report.ts";
-import { note, writeResult } from "../output/output.ts";
+import { formatOf, note, writeResult } from "../output/output.ts";
 import { asLines, table } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, progressMode } from "../output/progress.ts";
+import { noteIfUnknown } from "./operate.ts";
 import { namedQueueFlags, queueAndRest, queueArgs } from "./queue-input.ts";
 
 /**
@@ -56,6 +57,7 @@ export abstract class DeadLettersCommand extends BaseCommand {
     const call = this.interruptibleCall();
     const { queues } = (await this.connect()).lockd;
     const field = countFields[kind];
+    const isText = formatOf(flags) !== "json";
     if (flags["dry-run"]) {
       const { count, messageIds, damaged } = await previewDeadLetters(
         queues,
@@ -69,12 +71,14 @@ export abstract class DeadLettersCommand extends BaseCommand {
       await writeResult(flags, json, asLines(lines));
       const unreadable = damagedLetters(address.queue, damaged);
       if (unreadable !== undefined) note(unreadable.detail);
+      else if (count === 0 && isText) await noteIfUnknown(queues, address, call);
       return;
     }
     const progress = progressMode(flags);
     const work = { kind, address, chosen, progress, stop: call.signal };
     const changed = await changeLetters(queues, { ...work, correlationId: call.correlationId });
     await writeResult(flags, { [field]: changed }, asLines(`${field}=${changed}`));
+    if (changed === 0 && isText) await noteIfUnknown(queues, address, call);
   }
 }
 

@@ -2,7 +2,7 @@
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queueConfig } from "../../api/operations/queues.ts";
-import type { ConfigureRequest, QueueAddress } from "../../api/queues.ts";
+import type { ConfigureRequest, QueueAddress, Queues } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../base-command.ts";
 import { optionalArg, outputFlag, type ParsedFlags } from "../flags.ts";
@@ -68,6 +68,22 @@ export async function configure(
   const page = await first.catch(() => undefined);
   if (page?.messages.length !== 0 || page.more) return;
   note(`${queue} has no messages; if you expected some, check name and namespace: lockd queue ls`);
+}
+
+/**
+ * For a command that found nothing to do, since a mistyped name would look like success. A queue
+ * exists only through its records, so an emptied one looks the same. True if it wrote the note.
+ */
+export async function noteIfUnknown(
+  queues: Pick<Queues, "list">,
+  { namespace, queue }: QueueAddress,
+  call: LockdCall,
+): Promise<boolean> {
+  // The command has succeeded, also for a client that may not list queues.
+  const page = await queues.list({ namespace, queue }, call).catch(() => undefined);
+  if (page?.queues.length !== 0) return false;
+  note(`the queue ${queue} is unknown or empty; check name and namespace: lockd queue ls`);
+  return true;
 }
 
 /** Pause or resume. */

@@ -4,7 +4,7 @@ import { holderOf } from "../../runner/txn/nested-commands.ts";
 import { note } from "../output/output.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { changesText, namesText } from "../txn/txn-output.ts";
-import type { ShellView } from "./shell-rules.ts";
+import { openBegunTxn, type ShellView } from "./shell-rules.ts";
 import type { ShellLease } from "./shell-state.ts";
 
 /** The arguments that name a lease's key, in whichever namespace or island the shell is. */
@@ -28,4 +28,12 @@ export function noteStaged(shell: ShellView, txnId: string, isCallers = false): 
   const way = staged.some(({ leaseId }) => leaseId) ? `release a changed key, or ${byId}` : byId;
   const next = isCallers ? "the script's caller decides that" : `to commit, ${way}`;
   note(`still staged, and not committed: ${changesText(staged)}; ${next}`);
+}
+
+/** Keys join a begun transaction by themselves, so people expect that of messages too. */
+export function noteOutsideTxn(shell: ShellView, command: "enqueue" | "dequeue"): void {
+  const txnId = openBegunTxn(shell);
+  if (txnId === undefined) return;
+  const effect = `this ${command} is outside the transaction, and a rollback does not undo it`;
+  note(`note: ${effect}; to include one, add --txn-id ${txnId}`);
 }

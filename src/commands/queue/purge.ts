@@ -2,11 +2,11 @@ import { pagesOf } from "../../api/call.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, Flags, progressFlag } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
-import { note, writeResult } from "../../cli/output/output.ts";
+import { formatOf, note, writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { progressMode } from "../../cli/output/progress.ts";
 import { changeInSteps } from "../../cli/queue/dead-letters.ts";
-import { onlyQueue, operateFlags } from "../../cli/queue/operate.ts";
+import { noteIfUnknown, onlyQueue, operateFlags } from "../../cli/queue/operate.ts";
 import { queueArgs } from "../../cli/queue/queue-input.ts";
 import { purgePage } from "../../client/queue/bulk-calls.ts";
 
@@ -70,6 +70,9 @@ export default class QueuePurge extends BaseCommand {
       json,
       asLines(dryRun ? `would be purged: ${purged}` : `purged=${purged}`),
     );
+    if (purged === 0 && formatOf(flags) !== "json") {
+      await noteIfUnknown(queues, address, { signal: stop, correlationId });
+    }
     if (inFlight > 0)
       note(`left in flight: ${inFlight}; lockd queue cancel removes such a message`);
   }

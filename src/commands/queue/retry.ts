@@ -3,7 +3,12 @@ import { Flags, progressFlag } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { progressMode } from "../../cli/output/progress.ts";
-import { messageArgs, messageOrFlag, operateFlags } from "../../cli/queue/operate.ts";
+import {
+  messageArgs,
+  messageOrFlag,
+  noteIfUnknown,
+  operateFlags,
+} from "../../cli/queue/operate.ts";
 import { retryAll, retryText } from "../../cli/queue/retry.ts";
 
 export default class QueueRetry extends BaseCommand {
@@ -38,7 +43,8 @@ export default class QueueRetry extends BaseCommand {
     const progress = progressMode(flags);
     const retried = await retryAll(queues, { address, progress, stop, correlationId });
     await writeResult(flags, { retried }, asLines(`retried=${retried}`));
-    if (retried > 0) return;
+    if (retried > 0 || (await noteIfUnknown(queues, address, { signal: stop, correlationId })))
+      return;
     note(
       `no message of ${address.queue} waits for a retry; lockd queue ls also counts dead letters`,
     );

@@ -53,7 +53,9 @@ export function mutationWords(
   }
   const [first = ""] = provided;
   if (keyLike.test(first)) {
-    const hint = "a key is named with -k, the file of lockd edit with -f";
+    const hint =
+      "a key is named with -k, the file of lockd edit with -f; " +
+      "lockd update replaces a whole state";
     throw new UsageError(`"${first}" is not a mutation such as '/count++'; ${hint}`);
   }
   if (/^\s*\{\s*"/.test(first) && isJsonText(first)) {

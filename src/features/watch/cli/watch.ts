@@ -24,7 +24,7 @@ export const watchFlags = {
   messages: Flags.string({ description: "what happens to the messages of a queue" }),
   txn: Flags.string({ description: "all that happens under a transaction id, an xid" }),
   all: Flags.boolean({
-    description: "everything, with -n in one namespace; without a server only keys",
+    description: "all keys; messages and transactions only with a server; -n for one namespace",
   }),
   "from-version": Flags.string({
     description: "first show existing states whose version is above this; 0 for all",
