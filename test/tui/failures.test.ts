@@ -58,7 +58,7 @@ test("Enter leads to file and line, and T retries only the failures", async () =
   await put("planned", { delaySeconds: 600 });
   expect(await type("")).toMatch(/Failing: 400 failed jobs retrying.*order 0: fetch failed/s);
   expect(screenReaderLines(driver.state).join()).toContain("400 retrying, such as: order 0");
-  expect(await type("3")).toMatch(/DELAY +RETRY .*hooks +▂ +0 +401 +400 /s);
+  expect(await type("3")).toMatch(/DELAY +RETRY .*hooks +⣀ +0 +401 +400 /s);
   const page = await type("1", "\r");
   expect(page).toContain("401 delayed (400 retrying)");
   expect(page).toContain("failures by error, in 401 messages");

@@ -26,7 +26,7 @@ test("P pauses and resumes, and the list and the page show the pause and the rat
   expect(driver.screen).not.toContain("DELIVERY");
   await queues.configure({ queue, rate: "100/m" });
   expect(await type("P")).toContain("Pause default/jobs?");
-  expect(await type("yes\r")).toMatch(/default\/jobs +paused, 100\/m +▂ +1 .*P resume/s);
+  expect(await type("yes\r")).toMatch(/default\/jobs +paused, 100\/m +⣀ +1 .*P resume/s);
   expect(await type("\r")).toMatch(/delivery +paused, 100\/m/);
   expect(await type("P")).toContain("Resume default/jobs?");
   expect(await type("yes\r")).toMatch(/delivery +100\/m/);

@@ -48,7 +48,7 @@ class QueueDriver extends DashboardDriver {
 
 test.for([48, 100_000])("a row shows a backlog grow from %d, as does the first screen", (from) => {
   const driver = new QueueDriver().sees(series(24, (at) => from + at));
-  expect(driver.screen).toMatch(/emails +▂[▃-▇]{6}█ ↑/);
+  expect(driver.screen).toMatch(/emails +⣀+⣤+⣶+⣿ ↑/);
   expect(driver.type("1").screen).toContain("the backlog grows in default/emails");
 });
 
@@ -86,7 +86,7 @@ test("the page plots ten minutes at most, with scales, in any width and in ASCII
 test("time without data is a gap, and an unreachable server has no trend", () => {
   const driver = new QueueDriver().sees(series(10, () => 0));
   driver.nowMs += 20_000;
-  expect(driver.sees(series(10, (at) => at + 1)).screen).toMatch(/▁+ +[▂-█]+ ↑/);
+  expect(driver.sees(series(10, (at) => at + 1)).screen).toMatch(/_+ +[⣀-⣿]+ ↑/);
   const failure = { code: "transport", detail: "down" };
   driver.dispatch({ kind: "pollFailed", server: 0, failure, nowMs: driver.nowMs + 1_000 });
   expect(driver.screen).not.toContain("↑");

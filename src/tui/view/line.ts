@@ -11,6 +11,8 @@ export type Tone = "plain" | "faint" | "strong" | "accent" | "good" | "caution" 
 export interface Span {
   readonly text: string;
   readonly tone: Tone;
+  /** Replaces `text` in the selected row. */
+  readonly selectedText?: string;
 }
 
 export interface Line {
@@ -40,7 +42,8 @@ export function selectedLines(lines: readonly Line[], columns: number): readonly
   return lines.map(({ spans }, at) => {
     const used = spans.reduce((sum, { text }) => sum + cellWidth(text), 0);
     const rest = span(" ".repeat(Math.max(0, columns - used)));
-    return { spans: [span(at === 0 ? pointer : " "), ...spans.slice(1), rest], selected: true };
+    const cells = spans.slice(1).map((one) => span(one.selectedText ?? one.text, one.tone));
+    return { spans: [span(at === 0 ? pointer : " "), ...cells, rest], selected: true };
   });
 }
 
@@ -88,6 +91,8 @@ export interface RenderContext {
 
 export const unicodeGlyphs = {
   bars: "▁▂▃▄▅▆▇█",
+  /** In reverse video, solid bars would look like a hole in the row. */
+  selectedBars: "_⣀⣀⣤⣤⣶⣶⣿",
   full: "━",
   rest: "─",
   live: "●",
@@ -105,6 +110,7 @@ export type Glyphs = Readonly<typeof unicodeGlyphs>;
 /** For terminals without Unicode. */
 export const asciiGlyphs: Glyphs = {
   bars: "_.-=+*%#",
+  selectedBars: "_.-=+*%#",
   full: "#",
   rest: ".",
   live: "*",

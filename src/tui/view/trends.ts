@@ -4,7 +4,7 @@ import type { QueueName } from "../source/dashboard-source.ts";
 import { type BacklogTrend, backlogTrend } from "../view-model/backlog-trend.ts";
 import { historyMsMax, pointsOf, type QueuePoint } from "../view-model/queue-history.ts";
 import { type DashboardState, focused } from "../view-model/state.ts";
-import { type Glyphs, line, type RenderContext, type Span, span } from "./line.ts";
+import { line, type RenderContext, type Span, span } from "./line.ts";
 import { ageText, compact, grouped, rateText } from "./numbers.ts";
 import type { PanelWriter } from "./panel-writer.ts";
 
@@ -72,15 +72,15 @@ function backlogScale(values: Values): Scale {
 }
 
 /** The rows of a bar chart, top first. Only zero gets the lowest bar. */
-function bars(values: Values, { low, high }: Scale, height: number, glyphs: Glyphs): string[] {
-  const steps = glyphs.bars.length;
+function bars(values: Values, { low, high }: Scale, height: number, ramp: string): string[] {
+  const steps = ramp.length;
   const levels = values.map((value) => {
     if (!value) return value === 0 ? 1 : 0;
     return 2 + Math.round(((value - low) / (high - low)) * (height * steps - 2));
   });
   return Array.from({ length: height }, (_, row) => {
     const below = (height - 1 - row) * steps;
-    return levels.map((level) => glyphs.bars[Math.min(steps, level - below) - 1] ?? " ").join("");
+    return levels.map((level) => ramp[Math.min(steps, level - below) - 1] ?? " ").join("");
   });
 }
 
@@ -91,10 +91,11 @@ export function backlogCell(
   width: number,
 ): readonly Span[] {
   const values = valuesOf(state, queue, "backlog", width - 2);
-  const [plot = ""] = bars(values, backlogScale(values), 1, glyphs);
   const { kind } = backlogTrend(focused(state), queue);
   const arrow = kind === "grows" || kind === "shrinks" ? glyphs[kind] : " ";
-  return [span(`${plot} ${arrow}`, kind === "grows" ? "caution" : "good")];
+  const plot = (ramp: string) => `${bars(values, backlogScale(values), 1, ramp).join("")} ${arrow}`;
+  const tone = kind === "grows" ? "caution" : "good";
+  return [{ ...span(plot(glyphs.bars), tone), selectedText: plot(glyphs.selectedBars) }];
 }
 
 /** Messages per second lately; `+` marks a lower bound. */
@@ -143,7 +144,7 @@ export function plotLines(out: PanelWriter, state: DashboardState, queue: QueueN
     const margin = " ".repeat(labelWidth + 2);
     return [
       [span(fitText(` ${title}`, margin.length + width), "accent")],
-      ...bars(values(measure), scale, height, out.glyphs).map((text, row) => [
+      ...bars(values(measure), scale, height, out.glyphs.bars).map((text, row) => [
         span(label(row).padStart(labelWidth + 1) + out.glyphs.axis, "faint"),
         span(text, "good"),
       ]),
