@@ -594,7 +594,8 @@ export const errorRegistry = {
   ),
   txn_not_found: notFound(
     "the transaction is unknown",
-    "check the id; outcomes are deleted after the retention time",
+    "check the id; outcomes are deleted after the retention time, and the id of a single lease " +
+      "has no record: see `lockd status KEY`",
   ),
   txn_pending: conflict(
     "the transaction is not decided yet",

@@ -155,13 +155,6 @@ export function failure(
   return apiErrorOf(code, detail, { status: errorRegistry[code].status, ...details });
 }
 
-/** lockd's own clients always send the token, so the advice is for those who write HTTP by hand. */
-export function missingToken(couldBePublic = false): LockdApiError {
-  const orPublic = couldBePublic ? ", or add public=1 to read what is committed" : "";
-  const advice = `over HTTP, send the header X-Fencing-Token${orPublic}`;
-  return failure("missing_fencing_token", `no fencing token given; ${advice}`);
-}
-
 /** No endpoint gave a usable response. */
 export class LockdTransportError extends LockdError {
   override readonly name = "LockdTransportError";

@@ -54,6 +54,7 @@ const otherNames: Readonly<Record<string, string>> = {
   query: "find search",
   "queue dlq ls": "dlq",
   "queue ls": "jobs queues",
+  "queue wait": "result outcome",
   release: "unlock",
   remove: "del delete rm",
   run: "exec",

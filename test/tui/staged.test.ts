@@ -43,7 +43,8 @@ test("each key has its own holder and time, and messages and expired leases have
   );
   expect(await type("/bert\r")).toContain(idOf(1));
   await clock.advance(11_000);
-  expect(await type("\u001b")).toMatch(/order +anna +1m 29s\n +stock +- /);
+  expect(await type("\u001b")).toMatch(/order +anna +1m 29s\n +stock +- +ended\n.*mail +- +\d/);
+  expect(await type("\r")).toMatch(/order .*held by anna.*stock .*the lease of bert has ended/s);
 });
 
 test("a client that may not have a transaction explained sees all its changes", async () => {

@@ -93,6 +93,12 @@ test("time without data is a gap, and an unreachable server has no trend", () =>
   expect(driver.sees([1]).points.at(-1)).toMatchObject({ fromMs: driver.nowMs, inRate: undefined });
 });
 
+test("a row of ten minutes still shows its first backlog, and a short gap", () => {
+  const driver = new QueueDriver().sees([0, ...series(150, () => 19)]);
+  driver.nowMs += 10_000;
+  expect(driver.sees(series(120, () => 19)).screen).toContain("_⣿⣿⣿ ⣿⣿⣿");
+});
+
 test("rates are unknown without events, and while some may be missing", () => {
   expect(new QueueDriver("no").sees([1, 2]).page()).toMatch(/arrivals\/s - +completions\/s -/);
   const driver = new QueueDriver().sees([1, 1]);

@@ -2,9 +2,10 @@
 
 import { anyNamespace } from "../../api/access.ts";
 import { parseDecimal } from "../../api/decimals.ts";
-import { failure, LockdApiError, missingToken } from "../../api/errors.ts";
+import { failure, LockdApiError } from "../../api/errors.ts";
 import type { AcquireRequest, Lockd, UpdateResult } from "../../api/lockd.ts";
 import { keepsCaseHeader, keyCalls } from "../../api/operations/keys.ts";
+import { missingToken } from "../../engine/keys/checked-requests.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { nonBlank } from "../http/query-string.ts";
 import { collectLongText, collectText, stateBody } from "../http/request-body.ts";

@@ -58,6 +58,8 @@ export interface StagedChange {
   readonly isHere: boolean;
   /** Its `remainingMs` is counted down to now. */
   readonly lease?: OverviewLease | undefined;
+  /** True for a key whose lease is known to have expired or been released. */
+  readonly hasEnded: boolean;
 }
 
 export interface ListedTxn extends TxnSummary {

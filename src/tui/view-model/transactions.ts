@@ -2,23 +2,29 @@
  * Who has staged what. A transaction's record names its keys and messages, and the leases name the
  * holders. A change under a lease that has joined no transaction has no record at all.
  */
+
 import { shortHash } from "../../api/island-name.ts";
 import { isQueueKey } from "../../api/names.ts";
 import type { OverviewLease } from "../../api/observation.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
 import type { ListedTxn, Snapshot, StagedChange } from "../source/dashboard-source.ts";
 import { currentListPage } from "./paging.ts";
+import { isWanted } from "./polls.ts";
 import { keyId } from "./row.ts";
 import { type DashboardState, focused, remainingMs, type ServerState } from "./state.ts";
 
 /** Lines of one transaction in a list; its page has all changes. */
 export const txnLinesMax = 4;
 
+type KeyName = Pick<OverviewLease, "namespace" | "key">;
+
 /** What one server knows of a transaction. */
 interface Part {
   readonly server: ServerState;
   readonly record: TxnSummary | undefined;
   readonly leases: OverviewLease[];
+  /** False if the poll has left out some leases with staged changes. */
+  readonly hasAllLeases: boolean;
 }
 
 export function stagedLeases(snapshot: Snapshot | undefined): readonly OverviewLease[] {
@@ -64,15 +70,16 @@ function partsOf(server: ServerState): ReadonlyMap<string, Part> {
   const { snapshot } = server;
   const list = snapshot?.list?.screen === "transactions" ? snapshot.list : undefined;
   const records = list?.items.map(({ item }) => item as TxnSummary) ?? snapshot?.transactions ?? [];
-  const parts = new Map<string, Part>(
-    records.map((record) => [record.txnId, { server, record, leases: [] }]),
-  );
+  const staged = stagedLeases(snapshot);
+  const hasAllLeases = snapshot?.complete === true && staged.length === snapshot.counts?.staged;
+  const partOf = (record?: TxnSummary): Part => ({ server, record, leases: [], hasAllLeases });
+  const parts = new Map<string, Part>(records.map((record) => [record.txnId, partOf(record)]));
   const { after = "" } = currentListPage(server, "transactions");
-  for (const lease of stagedLeases(snapshot)) {
+  for (const lease of staged) {
     const { txnId } = lease;
     // The cursors of this list are transaction ids.
     if (list && (txnId <= after || txnId > (list.cursor ?? txnId))) continue;
-    if (!parts.has(txnId)) parts.set(txnId, { server, record: undefined, leases: [] });
+    if (!parts.has(txnId)) parts.set(txnId, partOf());
     parts.get(txnId)?.leases.push(lease);
   }
   return parts;
@@ -93,22 +100,30 @@ function changesOf(
 ): readonly StagedChange[] {
   const { backendHash: here = "", islands = [] } = focused(state).snapshot?.islands ?? {};
   const byKey = new Map<string, StagedChange>();
-  const add = (hash: string, address: { namespace: string; key: string }, held?: OverviewLease) => {
+  const add = (hash: string, address: KeyName, held?: OverviewLease) => {
     const isHere = !isShared || hash === here || here === "";
     const name = islands.find(({ backendHash }) => backendHash === hash)?.name ?? shortHash(hash);
     const island = isShared && here !== "" ? name : undefined;
     const id = `${island} ${keyId(address)}`;
     const lease = held ?? byKey.get(id)?.lease;
-    byKey.set(id, { namespace: address.namespace, name: address.key, island, isHere, lease });
+    const home = isHere ? parts[0] : parts.find(({ server }) => hashOf(server) === hash);
+    const hasEnded =
+      !lease && home?.hasAllLeases === true && !isQueueKey(address.key) && isWanted(state, address);
+    const { namespace, key } = address;
+    byKey.set(id, { namespace, name: key, island, isHere, lease, hasEnded });
   };
   for (const { server, record, leases } of parts) {
     for (const participant of record?.participants ?? []) add(participant.backendHash, participant);
     for (const lease of leases) {
       const current = { ...lease, remainingMs: remainingMs(state, server, lease.remainingMs) };
-      add(server.snapshot?.islands?.backendHash ?? "", lease, current);
+      add(hashOf(server), lease, current);
     }
   }
   return withMessagesCounted([...byKey.values()]);
+}
+
+function hashOf({ snapshot }: ServerState): string {
+  return snapshot?.islands?.backendHash ?? "";
 }
 
 function withMessagesCounted(changes: readonly StagedChange[]): readonly StagedChange[] {

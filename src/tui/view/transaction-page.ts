@@ -2,7 +2,7 @@
 import { awaitedDecider } from "../../api/deciders.ts";
 import { shortHash } from "../../api/island-name.ts";
 import type { TxnExplanation } from "../../api/transactions.ts";
-import { type DashboardState, focused } from "../view-model/state.ts";
+import { type DashboardState, focused, serverNowMs } from "../view-model/state.ts";
 import { listedTransactions } from "../view-model/transactions.ts";
 import type { PanelWriter } from "./panel-writer.ts";
 import { changeText, txnStateText } from "./transactions.ts";
@@ -23,10 +23,14 @@ export function transactionPage(out: PanelWriter, txn: TxnExplanation, state: Da
   ]);
   if (txn.participants.length > 0) out.heading("participants");
   const { backendHash: here, islands = [] } = focused(state).snapshot?.islands ?? {};
-  for (const { namespace, key, applied, now, owner, backendHash } of txn.participants) {
+  for (const { namespace, key, applied, now, backendHash, ...lease } of txn.participants) {
     const island = islands.find((one) => one.backendHash === backendHash)?.name;
     const at = txn.islands === undefined ? "" : `@${island ?? shortHash(backendHash)}`;
-    const by = owner === undefined ? "" : `, held by ${owner}`;
+    const { owner, leaseExpiresAtUnix: endUnix = Infinity } = lease;
+    // A prepared transaction holds its keys beyond the end of their leases.
+    const hasEnded = endUnix * 1000 <= serverNowMs(state) && awaitedDecider(txn) === undefined;
+    const holder = hasEnded ? `the lease of ${owner} has ended` : `held by ${owner}`;
+    const by = owner === undefined ? "" : `, ${holder}`;
     const text = `${namespace}/${key}${at}  ${applied ? "applied" : "not applied"}  ${now}${by}`;
     const isHere = txn.islands === undefined || backendHash === here;
     if (isHere && !key.startsWith("q/")) out.link({ kind: "key", namespace, key }, [text]);
@@ -59,7 +63,7 @@ export function unexplainedPage(
   for (const change of txn?.changes ?? []) {
     const { namespace, name, lease, isHere, messages } = change;
     const held = lease ? `  held by ${lease.owner} until ${out.time(lease.expiresAtUnix)}` : "";
-    const text = changeText(change) + held;
+    const text = changeText(change) + (change.hasEnded ? "  its lease has ended" : held);
     if (isHere && !messages) out.link({ kind: "key", namespace, key: name }, [text]);
     else out.text(text);
   }

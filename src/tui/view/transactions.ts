@@ -87,7 +87,7 @@ function timeLeft({ txn, at, change }: ChangeLine, nowMs: number): Span | string
   if (txn.state !== "pending") return span("-", "faint");
   if (awaitedDecider(txn) !== undefined || txn.expiresAtUnix >= neverUnix) return "no end";
   const leftMs = change?.lease?.remainingMs ?? txn.expiresAtUnix * 1000 - nowMs;
-  return leftMs <= 0 ? span("over", "caution") : ageText(leftMs);
+  return leftMs <= 0 || change?.hasEnded ? span("ended", "caution") : ageText(leftMs);
 }
 
 /** What the list of transactions leaves out; undefined if nothing. */

@@ -56,12 +56,21 @@ function valuesOf(
   const { endMs, lengthMs } = periodOf(state);
   const columns = Array.from({ length: width }, (): QueuePoint[] => []);
   const columnOf = (ms: number) => Math.ceil(width - ((endMs - ms) * width) / lengthMs) - 1;
-  for (const point of pointsOf(focused(state).history, queue)) {
-    const last = columnOf(point.toMs);
+  const points = pointsOf(focused(state).history, queue);
+  for (const point of points) {
+    const last = point.toMs === endMs - lengthMs ? 0 : columnOf(point.toMs);
     const first = Math.min(last, columnOf(point.fromMs) + 1);
     for (let at = first; at <= last; at += 1) columns[at]?.push(point);
   }
-  return columns.map((points) => valueIn(points, measure));
+  const values = columns.map((inColumn) => valueIn(inColumn, measure));
+  // In a narrow plot, neither the first backlog nor a gap may vanish within a column.
+  if (measure === "backlog") values[0] = columns[0]?.[0]?.backlog;
+  points.forEach(({ fromMs }, at) => {
+    const gapMs = fromMs - (points[at - 1]?.toMs ?? fromMs);
+    const column = columnOf(fromMs - gapMs / 2);
+    if (gapMs > 0 && column >= 0 && column < width - 1) values[column] = undefined;
+  });
+  return values;
 }
 
 /** From the smallest backlog, so that the growth of a large one shows too. */
