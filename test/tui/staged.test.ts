@@ -99,3 +99,37 @@ test("the selected transaction is always in view with all its lines", async () =
   }
   expect(await type("g ")).toContain(`▸${idOf(4)}`);
 });
+
+test("a caller's overview neither lists nor counts the transactions of other namespaces", async () => {
+  const { engine, stage, send } = site();
+  for (const at of [0, 200]) await stage(`key-${at}`, { namespace: "other", txnId: idOf(at) });
+  for (let at = 1; at <= 103; at += 1) await send(idOf(at));
+  const overview = await engine.observation.overview(
+    { namespaces: ["default"], withStaged: true },
+    { caller: { identity: "CN=anna", require: () => {} } },
+  );
+  expect(JSON.stringify(overview)).not.toContain('"other"');
+  expect(overview.unlistedTransactions).toBe(3);
+});
+
+test("an overview gives no count of transactions that it has not read to the end", async () => {
+  const { engine, send } = site();
+  for (let at = 0; at < 2_001; at += 1) await send(idOf(at));
+  const overview = await engine.observation.overview({ withStaged: true });
+  expect(overview.moreTransactions).toBe(true);
+  expect(overview.unlistedTransactions).toBeUndefined();
+});
+
+test("the confirmation of a release also counts staged keys that the filter hides", async () => {
+  const { stage, type, driver } = site();
+  for (const key of ["order", "stock"]) await stage(key, { txnId: idOf(1) });
+  await type("2", "/order\r", "R");
+  expect(driver.state.overlay).toMatchObject({ action: { kind: "release", count: 2 } });
+});
+
+test("a transaction's page shows the failure to read its record", async () => {
+  const { engine, stage, type } = site();
+  await stage("order", { txnId: idOf(1) });
+  vi.spyOn(engine.transactions, "explain").mockRejectedValue(failure("store_corrupt", "damaged"));
+  expect(await type("4", "\r")).toContain("store_corrupt");
+});

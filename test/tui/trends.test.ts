@@ -129,3 +129,20 @@ test("without a server, polls find the arrivals and the completions", async () =
   }
   expect(await type("\r")).toMatch(/grows by 120 a.*arrivals\/s 3.0\+ +completions\/s 1.0\+/s);
 });
+
+test("polls that share a sample lose none of its events", () => {
+  const driver = new QueueDriver().sees([1]);
+  const tally = new Map([["default/emails", { in: 2, out: 1 }]]);
+  for (const afterMs of [250, 500, 750, 1_000]) {
+    driver.dispatch({ kind: "eventsReceived", server: 0, events: [], tally });
+    driver.poll({}, driver.nowMs + afterMs);
+  }
+  expect(driver.points.at(-1)).toMatchObject({ inRate: 8, outRate: 4 });
+});
+
+test("without events, a job that becomes a dead letter is no completion", () => {
+  const driver = new QueueDriver("no").sees([10]);
+  const queues = [{ ...emails, ready: 4, dead: 4 }];
+  driver.poll({ queues, arrivals: new Map() }, driver.nowMs + 2_000);
+  expect(driver.points.at(-1)).toMatchObject({ inRate: 0, outRate: 1 });
+});
