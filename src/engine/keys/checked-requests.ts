@@ -5,10 +5,11 @@
 
 import type { Caller } from "../../api/access.ts";
 import { parseDecimal, parseEtag, parseQueryHidden } from "../../api/decimals.ts";
-import { failure, type LockdApiError } from "../../api/errors.ts";
+import { failure } from "../../api/errors.ts";
 import { msOfSeconds } from "../../api/exact-seconds.ts";
 import type { ExpectedChanges } from "../../api/keys.ts";
 import type * as api from "../../api/lockd.ts";
+import { missingToken } from "../../api/missing-token.ts";
 import {
   isQueueStateKey,
   isXidText,
@@ -41,13 +42,6 @@ export function keyOf(text: string, names: KeyNames): Key {
 
 export function present(raw: string | undefined): string {
   return raw === undefined ? "" : raw.trim();
-}
-
-/** lockd's own clients always send the token, so the advice is for those who write HTTP by hand. */
-export function missingToken(couldBePublic = false): LockdApiError {
-  const orPublic = couldBePublic ? ", or add public=1 to read what is committed" : "";
-  const advice = `over HTTP, send the header X-Fencing-Token${orPublic}`;
-  return failure("missing_fencing_token", `no fencing token given; ${advice}`);
 }
 
 export function requireToken(request: api.LeaseAddress, use?: "read"): number {
