@@ -107,7 +107,7 @@ const plainCalls = plainOperations("observation", {
       limit: is.optionalInteger,
       order: is.optionalText,
       filter: is.optionalText,
-      withStaged: is.optionalFlag,
+      withStaged: { ...is.optionalFlag, httpOnly: true },
     },
     response: {
       version: is.optionalText,
