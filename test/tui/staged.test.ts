@@ -83,6 +83,8 @@ test("a long list has pages and a length, or says how many transactions it leave
   expect(await type("G")).toMatch(/▸\d+ +pending +last +anna.*132 of 132 /s);
   expect(await type("k".repeat(30))).toContain(`▸${idOf(100)}`);
   expect(await type("k")).toMatch(new RegExp(`▸${idOf(99)}.*101 of 132 `, "s"));
+  expect(await type("/anna\r")).toContain(idOf(130));
+  await type("\u001b");
   const overview = await engine.observation.overview({ withStaged: true });
   vi.spyOn(engine.observation, "overview").mockResolvedValue(overview);
   vi.spyOn(engine.transactions, "list").mockRejectedValue(forbidden);

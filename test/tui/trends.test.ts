@@ -60,8 +60,10 @@ test.for<[string, number[], string]>([
   ["growth that has turned", series(120, (at) => 200 - Math.abs(100 - at)), "shrinks by 30"],
   ["a drain that has stalled", series(60, (at) => Math.max(100, 500 - 10 * at)), "neither"],
   ["noise", series(40, (at) => 50 + ((at * 7) % 11)), "neither"],
+  ["one batch", [3, 3, 3, 3, 5_003, 5_003, 5_003, 5_003], "neither"],
+  ["regular batches", series(40, (at) => 9 + 100 * Math.floor(at / 8)), "grows"],
   ["one more message", [5, 5, 6, 6], "neither"],
-  ["too few polls", [5, 50, 500], "trend not known"],
+  ["too few polls", [5, 50, 95], "trend not known"],
   ["an empty queue", [9, 6, 3, 0], "none"],
 ])("the page tells %s", ([, backlogs, text]) => {
   expect(new QueueDriver().sees(backlogs).page()).toContain(`backlog    ${text}`);

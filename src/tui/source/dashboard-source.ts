@@ -56,8 +56,8 @@ export interface StagedChange {
   readonly island: string | undefined;
   /** True if it is in the store that the dashboard shows. */
   readonly isHere: boolean;
-  /** Its `remainingMs` is counted down to now. */
-  readonly lease?: OverviewLease | undefined;
+  /** `endsAtMs` is by the clock of this process. */
+  readonly lease?: (OverviewLease & { readonly endsAtMs: number }) | undefined;
   /** True for a key whose lease is known to have expired or been released. */
   readonly hasEnded: boolean;
 }

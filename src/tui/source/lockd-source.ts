@@ -7,6 +7,7 @@ import { needsSecondLook, schedulesOf } from "../../cli/queue/queue-problems.ts"
 import type { OwnerProbes } from "../../features/shared-log/client/owner-probes.ts";
 import { describeFailure } from "../../platform/text.ts";
 import { leasesPerPoll } from "../limits.ts";
+import { stagedLeases } from "../view-model/transactions.ts";
 import { act } from "./act.ts";
 import { countArrivals, messagesSince } from "./arrivals.ts";
 import type { DashboardSource, PollRequest, Snapshot } from "./dashboard-source.ts";
@@ -166,20 +167,21 @@ async function errorsOfRetries(lockd: Lockd, { queues }: Snapshot, signal: Abort
 /** If the caller may not read a long list, the screen keeps the overview's part of it. */
 async function withList(
   lockd: Lockd,
-  { trouble }: Snapshot,
+  snapshot: Snapshot,
   request: PollRequest,
   signal: AbortSignal,
 ): Promise<Partial<Snapshot>> {
   if (request.list === undefined) return {};
   const { screen } = request.list;
+  const list = { ...request.list, staged: stagedLeases(snapshot) };
   try {
-    return { list: { screen, ...(await longList(lockd, request, request.list, { signal })) } };
+    return { list: { screen, ...(await longList(lockd, request, list, { signal })) } };
   } catch (error) {
     if (signal.aborted) throw error;
     // That screen says how many it leaves out.
     if (screen === "transactions" && error instanceof ForbiddenError) return {};
     const part = screen === "transactions" ? screen : "queues";
-    return { trouble: [...trouble, { part, ...describeFailure(error) }] };
+    return { trouble: [...snapshot.trouble, { part, ...describeFailure(error) }] };
   }
 }
 

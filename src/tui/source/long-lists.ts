@@ -1,6 +1,6 @@
 /** Pages of the lists of which an overview has only the beginning. */
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import { namesMax } from "../../api/observation.ts";
+import { namesMax, type OverviewLease } from "../../api/observation.ts";
 import { rowsPerPage } from "../limits.ts";
 import { isWanted, isWantedTransaction } from "../view-model/polls.ts";
 import { fitsFilter } from "../view-model/row.ts";
@@ -13,7 +13,7 @@ const readsMax = 10;
 export async function longList(
   lockd: Lockd,
   { namespaces, queues = [] }: PollRequest,
-  { screen, after, filter }: ListRequest,
+  { screen, after, filter, staged }: ListRequest & { readonly staged: readonly OverviewLease[] },
   call: LockdCall,
 ): Promise<Scan<ListRow>> {
   const readers = {
@@ -30,9 +30,13 @@ export async function longList(
     schedules: (cursor: string | undefined) => schedulePage(lockd, namespaces, cursor, call),
   };
   const fitsText = fitsFilter(filter);
+  // The record of a transaction does not name its holders.
+  const ofHolders = new Set(
+    staged.filter((item) => fitsText({ kind: "lease", item })).map(({ txnId }) => txnId),
+  );
   const wanted = { namespaces, queues };
   const fits = (row: ListRow): boolean =>
-    fitsText(row) &&
+    (fitsText(row) || (row.kind === "transaction" && ofHolders.has(row.item.txnId))) &&
     (row.kind === "transaction"
       ? isWantedTransaction(wanted, row.item)
       : isWanted(wanted, row.item));

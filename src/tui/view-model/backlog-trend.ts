@@ -16,13 +16,14 @@ const samplesMin = 4;
 const changeMin = 3;
 const explainedMin = 0.5;
 
+const batchShareMin = 0.75;
+
 export function backlogTrend({ history, phase }: ServerState, queue: QueueName): BacklogTrend {
   const all = pointsOf(history, queue);
   const { backlog, toMs: nowMs = 0 } = all.at(-1) ?? {};
   if (phase !== "live" || backlog === undefined) return { kind: "unknown" };
   if (backlog === 0) return { kind: "none" };
-  // A batch that fills an empty queue is no growth.
-  const points = all.slice(all.findLastIndex((point) => !point.backlog) + 1);
+  const points = afterBatch(all.slice(all.findLastIndex((point) => !point.backlog) + 1));
   let perMsMax = Number.POSITIVE_INFINITY;
   for (const periodMs of periodsMs) {
     const recent = points.filter(({ toMs }) => toMs >= nowMs - periodMs);
@@ -37,6 +38,17 @@ export function backlogTrend({ history, phase }: ServerState, queue: QueueName):
     perMsMax = Math.min(perMsMax, Math.max(changeMin, range) / periodMs);
   }
   return { kind: points.length < samplesMin ? "unknown" : "level" };
+}
+
+/** One batch is no growth: if a single step makes most of all increases, only the rest counts. */
+function afterBatch(points: readonly QueuePoint[]): readonly QueuePoint[] {
+  const increases = points.map(({ backlog = 0 }, at) =>
+    Math.max(0, backlog - (points[at - 1]?.backlog ?? backlog)),
+  );
+  const largest = Math.max(...increases);
+  const isBatch =
+    largest >= changeMin && largest > batchShareMin * increases.reduce((sum, one) => sum + one);
+  return isBatch ? points.slice(increases.indexOf(largest)) : points;
 }
 
 /** By least squares. */

@@ -11,7 +11,7 @@ import type { ListedTxn, Snapshot, StagedChange } from "../source/dashboard-sour
 import { currentListPage } from "./paging.ts";
 import { isWanted } from "./polls.ts";
 import { keyId } from "./row.ts";
-import { type DashboardState, focused, remainingMs, type ServerState } from "./state.ts";
+import { type DashboardState, focused, type ServerState } from "./state.ts";
 
 /** Lines of one transaction in a list; its page has all changes. */
 export const txnLinesMax = 4;
@@ -32,8 +32,28 @@ export function stagedLeases(snapshot: Snapshot | undefined): readonly OverviewL
   return [...leases.filter(({ staged }) => staged), ...otherStaged];
 }
 
+interface KnownList {
+  /** What each server had reported, if it was live. */
+  readonly sources: readonly (Snapshot | undefined)[];
+  readonly list: readonly ListedTxn[];
+}
+
+/** A screen asks several times for each frame, and most frames follow no poll. */
+const knownLists = new WeakMap<Snapshot, KnownList>();
+
 /** Those of the selected server, oldest first, each with what other islands know of it. */
 export function listedTransactions(state: DashboardState): readonly ListedTxn[] {
+  const { snapshot } = focused(state);
+  if (snapshot === undefined) return [];
+  const known = knownLists.get(snapshot);
+  const sources = state.servers.map((one) => (one.phase === "live" ? one.snapshot : undefined));
+  if (known && sources.every((one, at) => one === known.sources[at])) return known.list;
+  const list = joinedTransactions(state);
+  knownLists.set(snapshot, { sources, list });
+  return list;
+}
+
+function joinedTransactions(state: DashboardState): readonly ListedTxn[] {
   const selected = focused(state);
   const others = state.servers
     .filter((one) => one !== selected && one.phase === "live" && one.snapshot?.islands)
@@ -100,7 +120,7 @@ function changesOf(
 ): readonly StagedChange[] {
   const { backendHash: here = "", islands = [] } = focused(state).snapshot?.islands ?? {};
   const byKey = new Map<string, StagedChange>();
-  const add = (hash: string, address: KeyName, held?: OverviewLease) => {
+  const add = (hash: string, address: KeyName, held?: StagedChange["lease"]) => {
     const isHere = !isShared || hash === here || here === "";
     const name = islands.find(({ backendHash }) => backendHash === hash)?.name ?? shortHash(hash);
     const island = isShared && here !== "" ? name : undefined;
@@ -115,7 +135,7 @@ function changesOf(
   for (const { server, record, leases } of parts) {
     for (const participant of record?.participants ?? []) add(participant.backendHash, participant);
     for (const lease of leases) {
-      const current = { ...lease, remainingMs: remainingMs(state, server, lease.remainingMs) };
+      const current = { ...lease, endsAtMs: (server.polledAtMs ?? 0) + lease.remainingMs };
       add(hashOf(server), lease, current);
     }
   }

@@ -12,7 +12,7 @@ import { currentListPage } from "../view-model/paging.ts";
 import type { Note, Row } from "../view-model/row.ts";
 import { firstScreen, type Section, stuckItemsOf } from "../view-model/rows.ts";
 import { type DashboardState, focused, type ServerState } from "../view-model/state.ts";
-import { listedTransactions } from "../view-model/transactions.ts";
+import { listedTransactions, transactionCount } from "../view-model/transactions.ts";
 import { ownerText } from "./cluster.ts";
 import {
   emptyLine,
@@ -38,7 +38,7 @@ import {
   retryBlock,
 } from "./stuck.ts";
 import { type Column, column, countCell, type Listing, right, type Table, table } from "./table.ts";
-import { transactionTable } from "./transactions.ts";
+import { transactionTable, unlistedText } from "./transactions.ts";
 
 export function overviewBody(context: RenderContext): readonly Line[] {
   const { lines, top, topMax } = layoutScrolled(context);
@@ -140,8 +140,9 @@ function blockOf(context: RenderContext, { name, rows }: Section): Block {
     case "tips":
       return { head: [heading("try in another shell (y copies a line)")], lines: notes("  ") };
     case "staged": {
-      const more = listedTransactions(state).length - rows.length;
-      const title = `staged changes${more > 0 ? ` (press 4 for ${grouped(more)} more)` : ""}`;
+      const more = (transactionCount(state) ?? listedTransactions(state).length) - rows.length;
+      const orMore = unlistedText(state) ? "at least " : "";
+      const title = `staged changes${more > 0 ? ` (press 4 for ${orMore}${grouped(more)} more)` : ""}`;
       return listed(transactionTable(context, items), heading(title));
     }
     case "leases":

@@ -64,7 +64,7 @@ export function transactionTable(
     column("STATE", 8, stateCell),
     column("STAGED", 12, staged, { grow: 3, widthMax: 50, cut: "middle" }),
     column("HOLDER", 8, holder, { grow: 2, widthMax: 28, cut: "middle", minWindowWidth: 44 }),
-    right("LEFT", 7, (one) => timeLeft(one, nowMs)),
+    right("LEFT", 7, (one) => timeLeft(one, state)),
     right("AGE", 7, age, { minWindowWidth: 100 }),
     right("APPLIED", 7, applied, { minWindowWidth: 110 }),
     ...(shown.some((txn) => txn.waitsFor)
@@ -82,11 +82,13 @@ function idCell({ txn, at }: ChangeLine): Span {
 }
 
 /** Until the end of the change's lease, or else the transaction's deadline. */
-function timeLeft({ txn, at, change }: ChangeLine, nowMs: number): Span | string {
+function timeLeft({ txn, at, change }: ChangeLine, state: DashboardState): Span | string {
   if (at > 0 && change === undefined) return "";
   if (txn.state !== "pending") return span("-", "faint");
   if (awaitedDecider(txn) !== undefined || txn.expiresAtUnix >= neverUnix) return "no end";
-  const leftMs = change?.lease?.remainingMs ?? txn.expiresAtUnix * 1000 - nowMs;
+  const leftMs = change?.lease
+    ? change.lease.endsAtMs - state.nowMs
+    : txn.expiresAtUnix * 1000 - serverNowMs(state);
   return leftMs <= 0 || change?.hasEnded ? span("ended", "caution") : ageText(leftMs);
 }
 
