@@ -142,8 +142,8 @@ function blockOf(context: RenderContext, { name, rows }: Section): Block {
     case "staged": {
       const more = (transactionCount(state) ?? listedTransactions(state).length) - rows.length;
       const orMore = unlistedText(state) ? "at least " : "";
-      const title = `staged changes${more > 0 ? ` (press 4 for ${orMore}${grouped(more)} more)` : ""}`;
-      return listed(transactionTable(context, items), heading(title));
+      const rest = more > 0 ? ` (press 4 for ${orMore}${grouped(more)} more)` : "";
+      return listed(transactionTable(context, items), heading(`staged changes${rest}`));
     }
     case "leases":
       return listed(leaseTable(context, items), heading(leasesTitle(state)));

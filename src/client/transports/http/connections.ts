@@ -220,7 +220,7 @@ export class Connections {
     } as buildConnector.BuildOptions);
     const pool: Pool = new undici.Pool(endpoint.origin, {
       connect: this.#watchConnector(connect, tls),
-      // `call-places.ts` bounds them. A cap here would put a release behind the waiters for its key.
+      // `call-places.ts` bounds them. A cap here would put a release behind its key's waiters.
       connections: null,
       pipelining: 1,
       allowH2: false,
