@@ -184,7 +184,7 @@ export async function takeReady(
 function takeCandidates(queue: LiveQueue, count: number, { bytesMax, whole }: PageLimit): string[] {
   const candidates: string[] = [];
   for (let bytes = 0; candidates.length < count; ) {
-    if (candidates.length > 0 && queue.needsScan) break;
+    if (candidates.length > 0 && queue.endsPage) break;
     const candidate = queue.next();
     if (candidate === undefined) break;
     bytes += queue.known.payloadBytes(candidate);

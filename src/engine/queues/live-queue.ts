@@ -156,6 +156,11 @@ export class LiveQueue {
     return isHeadNewer && this.#ports.clock.wallMs() >= this.#scannedAt + lagMsMax;
   }
 
+  /** As `needsScan`, right after `load`: a further scan that has begun since does not count. */
+  get endsPage(): boolean {
+    return this.known.hasPriorities ? this.#scanner.scannedTo !== undefined : this.needsScan;
+  }
+
   /** How many known messages are ready, delayed or in flight. */
   counts(): ReadyCounts {
     this.known.advance(this.#ports.clock.wallMs());

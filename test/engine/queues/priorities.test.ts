@@ -1,4 +1,5 @@
 /** Without a server, a message of higher priority passes a backlog of many pages. */
+import { setImmediate } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import type { Delivery } from "../../../src/api/queues.ts";
 import { clientOver } from "../../../src/client/client.ts";
@@ -64,6 +65,23 @@ test.each<[string, (lockd: Lockd) => Promise<unknown>]>([
   await send(start().lockd);
   clock.nowMs += 60_000;
   expect(await start().next()).toBe("urgent");
+});
+
+test("a scan that another process's write has started does not cut a page short", async () => {
+  const { start, store } = await backlog();
+  let isBusy = true;
+  const { engine, lockd, reportChange } = start({
+    async scan(prefix, options) {
+      await setImmediate();
+      if (isBusy) reportChange();
+      return store.scan(prefix, options);
+    },
+  });
+  for (const priority of [0, 2, 1]) await lockd.enqueue("few", "x", { priority });
+  const request = { queue: "few", owner: "w", waitSeconds: -1, pageSize: 3 };
+  const page = await engine.queues.dequeue(request);
+  isBusy = false;
+  expect(page).toHaveLength(3);
 });
 
 describe("what an earlier release has stored without a mark", () => {
