@@ -35,7 +35,9 @@ test("the next command reaches the same server, and reads with or without a leas
     const read = ["larger than 2", "null", '"staged"', "lost 6", '"queue": "far",', ""];
     expect({ code, stderr, stdout }).toEqual({
       code: 0,
-      stderr: "the lease was released; this is what is committed\n",
+      stderr: expect.stringMatching(
+        /^note: this enqueue is outside .*\nthe lease was released; this is what is committed\n$/,
+      ),
       stdout: ["-bash: hello stays", "acknowledged", ...read].join("\n"),
     });
     const watch = ["watch", "a", "--from-version=0", "--no-wait", ...far.split(" ")];
