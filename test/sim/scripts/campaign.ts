@@ -2,7 +2,7 @@
 import { firstDifference, rightEvents } from "./compare.ts";
 import { scriptOf, siteOf } from "./generate.ts";
 import { scriptText } from "./print.ts";
-import { brokenIn050, type Rule, rules } from "./rules.ts";
+import { brokenInRelease, type ComparedRelease, type Rule, rules } from "./rules.ts";
 import { type Run, runScript } from "./run.ts";
 import { type Script, siteKinds } from "./script.ts";
 import { shrink } from "./shrink.ts";
@@ -11,7 +11,8 @@ import type { Sites } from "./sites.ts";
 export interface Campaign {
   readonly seeds: readonly number[];
   readonly sites: Sites;
-  /** Those of 0.5.0, if the scripts are to run there too. */
+  readonly release: ComparedRelease;
+  /** Those of that release, if the scripts are to run there too. */
   readonly earlierSites: Sites | undefined;
   /** The number of seeds that are shrunk for each kind of failure. */
   readonly examples: number;
@@ -25,14 +26,14 @@ interface Trial {
   readonly effects: string | undefined;
 }
 
-/** The seeds up to this one test every rule, and find every fault of 0.5.0. */
+/** The seeds up to this one test every rule, and find every known fault of a release. */
 const coveringSeeds = 400;
 
 const comparisonsMax = 3;
 
 /** True if every seed has passed. */
 export async function runCampaign(campaign: Campaign): Promise<boolean> {
-  const { seeds, examples, trace } = campaign;
+  const { seeds, examples, trace, release } = campaign;
   const failedSeeds = new Map<string, number[]>();
   const tested: Rule[] = [];
   const brokenEarlier: Rule[] = [];
@@ -58,14 +59,15 @@ export async function runCampaign(campaign: Campaign): Promise<boolean> {
     console.log(`${failed.length} seeds, first ${failed.slice(0, 8).join(", ")}: ${failure}`);
   }
   const failedCount = new Set([...failedSeeds.values()].flat()).size;
-  const comparison = campaign.earlierSites ? `, ${compared} compared with 0.5.0` : "";
+  const comparison = campaign.earlierSites ? `, ${compared} compared with ${release}` : "";
   console.log(
     `sim scripts: ${seeds.length} seeds, ${commands} commands${comparison}; ${failedCount} failed`,
   );
   if (!seeds.includes(1) || !seeds.includes(coveringSeeds)) return failedCount === 0;
   const testsAll = showCounts("tested", Object.keys(rules), tested);
   const findsAll =
-    !campaign.earlierSites || showCounts("broken in 0.5.0", brokenIn050, brokenEarlier);
+    !campaign.earlierSites ||
+    showCounts(`broken in ${release}`, brokenInRelease[release], brokenEarlier);
   return failedCount === 0 && testsAll && findsAll;
 }
 
@@ -112,7 +114,7 @@ async function showShrunk(seed: number, failure: string, campaign: Campaign): Pr
     return failures.includes(failure);
   });
   const { run, effects } = await tryScript(script, campaign);
-  const flag = campaign.earlierSites ? " --compare" : "";
+  const flag = campaign.earlierSites ? ` --compare --release ${campaign.release}` : "";
   console.log(`sim scripts: seed ${seed}: ${failure}\n${scriptText(script, run)}`);
   if (effects) console.log(effects);
   console.log(`  replay: npm run sim:scripts -- --seed ${seed}${flag}\n`);

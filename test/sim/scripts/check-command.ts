@@ -2,7 +2,7 @@
 import { checkAcquire } from "./check-acquire.ts";
 import { checkRelease, checkUse } from "./check-lease.ts";
 import { type Change, type Event, isApplied, type Model, type Scope } from "./model.ts";
-import { defaultTtlSeconds } from "./script.ts";
+import { defaultTtlSeconds, outerKeyName } from "./script.ts";
 
 export function checkCommand(model: Model, scope: Scope, event: Event): void {
   const { step } = event;
@@ -35,6 +35,15 @@ export function checkCommand(model: Model, scope: Scope, event: Event): void {
   }
   checkUncommitted(model, event);
   checkVariables(model, scope, event);
+  checkNotes(model, event);
+}
+
+function checkNotes({ verdict }: Model, { stderr, exitCode, env }: Event): void {
+  if (stderr === "") return;
+  if (exitCode === 0) verdict.check("noStorageKey", !stderr.includes("/msg/"));
+  if (env.LOCKD_KEY === undefined) return;
+  const advice = stderr.split("\n").filter((line) => line.includes("lockd release"));
+  verdict.check("outerLock", !advice.some((line) => line.includes(outerKeyName)));
 }
 
 function checkUncommitted(model: Model, { after }: Event): void {

@@ -1,5 +1,13 @@
 /** The commands that need a lease: `update`, `get`, `keepalive` and `release`. */
-import { begunTxn, type Event, isHeld, type Lease, type Model, type Scope } from "./model.ts";
+import {
+  begunTxn,
+  type Event,
+  isHeld,
+  isWithin,
+  type Lease,
+  type Model,
+  type Scope,
+} from "./model.ts";
 import type { Rule } from "./rules.ts";
 import { type LeaseStep, usesSavedLease } from "./script.ts";
 
@@ -110,17 +118,19 @@ function checkHeldRelease(model: Model, scope: Scope, event: Event<"release">, l
     if (isChildAlone(model, scope, lease)) checkOthersStay(model, event, "childAlone", lease);
     else model.decide(txn, "rolled back", event);
   } else if (isChanged) {
-    if (
-      isInCallersTxn(scope, lease) &&
-      isIntact &&
-      staged.some((change) => change.process === txn.process)
-    ) {
-      verdict.check("childWarns", stderr.includes("warning"));
+    if (isInCallersTxn(scope, lease) && isIntact) {
+      const hasWarned = stderr.includes("warning");
+      if (txn.isBegun || staged.some((change) => change.process === txn.process)) {
+        verdict.check("childWarns", hasWarned);
+      } else if (staged.every((change) => isWithin(scope.process, change.process))) {
+        verdict.check("childQuiet", !hasWarned);
+      }
     }
     model.decide(txn, "committed", event);
   } else {
     checkOthersStay(model, event, "nothingElse", lease);
-    if (!isIntact || exitCode !== 0) return;
+    // A run commits by itself what stays staged in its transaction.
+    if (!isIntact || exitCode !== 0 || txn.id === event.env.LOCKD_TXN_ID) return;
     for (const { address } of staged) verdict.check("namesStaged", stderr.includes(address.name));
   }
 }
@@ -144,11 +154,11 @@ function checkLateRelease(model: Model, scope: Scope, event: Event<"release">, l
 }
 
 function isInCallersTxn({ process }: Scope, lease: Lease): boolean {
-  return process.isChild && lease.process === process && lease.txn.process !== process;
+  return process.caller !== undefined && lease.process === process && lease.txn.process !== process;
 }
 
 function isChildAlone(model: Model, scope: Scope, lease: Lease): boolean {
-  const hasStaged = model.changes.some((change) => change.process === scope.process);
+  const hasStaged = model.changes.some((change) => isWithin(scope.process, change.process));
   return isInCallersTxn(scope, lease) && !hasStaged;
 }
 

@@ -1,4 +1,4 @@
-/** A script that was right on an earlier release keeps its exit codes and its effects. */
+/** A script that was right on an earlier release keeps its exit codes and effects, and is as quiet. */
 import type { Event } from "./model.ts";
 import { effectsText } from "./observe.ts";
 import type { Run } from "./run.ts";
@@ -24,6 +24,37 @@ function missesOwnLease({ step, stderr }: Event, before: readonly Event[]): bool
   return last?.step.kind === "acquire" || stderr.includes("another island");
 }
 
+/** The notes that a script may get although a release printed none. The model checks when. */
+const intendedNotes = [
+  /^still staged, and not committed: /,
+  /^this shell still holds /,
+  /^the rollback comes too late: /,
+  /^warning: transaction ID has expired or was rolled back, and its changes are lost/,
+  /^warning: transaction ID is local to PLACE; if PLACE is another island/,
+  /^warning: the begun transaction was (committed|rolled back) earlier/,
+  /^warning: this release has (committed|rolled back) the whole transaction of the script's caller/,
+  /^note: this (enqueue|dequeue) is outside the transaction/,
+  /^note: this is \S+ on PLACE, which this shell holds/,
+];
+
+/** The lines of stderr, without what differs between two runs. */
+function notesOf({ stderr }: Event): string[] {
+  return stderr
+    .replace(/\b[0-9a-v]{20}\b/g, "ID")
+    .replace(/(\b\w+:\/|(?<= ))\/[^\s,;]+/g, "PLACE")
+    .replace(/(?<=and released): .*/g, "")
+    .split("\n");
+}
+
+/** A command that fails may explain that in other words than before. */
+function addedNote(then: Event, now: Event): string | undefined {
+  if (now.exitCode !== 0) return undefined;
+  const before = notesOf(then);
+  return notesOf(now).find(
+    (line) => !before.includes(line) && !intendedNotes.some((pattern) => pattern.test(line)),
+  );
+}
+
 export interface Difference {
   /** It stays the same while the script is shrunk. */
   readonly title: string;
@@ -44,6 +75,8 @@ export function firstDifference(earlier: Run, current: Run): Difference | undefi
     if (effectsText(now.after) !== effectsText(then.after)) {
       return { title: `${kind} has other effects than before`, effects };
     }
+    const added = addedNote(then, now);
+    if (added !== undefined) return { title: `${kind} newly prints "${added}"`, effects: "" };
   }
   return undefined;
 }

@@ -3,7 +3,14 @@
  * two steps: steps that are all random seldom get as far as a commit.
  */
 import { Rng } from "../rng.ts";
-import type { Address, Naming, Script, SiteKind, Step } from "./script.ts";
+import {
+  type Address,
+  type Naming,
+  outerKeyName,
+  type Script,
+  type SiteKind,
+  type Step,
+} from "./script.ts";
 
 /** Sleeps are multiples of this, so that no lease ends within 20 s after a command. */
 const sleepSeconds = 40;
@@ -27,7 +34,28 @@ export function scriptOf(seed: number): Script {
     // A client's default rights cover only the default namespace.
     exportedNamespace: !hasIslands && rng.chance(0.3) ? "shop" : undefined,
   };
-  return { ...setting, steps: new Generator(rng, setting).steps() };
+  return { ...setting, steps: withOuterLock(new Generator(rng, setting).steps(), seed, setting) };
+}
+
+/** Of seven scripts, one runs under `lockd run`, and one under the `acquire` of its caller. */
+function withOuterLock(steps: readonly Step[], seed: number, setting: Setting): readonly Step[] {
+  const namespace = setting.exportedNamespace ?? "default";
+  const key = { name: outerKeyName, namespace, island: "eu" } as const;
+  const start = { kind: "acquire", key, ttlSeconds: 300 } as const;
+  // A run without `--islands` refuses the keys of another island.
+  if (seed % 7 === 3 && setting.addressFlag !== "island") {
+    return [{ kind: "run", start, steps: withoutSleeps(steps), end: { kind: "commit" } }];
+  }
+  if (seed % 7 !== 4) return steps;
+  const end = { kind: "release", key, naming: "plain", rollback: false, printsEnv: false } as const;
+  return [start, { kind: "child", steps }, end];
+}
+
+/** A run renews its leases by real timers, which a skipped sleep would outrun. */
+function withoutSleeps(steps: readonly Step[]): Step[] {
+  return steps
+    .filter(({ kind }) => kind !== "sleep")
+    .map((step) => ("steps" in step ? { ...step, steps: withoutSleeps(step.steps) } : step));
 }
 
 type Setting = Omit<Script, "steps">;

@@ -85,6 +85,8 @@ export async function commandsOf(checkout: string): Promise<RunCommand> {
     };
     try {
       const command = new Command(words, { id, version: "0.0.0", longForm: false });
+      // `run` would end this process soon after its command.
+      Object.assign(command, { exitWithin() {} });
       const stdout = await collectOut(() => command.execute());
       return { exitCode: Number(process.exitCode ?? 0), stdout: stdout + rawOutput, stderr };
     } finally {

@@ -6,6 +6,7 @@ import { regressionSeeds } from "../campaign.ts";
 import { seedsOf } from "../seed-selection.ts";
 import { runCampaign } from "./campaign.ts";
 import { replaceGlobals } from "./machine.ts";
+import { brokenInRelease, type ComparedRelease } from "./rules.ts";
 import { Sites } from "./sites.ts";
 
 const { values } = parseArgs({
@@ -16,6 +17,7 @@ const { values } = parseArgs({
     examples: { type: "string", default: "1" },
     checkout: { type: "string" },
     compare: { type: "boolean", default: false },
+    release: { type: "string", default: "0.5.0" },
     trace: { type: "boolean", default: false },
   },
 });
@@ -28,9 +30,18 @@ const selection = {
 };
 const seeds = values.seed === undefined ? seedsOf(selection) : [Number(values.seed)];
 const sites = new Sites(path.resolve(values.checkout ?? (await checkoutOf("this checkout"))));
-const earlierSites = values.compare ? new Sites(await checkoutOf("0.5.0")) : undefined;
+const release = values.release as ComparedRelease;
+if (!(release in brokenInRelease)) throw new Error(`scripts cannot be compared with ${release}`);
+const earlierSites = values.compare ? new Sites(await checkoutOf(release)) : undefined;
 
 replaceGlobals();
 const examples = Number(values.examples);
-const hasPassed = await runCampaign({ seeds, sites, earlierSites, examples, trace: values.trace });
+const hasPassed = await runCampaign({
+  seeds,
+  sites,
+  release,
+  earlierSites,
+  examples,
+  trace: values.trace,
+});
 process.exitCode = hasPassed ? 0 : 1;

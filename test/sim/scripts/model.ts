@@ -61,7 +61,12 @@ export interface Delivery {
 
 /** A shell with its subshells. */
 interface Process {
-  readonly isChild: boolean;
+  readonly caller?: Process;
+}
+
+/** True for the script itself, and for those that it calls. */
+export function isWithin(script: Process, process: Process | undefined): boolean {
+  return process !== undefined && (process === script || isWithin(script, process.caller));
 }
 
 /** What a shell knows. Its children start with a copy, as they do with its variables. */
@@ -75,11 +80,11 @@ export interface Scope {
 }
 
 export function newScope(): Scope {
-  return { process: { isChild: false }, leases: new Map() };
+  return { process: {}, leases: new Map() };
 }
 
 export function forkScope(scope: Scope, kind: "child" | "subshell"): Scope {
-  const process = kind === "child" ? { isChild: true } : scope.process;
+  const process = kind === "child" ? { caller: scope.process } : scope.process;
   return { ...scope, process, leases: new Map(scope.leases) };
 }
 

@@ -1,4 +1,5 @@
 /** Prints a script as a user would write it, with exit codes and stderr as comments. */
+import type { Output } from "./machine.ts";
 import type { Run } from "./run.ts";
 import {
   allSteps,
@@ -30,6 +31,11 @@ function stepLines(step: Step, script: Script, run: Run): string[] {
   if ("steps" in step) {
     const body = step.steps.flatMap((inner) => stepLines(inner, script, run));
     const indented = body.map((line) => `  ${line}`);
+    if (step.kind === "run") {
+      const { words } = commandLine(step.start, script);
+      const ended = run.events.find((event) => event.step === step.end);
+      return [`lockd run ${words.join(" ")} -- sh -c '`, ...indented, ...withOutput("'", ended)];
+    }
     return step.kind === "child" ? ["sh -c '", ...indented, "'"] : ["(", ...indented, ")"];
   }
   if (step.kind === "sleep") return [`sleep ${step.seconds}`];
@@ -38,18 +44,22 @@ function stepLines(step: Step, script: Script, run: Run): string[] {
   }
   const event = run.events.find((candidate) => candidate.step === step);
   if (event === undefined) return [];
-  const exit = event.exitCode === 0 ? "" : `   # exit code ${event.exitCode}`;
-  const notes = event.stderr.split("\n").filter((line) => line !== "");
-  const lines = [
-    commandText(commandLine(step, script)) + exit,
-    ...notes.map((line) => `  # ${line}`),
-  ];
+  const lines = withOutput(commandText(commandLine(step, script)), event);
   if (step.kind !== "acquire" || event.exitCode !== 0) return lines;
   if (allSteps(script.steps).some((other) => usesSavedLease(other) && other.key === step.key)) {
     const saved = Object.entries(savedVariables(step.key));
     lines.push(`export ${saved.map(([from, to]) => `${to.slice(1)}=$${from}`).join(" ")}`);
   }
   return lines;
+}
+
+function withOutput(
+  command: string,
+  { exitCode = 0, stderr = "" }: Partial<Output> = {},
+): string[] {
+  const exit = exitCode === 0 ? "" : `   # exit code ${exitCode}`;
+  const notes = stderr.split("\n").filter((line) => line !== "");
+  return [command + exit, ...notes.map((line) => `  # ${line}`)];
 }
 
 function commandText({ id, words, assignments = {}, isEvaluated }: CommandLine): string {

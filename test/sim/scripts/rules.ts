@@ -28,7 +28,11 @@ const noteRules = {
   namesStaged: "a release names what it leaves staged",
   namesHeld: "a release that does nothing names what is still held",
   warnsOfLoss: "without txn begin, acquire warns that earlier changes were lost",
-  childWarns: "a child warns when its release commits changes of its caller",
+  childWarns:
+    "a child warns when its release commits the changes or begun transaction of its caller",
+  childQuiet: "a child does not warn of a commit that concerns nobody else",
+  outerLock: "no note of a run's command advises releasing the run's lock",
+  noStorageKey: "no note prints the storage key of a message",
   tooLate: "a rollback that comes too late says so",
 };
 
@@ -36,8 +40,7 @@ export const rules = { ...effectRules, ...noteRules };
 
 export type Rule = keyof typeof rules;
 
-/** The model must go on finding these in 0.5.0. */
-export const brokenIn050: readonly Rule[] = [
+const brokenIn050: readonly Rule[] = [
   "released",
   "whole",
   "variables",
@@ -55,6 +58,14 @@ export const brokenIn050: readonly Rule[] = [
   "childWarns",
   "tooLate",
 ];
+
+/** The releases to compare with, and the faults that the model must go on finding in each. */
+export const brokenInRelease = {
+  "0.5.0": brokenIn050,
+  "0.6.0": ["childQuiet", "outerLock", "noStorageKey"],
+} satisfies Record<string, readonly Rule[]>;
+
+export type ComparedRelease = keyof typeof brokenInRelease;
 
 export class Verdict {
   readonly tested = new Set<Rule>();

@@ -1,7 +1,7 @@
 /** Runs a script, and shows each command to the model. Failed commands do not end the script. */
 import { setTimeout } from "node:timers/promises";
 import { checkCommand } from "./check-command.ts";
-import { skipTime } from "./machine.ts";
+import { type Output, skipTime } from "./machine.ts";
 import { begunTxn, type Event, forkScope, Model, newScope, type Scope } from "./model.ts";
 import { observeKey, observeQueue, type View, type Views } from "./observe.ts";
 import { Verdict } from "./rules.ts";
@@ -10,6 +10,7 @@ import {
   allSteps,
   type CommandStep,
   commandLine,
+  type RunStep,
   type Script,
   type Step,
   savedVariables,
@@ -74,12 +75,25 @@ class Runner {
   async #runSteps(steps: readonly Step[], shell: Shell, scope: Scope): Promise<void> {
     for (const step of steps) {
       if (this.#verdict.hasWrongEffect) return;
-      if ("steps" in step) {
+      if (step.kind === "run") await this.#runUnderLock(step, shell);
+      else if ("steps" in step) {
         await this.#runSteps(step.steps, shell.fork(step.kind), forkScope(scope, step.kind));
       } else if (step.kind === "sleep") await this.#sleep(step.seconds);
       else if (step.kind === "rival") await this.#runRival(step.key);
       else await this.#runCommand(step, shell, scope);
     }
+  }
+
+  async #runUnderLock({ start, steps, end }: RunStep, shell: Shell): Promise<void> {
+    const scope = newScope();
+    const { words } = commandLine(start, this.#script, this.#suffix);
+    const output = await shell.underRun(words, async (inner) => {
+      await this.#check(start, { exitCode: 0, stdout: "", stderr: "" }, inner, scope);
+      await this.#runSteps(steps, inner, forkScope(scope, "child"));
+    });
+    if (this.#verdict.hasWrongEffect) return;
+    await this.#check(end, output, shell, scope);
+    this.#verdict.check("released", this.#views.get(start.key)?.lease === undefined);
   }
 
   async #sleep(seconds: number): Promise<void> {
@@ -102,7 +116,8 @@ class Runner {
 
   async #runCommand(step: CommandStep, shell: Shell, scope: Scope): Promise<void> {
     if (!isMeaningful(step, scope)) return;
-    const before = this.#views;
+    // Under a run, a second acquire returns the same lease, which the model cannot follow.
+    if (step.kind === "acquire" && shell.env.LOCKD_KEY && this.#views.get(step.key)?.lease) return;
     const output = await shell.run(commandLine(step, this.#script, this.#suffix));
     if (output === undefined) return;
     if (step.kind === "acquire" && output.exitCode === 0) {
@@ -110,6 +125,11 @@ class Runner {
         shell.env[to.slice(1)] = shell.env[from] ?? "";
       }
     }
+    await this.#check(step, output, shell, scope);
+  }
+
+  async #check(step: CommandStep, output: Output, shell: Shell, scope: Scope): Promise<void> {
+    const before = this.#views;
     await this.#observe();
     const stderr = output.stderr.replaceAll(this.#suffix, "");
     const event = { ...output, stderr, step, before, after: this.#views, env: { ...shell.env } };

@@ -35,8 +35,20 @@ export type CommandStep =
   | { readonly kind: "dequeue"; readonly queue: Address; readonly joins: boolean }
   | { readonly kind: "ack"; readonly queue: Address | undefined };
 
+/** `lockd run` around a script. The model sees its start as an acquire, and its end as a commit. */
+export interface RunStep {
+  readonly kind: "run";
+  readonly start: CommandStep & { readonly kind: "acquire" };
+  readonly steps: readonly Step[];
+  readonly end: { readonly kind: "commit" };
+}
+
+/** The key of a `run` or `acquire` around a whole script. */
+export const outerKeyName = "nightly";
+
 export type Step =
   | CommandStep
+  | RunStep
   | { readonly kind: "sleep"; readonly seconds: number }
   /** Another program takes the key if it is free, which resolves an expired transaction. */
   | { readonly kind: "rival"; readonly key: Address }
@@ -78,7 +90,10 @@ export function savedVariables({ namespace, name }: Address) {
 }
 
 export function allSteps(steps: readonly Step[]): Step[] {
-  return steps.flatMap((step) => ("steps" in step ? allSteps(step.steps) : [step]));
+  return steps.flatMap((step) => {
+    if (step.kind === "run") return [step.start, ...allSteps(step.steps)];
+    return "steps" in step ? allSteps(step.steps) : [step];
+  });
 }
 
 export function usesSavedLease(step: Step): step is LeaseStep & { naming: "flags" | "variables" } {

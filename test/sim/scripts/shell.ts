@@ -1,7 +1,14 @@
 /** As much of a shell as lockd's output needs: variables, `eval` and `$$`. */
+import { existsSync, readFileSync, rmSync } from "node:fs";
+import { setTimeout } from "node:timers/promises";
 import type { Output, RunCommand, Variables } from "./machine.ts";
 import { type ShellProcess, startProcess } from "./processes.ts";
 import type { CommandLine } from "./script.ts";
+
+/** The real command of a run: it saves its variables in a file, and ends when that is deleted. */
+const placeholder = 'env >"$0.new"; mv "$0.new" "$0"; while [ -e "$0" ]; do sleep 0.02; done';
+
+const pollMs = 5;
 
 export class Shell {
   readonly env: Variables;
@@ -16,6 +23,25 @@ export class Shell {
 
   fork(kind: "child" | "subshell"): Shell {
     return new Shell(this.#runCommand, this.env, startProcess(kind, this.#process));
+  }
+
+  /** Runs the real `lockd run`, and meanwhile `script` in a shell with its command's variables. */
+  async underRun(
+    words: readonly string[],
+    script: (shell: Shell) => Promise<void>,
+  ): Promise<Output> {
+    const file = `${this.env.HOME}/variables`;
+    const line = [...words, "--", "/bin/sh", "-c", placeholder, file];
+    const ended = this.#runCommand("run", line, this.env, this.#process.id);
+    while (!existsSync(file)) {
+      const early = await Promise.race([ended, setTimeout(pollMs)]);
+      if (early !== undefined) throw new Error(`run has not started: ${early.stderr}`);
+    }
+    const assignments = readFileSync(file, "utf8").matchAll(/^(\w+)=(.*)$/gm);
+    const env = Object.fromEntries([...assignments].map(([, name, value]) => [name, value]));
+    const command = startProcess("child", startProcess("child", this.#process));
+    await script(new Shell(this.#runCommand, env, command)).finally(() => rmSync(file));
+    return await ended;
   }
 
   /** Undefined if the line uses a variable that is not set; it is then skipped. */
