@@ -9,7 +9,7 @@ import { locationText } from "../connection/mode.ts";
 import { heldText } from "../shell/shell-notes.ts";
 import * as rules from "../shell/shell-rules.ts";
 import type { ShellLease } from "../shell/shell-state.ts";
-import { nameOf } from "../txn/txn-output.ts";
+import { changeName, nameOf } from "../txn/txn-output.ts";
 import {
   type LeaseFlags,
   type LeaseInputOptions,
@@ -52,7 +52,7 @@ export abstract class LeaseCommand extends BaseCommand {
       leaseInput(this.#flagsOf(known, flags), argument, { ...options, env: input.env });
     const first = this.#meant(flags, argument);
     const hasNone = (first ?? flags.lease ?? rules.lastLeaseId(shell)) === undefined;
-    const others = hasNone && options.isRelease && heldText(rules.unreleasedLeases(shell));
+    const others = hasNone && options.isRelease && heldText(shell, rules.unreleasedLeases(shell));
     if (others)
       throw new UsageError(`this shell has no such lease, but has not released ${others}`);
     // A missing lease is reported before any failure to connect.
@@ -82,7 +82,7 @@ export abstract class LeaseCommand extends BaseCommand {
         stage: (send) => send().catch(explain),
       };
     }
-    const name = nameOf(known ?? { ...lease, namespace: lease.namespace ?? "default" });
+    const name = changeName(known ?? { ...lease, namespace: lease.namespace ?? "default" });
     const change = { name, leaseId: lease.leaseId, location: (known ?? holder).location };
     return {
       ...holder,

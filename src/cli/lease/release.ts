@@ -6,7 +6,7 @@
 import { failure, LeaseLostError } from "../../api/errors.ts";
 import type { KeyAddress, LeaseAddress, ReleaseRequest, StatusResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import { keyName, literalKey } from "../../api/names.ts";
+import { isQueueKey, keyName, literalKey } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { TxnParticipant, TxnParticipantStory } from "../../api/transactions.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
@@ -63,7 +63,11 @@ export async function releaseLease(
     before === undefined ? [] : otherKeys(before.participants, { ...request, namespace });
   if (others.length === 0) return { released };
   const done = request.rollback === true ? "rolled back" : "committed";
-  note(`also ${done} and released: ${namesText(others)}`);
+  // A script that has sent a message in its transaction expects the commit to publish it.
+  const named = others.filter(
+    ({ key, now }) => request.rollback || !isQueueKey(key) || now !== "staged",
+  );
+  if (named.length > 0) note(`also ${done} and released: ${namesText(named)}`);
   return { released, also: others.map(({ namespace, key }) => ({ namespace, key })) };
 }
 

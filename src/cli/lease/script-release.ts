@@ -6,12 +6,12 @@ import { UsageError } from "../../api/usage-error.ts";
 import { recordRelease, recordRollback } from "../../runner/txn/nested-commands.ts";
 import type { ConnectInput } from "../connection/mode.ts";
 import { note } from "../output/output.ts";
-import { ancestors } from "../shell/ancestors.ts";
+import { ancestors, callingScript } from "../shell/ancestors.ts";
 import type { Shell } from "../shell/shell.ts";
 import { heldText, keyWords, noteStaged } from "../shell/shell-notes.ts";
 import * as rules from "../shell/shell-rules.ts";
 import { type ShellLease, shellLeasesMax } from "../shell/shell-state.ts";
-import { confirmedChanges } from "../shell/txn-history.ts";
+import { confirmedChanges, type TxnHistory } from "../shell/txn-history.ts";
 import { nameOf } from "../txn/txn-output.ts";
 import { askStoreOf, briefCall, orUnknown } from "./earlier-store.ts";
 import type { Holder } from "./lease-command.ts";
@@ -82,9 +82,12 @@ async function refuseOtherStore(
 async function hasUnknownChanges({ shell, lockd, lease, call }: ScriptRelease): Promise<boolean> {
   const { txnId = "" } = lease;
   const txn = await orUnknown(lockd.transactions.explain({ txnId }, { ...call, ...briefCall }));
-  const { staged } = shell.history(txnId);
+  return exceedsHistory(txn?.participants ?? [], shell.history(txnId));
+}
+
+function exceedsHistory(participants: readonly { key: string }[], { staged }: TxnHistory): boolean {
   const changedLeases = new Set(staged.flatMap(({ leaseId }) => leaseId ?? []));
-  const all = txn?.participants.filter(({ key }) => key !== "") ?? [];
+  const all = participants.filter(({ key }) => key !== "");
   const keys = all.filter(({ key }) => !isQueueKey(key));
   const hasMessages = staged.some(({ leaseId }) => leaseId === undefined);
   return keys.length > changedLeases.size || (all.length > keys.length && !hasMessages);
@@ -120,7 +123,14 @@ export async function releaseForScript(
   }
   if (isHeld || known !== undefined) await shell.record(txnId, { kind: "released", leaseId });
   if (isLate) note(`the rollback comes too late: transaction ${txnId} was committed before`);
-  if (known && child && hasDecided && !isLost) warnOfChild(known, rollback);
+  if (known && child && hasDecided && !isLost) {
+    const { also } = result;
+    // A caller that has begun and staged nothing loses nothing by its child's commit.
+    const coversOthers =
+      child.haveOthersStaged || (also && exceedsHistory([known, ...also], history));
+    if (rollback || coversOthers || history.start?.command === "begin")
+      warnOfChild(known, rollback);
+  }
   await noteWhatRemains(release, plan);
   // A script that tidies up its earlier keys after its own rollback has not failed.
   const isEarlier = !release.input.typed.has("lease") && !rules.isExported(shell, leaseId);
@@ -166,9 +176,23 @@ async function noteWhatRemains(release: ScriptRelease, plan: ReleasePlan): Promi
     const status = await statusOf(release, one);
     if (status === undefined || isHeldUnder(status, one)) held.push(one);
   }
-  if (!plan.isHeld && held.length > 0) note(`this shell still holds ${heldText(held)}`);
+  const text = plan.isHeld ? undefined : heldText(shell, withoutCallers(release, held));
+  if (text !== undefined) note(`this shell still holds ${text}`);
   const txnIds = new Set([lease, txn, ...held].flatMap((one) => one?.txnId ?? []));
   for (const txnId of txnIds) noteStaged(shell, txnId, plan.child?.hasStaged === false);
+}
+
+/** A child script that releases its own key twice must not be told to release its caller's. */
+function withoutCallers({ shell, known }: ScriptRelease, held: readonly ShellLease[]) {
+  if (known === undefined || held.length === 0) return held;
+  const script = callingScript() ?? "";
+  const programs = ancestors();
+  const isCallers = ({ txnId, leaseId }: ShellLease): boolean => {
+    const { start, acquiredBy } = shell.history(txnId);
+    const isStartedAbove = programs.indexOf(start?.script ?? "") > programs.indexOf(script);
+    return isStartedAbove && !acquiredBy.get(leaseId)?.includes(script);
+  };
+  return isCallers(known) ? held : held.filter((lease) => !isCallers(lease));
 }
 
 /** Asks the lease's own store. Undefined without a response. */

@@ -1,5 +1,7 @@
 /** Tells a script what it still holds, and what it has not committed. */
+import { isQueueKey } from "../../api/names.ts";
 import { plainText, shellWord } from "../../platform/text.ts";
+import { runLeasesVariable } from "../../runner/process/process-tree.ts";
 import { holderOf } from "../../runner/txn/nested-commands.ts";
 import { note } from "../output/output.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
@@ -13,7 +15,10 @@ export function keyWords({ key, namespace, island }: ShellLease): string {
   return plainText(`${named} -n ${namespace}${island ? ` --island ${shellWord(island)}` : ""}`);
 }
 
-export function heldText(leases: readonly ShellLease[]): string | undefined {
+/** Leaves out the leases that an enclosing run or worker ends by itself. */
+export function heldText({ env }: ShellView, held: readonly ShellLease[]): string | undefined {
+  const ofRuns = env[runLeasesVariable]?.split(":") ?? [];
+  const leases = held.filter(({ leaseId, key }) => !ofRuns.includes(leaseId) && !isQueueKey(key));
   const last = leases.at(-1);
   return last && `${namesText(leases)}; name each, as in: lockd release ${keyWords(last)}`;
 }
