@@ -121,7 +121,7 @@ export abstract class LeaseCommand extends BaseCommand {
     // Over islands, the list of the transaction's leases also knows the names of their islands.
     const isChosen = rules.isTargetChosen(this.shell, this.input);
     const listed = isChosen ? leaseOf({ namespace, key }, env, flags) : undefined;
-    const known = rules.meantLease(this.shell, {
+    const known = this.shell.findLease({
       leaseId: firstGiven(flags.lease, only?.leaseId),
       key,
       namespace,

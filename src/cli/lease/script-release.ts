@@ -37,6 +37,7 @@ interface ReleasePlan {
 /** Changes nothing. @throws UsageError if the lease is on another island or store */
 export async function planRelease(release: ScriptRelease): Promise<ReleasePlan> {
   const { shell, lockd, lease, known, call } = release;
+  if (known !== undefined) shell.loadEventsOf(known);
   const { staged, outcome } = shell.history(lease.txnId ?? "");
   // The release itself reports any error.
   const status = await lockd.status(lease, withoutRetries(call)).catch(() => undefined);

@@ -1,6 +1,6 @@
 /** The programs above this command, by which a child script is told from its caller. */
 import type { ProcessCommand } from "../../runner/process/process-entry.ts";
-import { processesAbove } from "../../runner/process/process-table.ts";
+import { exists, processesAbove } from "../../runner/process/process-table.ts";
 import type { Ancestors } from "./txn-history.ts";
 
 /** A subshell has the command line of its parent, and counts as part of that script. */
@@ -13,6 +13,10 @@ function idOf({ pid, command }: ProcessCommand): string {
   // Loaded here, because commands that only read start faster without it.
   const { hash } = process.getBuiltinModule("node:crypto");
   return `${pid}:${hash("sha256", command, "base64url").slice(0, 4)}`;
+}
+
+export function isRunning(program: string): boolean {
+  return exists(Number.parseInt(program, 10));
 }
 
 /** Nearest first. Empty where processes cannot be seen. */

@@ -5,13 +5,16 @@
  * Each line is an event with its transaction's id. Lines are only appended, and are not synced:
  * outcomes are in the store, and a command that lacks an event takes the cautious way.
  */
-import { appendFileSync, lstatSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { appendFileSync, lstatSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { isXidText } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { cacheRoot } from "../../platform/files/cache-directory.ts";
-import type { TxnEvent } from "./txn-history.ts";
+import { logStart, parseLines, readLines, readSummarized } from "../../platform/files/line-log.ts";
+import { isRunning } from "./ancestors.ts";
+import { summarizeHistory } from "./history-summary.ts";
+import { isLeaseEvent, type TxnEvent } from "./txn-history.ts";
 
 type Env = NodeJS.ProcessEnv;
 
@@ -36,15 +39,35 @@ function fileName(txnId: string): string {
   return `${txnId.slice(0, 4)}${txnId.at(-2)}.log`;
 }
 
-export function readEvents(txnId: string, env: Env): TxnEvent[] {
+function logsOf(txnId: string, env: Env) {
   if (!isXidText(txnId)) return [];
-  const files = directories(env)
+  return directories(env)
     .filter(isOurs)
-    .map((directory) => path.join(directory, fileName(txnId)));
-  return files
-    .flatMap((file) => orUndefined(() => readFileSync(file, "utf8").split("\n")) ?? [])
-    .filter((line) => line.startsWith(`{"txnId":"${txnId}"`))
-    .flatMap((line) => orUndefined(() => JSON.parse(line) as TxnEvent) ?? []);
+    .map((directory) => ({
+      file: path.join(directory, fileName(txnId)),
+      prefix: `{"txnId":"${txnId}"`,
+      summaryFile: path.join(directory, `${txnId}.summary`),
+    }));
+}
+
+/** Of a long history, only a summary and the latest events. */
+export function readEvents(txnId: string, env: Env): TxnEvent[] {
+  const summarize = (events: readonly TxnEvent[]) => summarizeHistory(events, isRunning);
+  return logsOf(txnId, env).flatMap((log) => readSummarized({ ...log, summarize }));
+}
+
+/** Searches the whole history for the leases whose lines have one of these texts, in any case. */
+export function findLeaseEvents(txnId: string, texts: readonly string[], env: Env): TxnEvent[] {
+  const pattern = new RegExp(texts.map((text) => text.replace(/\W/g, "\\$&")).join("|"), "i");
+  return logsOf(txnId, env).flatMap(({ file, prefix }) => {
+    const found: string[] = [];
+    const search = (lines = ""): void => {
+      if (pattern.test(lines))
+        found.push(...lines.split("\n").filter((line) => pattern.test(line)));
+    };
+    search(readLines(file, logStart, search)?.rest);
+    return parseLines<TxnEvent>(found.join("\n"), prefix).filter(isLeaseEvent);
+  });
 }
 
 /** Never rejects: a full or read-only disk must not fail a command that the store has accepted. */
@@ -72,7 +95,8 @@ async function appendLine(directory: string, name: string, line: string): Promis
 }
 
 function deleteFilesBefore(directory: string, limitMs: number): void {
-  for (const name of readdirSync(directory).filter((one) => /^[0-9a-v]{5}\.log$/.test(one))) {
+  const pattern = /^([0-9a-v]{5}\.log|[0-9a-v]{20}\.summary(\.\d+)?)$/;
+  for (const name of readdirSync(directory).filter((one) => pattern.test(one))) {
     const file = path.join(directory, name);
     if (lstatSync(file).mtimeMs < limitMs) rmSync(file, { force: true });
   }

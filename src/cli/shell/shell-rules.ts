@@ -41,7 +41,7 @@ export function lastLeaseId({ env }: ShellView): string | undefined {
 function shellLeases(shell: ShellView): readonly ShellLease[] {
   const { leases } = shell.state;
   const txnIds = [...new Set(leases.map(({ txnId }) => txnId))];
-  return [...txnIds.flatMap((txnId) => shell.history(txnId).overflow), ...leases];
+  return [...txnIds.flatMap((txnId) => [...shell.history(txnId).overflow.values()]), ...leases];
 }
 
 export function hasLease(shell: ShellView, leaseId: string): boolean {
@@ -178,10 +178,11 @@ export function txnOfLease(shell: ShellView, lease: ShellLease): string | undefi
 
 /** For a local transaction of which the store has no record: true if it must not be joined. */
 export function isTxnSpent(shell: ShellView, { txnId, origin }: ShellTxn): boolean {
-  const { acquiredBy, released, staged, outcome, asked } = shell.history(txnId);
+  const { acquiredBy, released, staged, outcome, asked, omitted } = shell.history(txnId);
   if (staged.length > 0) return false;
   if (outcome !== undefined) return asked !== undefined || outcome === "commit";
-  const own = shell.state.leases.filter((lease) => lease.txnId === txnId);
+  // A step on another machine has left no event. After a long loop, an old release has none either.
+  const own = shell.state.leases.filter((lease) => lease.txnId === txnId && omitted.size === 0);
   const leaseIds = [...acquiredBy.keys(), ...own.map(({ leaseId }) => leaseId)];
   return origin === "acquire" && leaseIds.every((leaseId) => released.has(leaseId));
 }

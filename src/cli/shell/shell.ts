@@ -1,12 +1,14 @@
 /** The shell that has called this command: reads what the rules need, and records what was done. */
 import type { Outcome } from "../../api/islands.ts";
+import { normalizeKey } from "../../api/names.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { mayHaveTakenEffect, statedOutcome } from "../../client/calls/outcome.ts";
 import { locationText, type Mode } from "../connection/mode.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { ancestors } from "./ancestors.ts";
-import { appendEvent, readEvents } from "./history-files.ts";
-import { type ShellView, shellTxn } from "./shell-rules.ts";
-import { type ShellState, stateIn } from "./shell-state.ts";
+import { appendEvent, findLeaseEvents, readEvents } from "./history-files.ts";
+import { meantLease, type NamedLease, type ShellView, shellTxn } from "./shell-rules.ts";
+import { type ShellLease, type ShellState, stateIn } from "./shell-state.ts";
 import {
   confirmedChanges,
   historyOf,
@@ -19,6 +21,8 @@ export class Shell implements ShellView {
   readonly env: NodeJS.ProcessEnv;
   readonly state: ShellState;
   readonly #histories = new Map<string, TxnHistory>();
+  /** By transaction, what a search has found beyond its summary. */
+  readonly #found = new Map<string, readonly TxnEvent[]>();
 
   constructor(env: NodeJS.ProcessEnv) {
     this.env = { ...env };
@@ -26,9 +30,41 @@ export class Shell implements ShellView {
   }
 
   history(txnId: string): Readonly<TxnHistory> {
-    const history = this.#histories.get(txnId) ?? historyOf(readEvents(txnId, this.env));
+    const history =
+      this.#histories.get(txnId) ??
+      historyOf([...readEvents(txnId, this.env), ...(this.#found.get(txnId) ?? [])]);
     this.#histories.set(txnId, history);
     return history;
+  }
+
+  /** As `meantLease`, but also finds a lease that the summary of a long history has left out. */
+  findLease(named: NamedLease): ShellLease | undefined {
+    const { leases } = this.state;
+    const { key = this.env.LOCKD_CLIENT_KEY, location = leases.at(-1)?.location } = named;
+    const lease = meantLease(this, named);
+    const isExact = lease?.namespace === named.namespace && lease?.location === location;
+    if (key === undefined || (lease && isExact && leases.includes(lease))) return lease;
+    const name = orUndefined(() => normalizeKey(key)) ?? key;
+    // A lease has the spelling of its acquire, without a namespace at the beginning.
+    const texts = [key, name, `/${name}`, name.replace(/^.*?\//, "")].map(
+      (one) => `"key":${JSON.stringify(one)}`,
+    );
+    for (const txnId of new Set(leases.map((one) => one.txnId))) {
+      if (this.history(txnId).omitted.has("overflow")) this.#search(txnId, texts);
+    }
+    return meantLease(this, named);
+  }
+
+  /** Adds the acquire and the release of this lease, if such a summary has left them out. */
+  loadEventsOf({ txnId, leaseId }: ShellLease): void {
+    const { omitted, acquiredBy } = this.history(txnId);
+    if (omitted.size > 0 && !acquiredBy.has(leaseId)) this.#search(txnId, [leaseId]);
+  }
+
+  #search(txnId: string, texts: readonly string[]): void {
+    const found = findLeaseEvents(txnId, texts, this.env);
+    this.#found.set(txnId, [...(this.#found.get(txnId) ?? []), ...found]);
+    this.refresh(txnId);
   }
 
   async record(txnId: string, event: TxnEvent): Promise<void> {

@@ -14,6 +14,8 @@ export interface StagedChange {
   /** Its call has an unknown outcome. */
   readonly isUnconfirmed?: true;
   readonly by: Ancestors;
+  /** In a summary, the number of equal changes that this one stands for. */
+  readonly count?: number;
 }
 
 interface Start {
@@ -22,17 +24,27 @@ interface Start {
   readonly script: string | undefined;
 }
 
-export type TxnEvent =
-  | ({ readonly kind: "started" } & Start)
+/** What a loop repeats for each of its locks. */
+export type LeaseEvent =
   | { readonly kind: "acquired"; readonly leaseId: string; readonly by: Ancestors }
-  | ({ readonly kind: "staged" } & StagedChange)
   | { readonly kind: "released"; readonly leaseId: string }
+  /** A lease that no longer fits into the shell's variable. */
+  | { readonly kind: "overflow"; readonly lease: ShellLease };
+
+export type TxnEvent =
+  | LeaseEvent
+  | ({ readonly kind: "started" } & Start)
+  | ({ readonly kind: "staged" } & StagedChange)
   /** The script has asked for a commit or rollback, which may have failed. */
   | { readonly kind: "asked"; readonly outcome: Outcome; readonly isById?: boolean }
   /** With a location, the outcome says nothing of what other stores have under the same id. */
   | { readonly kind: "decided"; readonly outcome: Outcome; readonly location?: string | undefined }
-  /** A lease that no longer fits into the shell's variable. */
-  | { readonly kind: "overflow"; readonly lease: ShellLease };
+  /** Ends a summary. */
+  | { readonly kind: "omitted"; readonly kinds: readonly LeaseEvent["kind"][] };
+
+export function isLeaseEvent(event: TxnEvent): event is LeaseEvent {
+  return event.kind === "acquired" || event.kind === "released" || event.kind === "overflow";
+}
 
 export interface TxnHistory {
   start?: Start;
@@ -52,7 +64,10 @@ export interface TxnHistory {
   asked?: Outcome | undefined;
   /** What its last `txn commit` or `txn rollback` has asked for since then. */
   askedById?: Outcome | undefined;
-  readonly overflow: ShellLease[];
+  /** By lease id, oldest first. */
+  readonly overflow: Map<string, ShellLease>;
+  /** The kinds of events of which a summary has left some out. */
+  readonly omitted: Set<LeaseEvent["kind"]>;
 }
 
 export function historyOf(events: readonly TxnEvent[]): TxnHistory {
@@ -63,7 +78,8 @@ export function historyOf(events: readonly TxnEvent[]): TxnHistory {
     ownRollbacks: [],
     staged: [],
     wasAsked: false,
-    overflow: [],
+    overflow: new Map(),
+    omitted: new Set(),
   };
   for (const event of events) addEvent(history, event);
   return history;
@@ -71,15 +87,22 @@ export function historyOf(events: readonly TxnEvent[]): TxnHistory {
 
 /** How many changes under a lease the store has confirmed, and must still have at the commit. */
 export function confirmedChanges({ staged }: Readonly<TxnHistory>, leaseId: string): number {
-  return staged.filter((change) => change.leaseId === leaseId && !change.isUnconfirmed).length;
+  return staged
+    .filter((change) => change.leaseId === leaseId && !change.isUnconfirmed)
+    .reduce((sum, { count = 1 }) => sum + count, 0);
 }
 
 /** Ignores the events of later releases. */
 function addEvent(history: TxnHistory, event: TxnEvent): void {
   if (event.kind === "started") history.start = event;
   else if (event.kind === "acquired") history.acquiredBy.set(event.leaseId, event.by);
-  else if (event.kind === "overflow") history.overflow.push(event.lease);
-  else if (event.kind === "asked") {
+  else if (event.kind === "overflow") {
+    // A search of the whole file repeats some leases, and has their true order.
+    history.overflow.delete(event.lease.leaseId);
+    history.overflow.set(event.lease.leaseId, event.lease);
+  } else if (event.kind === "omitted") {
+    for (const kind of event.kinds) history.omitted.add(kind);
+  } else if (event.kind === "asked") {
     history.wasAsked = true;
     if (event.isById) history.askedById = event.outcome;
     if (history.asked !== "rollback") history.asked = event.outcome;

@@ -14,6 +14,7 @@ import {
   LeaseKeeper,
   meansLeaseLost,
 } from "../../client/leases/lease-keeper.ts";
+import { logStart } from "../../platform/files/line-log.ts";
 import {
   type FencedLease,
   keeperOf,
@@ -34,7 +35,8 @@ import {
   keysFileName,
   type NestedKey,
   type OnIsland,
-  readKeysFile,
+  readKeysAfter,
+  summaryFileOf,
 } from "./keys-file.ts";
 import type { TxnIslands } from "./txn-islands.ts";
 
@@ -219,6 +221,7 @@ export class NestedKeys {
   /** By lease id. */
   readonly #held = new Map<string, { readonly key: NestedKey; readonly keeper: LeaseKeeper }>();
   #timer: NodeJS.Timeout | undefined;
+  #position = logStart;
   #reading: Promise<void> = Promise.resolve();
   #onLost: ((error: LockdError) => void) | undefined;
   #lost: LockdError | undefined;
@@ -250,7 +253,8 @@ export class NestedKeys {
     this.#onLost = undefined;
     await this.#read();
     await Promise.all([...this.#held.values()].map(({ keeper }) => keeper.stop()));
-    await removeTemporary(this.#deps.file);
+    const { file } = this.#deps;
+    await Promise.all([file, summaryFileOf(file)].map(removeTemporary));
   }
 
   /** Renews every key now. @throws when one is lost or cannot be renewed */
@@ -259,10 +263,11 @@ export class NestedKeys {
     await Promise.all(this.keys.map((key) => this.#renew(key, lastRenewalMsMax)));
   }
 
-  /** Reads the keys file; calls run one at a time. Never rejects. */
+  /** Reads the new lines of the keys file; calls run one at a time. Never rejects. */
   #read(): Promise<void> {
     this.#reading = this.#reading.then(async () => {
-      const content = await readKeysFile(this.#deps.file, this.#deps.txnId);
+      const content = await readKeysAfter(this.#deps.file, this.#deps.txnId, this.#position);
+      this.#position = content.position;
       this.hasMessages ||= content.hasMessages;
       this.rolledBack ||= content.rolledBack;
       for (const island of content.islands) this.islands.set(island.backendHash, island);

@@ -2,9 +2,15 @@
  * The file in which nested commands record what they do in the transaction of the enclosing `lockd
  * run` or `lockd work`: one JSON object a line, only ever appended to.
  */
-import { readFile } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import type { AcquireResult, LeaseAddress } from "../../api/lockd.ts";
-import { orUndefined } from "../../api/or-undefined.ts";
+import {
+  type LogPosition,
+  logStart,
+  parseLines,
+  readLines,
+  readSummarized,
+} from "../../platform/files/line-log.ts";
 
 /** An island, and the values of the flags with which another process connects to it. */
 export interface IslandAddress {
@@ -65,17 +71,38 @@ export function keyLine({ namespace, key, island, ...lease }: Omit<NestedKey, "t
   return entryLine({ namespace, key, lease_id, fencing_token, ttl_seconds, island });
 }
 
-/** The file is created with its first line, so a missing file counts as empty. */
-export async function readKeysFile(file: string, txnId: string): Promise<KeysFileContent> {
-  const text = await readFile(file, "utf8").catch(() => "");
+/** Where nested commands keep the keys that are held, so that a loop need not read all its rounds. */
+export function summaryFileOf(file: string): string {
+  return `${file}.summary`;
+}
+
+/** The keys that were acquired and not released. The file is created with its first line. */
+export function readHeldKeys(file: string, txnId: string): readonly NestedKey[] {
+  const summarize = (entries: readonly KeysFileEntry[]) =>
+    parseLines<KeysFileEntry>(contentOf(entries, txnId).keys.map(keyLine).join(""));
+  return contentOf(readSummarized({ file, summaryFile: summaryFileOf(file), summarize }), txnId)
+    .keys;
+}
+
+/** What was recorded after `from`, or all of a file that was begun anew. */
+export async function readKeysAfter(file: string, txnId: string, from: LogPosition) {
+  // A stalled disk holds up this call, instead of the event loop that renews leases.
+  await stat(file).catch(() => {});
+  let text = "";
+  const add = (lines: string): void => {
+    text += lines;
+  };
+  const read = readLines(file, from, add) ?? readLines(file, logStart, add);
+  return { ...contentOf(parseLines(text), txnId), position: read?.position ?? from };
+}
+
+function contentOf(entries: readonly KeysFileEntry[], txnId: string): KeysFileContent {
   const keys = new Map<string, NestedKey>();
   const released = new Set<string>();
   const islands: IslandAddress[] = [];
   let rolledBack = false;
   let hasMessages = false;
-  for (const line of text.split("\n")) {
-    // A line that is still being written is ignored.
-    const entry = orUndefined(() => JSON.parse(line) as KeysFileEntry) ?? {};
+  for (const entry of entries) {
     rolledBack ||= entry.rolled_back === true;
     const { island } = entry;
     if (island !== undefined) islands.push(island);

@@ -27,7 +27,7 @@ import {
   keysFileName,
   type NestedKey,
   type OnIsland,
-  readKeysFile,
+  readHeldKeys,
 } from "./keys-file.ts";
 
 type Env = NodeJS.ProcessEnv;
@@ -89,17 +89,16 @@ interface EnclosingKey extends NestedKey {
   readonly holder: "lockd run" | "lockd work";
 }
 
-async function enclosingKeys(env: Env): Promise<readonly EnclosingKey[]> {
+function enclosingKeys(env: Env): readonly EnclosingKey[] {
   const enclosing = [
     { holder: "lockd work", file: firstGiven(env[workerKeysVariable]) },
     { holder: "lockd run", file: firstGiven(env[runKeysVariable]) },
   ] as const;
-  const found = enclosing.map(async ({ holder, file = "" }) => {
+  return enclosing.flatMap(({ holder, file }) => {
+    if (file === undefined) return [];
     const txnId = path.basename(file, keysFileName(""));
-    const { keys } = await readKeysFile(file, txnId);
-    return keys.map((key) => ({ ...key, holder }));
+    return readHeldKeys(file, txnId).map((key) => ({ ...key, holder }));
   });
-  return (await Promise.all(found)).flat();
 }
 
 /**
@@ -162,7 +161,7 @@ export async function refuseEnclosingKeys(
   call: LockdCall,
 ): Promise<void> {
   const ofRuns = (env[runLeasesVariable] ?? "").split(":").filter((id) => id !== "");
-  const ofTransactions = await enclosingKeys(env);
+  const ofTransactions = enclosingKeys(env);
   const enclosing = new Map([
     ...ofRuns.map((id) => [id, "lockd run"] as const),
     ...ofTransactions.map(({ leaseId, holder }) => [leaseId, holder] as const),
@@ -197,7 +196,7 @@ export async function enclosingLease(
   // A create-only acquire must fail for a held key: let the store refuse it.
   if (request.ifNotExists === true) return undefined;
   const here = request.island?.backendHash;
-  const keys = (await enclosingKeys(env)).filter(({ island }) => island?.backendHash === here);
+  const keys = enclosingKeys(env).filter(({ island }) => island?.backendHash === here);
   const isRequested = (one: NestedKey, isExact: boolean): boolean =>
     keyName({ ...one, key: literalKey(one) }, isExact) === keyName(request, isExact);
   const alike = keys.filter((one) => one.txnId === request.txnId && isRequested(one, false));

@@ -1,12 +1,19 @@
 /** Keys that a command acquired in its transaction are renewed, even if the keys file is lost. */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import {
+  appendFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, expect, test } from "vitest";
 import type { Lockd } from "../../../src/api/lockd.ts";
 import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import { NestedKeys } from "../../../src/runner/txn/command-transaction.ts";
-import { entryLine, keyLine } from "../../../src/runner/txn/keys-file.ts";
+import { entryLine, keyLine, readHeldKeys } from "../../../src/runner/txn/keys-file.ts";
 import { until } from "../../support/until.ts";
 
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-nested-"));
@@ -61,4 +68,32 @@ test("an island stays in the transaction although the keys file begins anew", as
     await until(() => nested.islands.has(backendHash));
   }
   expect([...nested.islands.keys()]).toEqual(["eu", "us"]);
+});
+
+test("the run and its commands read the earlier rounds of a loop only once", async () => {
+  nested = new NestedKeys({
+    clientOf: async () => ({}) as Lockd,
+    clock: new RunClock(),
+    txnId,
+    file,
+  });
+  const lock = (key: string) =>
+    keyLine({ namespace: "default", key, leaseId: key, fencingToken: 1, ttlSeconds: 3_600 });
+  const rounds = Array.from(
+    { length: 300 },
+    (_, n) => lock(`k${n}`) + entryLine({ released: `k${n}` }),
+  );
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(file, lock("outer") + rounds.join(""));
+  nested.start(() => {});
+  await until(() => nested.keys.length === 1);
+  expect(readHeldKeys(file, txnId)).toEqual(nested.keys);
+  // A reader that began at the first line again would find this key.
+  writeFileSync(file, lock("stale"), { flag: "r+" });
+  appendFileSync(file, lock("last"));
+  const held = readHeldKeys(file, txnId);
+  await nested.stop();
+  expect(held.map(({ key }) => key)).toEqual(["outer", "last"]);
+  expect(nested.keys).toEqual(held);
+  expect(readdirSync(directory)).toEqual([]);
 });
