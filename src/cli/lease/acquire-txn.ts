@@ -13,6 +13,7 @@ import { type FormatFlags, note } from "../output/output.ts";
 import { ancestors, callingScript } from "../shell/ancestors.ts";
 import type { Shell } from "../shell/shell.ts";
 import {
+  isNamedTxnOpen,
   isTxnAbandoned,
   isTxnSpent,
   openBegunTxn,
@@ -117,19 +118,47 @@ async function reportLoss(
   txnId: string,
   location: string,
 ): Promise<void> {
-  const { asked, outcome, staged } = shell.history(txnId);
-  if (asked !== undefined || outcome === "commit") return;
-  const found = await orUnknown(lockd.transactions.explain({ txnId }, briefCall));
-  const participants = found?.participants.filter(({ key }) => key !== "");
-  if (found?.state === "commit" || (participants?.length === 0 && staged.length === 0)) return;
-  const names = changesText(staged) || namesText(participants ?? []);
-  const lost = `its changes are lost${names && ` (${names})`}`;
-  const cause = `transaction ${txnId} has expired or was rolled back, and ${lost}`;
+  const cause = await lossText({ shell, lockd }, txnId);
+  if (cause === undefined) return;
   const isBegun = txnId === openBegunTxn(shell);
   await shell.recordOutcome(txnId, "rollback", location);
   if (!isBegun) return note(`warning: ${cause}`);
   const islands = txnLocalOf(txnId, shell.env) === false ? " --islands" : "";
   throw failure("txn_conflict", `${cause}; start again with eval "$(lockd txn begin${islands})"`);
+}
+
+/** For a transaction that is over. Undefined unless it has lost changes unasked. */
+async function lossText(
+  { shell, lockd }: Pick<Acquirer, "shell" | "lockd">,
+  txnId: string,
+): Promise<string | undefined> {
+  const { asked, outcome, staged } = shell.history(txnId);
+  if (asked !== undefined || outcome === "commit") return undefined;
+  const found = await orUnknown(lockd.transactions.explain({ txnId }, briefCall));
+  const participants = found?.participants.filter(({ key }) => key !== "");
+  const isEmpty = participants?.length === 0 && staged.length === 0;
+  if (found?.state === "commit" || isEmpty) return undefined;
+  const names = changesText(staged) || namesText(participants ?? []);
+  const lost = `its changes are lost${names && ` (${names})`}`;
+  return `transaction ${txnId} has expired or was rolled back, and ${lost}`;
+}
+
+/** @throws txn_conflict if the transaction that the store has replaced was begun, and is lost */
+async function checkReplaced(acquirer: Acquirer, txnId: string): Promise<void> {
+  const { shell, lockd, input, mode } = acquirer;
+  // A background job may have decided it while this acquire waited.
+  shell.refresh(txnId);
+  if (input.typed.has("txn-id") && isNamedTxnOpen(shell, txnId, callingScript())) {
+    // Unlike `explain`, this tells a client with default rights of a commit by another program.
+    const state = await orUnknown(
+      txnState(lockd.transactions, txnId, briefCall, txnLocalOf(txnId, shell.env)),
+    );
+    const cause = state === "commit" ? undefined : await lossText(acquirer, txnId);
+    if (cause)
+      throw failure("txn_conflict", `${cause}; start again with a new id of lockd txn begin`);
+  } else if (txnId === shellTxn(shell)?.txnId) {
+    await reportLoss(acquirer, txnId, locationText(mode));
+  }
 }
 
 /**
@@ -142,13 +171,11 @@ export async function acceptGrant(
   lease: AcquireResult,
   requested: AcquireTxn,
 ): Promise<ShellTxn["origin"]> {
-  const { shell, lockd, mode } = acquirer;
+  const { shell, lockd } = acquirer;
   const { txnId, leaseId } = lease;
   const before = shellTxn(shell);
-  if (before !== undefined && before.txnId === requested.txnId && before.txnId !== txnId) {
-    // A background job may have decided it while this acquire waited.
-    shell.refresh(before.txnId);
-    await reportLoss(acquirer, before.txnId, locationText(mode)).catch(async (error: unknown) => {
+  if (requested.txnId !== undefined && requested.txnId !== txnId) {
+    await checkReplaced(acquirer, requested.txnId).catch(async (error: unknown) => {
       await orUnknown(lockd.release(lease));
       throw error;
     });

@@ -2,10 +2,13 @@
 import { failure, LeaseLostError, LockdError } from "../../api/errors.ts";
 import type { LeaseAddress } from "../../api/keys.ts";
 import type { Lockd } from "../../api/lockd.ts";
+import { normalizeNamespace } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import { plainText } from "../../platform/text.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { BaseCommand } from "../base-command.ts";
-import { locationText } from "../connection/mode.ts";
+import { clientConfig, locationText, selectMode } from "../connection/mode.ts";
+import { note } from "../output/output.ts";
 import { heldText } from "../shell/shell-notes.ts";
 import * as rules from "../shell/shell-rules.ts";
 import type { ShellLease } from "../shell/shell-state.ts";
@@ -100,17 +103,40 @@ export abstract class LeaseCommand extends BaseCommand {
     const known = flags.public === true ? undefined : this.#meant(flags, argument);
     const isEarlier = this.#isEarlier(known);
     if (known !== undefined && isEarlier && rules.mayBeHeld(this.shell, known)) {
-      const { lockd, lease } = await this.connectAsHolder(flags, argument, options);
+      const {
+        lockd,
+        lease,
+        known: held = known,
+      } = await this.connectAsHolder(flags, argument, options);
       try {
-        return await read(lockd, lease);
+        const result = await read(lockd, lease);
+        await this.#noteOtherPlace(held, flags);
+        return result;
       } catch (error) {
-        if (!(error instanceof LeaseLostError)) throw error;
+        if (!(error instanceof LeaseLostError)) {
+          // Nothing may precede a failure in JSON.
+          if (!this.input.typed.has("json")) await this.#noteOtherPlace(held, flags);
+          throw error;
+        }
       }
     }
     const completed = isEarlier ? flags : this.#flagsOf(known, flags);
     const reader = readerOf(completed, argument, { ...options, env: this.input.env });
     const { lockd } = await this.connect();
     return await reader(lockd, (address) => read(lockd, address));
+  }
+
+  /** Names the place of a read if the shell's variables point elsewhere, even with `--quiet`. */
+  async #noteOtherPlace(lease: ShellLease, flags: LeaseFlags): Promise<void> {
+    const { shell, input } = this;
+    const last = shell.state.leases.find(({ leaseId }) => leaseId === shell.state.leaseId);
+    const here = last?.location ?? locationText(selectMode(input, await clientConfig(input)));
+    const isOtherStore = lease.location !== here && !rules.isTargetChosen(shell, input);
+    if (isOtherStore || lease.namespace !== normalizeNamespace(flags.namespace, "default")) {
+      note(
+        plainText(`note: this is ${nameOf(lease)} on ${lease.location}, which this shell holds`),
+      );
+    }
   }
 
   #meant(flags: LeaseFlags, argument: string | undefined, location?: string) {

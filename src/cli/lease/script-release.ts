@@ -1,6 +1,7 @@
 import type { StatusResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { isQueueKey } from "../../api/names.ts";
+import type { TxnParticipant } from "../../api/transactions.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { recordRelease, recordRollback } from "../../runner/txn/nested-commands.ts";
@@ -86,10 +87,10 @@ async function hasUnknownChanges({ shell, lockd, lease, call }: ScriptRelease): 
   return exceedsHistory(txn?.participants ?? [], shell.history(txnId));
 }
 
-function exceedsHistory(participants: readonly { key: string }[], { staged }: TxnHistory): boolean {
+function exceedsHistory(participants: readonly TxnParticipant[], { staged }: TxnHistory): boolean {
   const changedLeases = new Set(staged.flatMap(({ leaseId }) => leaseId ?? []));
   const all = participants.filter(({ key }) => key !== "");
-  const keys = all.filter(({ key }) => !isQueueKey(key));
+  const keys = all.filter(({ key = "" }) => !isQueueKey(key));
   const hasMessages = staged.some(({ leaseId }) => leaseId === undefined);
   return keys.length > changedLeases.size || (all.length > keys.length && !hasMessages);
 }

@@ -167,6 +167,20 @@ export function openBegunTxn(shell: ShellView): string | undefined {
   return wasAsked || outcome === "commit" ? undefined : txn.txnId;
 }
 
+/** As `openBegunTxn`, for the id that `script` names with `--txn-id`. */
+export function isNamedTxnOpen(
+  shell: ShellView,
+  txnId: string,
+  script: string | undefined,
+): boolean {
+  const txn = shellTxn(shell);
+  if (txn?.txnId === txnId && txn.origin !== "other") return false;
+  const { start, rolledBackFor } = shell.history(txnId);
+  // Without variables, only the calling program tells a script's rollback from an operator's.
+  const isKnown = [undefined, script, start?.script].some((one) => rolledBackFor.has(one));
+  return start?.command !== "acquire" && !isKnown;
+}
+
 /** The transaction to name with a lease: its own, unless the user has set another by hand. */
 export function txnOfLease(shell: ShellView, lease: ShellLease): string | undefined {
   if (lease.leaseId !== lastLeaseId(shell)) return lease.txnId;

@@ -5,7 +5,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { mayHaveTakenEffect, statedOutcome } from "../../client/calls/outcome.ts";
 import { locationText, type Mode } from "../connection/mode.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
-import { ancestors } from "./ancestors.ts";
+import { ancestors, callingScript } from "./ancestors.ts";
 import { appendEvent, findLeaseEvents, readEvents } from "./history-files.ts";
 import { meantLease, type NamedLease, type ShellView, shellTxn } from "./shell-rules.ts";
 import { type ShellLease, type ShellState, stateIn } from "./shell-state.ts";
@@ -90,7 +90,13 @@ export class Shell implements ShellView {
     const isLocal = txnLocalOf(txnId, this.env) ?? leases.some((lease) => lease.isLocal);
     // A store that has no part of the transaction is probably its own, under another address.
     const isPart = isLocal && parts.some((one) => one.location === location);
-    await this.record(txnId, { kind: "decided", outcome, location: isPart ? location : undefined });
+    const script = outcome === "rollback" ? callingScript() : undefined;
+    await this.record(txnId, {
+      kind: "decided",
+      outcome,
+      location: isPart ? location : undefined,
+      script,
+    });
   }
 
   /** Runs a call that stages a change, if there is a transaction. */

@@ -38,7 +38,13 @@ export type TxnEvent =
   /** The script has asked for a commit or rollback, which may have failed. */
   | { readonly kind: "asked"; readonly outcome: Outcome; readonly isById?: boolean }
   /** With a location, the outcome says nothing of what other stores have under the same id. */
-  | { readonly kind: "decided"; readonly outcome: Outcome; readonly location?: string | undefined }
+  | {
+      readonly kind: "decided";
+      readonly outcome: Outcome;
+      readonly location?: string | undefined;
+      /** The program whose command has made or met a rollback. */
+      readonly script?: string | undefined;
+    }
   /** Ends a summary. */
   | { readonly kind: "omitted"; readonly kinds: readonly LeaseEvent["kind"][] };
 
@@ -60,6 +66,8 @@ export interface TxnHistory {
   wasAsked: boolean;
   /** Undefined again after a further change, which reuses the id of a committed transaction. */
   outcome?: Outcome | undefined;
+  /** The programs that know of a rollback; undefined stands for any. */
+  readonly rolledBackFor: Set<string | undefined>;
   /** What the script has asked for since its last change; a rollback if it has asked for both. */
   asked?: Outcome | undefined;
   /** What its last `txn commit` or `txn rollback` has asked for since then. */
@@ -76,6 +84,7 @@ export function historyOf(events: readonly TxnEvent[]): TxnHistory {
     released: new Set(),
     outcomes: new Map(),
     ownRollbacks: [],
+    rolledBackFor: new Set(),
     staged: [],
     wasAsked: false,
     overflow: new Map(),
@@ -121,6 +130,7 @@ function addEvent(history: TxnHistory, event: TxnEvent): void {
     }
     history.staged = history.staged.filter((change) => !isCovered(change));
     history.outcome = event.outcome;
+    if (event.outcome === "rollback") history.rolledBackFor.add(event.script);
     if (history.asked === "rollback") history.ownRollbacks.push(event.location);
   }
 }

@@ -1,0 +1,61 @@
+/** What a script finds on stderr, above all when its caller has put a lock around it. */
+import { describe, expect, test } from "vitest";
+import { enqueue, run } from "./script-kit.ts";
+
+describe.each(["lockd run nightly --ttl 10m -- sh job.sh", "take nightly; sh job.sh; free"])(
+  "under `%s`",
+  (outer) => {
+    test.each([
+      [`take a; put; ${enqueue}; free`, /^$/],
+      ["take a; put; take b; put; free", /^also committed and released: default:a\n$/],
+      ["begin; take a; put; free; free", /^default:a was not held under this lease any more\n$/],
+      ["take a; take b; free; free", /this shell still holds default:a; /],
+    ])("`%s` prints %s", async (job, expected) => {
+      const { stderr } = await run(outer, { "job.sh": job });
+      expect(stderr).toMatch(expected);
+    });
+  },
+);
+
+test.each([
+  "begin",
+  "take a; put",
+  `take a; ${enqueue}`,
+  "take a; (export LOCKD_CACHE_DIR=other; put)",
+])("after its caller's `%s`, a child's commit warns", async (steps) => {
+  const { stderr } = await run(`${steps}; sh job.sh`, { "job.sh": "take b; put; free" });
+  expect(stderr).toContain("warning: this release has committed the whole transaction");
+});
+
+test("a release without a lease does not name the lock of its run", async () => {
+  const { stderr } = await run("lockd run nightly -- sh job.sh", {
+    "job.sh": 'take a; eval "$(lockd release -o env)"; free || :',
+  });
+  expect(stderr).toContain("is required");
+  expect(stderr).not.toContain("nightly");
+});
+
+const dequeue = 'lockd enqueue q x; lockd dequeue q -o payload --txn-id "$LOCKD_CLIENT_TXN_ID"';
+
+test.each([
+  [`${enqueue}; free --rollback`, "also rolled back and released: a message of queue q\n"],
+  [`${dequeue}; free`, "also committed and released: a message of queue q\n"],
+  [
+    `${enqueue}; ${enqueue}; lockd txn commit`,
+    "committed and released: default:a, 2 messages of queue q\n",
+  ],
+])("`%s` names messages by their queue", async (steps, expected) => {
+  expect((await run(`take a; put; ${steps}`)).stderr).toBe(expected);
+});
+
+test("a read names a namespace or store that neither variables nor flags have named", async () => {
+  const { lines } = await run(`
+    get() { echo "[$(lockd get -q "$@" 2>&1 | sed -n 's|^note: this is \\(.*\\) on .*/\\(.*\\),.*|\\1 \\2|p')]"; }
+    take a -n staging; take b -n prod; take c
+    get a; get a --require; get a -n Staging; get b; get a --require --json
+    take d --store "disk://$PWD/two"; get b; get b --store "disk://$PWD/config/store"
+    take e -n default; take f; eval "$(lockd release -o env)"; get e`);
+  expect(lines.join("")).toBe(
+    "[staging:a store][staging:a store][][][][prod:b store][][default:e two]",
+  );
+});
