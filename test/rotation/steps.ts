@@ -70,6 +70,7 @@ export function stepsOf(seed: number): Step[] {
       { command: "npm run model", minutes: 7 },
       { command: "npm run sim:scripts:long", minutes: 8 },
       { command: "npm run sim:scripts -- --compare --seeds 1000", minutes: 5 },
+      { command: "npm run sim:scripts -- --compare --release 0.6.0", minutes: 3 },
     ],
     [
       { command: "npm run soak", minutes: 2 },
