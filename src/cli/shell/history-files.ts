@@ -66,7 +66,7 @@ export function findLeaseEvents(txnId: string, texts: readonly string[], env: En
         found.push(...lines.split("\n").filter((line) => pattern.test(line)));
     };
     search(readLines(file, logStart, search)?.rest);
-    return parseLines<TxnEvent>(found.join("\n"), prefix).filter(isLeaseEvent);
+    return found.flatMap((line) => parseLines<TxnEvent>(line, prefix)).filter(isLeaseEvent);
   });
 }
 
