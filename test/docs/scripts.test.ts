@@ -15,6 +15,12 @@ const results = {
   "A safe trap": { report: { done: true } },
   "A transaction": { "accounts/anna": { balance: 90 }, "accounts/bert": { balance: 110 } },
   "A child script": { draft: null, counter: { calls: 1 } },
+  "Parallel jobs": {
+    nightly: null,
+    "reports/north": { done: true },
+    "reports/south": { done: true },
+    "reports/west": { done: true },
+  },
 };
 
 async function run(shell: string, script: string, keys: readonly string[]) {
@@ -41,6 +47,18 @@ describe.each([existsSync("/bin/dash") ? "dash" : "sh", "bash"])("%s", (shell) =
     const ended = await run(shell, recipe(page, heading), Object.keys(states));
     expect(ended).toMatchObject({ code: 0, states, held: [] });
     expect(ended.stderr).not.toMatch(/warning|still/);
+  });
+
+  test("a parallel job that fails after another's commit loses only its own change", async () => {
+    const overlap = `touch "$1"; until [ -e north ]; do sleep 0.1; done
+      if [ "$1" = north ]; then until [ -e west ]; do sleep 0.1; done; exit 1; fi`;
+    const script = recipe(page, "Parallel jobs").replace(/^lockd release/m, (line) => {
+      return `${overlap}\n${line}`;
+    });
+    const states = { ...results["Parallel jobs"], "reports/north": null };
+    const ended = await run(shell, script, Object.keys(states));
+    expect(ended).toMatchObject({ states, held: [], stderr: "" });
+    expect(ended.code).not.toBe(0);
   });
 
   test.each(["false", "kill $$"])("the trap rolls back after %s", async (failure) => {

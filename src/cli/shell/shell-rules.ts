@@ -89,15 +89,19 @@ export function meantLease(shell: ShellView, named: NamedLease): ShellLease | un
   const lastId = lastLeaseId(shell);
   const byId = leases.find(({ leaseId }) => leaseId === (named.leaseId ?? lastId));
   const usersKey = isUsers(shell, "LOCKD_CLIENT_KEY") ? env.LOCKD_CLIENT_KEY : undefined;
+  // `LOCKD_CLIENT_KEY=a lockd release` names its key as an argument would.
   const key = named.key ?? (lastId && usersKey);
   if (named.leaseId !== undefined || key === undefined) return byId;
+  // A script may export a lease of `acquire --json` by hand, for a key that it also had before.
   const isUsersLease = byId === undefined && lastId !== state.leaseId;
   if (isUsersLease && (usersKey ?? key).toLowerCase() === key.toLowerCase()) return undefined;
+  // After `acquire -n shop a; acquire -n stock b`, `release a` finds its key in shop.
   const isFixed = named.isNamespaceTyped || isUsers(shell, "LOCKD_CLIENT_NAMESPACE");
   const others = isFixed ? [] : leases.map(({ namespace }) => namespace).reverse();
   const ofKey = [...new Set([named.namespace, ...others])]
     .map((namespace) => leasesOfKey(leases, { namespace, key }))
     .find((found) => found.length > 0);
+  // A script that copies a key holds it on two stores, and tells them apart by `--store`.
   const here = named.location ?? byId?.location;
   return ofKey?.findLast(({ location }) => location === here) ?? ofKey?.at(-1);
 }
@@ -120,6 +124,7 @@ export function isTargetChosen(shell: ShellView, input: ConnectInput): boolean {
 export function withTarget(shell: ShellView, input: ConnectInput, target: Variables): ConnectInput {
   const env = { ...userEnvironment(shell.env, shell.state), ...target };
   const variable = "LOCKD_CLIENT_DISABLE_MTLS";
+  // A script may hold one key on a server with TLS, and a later one on a server without.
   if (input.typed.has("disable-mtls") || env[variable] === shell.env[variable]) {
     return { ...input, env };
   }
@@ -131,6 +136,7 @@ export function inheritedIsland(shell: ShellView, input: ConnectInput): string |
   if (isTargetChosen(shell, input) || !shell.env.LOCKD_CLIENT_SERVER) return undefined;
   const { leases, leaseId } = shell.state;
   const last = leases.find((lease) => lease.leaseId === leaseId);
+  // `release a` may have gone to the island of an earlier acquire instead.
   return last?.target.LOCKD_CLIENT_SERVER === input.env.LOCKD_CLIENT_SERVER
     ? last?.island
     : undefined;
@@ -152,6 +158,7 @@ export function shellTxn(shell: ShellView): ShellTxn | undefined {
   const txnId = firstGiven(env.LOCKD_CLIENT_TXN_ID, env.LOCKD_TXN_ID);
   if (txnId === undefined) return undefined;
   if (txnId === state.txn?.txnId) return state.txn;
+  // After `release --output env`, a run's command is back in the run's transaction.
   if (txnId === env.LOCKD_TXN_ID && env.LOCKD_LEASE_ID) return { txnId, origin: "runner" };
   // The variables of a lease may come from another machine, or from an earlier release.
   const isOfLease = lastLeaseId(shell) !== state.leaseId;
@@ -164,6 +171,7 @@ export function openBegunTxn(shell: ShellView): string | undefined {
   const txn = shellTxn(shell);
   if (txn?.origin !== "begin") return undefined;
   const { wasAsked, outcome } = shell.history(txn.txnId);
+  // A child's commit ends it too. After a child's rollback, the caller's next acquire must fail.
   return wasAsked || outcome === "commit" ? undefined : txn.txnId;
 }
 
@@ -174,6 +182,7 @@ export function isNamedTxnOpen(
   script: string | undefined,
 ): boolean {
   const txn = shellTxn(shell);
+  // `--txn-id "$LOCKD_CLIENT_TXN_ID"` means what the variable alone does.
   if (txn?.txnId === txnId && txn.origin !== "other") return false;
   const { start, rolledBackFor } = shell.history(txnId);
   // Without variables, only the calling program tells a script's rollback from an operator's.
@@ -185,6 +194,7 @@ export function isNamedTxnOpen(
 export function txnOfLease(shell: ShellView, lease: ShellLease): string | undefined {
   if (lease.leaseId !== lastLeaseId(shell)) return lease.txnId;
   const txnId = shellTxn(shell)?.txnId;
+  // After `acquire a; txn begin`, a plain `release` still needs the transaction of `a`.
   return shell.history(txnId ?? "").start !== undefined || txnId === shell.state.txn?.txnId
     ? lease.txnId
     : txnId;
@@ -193,11 +203,14 @@ export function txnOfLease(shell: ShellView, lease: ShellLease): string | undefi
 /** For a local transaction of which the store has no record: true if it must not be joined. */
 export function isTxnSpent(shell: ShellView, { txnId, origin }: ShellTxn): boolean {
   const { acquiredBy, released, staged, outcome, asked, omitted } = shell.history(txnId);
+  // After `acquire a; update; acquire b --store other`, only the first store has a record.
   if (staged.length > 0) return false;
+  // A script may go on at another store after its commit, or once the outcome has been swept.
   if (outcome !== undefined) return asked !== undefined || outcome === "commit";
   // A step on another machine has left no event. After a long loop, an old release has none either.
   const own = shell.state.leases.filter((lease) => lease.txnId === txnId && omitted.size === 0);
   const leaseIds = [...acquiredBy.keys(), ...own.map(({ leaseId }) => leaseId)];
+  // Background jobs that start after `acquire; release` must not share its transaction.
   return origin === "acquire" && leaseIds.every((leaseId) => released.has(leaseId));
 }
 
@@ -212,7 +225,9 @@ export function unnoticedOutcome(shell: ShellView): Outcome | undefined {
   const txn = shellTxn(shell);
   if (txn?.origin !== "begin") return undefined;
   const { outcome, wasAsked, askedById, acquiredBy } = shell.history(txn.txnId);
+  // A child script's release has committed it.
   if (outcome === "commit") return wasAsked ? undefined : outcome;
+  // A function's `acquire lock; release --rollback` has also discarded the script's other keys.
   return askedById === undefined && acquiredBy.size > 1 ? outcome : undefined;
 }
 
@@ -229,6 +244,7 @@ export function txnTarget(
   input: ConnectInput,
   txnId: string | undefined,
 ): ConnectInput {
+  // `txn begin; acquire --store other; …; release --output env; txn commit` commits on that store.
   const isRestored = shell.state.leaseId === undefined && !choosesTarget(input);
   const isOpen = isRestored && txnId !== undefined && txnId === openBegunTxn(shell);
   const lease = isOpen ? shell.state.leases.findLast((one) => one.txnId === txnId) : undefined;
@@ -254,14 +270,17 @@ export function childScript(
   const atAcquire = (program = ""): string | undefined =>
     acquiredBy.get(leaseId)?.find((one) => one.split(":")[0] === program.split(":")[0]);
   const depth = programs.findIndex(atAcquire);
+  // A later step of a CI job has the variables of the acquire, but none of its processes.
   if (depth === -1) return undefined;
   const script = [programs[depth], atAcquire(programs[depth])];
   const isOwn = ({ by }: StagedChange): boolean => by.some((one) => script.includes(one));
   const txn = shellTxn(shell);
   const isOfRunner = txn?.txnId === txnId && txn.origin === "runner";
+  // A subshell, or a later step that sources the variables, is not below the starting script.
   const isOfCaller = programs.indexOf(start?.script ?? "") > depth;
   if (!isOfRunner && !isOfCaller) return undefined;
   return {
+    // A change from a sandbox without `ps` names no program, and may be the child's.
     hasStaged: staged.some((change) => change.by.length === 0 || isOwn(change)),
     haveOthersStaged: !staged.every(isOwn),
   };
