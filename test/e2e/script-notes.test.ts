@@ -59,3 +59,13 @@ test("a read names a namespace or store that neither variables nor flags have na
     "[staging:a store][staging:a store][][][][prod:b store][][default:e two]",
   );
 });
+
+test("a worker's command is not told to commit or release the state of its message", async () => {
+  const { stderr } = await run(
+    "lockd enqueue q x; lockd work q --no-wait --stateful -- sh job.sh",
+    {
+      "job.sh": "put; take lock; free; free",
+    },
+  );
+  expect(stderr).toBe("default:lock was not held under this lease any more\n");
+});

@@ -121,7 +121,8 @@ export async function releaseForScript(
   if (isLost && !child && !isRequest && !history.asked) await shell.recordAsked(txnId, "commit");
   const hasDecided = isHeld ? rollback || isChanged : isChanged && rollback && !isLate;
   if (hasDecided || isLost) {
-    await shell.recordOutcome(txnId, rollback || isLost ? "rollback" : "commit", location);
+    const outcome = rollback || isLost ? "rollback" : "commit";
+    await shell.recordOutcome(txnId, outcome, location, { speaksForAll });
   }
   if (isHeld || known !== undefined) await shell.record(txnId, { kind: "released", leaseId });
   if (isLate) note(`the rollback comes too late: transaction ${txnId} was committed before`);

@@ -25,8 +25,9 @@ export function heldText({ env }: ShellView, held: readonly ShellLease[]): strin
 
 /** @param isCallers the changes are not this script's to commit */
 export function noteStaged(shell: ShellView, txnId: string, isCallers = false): void {
-  const { staged } = shell.history(txnId);
-  // An enclosing run commits by itself.
+  // An enclosing run commits by itself, and so does a worker for the state of its message.
+  const ofWorker = shell.state.leases.find(({ key }) => isQueueKey(key))?.leaseId ?? "";
+  const staged = shell.history(txnId).staged.filter(({ leaseId }) => leaseId !== ofWorker);
   if (staged.length === 0 || holderOf(txnId, shell.env) !== undefined) return;
   const rights = txnLocalOf(txnId, shell.env) === false ? "with a coordinator's rights " : "";
   const byId = `${rights}run lockd txn commit ${txnId}`;

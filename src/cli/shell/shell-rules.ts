@@ -185,7 +185,7 @@ export function isNamedTxnOpen(
   // `--txn-id "$LOCKD_CLIENT_TXN_ID"` means what the variable alone does.
   if (txn?.txnId === txnId && txn.origin !== "other") return false;
   const { start, rolledBackFor } = shell.history(txnId);
-  // Without variables, only the calling program tells a script's rollback from an operator's.
+  // Without variables, only the calling programs tell a script's rollback from an operator's.
   const isKnown = [undefined, script, start?.script].some((one) => rolledBackFor.has(one));
   return start?.command !== "acquire" && !isKnown;
 }

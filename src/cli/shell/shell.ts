@@ -5,7 +5,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { mayHaveTakenEffect, statedOutcome } from "../../client/calls/outcome.ts";
 import { locationText, type Mode } from "../connection/mode.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
-import { ancestors, callingScript } from "./ancestors.ts";
+import { ancestors } from "./ancestors.ts";
 import { appendEvent, findLeaseEvents, readEvents } from "./history-files.ts";
 import { meantLease, type NamedLease, type ShellView, shellTxn } from "./shell-rules.ts";
 import { type ShellLease, type ShellState, stateIn } from "./shell-state.ts";
@@ -84,18 +84,24 @@ export class Shell implements ShellView {
     await this.record(txnId, { kind: "asked", outcome, isById });
   }
 
-  async recordOutcome(txnId: string, outcome: Outcome, location: string): Promise<void> {
+  async recordOutcome(
+    txnId: string,
+    outcome: Outcome,
+    location: string,
+    { speaksForAll = true } = {},
+  ): Promise<void> {
     const leases = this.state.leases.filter((lease) => lease.txnId === txnId);
     const parts = [...leases, ...this.history(txnId).staged];
     const isLocal = txnLocalOf(txnId, this.env) ?? leases.some((lease) => lease.isLocal);
     // A store that has no part of the transaction is probably its own, under another address.
     const isPart = isLocal && parts.some((one) => one.location === location);
-    const script = outcome === "rollback" ? callingScript() : undefined;
+    const programs = outcome === "rollback" ? ancestors() : [];
+    const by = programs.length === 0 ? undefined : programs.slice(0, speaksForAll ? undefined : 1);
     await this.record(txnId, {
       kind: "decided",
       outcome,
       location: isPart ? location : undefined,
-      script,
+      by,
     });
   }
 

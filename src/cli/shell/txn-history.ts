@@ -42,8 +42,8 @@ export type TxnEvent =
       readonly kind: "decided";
       readonly outcome: Outcome;
       readonly location?: string | undefined;
-      /** The program whose command has made or met a rollback. */
-      readonly script?: string | undefined;
+      /** The programs for which a command has made or met a rollback. Absent if unknown. */
+      readonly by?: Ancestors | undefined;
     }
   /** Ends a summary. */
   | { readonly kind: "omitted"; readonly kinds: readonly LeaseEvent["kind"][] };
@@ -130,7 +130,8 @@ function addEvent(history: TxnHistory, event: TxnEvent): void {
     }
     history.staged = history.staged.filter((change) => !isCovered(change));
     history.outcome = event.outcome;
-    if (event.outcome === "rollback") history.rolledBackFor.add(event.script);
+    const programs = event.outcome === "rollback" ? (event.by ?? [undefined]) : [];
+    for (const program of programs) history.rolledBackFor.add(program);
     if (history.asked === "rollback") history.ownRollbacks.push(event.location);
   }
 }

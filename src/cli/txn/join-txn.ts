@@ -9,6 +9,7 @@ import type { IslandAddress } from "../../runner/txn/keys-file.ts";
 import { holderOf, workerClusterVariable, workerTxnId } from "../../runner/txn/nested-commands.ts";
 import type { Connection } from "../connection/connect.ts";
 import type { Mode } from "../connection/mode.ts";
+import { orUnknown } from "../lease/earlier-store.ts";
 import { note } from "../output/output.ts";
 import { Shell } from "../shell/shell.ts";
 import { openBegunTxn, txnLocation } from "../shell/shell-rules.ts";
@@ -50,6 +51,7 @@ export async function joinTxn(
   if (txnId === undefined) return { txnLocal: undefined };
   const { txnLocal, begunIn } = kindOf(txnId, env);
   if (txnLocal === true) await checkSameStore({ lockd, mode }, txnId, env, call);
+  if (txnLocal === undefined) await checkNamedStore({ lockd, mode }, txnId, env, call);
   if (txnLocal !== false) return { txnLocal };
   const { clusterId, backendHash } = await clusterMember(call, labelOf(mode));
   if (begunIn === undefined && !mayExport) {
@@ -120,6 +122,24 @@ async function checkSameStore(
     const cause = `${txn} is local to ${withoutSecrets(usual)}`;
     throw new UsageError(`${labelOf(mode)} is another island, and ${cause}; ${cure}`);
   }
+  warnOfOtherStore(txnId, usual, mode);
+}
+
+/** An id that only a flag names may span the islands of a cluster, but no stores outside one. */
+async function checkNamedStore(
+  { lockd, mode }: Pick<Connection, "lockd" | "mode">,
+  txnId: string,
+  env: Env,
+  call: LockdCall,
+): Promise<void> {
+  const { start, staged } = new Shell(env).history(txnId);
+  const usual = start?.command === "begin" ? staged[0]?.location : undefined;
+  if (usual === undefined || usual === labelOf(mode)) return;
+  const status = await orUnknown(lockd.islands.status({}, call));
+  if (status?.selfEndpoint === undefined) warnOfOtherStore(txnId, usual, mode);
+}
+
+function warnOfOtherStore(txnId: string, usual: string, mode: Mode): void {
   note(
     `warning: transaction ${txnId} is local to ${withoutSecrets(usual)}; if ${labelOf(mode)} ` +
       "is another island, what is done there is committed apart from it; for one outcome use " +
