@@ -60,10 +60,10 @@ export async function ackMany(
   const target = checkQueue(request, deps.defaultNamespace);
   const claims = checkClaims(deps, target, request);
   return await deps.directory.with(target, async (queue) => {
-    const refresh = request.messages.some(({ next }) => next) && queue.refresh();
+    const refresh = request.messages.some(({ next }) => next) && queue.scans.refresh();
     if (refresh) await within(unasked(deps.clock), refreshWaitMsMax, refresh);
     // During a long scan the subscriptions get nothing here, and wait for it themselves.
-    const mayDeliver = !refresh || !queue.needsScan;
+    const mayDeliver = !refresh || !queue.scans.needsScan;
     const recipients: Recipient[] = [];
     for (const [index, claim] of claims.entries()) {
       const wantsNext = mayDeliver && request.messages[index]?.next === true;
@@ -207,7 +207,7 @@ class AckWriter {
       this.#bytesLeft -= bytes;
       candidates.push({ namespace, queue: name, messageId, recipient });
     }
-    if (candidates.length > 0) queue.readAhead();
+    if (candidates.length > 0) queue.scans.readAhead();
     return candidates;
   }
 

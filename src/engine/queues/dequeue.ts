@@ -172,9 +172,10 @@ export async function takeReady(
   limit: PageLimit,
 ): Promise<Delivery[]> {
   const { queue } = consumer;
-  if (!queue.isComplete) await queue.load();
+  if (!queue.scans.isComplete) await queue.scans.load();
   const choose = () => takeCandidates(queue, count, limit);
-  const turn = !queue.isComplete && count > 0 && queue.head() !== undefined && queue.inTurn(choose);
+  const turn =
+    !queue.scans.isComplete && count > 0 && queue.head() !== undefined && queue.inTurn(choose);
   const results = await Promise.all(
     (turn ? await turn : choose()).map((candidate) => tryCandidate(consumer, candidate)),
   );
@@ -184,7 +185,7 @@ export async function takeReady(
 function takeCandidates(queue: LiveQueue, count: number, { bytesMax, whole }: PageLimit): string[] {
   const candidates: string[] = [];
   for (let bytes = 0; candidates.length < count; ) {
-    if (candidates.length > 0 && queue.endsPage) break;
+    if (candidates.length > 0 && queue.scans.endsPage) break;
     const candidate = queue.next();
     if (candidate === undefined) break;
     bytes += queue.known.payloadBytes(candidate);
@@ -233,14 +234,14 @@ async function nextAssignment(
   wait: WaitOptions,
 ): Promise<Assignment | undefined> {
   const { deps, queue, caller } = consumer;
-  if (!queue.isComplete) await queue.load();
+  if (!queue.scans.isComplete) await queue.scans.load();
   const known = queue.next();
   if (known !== undefined) return known;
   // Scan only once per call: after a failed candidate the consumer waits like any other. But a scan
   // stops at a page of ready messages, which is too few for a burst of calls.
-  while (!queue.isComplete && (!position.hasScanned || queue.hasRunOut)) {
+  while (!queue.scans.isComplete && (!position.hasScanned || queue.scans.hasRunOut)) {
     position.hasScanned = true;
-    await queue.scan();
+    await queue.scans.scan();
     const found = queue.next();
     if (found !== undefined) return found;
   }

@@ -67,7 +67,7 @@ export async function queueStats(
   const { clock, store, random, defaultNamespace } = deps;
   const target = checkQueue(request, defaultNamespace);
   return deps.directory.with(target, async (queue) => {
-    await queue.scan();
+    await queue.scans.scan();
     const known = await headOf(deps, queue);
     const pending = await new QueueCounter(deps, call.caller).messages(queue);
     const head = unlessNoneReady(known, pending);
@@ -78,7 +78,7 @@ export async function queueStats(
       ...(pending.isAll ? {} : { pendingAtLeast: true }),
       totalConsumers: deps.directory.consumers,
       ...(request.withWorkers && workerCount(deps, queue, pending.running)),
-      hasActiveWatcher: queue.isComplete || store.capabilities.watch,
+      hasActiveWatcher: queue.scans.isComplete || store.capabilities.watch,
       available: head !== undefined && !queue.config.fields.paused,
       headMessageId: head?.messageId,
       headEnqueuedAtUnix: head && toSeconds(head.enqueuedAtMs),
@@ -114,7 +114,7 @@ async function* changesOf(
   const leave = queue.watch(wake);
   let last: string | undefined | null = null;
   try {
-    await queue.scan();
+    await queue.scans.scan();
     while (!ended.aborted) {
       const head = queue.config.fields.paused ? undefined : queue.head();
       if (head !== last) {
@@ -238,7 +238,7 @@ function summaryOf(
 ): Promise<api.QueueSummary> {
   const { clock, store } = deps;
   return deps.directory.with(target, async (queue) => {
-    await queue.scan();
+    await queue.scans.scan();
     const { isAll, running, ...messages } = await count.messages(queue);
     const head = unlessNoneReady(await headOf(deps, queue), { isAll, ready: messages.ready });
     // No pause comes before the first page, or a redrive could hide a message from both counts.
@@ -315,11 +315,11 @@ class QueueCounter {
     this.#ports = ports;
   }
 
-  /** Call `queue.scan()` first. @throws store errors */
+  /** Call `queue.scans.scan()` first. @throws store errors */
   async messages(queue: LiveQueue): Promise<CountedMessages> {
-    const found = queue.knowsAll ? queue.known : new ReadySet();
+    const found = queue.scans.knowsAll ? queue.known : new ReadySet();
     found.advance(this.#ports.clock.wallMs());
-    if (queue.knowsAll) return countsOf(found, true);
+    if (queue.scans.knowsAll) return countsOf(found, true);
     const prefix = nameOf(messagePrefix, queue.target);
     const isAll = await this.#pages(async (options) => {
       const { objects, more } = await this.#ports.store.scan(prefix, options);

@@ -3,7 +3,7 @@
  * while the queue is in use and can be dropped and reloaded at any time.
  *
  * If this process is the only writer, the queue is read once. Otherwise the store is scanned
- * (`scan`) before the queue is reported empty, and polled while consumers wait. A notification of
+ * (`scans`) before the queue is reported empty, and polled while consumers wait. A notification of
  * another process makes it scan before the next poll.
  */
 import type { ScheduledCall } from "../../ports/clock.ts";
@@ -16,6 +16,7 @@ import { type Message, type MessageLocator, type QueueId, scheduleOf } from "./m
 import { pollIntervalMs } from "./poll-interval.ts";
 import { LiveConfig } from "./queue-config.ts";
 import { QueueScanner } from "./queue-scanner.ts";
+import { QueueScans } from "./queue-scans.ts";
 import type { QueueSettings } from "./queue-settings.ts";
 import { type ReadyCounts, ReadySet } from "./ready-set.ts";
 import { RecentWorkers } from "./recent-workers.ts";
@@ -32,15 +33,6 @@ const removalsMax = 64;
 /** A process that keeps losing jobs to others reacts to a notification at most this late. */
 const wakeDelayMsMax = 200;
 
-/** Milliseconds for which a delivery may miss a message of another process that should go first. */
-const lagMsMax = 250;
-
-/**
- * The same where notifications wake idle workers about as fast. A busy one does not listen for
- * them, but has the log's records in memory.
- */
-const notifiedLagMsMax = 20;
-
 /** Longest timer delay in milliseconds, because the wall clock may be changed meanwhile. */
 const timerMsMax = 60_000;
 
@@ -52,14 +44,7 @@ export interface LiveQueuePorts extends EnginePorts {
 }
 
 /**
- * What the queue knows is in one of two states:
- *
- * - Incomplete: `known` is only a hint. This is the first state, and the only one on a store with
- *   other writers. Callers scan, and the timer polls while the queue is watched.
- * - Complete (`isComplete`): a scan of an exclusive store has ended, and `changed` keeps `known` up
- *   to date. No scan runs until a write of unknown outcome calls `markIncomplete`.
- *
- * Independently of that, its use is in one of four states:
+ * `QueueScans` has the states of what the queue knows. Its use is in one of four states:
  *
  * - Idle: no call, consumer or watcher uses it. Only now may `QueueDirectory` evict it.
  * - In use: `users` is above 0, but nobody waits.
@@ -69,7 +54,7 @@ export interface LiveQueuePorts extends EnginePorts {
  *
  * These always hold:
  *
- * - At most one scan runs (`#scanning`), and at most `removalsMax` removals.
+ * - At most `removalsMax` removals run.
  * - A candidate from `next` belongs to one caller, until `changed` or `setAside` reports on it.
  * - While a call is about to choose in its turn (`#choosers`), waiting consumers get no candidate.
  */
@@ -88,24 +73,14 @@ export class LiveQueue {
   readonly #watchers = new Set<object>();
   /** The number of calls that use the queue right now. */
   users = 0;
-  isComplete = false;
+  readonly scans: QueueScans;
   readonly #scanner: QueueScanner;
-  #scanning: Promise<void> | undefined;
-  /** A write had an unknown outcome after the last scan began, so that scan may have missed it. */
-  #isScanOutdated = false;
-  /** Calls that wait to scan from the head, and so must not join a scan that reads ahead. */
-  #scansWanted = 0;
   /** Calls that are about to choose in a turn. They were served before those that still wait. */
   #choosers = 0;
   #removals = 0;
   #timer: ScheduledCall | undefined;
   #timerAt = 0;
   #pollAt = 0;
-  /** When the last scan began that did more than read ahead. */
-  #scannedAt = 0;
-  /** When the last scan or refresh began; 0 once another process is known to have written since. */
-  #refreshedAt = 0;
-  #refreshing: Promise<void> | undefined;
   /** When the rate allows the delivery that `next` last refused. */
   #allowedAt = Number.POSITIVE_INFINITY;
   #closed = false;
@@ -127,38 +102,24 @@ export class LiveQueue {
       settings: ports.settings,
       known: this.known,
       config: this.config,
-      knowsEnough: () => this.#knowsEnough(),
+      knowsEnough: () => this.scans.knowsEnough(),
       onDamage: (error) => this.#warn(error),
+    });
+    this.scans = new QueueScans(ports, this.#scanner, {
+      known: this.known,
+      watchers: this.#watchers,
+      counts: () => this.counts(),
+      warn: (error) => this.#warn(error),
+      onScanned: () => {
+        this.storeErrors.ofScan = undefined;
+        this.#notify();
+        this.serve();
+      },
     });
   }
 
   get isIdle(): boolean {
     return this.users === 0 && !this.#isWatched();
-  }
-
-  /** True when memory held the whole queue as of the last scan. */
-  get knowsAll(): boolean {
-    return this.isComplete || this.#scanner.sawEnd;
-  }
-
-  /** True if no known message is ready, and the last scan stopped before the end of the queue. */
-  get hasRunOut(): boolean {
-    return this.#scanner.scannedTo !== undefined && this.counts().ready === 0;
-  }
-
-  /** True if a message that this process has not read may have to go before the known ones. */
-  get needsScan(): boolean {
-    if (this.#ports.store.capabilities.exclusive) return false;
-    if (this.known.hasPriorities) return !this.#scanner.sawEnd;
-    if (this.#scanner.isHeadAfter()) return true;
-    // Nothing polls an unwatched queue, so this process's own messages could starve all others.
-    const isHeadNewer = this.#watchers.size === 0 && this.known.headDueMs >= this.#scannedAt;
-    return isHeadNewer && this.#ports.clock.wallMs() >= this.#scannedAt + lagMsMax;
-  }
-
-  /** As `needsScan`, right after `load`: a further scan that has begun since does not count. */
-  get endsPage(): boolean {
-    return this.known.hasPriorities ? this.#scanner.scannedTo !== undefined : this.needsScan;
   }
 
   /** How many known messages are ready, delayed or in flight. */
@@ -169,7 +130,9 @@ export class LiveQueue {
 
   /** True if memory shows without a read that a message is gone. */
   isGone(messageId: string): boolean {
-    return (this.isComplete || this.#scanner.sawLeave(messageId)) && !this.known.has(messageId);
+    return (
+      (this.scans.isComplete || this.#scanner.sawLeave(messageId)) && !this.known.has(messageId)
+    );
   }
 
   /** Records that this process wrote a message, or (undefined) that the message is gone. */
@@ -191,14 +154,13 @@ export class LiveQueue {
 
   /** Called when another process may have written. */
   storeChanged(): void {
-    if (this.isIdle) this.#refreshedAt = 0;
-    else if (!this.isComplete) this.#rescan();
+    if (this.isIdle) this.scans.markStale();
+    else if (!this.scans.isComplete) this.#rescan();
   }
 
   /** A write with unknown outcome may have created a message, so memory may be incomplete. */
   markIncomplete(): void {
-    this.isComplete = false;
-    this.#isScanOutdated = true;
+    this.scans.markIncomplete();
     if (this.#isWatched()) this.#rescan();
   }
 
@@ -222,7 +184,7 @@ export class LiveQueue {
       this.#choosers += 1;
       if (taken !== undefined) this.setAside(taken, { kind: "later", untilMs: 0 });
       // The write that follows reports a store that fails.
-      await this.scan().catch(() => {});
+      await this.scans.scan().catch(() => {});
       this.#choosers -= 1;
       try {
         return choose();
@@ -286,60 +248,6 @@ export class LiveQueue {
     return leave;
   }
 
-  /** Loads the whole queue if this process is the only writer; otherwise see `refresh`. */
-  async load(): Promise<void> {
-    if (!this.#ports.store.capabilities.exclusive) {
-      return this.counts().ready > 0 ? this.refresh() : undefined;
-    }
-    if (!this.isComplete) await this.#joinScan();
-    // That scan was outdated. The next one begins after this call, so it sees all earlier writes.
-    if (!this.isComplete) await this.#joinScan();
-  }
-
-  /**
-   * Looks for messages that must go before the known ones, which may last for hours. In a queue
-   * without priorities that usually reads only the mark. Undefined if there is nothing to wait for.
-   * Never rejects: the write that follows reports a store that fails.
-   */
-  refresh(): Promise<void> | undefined {
-    const { store, clock, settings } = this.#ports;
-    if (store.capabilities.exclusive || this.#refreshing) return this.#refreshing;
-    const isFed = this.#watchers.size > 0 && store.capabilities.watch && settings.usesWatch;
-    const lagMs = store.log?.notifications === undefined ? lagMsMax : notifiedLagMsMax;
-    if (!this.needsScan && (isFed || clock.wallMs() < this.#refreshedAt + lagMs)) return undefined;
-    const { ready, delayed } = this.counts();
-    if (ready + delayed === 0) return undefined;
-    this.#refreshedAt = clock.wallMs();
-    this.#refreshing = this.#refresh()
-      .catch((error: unknown) => this.#warn(error))
-      .finally(() => {
-        this.#refreshing = undefined;
-      });
-    return this.#refreshing;
-  }
-
-  async #refresh(): Promise<void> {
-    if (!this.needsScan) await this.#scanner.readMark();
-    if (this.needsScan || this.known.hasPriorities) await this.scan();
-  }
-
-  /** Waits for a scan that starts after this call. Does nothing once the queue is complete. */
-  async scan(): Promise<void> {
-    if (this.#ports.store.capabilities.exclusive) return this.load();
-    // A scan in progress may have missed writes made since it began.
-    this.#scansWanted += 1;
-    if (this.#scanning !== undefined) await this.#scanning.catch(() => undefined);
-    this.#scansWanted -= 1;
-    return this.#joinScan();
-  }
-
-  /** Continues the last scan in the background, before the known ready messages run out. */
-  readAhead(): void {
-    if (this.#scansWanted > 0 || this.#scanning || this.#scanner.scannedTo === undefined) return;
-    if (this.#knowsEnough()) return;
-    this.#joinScan(true).catch((error: unknown) => this.#warn(error));
-  }
-
   /**
    * Subscribes when somebody begins to wait. The subscription lasts while the queue is in use, so
    * that it remembers how often this process was woken for nothing.
@@ -364,29 +272,6 @@ export class LiveQueue {
     this.#timer?.cancel();
     this.#listeners.clear();
     this.#watchers.clear();
-  }
-
-  #joinScan(readsAhead = false): Promise<void> {
-    this.#scanning ??= this.#scan(readsAhead).finally(() => {
-      this.#scanning = undefined;
-    });
-    return this.#scanning;
-  }
-
-  async #scan(readsAhead: boolean): Promise<void> {
-    this.#isScanOutdated = false;
-    if (!readsAhead) this.#scannedAt = this.#refreshedAt = this.#ports.clock.wallMs();
-    await this.#scanner.read(readsAhead);
-    this.storeErrors.ofScan = undefined;
-    this.isComplete = this.#ports.store.capabilities.exclusive && !this.#isScanOutdated;
-    this.#notify();
-    this.serve();
-  }
-
-  /** Without priorities, a page of ready messages is enough, and two for each subscription. */
-  #knowsEnough(): boolean {
-    const wanted = Math.max(this.#ports.settings.pageSize, 2 * this.#watchers.size);
-    return !this.known.hasPriorities && this.known.counts().ready >= wanted;
   }
 
   /** Starts removing expired or exhausted messages from the head; true if more may remain. */
@@ -443,14 +328,14 @@ export class LiveQueue {
     }
     const { clock, settings } = this.#ports;
     const nowMs = knownMs ?? clock.wallMs();
-    if (!this.isComplete && this.#pollAt <= nowMs) {
+    if (!this.scans.isComplete && this.#pollAt <= nowMs) {
       this.#pollAt = nowMs + pollIntervalMs(this.#ports, this.#watchers.size > 0);
     }
     // The commit behind such a message has been reported already, and there may be no other.
     if (this.#scanner.hasUnread) this.#pollAt = Math.min(this.#pollAt, nowMs + settings.pollMs);
     // No advance here: a message that fell due since the last one would be ready, yet not served.
     const dueMs = this.known.nextChangeMs() ?? Number.POSITIVE_INFINITY;
-    const pollMs = this.isComplete ? Number.POSITIVE_INFINITY : this.#pollAt;
+    const pollMs = this.scans.isComplete ? Number.POSITIVE_INFINITY : this.#pollAt;
     const allowedMs = this.consumers.length > 0 ? this.#allowedAt : Number.POSITIVE_INFINITY;
     const latestMs = clock.isManual === true ? Number.POSITIVE_INFINITY : nowMs + timerMsMax;
     const at = Math.min(dueMs, pollMs, allowedMs, latestMs);
@@ -465,7 +350,7 @@ export class LiveQueue {
     this.#timer = undefined;
     const nowMs = this.#ports.clock.wallMs();
     this.known.advance(nowMs);
-    if (!this.isComplete && this.#pollAt <= nowMs) {
+    if (!this.scans.isComplete && this.#pollAt <= nowMs) {
       this.#pollAt = 0;
       if (this.#isWatched()) this.#rescan();
     }
@@ -474,7 +359,7 @@ export class LiveQueue {
   }
 
   #rescan(): void {
-    this.scan().catch((error: unknown) => {
+    this.scans.scan().catch((error: unknown) => {
       this.#warn(error);
       // Waiting consumers sit out one failure, but not a store that stays unreadable.
       if (this.storeErrors.isLasting(error)) this.consumers.failAll(() => error);

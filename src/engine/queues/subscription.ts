@@ -150,7 +150,7 @@ class Subscription implements DeliveryStream {
   }
 
   async #hasMore(): Promise<boolean> {
-    await this.#consumer.queue.scan();
+    await this.#consumer.queue.scans.scan();
     return this.#consumer.queue.head() !== undefined;
   }
 
