@@ -26,13 +26,13 @@ export interface ConsumerDependencies extends DeliveryDependencies {
 /** Undeliverable candidates one call may try before it pauses to let other calls run. */
 const candidatesBetweenPausesMax = 64;
 
-/** Failed deliveries before a dequeue gives up. */
+/** Failed deliveries, or failed rounds of removals in a row, before a dequeue gives up. */
 const failuresMax = 5;
 
 /** Milliseconds a damaged message is hidden from consumers. */
 const damagedHideMs = 30_000;
 
-/** Milliseconds by which delivery attempts may overrun a consumer's wait time. */
+/** Milliseconds for which a consumer tries the same candidates again after its wait time. */
 const overtimeMsMax = 2_000;
 
 /** Milliseconds to wait for a partial page to fill: per requested message, and in total. */
@@ -129,16 +129,22 @@ export async function take(consumer: Consumer, wait: WaitOptions): Promise<Deliv
   const hasLeft = (): boolean => signal?.aborted === true;
   const position = { ticket: queue.consumers.ticket(), hasScanned: false };
   const until = clock.monotonicMs() + wholeMs;
+  const triedLate = new Set<Assignment>();
+  let overtimeFromMs: number | undefined;
   for (let failures = 0, tries = 0; failures < failuresMax; tries += 1) {
     // A consumer that keeps losing candidates to others pauses, so that they can finish.
     if (tries % candidatesBetweenPausesMax === candidatesBetweenPausesMax - 1) {
       await pause(unasked(clock), candidateRetryMs);
     }
     const leftMs = until - clock.monotonicMs();
-    if (leftMs < -overtimeMsMax) break;
+    if (clock.monotonicMs() > (overtimeFromMs ?? Number.POSITIVE_INFINITY) + overtimeMsMax) break;
     const waitMs = wait.waitMs === undefined ? undefined : Math.max(0, leftMs);
     const offered = await nextAssignment(consumer, position, { ...wait, waitMs });
     if (offered === undefined) break;
+    // A new candidate may be ready, however long it took to find. Only a top-up can do without it.
+    if (wait.isUnasked || triedLate.has(offered)) overtimeFromMs ??= clock.monotonicMs();
+    else overtimeFromMs = undefined;
+    if (leftMs <= 0) triedLate.add(offered);
     const turn = typeof offered === "string" && queue.inTurn(() => queue.next(), offered);
     const assignment = turn ? await turn : offered;
     if (assignment === undefined) continue;
@@ -237,25 +243,58 @@ async function nextAssignment(
   if (!queue.scans.isComplete) await queue.scans.load();
   const known = queue.next();
   if (known !== undefined) return known;
-  // Scan only once per call: after a failed candidate the consumer waits like any other. But a scan
-  // stops at a page of ready messages, which is too few for a burst of calls.
-  while (!queue.scans.isComplete && (!position.hasScanned || queue.scans.hasRunOut)) {
-    position.hasScanned = true;
-    await queue.scans.scan();
-    const found = queue.next();
-    if (found !== undefined) return found;
-  }
-  if (wait.waitMs === 0) return undefined;
+  const search = { choose: () => queue.next(), position, signal: wait.signal };
+  const found = await findReady(consumer, search, wait.waitMs === 0 && !wait.isUnasked);
+  if (found !== undefined || wait.waitMs === 0) return found;
   deps.refuseWhenDraining();
   // Only the wait takes a permit, so a ready message is delivered however many others wait.
   const leave = deps.directory.waits.take({ caller });
   try {
     const waiting = queue.consumers.wait(position.ticket, wait, consumer);
     queue.serve();
-    return await waiting;
+    const assignment = await waiting;
+    if (assignment !== undefined || wait.isUnasked) return assignment;
   } finally {
     leave();
     queue.workers.saw(consumer.request.owner);
+  }
+  return findReady(consumer, search, true);
+}
+
+interface Search {
+  readonly choose: () => string | undefined;
+  readonly position: { hasScanned: boolean };
+  readonly signal: AbortSignal | undefined;
+}
+
+/**
+ * Looks for a ready message beyond the last scan. The last search before a queue is reported empty
+ * also waits for the removal of expired and exhausted messages, which may hide one.
+ * @throws the reason of an aborted signal, shutdown_draining, store errors
+ */
+export async function findReady(
+  { deps, queue }: Consumer,
+  { choose, position, signal }: Search,
+  isLast: boolean,
+): Promise<string | undefined> {
+  const { scans } = queue;
+  for (let failures = 0; ; ) {
+    const found = choose();
+    if (found !== undefined) return found;
+    const removals = isLast && failures < failuresMax && queue.removals();
+    if (removals) {
+      failures = (await removals) ? 0 : failures + 1;
+      signal?.throwIfAborted();
+      deps.refuseWhenDraining();
+      if (failures === failuresMax) queue.storeErrors.refuseEmpty(deps.clock.wallMs());
+    } else if (isLast && queue.isAtRemovalLimit) {
+      throw failure("store_unavailable", `cannot remove expired messages of ${queue.target.queue}`);
+    } else if (!scans.isComplete && (!position.hasScanned || scans.hasRunOut)) {
+      // Scan only once per call: after a failed candidate the consumer waits like any other. But a
+      // scan stops at a page of ready messages, which is too few for a burst of calls.
+      position.hasScanned = true;
+      await scans.scan();
+    } else return undefined;
   }
 }
 

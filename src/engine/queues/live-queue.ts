@@ -8,7 +8,7 @@
  */
 import type { ScheduledCall } from "../../ports/clock.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
-import type { ScanScheduler } from "../../ports/scan-scheduler.ts";
+import type { Pacer, ScanScheduler } from "../../ports/scan-scheduler.ts";
 import type { Subscription } from "../../ports/shared-log.ts";
 import { topics } from "../topics.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
@@ -77,7 +77,11 @@ export class LiveQueue {
   readonly #scanner: QueueScanner;
   /** Calls that are about to choose in a turn. They were served before those that still wait. */
   #choosers = 0;
-  #removals = 0;
+  /** The running removals, by their number. Each resolves to true if its message is gone. */
+  readonly #removals = new Map<number, Promise<boolean>>();
+  #removalCount = 0;
+  #removalPacer: Pacer | undefined;
+  #removalPause: Promise<void> | undefined;
   #timer: ScheduledCall | undefined;
   #timerAt = 0;
   #pollAt = 0;
@@ -120,6 +124,17 @@ export class LiveQueue {
 
   get isIdle(): boolean {
     return this.users === 0 && !this.#isWatched();
+  }
+
+  /** True if `next` and `head` see no ready message until a removal has ended. */
+  get isAtRemovalLimit(): boolean {
+    return this.#removals.size >= removalsMax;
+  }
+
+  /** Waits for the running removals, if there are any. True if one of them has succeeded. */
+  removals(): Promise<boolean> | undefined {
+    if (this.#removals.size === 0) return undefined;
+    return Promise.all(this.#removals.values()).then((areGone) => areGone.includes(true));
   }
 
   /** How many known messages are ready, delayed or in flight. */
@@ -277,23 +292,35 @@ export class LiveQueue {
   /** Starts removing expired or exhausted messages from the head; true if more may remain. */
   #removesFirst(): boolean {
     this.known.advance(this.#ports.clock.wallMs());
-    while (this.#removals < removalsMax) {
+    while (!this.isAtRemovalLimit) {
       const messageId = this.known.takeUndeliverable();
       if (messageId === undefined) return false;
-      void this.#remove(messageId);
+      this.#removalCount += 1;
+      this.#removals.set(this.#removalCount, this.#remove(messageId, this.#removalCount));
     }
     return true;
   }
 
-  async #remove(messageId: string): Promise<void> {
-    this.#removals += 1;
+  async #remove(messageId: string, number: number): Promise<boolean> {
+    const { clock, scans } = this.#ports;
+    // A local store responds without I/O, so thousands of removals would let no timer run.
+    if (number % removalsMax === 0 && clock.isManual !== true) {
+      this.#removalPacer ??= scans.newPacer();
+      this.#removalPause = this.#removalPacer.restIfDue();
+    }
+    if (this.#removalPause !== undefined) await this.#removalPause;
+    this.storeErrors.retrying(messageId);
     let obstacle: Obstacle | undefined;
     try {
       obstacle = await this.#ports.remove({ ...this.target, messageId });
     } catch (error) {
       this.#warn(error);
+      // Only then can the failure hide a ready message.
+      if (this.isAtRemovalLimit || this.known.hasGroup(messageId)) {
+        this.storeErrors.deliveryFailed(messageId, error, clock.wallMs(), candidateRetryMs);
+      }
     }
-    this.#removals -= 1;
+    this.#removals.delete(number);
     if (obstacle?.kind === "gone" || obstacle?.kind === "behind") {
       this.setAside(messageId, obstacle);
     } else {
@@ -302,6 +329,9 @@ export class LiveQueue {
       this.retryLater(messageId);
     }
     this.#notify();
+    // The last scan has counted this message as ready, and may have stopped for that.
+    if (this.consumers.length > 0 && this.scans.hasRunOut) this.scans.readAhead();
+    return obstacle?.kind === "gone";
   }
 
   /** Logs the failure of a background scan or removal. */

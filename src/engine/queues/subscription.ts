@@ -7,7 +7,7 @@ import type { LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DeliveryStream, DequeueRequest } from "../../api/queues.ts";
 import { DeliveryWindow, endMsOf } from "./delivery-window.ts";
 import type { ConsumerDependencies } from "./dequeue.ts";
-import { type Consumer, take, takeFirst, takeReady, withConsumer } from "./dequeue.ts";
+import { type Consumer, findReady, take, takeFirst, takeReady, withConsumer } from "./dequeue.ts";
 
 /** Deliveries leased in one batch, if the window has room, so that they share one disk sync. */
 const aheadMax = 16;
@@ -150,8 +150,12 @@ class Subscription implements DeliveryStream {
   }
 
   async #hasMore(): Promise<boolean> {
-    await this.#consumer.queue.scans.scan();
-    return this.#consumer.queue.head() !== undefined;
+    const { queue } = this.#consumer;
+    await queue.scans.scan();
+    const { signal } = this.#stopped;
+    const search = { choose: () => queue.head(), position: { hasScanned: true }, signal };
+    // After a failure there may be more. The next `#take` reports it if it lasts.
+    return findReady(this.#consumer, search, true).then(Boolean, () => true);
   }
 
   /** For a delivery whose lease expired while the consumer was busy with earlier ones. */

@@ -1,4 +1,5 @@
 /** The calls from which a seed makes a program. Each returns what its caller can see. */
+import { expect } from "vitest";
 import type { Lockd, QueueMessage } from "../../../src/index.ts";
 import type { Rng } from "../../sim/rng.ts";
 
@@ -8,6 +9,7 @@ export interface Turn {
   /** The number of this call, which makes its payloads unique. */
   readonly step: number;
   readonly refresh: "wait_for" | undefined;
+  readonly clock: { nowMs: number };
 }
 
 type Call = (turn: Turn) => Promise<unknown>;
@@ -101,6 +103,20 @@ const failing: Program["calls"] = {
   },
 };
 
+/** Checks its own result, because all modes could agree that the queue is empty. */
+const behindExpired: Call = async (turn) => {
+  const { lockd, rng, step, clock } = turn;
+  const options = rng.pick([{}, {}, { group: "a" }, { priority: -1 }]);
+  const expiring = messages(turn, rng.pick([1, 3, 70]), () => ({ ...options, ttlMs: 1_000 }));
+  await lockd.enqueueMany(queue, expiring);
+  clock.nowMs += 2_000;
+  await lockd.enqueue(queue, `${step}`, options);
+  const [name, consume] = rng.pick(Object.entries(consuming));
+  const result = await consume(turn);
+  expect([result].flat(), `${name} in step ${step}`).toEqual([`${step}, attempt 1`]);
+  return result;
+};
+
 /** The last call of every program. */
 export const purge: Call = async (turn) => {
   const { queues } = turn.lockd;
@@ -175,6 +191,10 @@ const states: Program = {
 export const programs: Readonly<Record<string, Program>> = {
   states,
   "a plain queue": { fill: fill(plain), calls: { ...producing(plain), ...consuming, ...listing } },
+  "expired jobs": {
+    fill: behindExpired,
+    calls: { "dequeue behind expired jobs": behindExpired, ...consuming },
+  },
   "negative priorities": {
     fill: fill(plain),
     calls: { ...producing(low), ...consuming, ...listing },

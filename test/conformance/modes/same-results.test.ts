@@ -40,7 +40,8 @@ async function transcript(mode: keyof typeof modes, { fill, calls }: Program, se
     const choices = step === 0 ? { fill } : step === steps ? { purge } : calls;
     const [name, call] = rng.pick(Object.entries(choices));
     clock.nowMs += rng.pick([meant.dequeueLagMs, 2_000]);
-    const result = await call({ lockd: rng.pick(clients), rng, step, refresh }).catch(refusal);
+    const turn = { lockd: rng.pick(clients), rng, step, refresh, clock };
+    const result = await call(turn).catch(refusal);
     const text = JSON.stringify({ step, name, result }, comparable);
     texts.push(text.replaceAll(/\w{8}(-\w{4}){3}-\w{12}/g, numbered));
   }
