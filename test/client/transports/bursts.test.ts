@@ -5,6 +5,8 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { ClientBase } from "../../../src/client/calls/client-base.ts";
 import { lanePlaces } from "../../../src/client/transports/http/call-places.ts";
+import { EndpointSender } from "../../../src/client/transports/http/endpoint-sender.ts";
+import { OutgoingCall } from "../../../src/client/transports/http/outgoing-call.ts";
 import { Lanes } from "../../../src/client/transports/lanes.ts";
 import { createClient, type LeaseSession, type Lockd, openLockd } from "../../../src/index.ts";
 import type { WireUse } from "../../../src/platform/client-ports.ts";
@@ -407,6 +409,49 @@ describe("a call that waits in the client", () => {
     expect(acquire.mock.calls[0]?.[0].owner).toBe("older");
     rest.abort();
     await Promise.all(calls);
+  });
+
+  describe.each([
+    ["acquire", "never", lanePlaces.http],
+    ["acquire", "first", lanePlaces.all],
+    ["dequeue", "never", lanePlaces.http],
+  ] as const)("as a waiting %s with wire %s", (kind, wire, count) => {
+    test.each(["abort", "timeout"])("keeps its turn after the %s of others", async (cause) => {
+      const { client, clock, stall } = await served(wire);
+      await client.withLease("warm-up", () => {}, long);
+      const sent = vi.spyOn(EndpointSender.prototype, "send");
+      const sentByHttp = vi.spyOn(OutgoingCall.prototype, "asHttp");
+      onTestFinished(() => void vi.restoreAllMocks());
+      // Over HTTP, a call waits for a connection after it has reached the sender.
+      const sentIds = () =>
+        wire === "never"
+          ? sentByHttp.mock.calls.map(([, correlationId]) => correlationId)
+          : sent.mock.calls.map(([, , scope]) => scope.call.correlationId);
+      const wait = (name: string, options: object): Promise<unknown> =>
+        client[kind](name, { owner: "other", waitMs: "forever", ...options }).catch(() => {});
+      const aborts = times(2 * count, () => new AbortController());
+      const endsEarly = (n: number) => n === 0 || n === count;
+      stall.isOn = true;
+      const others = aborts.map(({ signal }, n) =>
+        wait(`k${n}`, cause === "timeout" && endsEarly(n) ? { timeoutMs: 5_000 } : { signal }),
+      );
+      await until(() => stall.calls === 2 * count);
+      const rest = new AbortController();
+      const waiter = (correlationId: string) => wait("k", { correlationId, signal: rest.signal });
+      const waiters = ["1", "2", "3"].map(waiter);
+      await clock.advance(7_000);
+      for (const abort of aborts.filter((_, n) => endsEarly(n))) abort.abort();
+      await Promise.all(others.filter((_, n) => endsEarly(n)));
+      waiters.push(waiter("4"));
+      await settled();
+      for (const abort of aborts.slice(count)) abort.abort();
+      const order = () => sentIds().filter((id) => id?.length === 1);
+      stall.resume();
+      await until(() => new Set(order()).size === 4);
+      expect([...new Set(order())]).toEqual(["1", "2", "3", "4"]);
+      for (const abort of [...aborts, rest]) abort.abort();
+      await Promise.all([...others, ...waiters]);
+    });
   });
 
   test("is not abandoned at the server after its abort or timeout", async () => {

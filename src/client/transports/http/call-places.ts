@@ -37,6 +37,9 @@ const yieldingShareMin = 1 / 16;
 /** With more open calls than this, a WebSocket is tried before a server has announced it. */
 const quietCallsMax = 16;
 
+/** Keys and queues in `trialLanes`, which would otherwise grow throughout an outage. */
+const trialLanesMax = 100_000;
+
 /** How a call has ended that no server took. Those that waited behind it would fare the same. */
 export interface Outage {
   readonly history: Readonly<CallHistory>;
@@ -56,6 +59,8 @@ export class CallWindow {
   servedMs = -Infinity;
   /** True if an endpoint has refused a connection or a call since then. */
   isRefused = false;
+  /** The lane in which the waiters of a key or queue have begun their trial since then. */
+  readonly trialLanes = new Map<string, string>();
   isClosed = false;
   #openCalls = 0;
   #workingCalls = 0;
@@ -88,6 +93,7 @@ export class CallWindow {
     this.servedMs = nowMs;
     this.isRefused = false;
     if (this.outages.size > 0) this.outages.clear();
+    if (this.trialLanes.size > 0) this.trialLanes.clear();
   }
 
   /** Resolves when all calls have ended; undefined if they are too few for any to wait. */
@@ -157,10 +163,17 @@ export class CallPlaces {
   constructor(window: CallWindow, outgoing: OutgoingCall) {
     this.window = window;
     this.#outgoing = outgoing;
-    this.#plainLane = window.laneOf(outgoing);
+    // A call that is given up frees a place. A new waiter must not pass earlier ones through it.
+    const mayFollow = window.trialLanes.size > 0 && outgoing.asksToWait;
+    const earlierLane = mayFollow ? window.trialLanes.get(this.#waitLane) : undefined;
+    this.#plainLane = earlierLane ?? window.laneOf(outgoing);
     this.lane = this.#plainLane;
-    if (outgoing.asksToWait) this.moveTo("may-wait");
+    if (outgoing.asksToWait) this.moveTo(earlierLane === undefined ? "may-wait" : "trial");
     this.isWorking = this.stage === "plain" && !leasingLanes.has(this.lane);
+  }
+
+  get #waitLane(): string {
+    return `waits of ${this.#outgoing.lane} for ${this.#outgoing.target}`;
   }
 
   /** True if the call has the places that it is known to need. */
@@ -188,6 +201,9 @@ export class CallPlaces {
       if (this.tryEnter()) return true;
       if (this.stage === "may-wait") {
         this.moveTo(this.#outgoing.hasTrial ? "trial" : "must-wait");
+        if (this.#outgoing.hasTrial && window.trialLanes.size < trialLanesMax) {
+          window.trialLanes.set(this.#waitLane, this.lane);
+        }
         continue;
       }
       const untilMs = this.stage === "must-wait" ? Math.min(waitEndsMs, deadlineMs) : deadlineMs;
@@ -211,16 +227,17 @@ export class CallPlaces {
     this.leave();
     this.stage = stage;
     outgoing.isTrial = stage === "trial";
-    if (stage === "must-wait") this.lane = `waits of ${outgoing.lane} for ${outgoing.target}`;
+    if (stage === "must-wait") this.lane = this.#waitLane;
     else this.lane = stage === "trial" ? this.#plainLane : "waits";
   }
 
   /**
    * The call's caller has given up after `ageMs`, so those next in line are probably about to.
    * Each would cost a connection and fail, and under a steady load the lane would never catch up.
+   * The lanes of acquires and dequeues keep their order, because waiters queue in them.
    */
   noteGivenUp(ageMs: number): void {
-    if (!this.#hasPlace || this.stage.endsWith("wait")) return;
+    if (!this.#hasPlace || !this.isWorking) return;
     this.window.all.preferNewest(this.lane, ageMs);
     this.window.http.preferNewest(this.lane, ageMs);
   }
