@@ -5,6 +5,8 @@ import type { MessagePort, Worker } from "node:worker_threads";
 import { storeFailureOf } from "../../platform/files/sqlite-failure.ts";
 import { StoreFailure, type StoreFailureKind } from "../../ports/store.ts";
 
+const keptFlag = /^--(permission|allow-(fs-|addons|worker|net)|no-warnings|disable-warning)/;
+
 interface RequestMessage {
   readonly id: number;
   readonly request: unknown;
@@ -104,6 +106,19 @@ export class WorkerClient<R> {
   }
 }
 
+/**
+ * The program's flags, such as a preload or --input-type, may not work in a thread. It keeps only
+ * those of the permission model, which it would otherwise escape, and those that silence warnings.
+ */
+function threadFlags(): string[] {
+  let isKept = false;
+  return process.execArgv.filter((word) => {
+    // Any other word is the value of the flag before it.
+    if (word.startsWith("-")) isKept = keptFlag.test(word);
+    return isKept;
+  });
+}
+
 export function openThread(
   file: URL,
   options: {
@@ -117,7 +132,8 @@ export function openThread(
   const { data: workerData, heapMegabytes: maxOldGenerationSizeMb, transferList = [] } = options;
   const resourceLimits = { maxOldGenerationSizeMb };
   const threads = process.getBuiltinModule("node:worker_threads");
-  const worker = new threads.Worker(file, { workerData, transferList, resourceLimits });
+  const execArgv = threadFlags();
+  const worker = new threads.Worker(file, { workerData, transferList, resourceLimits, execArgv });
   worker.on("error", (error) => onDeath(error.message));
   worker.on("exit", (code) => onDeath(`it ended with code ${code}`));
   return worker;

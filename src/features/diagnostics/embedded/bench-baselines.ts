@@ -102,7 +102,8 @@ async function bareHttpBaseline(options: EchoOptions): Promise<Baseline> {
   const { transport, clients, ms, signal } = options;
   const socketPath = path.join(tmpdir(), `lockd-bench-${randomUUID().slice(0, 8)}.sock`);
   const listen = transport === "unix" ? { path: socketPath } : { host: "127.0.0.1", port: 0 };
-  const echo = new Worker(echoProgram, { eval: true, workerData: { responseBytes, listen } });
+  const workerData = { responseBytes, listen };
+  const echo = new Worker(echoProgram, { eval: true, workerData, execArgv: [] });
   const agent = new Agent({ keepAlive: true });
   try {
     const [address] = (await once(echo, "message")) as [string | { port: number }];

@@ -14,8 +14,14 @@ import type { IndexWorkerData, Methods } from "./index-messages.ts";
 /** Heap of the worker in MiB: enough to index the largest batch, with headroom. */
 const heapMegabytes = 256;
 
+/**
+ * A worker that dies is replaced once. If that one dies too, or the first has never responded, the
+ * cause is likely to last, as a preload in NODE_OPTIONS does. This thread then writes the index.
+ */
 export class IndexThread<Service extends Methods<Service>> {
   readonly #thread: WorkerClient<unknown>;
+  #startsLeft = 2;
+  #hasFailedToStart = false;
 
   /** @param openState reads large states in this thread, for the worker */
   constructor(given: IndexWorkerData, openState?: OpenState) {
@@ -24,12 +30,18 @@ export class IndexThread<Service extends Methods<Service>> {
         const states = openState && serveStates(openState);
         const data = { ...given, ...(states && { states }) };
         const file = findProgram("index-worker", import.meta.url);
-        if (file === undefined) return openInThisThread(data, onDeath);
-        return openThread(
-          file,
-          { data, heapMegabytes, transferList: states ? [states] : [] },
-          onDeath,
-        );
+        if (file === undefined || this.#hasFailedToStart || this.#startsLeft === 0) {
+          return openInThisThread(data, onDeath);
+        }
+        let hasResponded = false;
+        const options = { data, heapMegabytes, transferList: states ? [states] : [] };
+        const port = openThread(file, options, (reason) => {
+          this.#hasFailedToStart ||= !hasResponded;
+          onDeath(reason);
+        });
+        port.on("message", () => (hasResponded = true));
+        this.#startsLeft -= 1;
+        return port;
       },
       (reason) => new StoreFailure("unavailable", `the index's worker failed: ${reason}`),
     );
@@ -41,9 +53,13 @@ export class IndexThread<Service extends Methods<Service>> {
     given: Parameters<Service[M]>,
     transfer?: ArrayBuffer[],
   ): Promise<Awaited<ReturnType<Service[M]>>> {
-    return (await this.#thread.call({ method, given }, transfer)) as Awaited<
-      ReturnType<Service[M]>
-    >;
+    // A buffer that was transferred cannot be sent again.
+    const mayRepeat = !this.#hasFailedToStart && transfer === undefined;
+    const result = await this.#thread.call({ method, given }, transfer).catch((error: unknown) => {
+      if (mayRepeat && this.#hasFailedToStart) return this.#thread.call({ method, given });
+      throw error;
+    });
+    return result as Awaited<ReturnType<Service[M]>>;
   }
 
   /** Closes the service and ends the thread, if there is one. */
@@ -62,7 +78,7 @@ function serveStates(openState: OpenState): MessagePort {
   return there;
 }
 
-/** Fallback for programs bundled into one file, which have no worker script to start. */
+/** Fallback if workers die, and for programs bundled into one file, which have no script. */
 function openInThisThread(data: IndexWorkerData, onDeath: (reason: string) => void): ThreadPort {
   const { port1: here, port2: service } = new MessageChannel();
   import("./index-writer.ts")
