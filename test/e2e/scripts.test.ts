@@ -162,6 +162,7 @@ test.each([
   ["put; exec sh lock.sh", "exit 0", "job=1 FREE"],
   ["put; sh change.sh", "exit 4", "job=null FREE"],
   ["put; take lock; free --rollback", "exit 0", "job=null FREE"],
+  ["sh change.sh", "exit 0", "job=null FREE"],
   ["put; free --rollback", "exit 0", "job=null FREE"],
   ["take lock; put -k job; free lock", "exit 0", "job=1 FREE"],
 ])("lockd run of `%s` ends with %s", async (command, ...expected) => {

@@ -117,6 +117,8 @@ async function commit(
     const state = error.outcomeUnknown
       ? await transaction.rollBack(closeTimeoutMs)
       : await transaction.recordedState();
+    // A rollback inside the command has released only the keys that were changed by then.
+    if (state === "rollback" && !error.outcomeUnknown) await transaction.rollBack(closeTimeoutMs);
     if (state === "rollback" && transaction.nested.rolledBack) return exitCode;
     // A recorded commit whose response was merely lost is a success.
     if (state !== "commit" || !error.outcomeUnknown) {

@@ -53,6 +53,11 @@ function joinedTxn(model: Model, scope: Scope, event: Event<"acquire">, id: stri
     if (begun.island !== "all") begun.island = island;
     return begun;
   }
+  const { txn: inherited } = scope;
+  if (inherited?.hasChildRollback && model.isIntact(inherited) && inherited.island === island) {
+    const isInUse = model.heldIn(inherited, event.before).length > 0;
+    if (isInUse) model.verdict.check("childAlone", id === inherited.id);
+  }
   // On another island, the id of a local transaction stands for a separate one.
   const known = model.leases
     .map((lease) => lease.txn)

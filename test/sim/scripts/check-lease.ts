@@ -115,8 +115,10 @@ function checkHeldRelease(model: Model, scope: Scope, event: Event<"release">, l
   verdict.check("ownLease", isIntact ? exitCode === 0 : exitCode !== usageExitCode);
   if (exitCode === 0) verdict.check("released", !isHeld(lease, after));
   if (step.rollback) {
-    if (isChildAlone(model, scope, lease)) checkOthersStay(model, event, "childAlone", lease);
-    else model.decide(txn, "rolled back", event);
+    if (isChildAlone(model, scope, lease)) {
+      checkOthersStay(model, event, "childAlone", lease);
+      txn.hasChildRollback = true;
+    } else model.decide(txn, "rolled back", event);
   } else if (isChanged) {
     if (isInCallersTxn(scope, lease) && isIntact) {
       const hasWarned = stderr.includes("warning");

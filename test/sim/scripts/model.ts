@@ -24,6 +24,8 @@ export interface Txn {
   island: Island | "all" | undefined;
   /** A commit or rollback was asked for, with whatever result. */
   isEnded: boolean;
+  /** A child has rolled back a plain lock in it, which must not have ended it. */
+  hasChildRollback?: boolean;
   /** It has certainly expired by then. */
   deadlineSeconds: number;
 }
