@@ -72,6 +72,13 @@ const runInCi = new Set(
 const outsideCi = (files: readonly string[]): string[] =>
   [...new Set(files)].filter((file) => !runInCi.has(file));
 
+test("CI begins with the README's first command, which is one line and the quick start's", () => {
+  const marked = /^## Install\n\n.*\n\n<!-- first-command -->\n(```sh\n.*\n```)$/m;
+  const block = marked.exec(read("README.md"))?.[1] ?? expect.unreachable("no first command");
+  expect(read("docs/guides/quickstart.md")).toContain(block);
+  expect(/^part .*/m.exec(read(".ci/run"))?.[0]).toContain('"$first_command"');
+});
+
 test("CI runs the README's test command, the full tier and the rotation", () => {
   expect(read("README.md")).toMatch(/<!-- test-command -->\n```sh\n.* && npm test\n/);
   const parts = read(".ci/run").match(/(?<=^part ".*" )(npm run \S+|bash .*)/gm);

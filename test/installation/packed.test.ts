@@ -60,10 +60,12 @@ test.each([
 });
 
 test("the README installs the packed file, and the command needs neither it nor the clone", () => {
-  // The lines before these build and pack, which has been done.
+  // The line before these packs, which has been done.
   const [, install] = readmeBlock("sh", "npm pack").split(/^mv .* lockd\.tgz\n/m);
   const script = `set -e; cp ${file} lockd.tgz\n${install}/bin/rm lockd.tgz; command -v lockd`;
-  const command = user.run(script).stdout.trim().split("\n").at(-1) ?? "";
+  const { stdout, stderr } = user.run(script);
+  expect(stderr).toBe("");
+  const command = stdout.trim().split("\n").at(-1) ?? "";
   expect(realpathSync(command)).toBe(`${user.home}/.local/lib/node_modules/lockd/bin/lockd.js`);
   expect(user.run(`${command} run k -- /bin/echo held`).stdout).toBe("held\n");
 });
