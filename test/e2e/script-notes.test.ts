@@ -27,6 +27,11 @@ test.each([
   expect(stderr).toContain("warning: this release has committed the whole transaction");
 });
 
+test("a child that releases its caller's key twice is told of the caller's other key", async () => {
+  const { stderr } = await run("take a; take b; sh job.sh", { "job.sh": "free; free" });
+  expect(stderr).toContain("this shell still holds default:a; ");
+});
+
 test("a release without a lease does not name the lock of its run", async () => {
   const { stderr } = await run("lockd run nightly -- sh job.sh", {
     "job.sh": 'take a; eval "$(lockd release -o env)"; free || :',

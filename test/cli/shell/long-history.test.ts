@@ -5,7 +5,12 @@ import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { appendEvent, readEvents } from "../../../src/cli/shell/history-files.ts";
 import { Shell } from "../../../src/cli/shell/shell.ts";
-import { childScript, isTxnSpent, mayBeHeld } from "../../../src/cli/shell/shell-rules.ts";
+import {
+  childScript,
+  isNamedTxnOpen,
+  isTxnSpent,
+  mayBeHeld,
+} from "../../../src/cli/shell/shell-rules.ts";
 import { emptyState, encodeState, type ShellLease } from "../../../src/cli/shell/shell-state.ts";
 import { confirmedChanges, type TxnEvent } from "../../../src/cli/shell/txn-history.ts";
 
@@ -99,6 +104,26 @@ test("an old release is found again, and the transaction ends with its last lock
     await record(released(leaseId));
   }
   expect(isTxnSpent(shell(), { txnId, origin: "acquire" })).toBe(true);
+});
+
+test("the lock around a loop stays in the summary, however many leases expire", async () => {
+  await loop("lets its leases expire");
+  expect(shellWith().history(txnId).acquiredBy.get("outer")).toEqual([caller]);
+});
+
+test("a change whose lease was released long ago does not count as staged again", async () => {
+  await loop("releases its locks");
+  await record(acquired("old"), staged("old"), released("old"));
+  await loop("releases its locks");
+  expect(shellWith().history(txnId).staged).toEqual([]);
+});
+
+test("a rollback that names no program ends a named transaction for every script", async () => {
+  await record({ kind: "started", command: "begin", script: caller }, staged("outer"));
+  expect(isNamedTxnOpen(shellWith(), txnId, child)).toBe(true);
+  await record({ kind: "decided", outcome: "rollback" });
+  await loop("releases its locks");
+  expect(isNamedTxnOpen(shellWith(), txnId, child)).toBe(false);
 });
 
 test("changes keep their number and their outcome", async () => {

@@ -70,6 +70,21 @@ test.each([
   expect(places).toBe(lanePlaces.all - yielded);
 });
 
+test("a waiter follows an earlier one into its trial only until a server responds", async () => {
+  const window = new CallWindow(new ManualClock());
+  const waiting = { ...request, blockSeconds: 60 };
+  const waiter = () =>
+    new CallPlaces(
+      window,
+      new OutgoingCall(keyCalls.acquire, waiting, { withWait: () => request }),
+    );
+  for (let places = 0; places < lanePlaces.all; places += 1) waiter().tryEnter();
+  await waiter().enter({ signal: undefined, deadlineMs: Infinity, waitEndsMs: Infinity });
+  expect(waiter().stage).toBe("trial");
+  window.served(0);
+  expect(waiter().stage).toBe("may-wait");
+});
+
 test.each(["announced", "never"] as const)(
   "wire %s: nested leases do not wait for the end of their burst",
   async (wire) => {

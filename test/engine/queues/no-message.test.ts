@@ -81,6 +81,27 @@ describe.each([
     });
   });
 
+  test("removals that fail now and then do not end the dequeue", async () => {
+    const { store, start, behindExpired, finish } = fixture(exclusive);
+    const messageId = await behindExpired(2_000, { priority: 1 });
+    const failure = new StoreFailure("full", "full");
+    // Each stretch of failures covers a whole round of removals.
+    for (let writes = 0; writes < 1_800; writes += 1) {
+      store.scripts.push(writes % 200 < 150 ? { kind: "fail", failure } : { kind: "work" });
+    }
+    expect(await finish(start().dequeue(request))).toMatchObject([{ messageId }]);
+  });
+
+  test("a shutdown ends a dequeue that waits for removals", async () => {
+    const { store, clock, behindExpired, finish } = fixture(exclusive);
+    await behindExpired(400);
+    const { engine } = testEngine({ store, clock, random: systemRandom() });
+    onTestFinished(() => engine.close());
+    store.scripts.push({ kind: "after", rival: async () => engine.beginDrain(60_000) });
+    const call = engine.queues.dequeue(request);
+    await expect(finish(call)).rejects.toMatchObject({ code: "shutdown_draining" });
+  });
+
   test("a failed removal that hides nothing fails no dequeue", async () => {
     const { store, queues, clock, put, finish } = fixture(exclusive);
     await put(1, { ttlMs: 1_000 });

@@ -40,3 +40,17 @@ test("a thread has the program's permissions, and no more", async () => {
   const flags = ["--permission", "--allow-fs-read", "*", "--allow-worker", "--input-type=module"];
   expect(await printed([...flags, "-e", code], { FORCE_COLOR: "0" })).toEqual([true, false]);
 });
+
+test.each(["--no-warnings", "--disable-warning=Noise"])(
+  "%s silences a thread too",
+  async (flag) => {
+    const source = new URL("../../../../src/storage/common/worker-thread.ts", import.meta.url);
+    const thread = moduleOf('process.emitWarning("loud", "Noise"); console.log("ran")');
+    const code = `import { openThread } from "${source}";
+    openThread(new URL("${thread}"), { heapMegabytes: 64 }, () => {})`;
+    const words = [flag, "--input-type=module", "-e", code];
+    const { stdout, stderr } = await promisify(execFile)(process.execPath, words);
+    expect(stdout).toBe("ran\n");
+    expect(stderr).not.toContain("Noise");
+  },
+);
