@@ -38,8 +38,11 @@ test("an operator's rollback is not the program's own", async () => {
   expect(lines).toEqual(["exit 4"]);
 });
 
-test("only a key on another store gets a warning", async () => {
-  const { stderr } = await run(`
-    ${begin}; (${change}); ${acquire}; take c --txn-id "$txn" --store "disk://$PWD/two"`);
-  expect(stderr).toMatch(/^warning: transaction \w+ is local to .*\/two is another.*\n$/);
-});
+test.each([`(${change})`, '(take a --txn-id "$txn" --store "disk://$PWD/one"; free)'])(
+  "after %s, only a key on another store gets a warning",
+  async (first) => {
+    const { stderr } = await run(`
+    ${begin}; ${first}; ${acquire}; take c --txn-id "$txn" --store "disk://$PWD/two"`);
+    expect(stderr).toMatch(/^warning: transaction \w+ is local to .*\/two is another.*\n$/);
+  },
+);

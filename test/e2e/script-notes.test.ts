@@ -9,6 +9,7 @@ describe.each(["lockd run nightly --ttl 10m -- sh job.sh", "take nightly; sh job
       [`take a; put; ${enqueue}; free`, /^$/],
       ["take a; put; take b; put; free", /^also committed and released: default:a\n$/],
       ["begin; take a; put; free; free", /^default:a was not held under this lease any more\n$/],
+      ["take a; free b; free", /this shell still holds default:a; /],
       ["take a; take b; free; free", /this shell still holds default:a; /],
     ])("`%s` prints %s", async (job, expected) => {
       const { stderr } = await run(outer, { "job.sh": job });

@@ -171,7 +171,7 @@ export async function acceptGrant(
   lease: AcquireResult,
   requested: AcquireTxn,
 ): Promise<ShellTxn["origin"]> {
-  const { shell, lockd } = acquirer;
+  const { shell, lockd, input, mode } = acquirer;
   const { txnId, leaseId } = lease;
   const before = shellTxn(shell);
   if (requested.txnId !== undefined && requested.txnId !== txnId) {
@@ -188,7 +188,8 @@ export async function acceptGrant(
   }
   if (isNew)
     await shell.record(txnId, { kind: "started", command: "acquire", script: callingScript() });
-  await shell.record(txnId, { kind: "acquired", leaseId, by: isNew ? [] : ancestors() });
+  const location = input.typed.has("txn-id") ? locationText(mode) : undefined;
+  await shell.record(txnId, { kind: "acquired", leaseId, by: isNew ? [] : ancestors(), location });
   if (isNew) return "acquire";
   if (txnId === before?.txnId) return before.origin;
   return shell.history(txnId).start?.command === "begin" ? "begin" : "other";

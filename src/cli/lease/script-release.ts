@@ -106,7 +106,7 @@ export async function releaseForScript(
   const history = shell.history(txnId);
   const isOwn = known !== undefined || isHeld || !rules.hasLease(shell, leaseId);
   // A caller has not asked for what its child does to its changes.
-  const speaksForAll = child === undefined || (child.hasStaged && !child.haveOthersStaged);
+  const speaksForAll = child === undefined || (child.hasStaged && child.othersChanges.length === 0);
   const isRequest =
     isOwn && !history.released.has(leaseId) && speaksForAll && (rollback || isChanged);
   const isLate = release.rollback && isCommitted(release, plan);
@@ -127,12 +127,9 @@ export async function releaseForScript(
   if (isHeld || known !== undefined) await shell.record(txnId, { kind: "released", leaseId });
   if (isLate) note(`the rollback comes too late: transaction ${txnId} was committed before`);
   if (known && child && hasDecided && !isLost) {
-    const { also } = result;
-    // A caller that has begun and staged nothing loses nothing by its child's commit.
-    const coversOthers =
-      child.haveOthersStaged || (also && exceedsHistory([known, ...also], history));
-    if (rollback || coversOthers || history.start?.command === "begin")
-      warnOfChild(known, rollback);
+    const committed = result.also ? [known, ...result.also] : [];
+    const isFelt = rollback || affectsCaller(child, committed, history, shell.history(txnId));
+    if (isFelt) warnOfChild(known, rollback);
   }
   await noteWhatRemains(release, plan);
   // A script that tidies up its earlier keys after its own rollback has not failed.
@@ -156,6 +153,20 @@ function isCommitted({ shell, lease, known }: ScriptRelease, plan: ReleasePlan):
   if ((outcomes.get(lease.leaseId ?? "") ?? outcome) === "commit") return true;
   if (known?.version === undefined || status === undefined) return false;
   return status.fencingToken === known.fencingToken && status.version > known.version;
+}
+
+/** True if a child's commit has covered somebody else's changes, or ended a begun transaction. */
+function affectsCaller(
+  child: rules.ChildScript,
+  committed: readonly TxnParticipant[],
+  before: TxnHistory,
+  after: TxnHistory,
+): boolean {
+  if (before.start?.command === "begin") return true;
+  // Each store commits its own part of a local transaction.
+  const undecided = new Set(after.staged.map(({ location }) => location));
+  if (child.othersChanges.some(({ location }) => !undecided.has(location))) return true;
+  return exceedsHistory(committed, before);
 }
 
 function warnOfChild(lease: ShellLease, rollback: boolean): void {
@@ -185,9 +196,10 @@ async function noteWhatRemains(release: ScriptRelease, plan: ReleasePlan): Promi
   for (const txnId of txnIds) noteStaged(shell, txnId, plan.child?.hasStaged === false);
 }
 
-/** A child script that releases its own key twice must not be told to release its caller's. */
+/** A child script with locks of its own must not be told to release its caller's. */
 function withoutCallers({ shell, known }: ScriptRelease, held: readonly ShellLease[]) {
-  if (known === undefined || held.length === 0) return held;
+  const meant = known ?? shell.state.leases.at(-1);
+  if (meant === undefined || held.length === 0) return held;
   const script = callingScript() ?? "";
   const programs = ancestors();
   const isCallers = ({ txnId, leaseId }: ShellLease): boolean => {
@@ -195,7 +207,7 @@ function withoutCallers({ shell, known }: ScriptRelease, held: readonly ShellLea
     const isStartedAbove = programs.indexOf(start?.script ?? "") > programs.indexOf(script);
     return isStartedAbove && !acquiredBy.get(leaseId)?.includes(script);
   };
-  return isCallers(known) ? held : held.filter((lease) => !isCallers(lease));
+  return isCallers(meant) ? held : held.filter((lease) => !isCallers(lease));
 }
 
 /** Asks the lease's own store. Undefined without a response. */

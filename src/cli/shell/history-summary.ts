@@ -14,7 +14,8 @@ const recentLeasesMax = 128;
 type IsRunning = (program: string) => boolean;
 
 export function summarizeHistory(events: readonly TxnEvent[], isRunning: IsRunning): TxnEvent[] {
-  return withMergedChanges(withoutOldLeases(events), isRunning);
+  // Merging comes first, because each release in a history looks at all of its changes.
+  return withoutOldLeases(withMergedChanges(events, isRunning));
 }
 
 /** The first leases stay, because they are the locks around the loop, and so do changed ones. */

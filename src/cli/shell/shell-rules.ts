@@ -255,7 +255,7 @@ export function txnTarget(
 /** What a child script and the others have staged in the transaction of its caller. */
 export interface ChildScript {
   readonly hasStaged: boolean;
-  readonly haveOthersStaged: boolean;
+  readonly othersChanges: readonly StagedChange[];
 }
 
 /** Undefined unless the lease is certainly that of a script in its caller's transaction. */
@@ -282,6 +282,6 @@ export function childScript(
   return {
     // A change from a sandbox without `ps` names no program, and may be the child's.
     hasStaged: staged.some((change) => change.by.length === 0 || isOwn(change)),
-    haveOthersStaged: !staged.every(isOwn),
+    othersChanges: staged.filter((change) => !isOwn(change)),
   };
 }

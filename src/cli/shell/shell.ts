@@ -46,9 +46,8 @@ export class Shell implements ShellView {
     if (key === undefined || (lease && isExact && leases.includes(lease))) return lease;
     const name = orUndefined(() => normalizeKey(key)) ?? key;
     // A lease has the spelling of its acquire, without a namespace at the beginning.
-    const texts = [key, name, `/${name}`, name.replace(/^.*?\//, "")].map(
-      (one) => `"key":${JSON.stringify(one)}`,
-    );
+    const names = [key, name, name.replace(/^.*?\//, "")].flatMap((one) => [one, `/${one}`]);
+    const texts = [...new Set(names)].map((one) => `"key":${JSON.stringify(one)}`);
     for (const txnId of new Set(leases.map((one) => one.txnId))) {
       if (this.history(txnId).omitted.has("overflow")) this.#search(txnId, texts);
     }

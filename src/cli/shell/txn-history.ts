@@ -26,7 +26,13 @@ interface Start {
 
 /** What a loop repeats for each of its locks. */
 export type LeaseEvent =
-  | { readonly kind: "acquired"; readonly leaseId: string; readonly by: Ancestors }
+  | {
+      readonly kind: "acquired";
+      readonly leaseId: string;
+      readonly by: Ancestors;
+      /** Set with `--txn-id`, where no variable may say where the lease is. */
+      readonly location?: string | undefined;
+    }
   | { readonly kind: "released"; readonly leaseId: string }
   /** A lease that no longer fits into the shell's variable. */
   | { readonly kind: "overflow"; readonly lease: ShellLease };
@@ -56,6 +62,8 @@ export interface TxnHistory {
   start?: Start;
   /** By lease id. */
   readonly acquiredBy: Map<string, Ancestors>;
+  /** By lease id, the locations of the unreleased leases that have joined by `--txn-id`. */
+  readonly heldAt: Map<string, string>;
   readonly released: Set<string>;
   /** What became of the changes under each lease. */
   readonly outcomes: Map<string, Outcome>;
@@ -81,6 +89,7 @@ export interface TxnHistory {
 export function historyOf(events: readonly TxnEvent[]): TxnHistory {
   const history: TxnHistory = {
     acquiredBy: new Map(),
+    heldAt: new Map(),
     released: new Set(),
     outcomes: new Map(),
     ownRollbacks: [],
@@ -104,8 +113,10 @@ export function confirmedChanges({ staged }: Readonly<TxnHistory>, leaseId: stri
 /** Ignores the events of later releases. */
 function addEvent(history: TxnHistory, event: TxnEvent): void {
   if (event.kind === "started") history.start = event;
-  else if (event.kind === "acquired") history.acquiredBy.set(event.leaseId, event.by);
-  else if (event.kind === "overflow") {
+  else if (event.kind === "acquired") {
+    history.acquiredBy.set(event.leaseId, event.by);
+    if (event.location !== undefined) history.heldAt.set(event.leaseId, event.location);
+  } else if (event.kind === "overflow") {
     // A search of the whole file repeats some leases, and has their true order.
     history.overflow.delete(event.lease.leaseId);
     history.overflow.set(event.lease.leaseId, event.lease);
@@ -122,6 +133,7 @@ function addEvent(history: TxnHistory, event: TxnEvent): void {
     history.askedById = undefined;
   } else if (event.kind === "released") {
     history.released.add(event.leaseId);
+    history.heldAt.delete(event.leaseId);
     history.staged = history.staged.filter(({ leaseId }) => leaseId !== event.leaseId);
   } else if (event.kind === "decided") {
     const isCovered = ({ location }: StagedChange) => (event.location ?? location) === location;

@@ -132,9 +132,9 @@ async function checkNamedStore(
   env: Env,
   call: LockdCall,
 ): Promise<void> {
-  const { start, staged } = new Shell(env).history(txnId);
-  const usual = start?.command === "begin" ? staged[0]?.location : undefined;
-  if (usual === undefined || usual === labelOf(mode)) return;
+  const { start, staged, heldAt } = new Shell(env).history(txnId);
+  const usual = staged[0]?.location ?? [...heldAt.values()][0];
+  if (start?.command !== "begin" || usual === undefined || usual === labelOf(mode)) return;
   const status = await orUnknown(lockd.islands.status({}, call));
   if (status?.selfEndpoint === undefined) warnOfOtherStore(txnId, usual, mode);
 }

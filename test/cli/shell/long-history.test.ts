@@ -142,7 +142,8 @@ test.each([false, true])(
     await record(acquired("lock", ancestors), staged("outer", hasStaged ? ancestors : [ended(0)]));
     await loop("changes the outer key in child scripts");
     const found = childScript(shellWith(), lease("lock"), { pid: 0, ancestors });
-    expect(found).toEqual({ hasStaged, haveOthersStaged: true });
+    expect(found).toMatchObject({ hasStaged });
+    expect(found?.othersChanges).not.toEqual([]);
   },
 );
 
