@@ -82,6 +82,10 @@ export class Lanes {
     queue.reversal ??= { stack: [...queue.waiters], untilMs: this.#clock.monotonicMs() + ms };
   }
 
+  get isEmpty(): boolean {
+    return this.#taken.size === 0;
+  }
+
   takenIn(lane: string): number {
     return this.#taken.get(lane) ?? 0;
   }

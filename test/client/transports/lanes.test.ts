@@ -141,3 +141,39 @@ test("a lane prefers its newest calls only for a while, so the oldest cannot sta
   }
   expect(served.join("")).toBe("dcab");
 });
+
+test("after an abort, the trials of one key are sent one at a time until all have ended", async () => {
+  const clock = new ManualClock();
+  const window = new CallWindow(clock);
+  const all: CallPlaces[] = [];
+  const trial = (key = "status"): CallPlaces => {
+    const waiting = { ...request, key, blockSeconds: 60 };
+    const outgoing = new OutgoingCall(keyCalls.acquire, waiting, { withWait: () => request });
+    const places = new CallPlaces(window, outgoing);
+    places.moveTo("trial");
+    all.push(places);
+    return places;
+  };
+  const [first, aborted] = [trial(), trial("other")];
+  expect([first.tryEnter(), aborted.tryEnter()]).toEqual([true, true]);
+  aborted.noteGivenUp(1);
+  window.served(0);
+  expect([trial().tryEnter(), trial("free").tryEnter()]).toEqual([false, true]);
+
+  const limits = { signal: undefined, deadlineMs: Infinity, waitEndsMs: Infinity };
+  const taken = window.all.takenIn(first.lane);
+  const next = trial().enter(limits);
+  expect(window.all.takenIn(first.lane)).toBe(taken);
+  const limited = [
+    { waitEndsMs: clock.monotonicMs() + 10 },
+    { deadlineMs: clock.monotonicMs() + 10 },
+  ].map((limit) => trial().enter({ ...limits, ...limit }));
+  first.moveTo("must-wait");
+  expect(await next).toBe(true);
+  await clock.advance(10);
+  expect(await Promise.all(limited)).toEqual([true, false]);
+
+  for (const places of all) places.leave();
+  window.served(10);
+  expect([trial().tryEnter(), trial().tryEnter()]).toEqual([true, true]);
+});

@@ -24,6 +24,7 @@ const laterLanes: ReadonlyMap<string, string> = new Map(
     .map((lane) => [lane, `${lane}, later`]),
 );
 const leasingLanes: ReadonlySet<string> = new Set([...laterLanes].flat());
+const acquiringLanes: ReadonlySet<string> = new Set(["acquire", holderLane("acquire")]);
 
 const renewingLanes: ReadonlySet<string> = new Set(["keepalive", "queue.extend"].map(holderLane));
 const endingLanes: ReadonlySet<string> = new Set([
@@ -53,6 +54,13 @@ export interface Outage {
 export class CallWindow {
   readonly all: Lanes;
   readonly http: Lanes;
+  /** The trials of acquires that are under way, by key. */
+  readonly trials: Lanes;
+  /**
+   * Set when a call is given up, until the trials have ended. Calls may then change between the
+   * WebSocket and HTTP, so only one trial of a key is sent at a time, or they would pass each other.
+   */
+  takesTurns = false;
   /** By lane, since a server last took a call. */
   readonly outages = new Map<string, Outage>();
   /** When that was. */
@@ -70,6 +78,7 @@ export class CallWindow {
   constructor(clock: ClientClock) {
     this.all = new Lanes(clock, (lane) => this.#placesIn(lane, lanePlaces.all));
     this.http = new Lanes(clock, (lane) => this.#placesIn(lane, lanePlaces.http));
+    this.trials = new Lanes(clock, () => (this.takesTurns ? 1 : Infinity));
   }
 
   get isBusy(): boolean {
@@ -94,6 +103,7 @@ export class CallWindow {
     this.isRefused = false;
     if (this.outages.size > 0) this.outages.clear();
     if (this.trialLanes.size > 0) this.trialLanes.clear();
+    this.takesTurns &&= !this.trials.isEmpty;
   }
 
   /** Resolves when all calls have ended; undefined if they are too few for any to wait. */
@@ -107,6 +117,7 @@ export class CallWindow {
     this.isClosed = true;
     this.all.dismiss();
     this.http.dismiss();
+    this.trials.dismiss();
     this.#onIdle?.();
   }
 
@@ -159,6 +170,7 @@ export class CallPlaces {
   readonly #plainLane: string;
   #hasPlace = false;
   #http: "unneeded" | "needed" | "held" = "unneeded";
+  #turn: "unneeded" | "needed" | "held" = "unneeded";
 
   constructor(window: CallWindow, outgoing: OutgoingCall) {
     this.window = window;
@@ -179,7 +191,9 @@ export class CallPlaces {
   /** True if the call has the places that it is known to need. */
   tryEnter(): boolean {
     this.#hasPlace ||= this.window.all.tryEnter(this.lane);
-    return this.#hasPlace && (this.#http !== "needed" || this.tryHttp());
+    if (!this.#hasPlace) return false;
+    if (this.#turn === "needed" && this.window.trials.tryEnter(this.#waitLane)) this.#turn = "held";
+    return this.#turn !== "needed" && (this.#http !== "needed" || this.tryHttp());
   }
 
   /** True if the call may use an HTTP connection now. Otherwise `enter` waits for that. */
@@ -206,6 +220,16 @@ export class CallPlaces {
         }
         continue;
       }
+      if (this.#hasPlace && this.#turn === "needed") {
+        // The waiters of a busy key must not fill the lane that other keys need.
+        this.leave();
+        // A call whose wait is over has no place in the order any more.
+        const untilMs = Math.min(waitEndsMs, deadlineMs);
+        const hasTurn = await window.trials.wait(this.#waitLane, signal, untilMs);
+        if (hasTurn) this.#turn = "held";
+        if (hasTurn || untilMs < deadlineMs || signal?.aborted === true) continue;
+        return false;
+      }
       const untilMs = this.stage === "must-wait" ? Math.min(waitEndsMs, deadlineMs) : deadlineMs;
       const lanes = this.#hasPlace ? window.http : window.all;
       if (await lanes.wait(this.lane, signal, untilMs)) {
@@ -227,6 +251,7 @@ export class CallPlaces {
     this.leave();
     this.stage = stage;
     outgoing.isTrial = stage === "trial";
+    if (outgoing.isTrial && acquiringLanes.has(outgoing.lane)) this.#turn = "needed";
     if (stage === "must-wait") this.lane = this.#waitLane;
     else this.lane = stage === "trial" ? this.#plainLane : "waits";
   }
@@ -237,6 +262,7 @@ export class CallPlaces {
    * The lanes of acquires and dequeues keep their order, because waiters queue in them.
    */
   noteGivenUp(ageMs: number): void {
+    this.window.takesTurns ||= this.#hasPlace;
     if (!this.#hasPlace || !this.isWorking) return;
     this.window.all.preferNewest(this.lane, ageMs);
     this.window.http.preferNewest(this.lane, ageMs);
@@ -245,6 +271,8 @@ export class CallPlaces {
   leave(): void {
     if (this.#http === "held") this.window.http.leave(this.lane);
     if (this.#hasPlace) this.window.all.leave(this.lane);
+    if (this.#turn === "held") this.window.trials.leave(this.#waitLane);
+    this.#turn = "unneeded";
     this.#http = "unneeded";
     this.#hasPlace = false;
   }
