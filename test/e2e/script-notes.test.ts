@@ -56,7 +56,8 @@ test.each([
 
 test("a read names a namespace or store that neither variables nor flags have named", async () => {
   const { lines } = await run(`
-    get() { echo "[$(lockd get -q "$@" 2>&1 | sed -n 's|^note: this is \\(.*\\) on .*/\\(.*\\),.*|\\1 \\2|p')]"; }
+    place() { sed -n 's|^note: this is \\(.*\\) on .*/\\(.*\\),.*|\\1 \\2|p'; }
+    get() { echo "[$(lockd get -q "$@" 2>&1 | place)]"; }
     take a -n staging; take b -n prod; take c
     get a; get a --require; get a -n Staging; get b; get a --require --json
     take d --store "disk://$PWD/two"; get b; get b --store "disk://$PWD/config/store"

@@ -1,4 +1,4 @@
-/** Shortens the history of a transaction in which a loop runs to what commands usually need. Pure. */
+/** Shortens the history of a long loop to what its commands usually need. Pure. */
 import { shellLeasesMax } from "./shell-state.ts";
 import {
   historyOf,

@@ -78,7 +78,7 @@ interface Summary<Entry> {
   readonly entries: readonly Entry[];
 }
 
-/** A reader writes a new summary once this much follows the last one: about a millisecond's work. */
+/** A reader writes a new summary once this much follows the last one, a millisecond's work. */
 const unsummarizedEntriesMax = 256;
 const unsummarizedBytesMax = 1024 * 1024;
 

@@ -71,7 +71,7 @@ export function keyLine({ namespace, key, island, ...lease }: Omit<NestedKey, "t
   return entryLine({ namespace, key, lease_id, fencing_token, ttl_seconds, island });
 }
 
-/** Where nested commands keep the keys that are held, so that a loop need not read all its rounds. */
+/** Where nested commands keep the held keys, so that a loop need not read all its rounds. */
 export function summaryFileOf(file: string): string {
   return `${file}.summary`;
 }

@@ -74,7 +74,7 @@ test.each(Object.keys(rounds) as (keyof typeof rounds)[])(
   },
 );
 
-test("an old lease is found by any spelling of its key, and the latest of that key wins", async () => {
+test("an old lease is found by any spelling of its key, and the latest wins", async () => {
   await record(overflow(lease("first", "Jobs/Ä(1")));
   await loop("lets its leases expire");
   await record(overflow(lease("second", "/Jobs/Ä(1")));

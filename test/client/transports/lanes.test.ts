@@ -142,7 +142,7 @@ test("a lane prefers its newest calls only for a while, so the oldest cannot sta
   expect(served.join("")).toBe("dcab");
 });
 
-test("after an abort, the trials of one key are sent one at a time until all have ended", async () => {
+test("after an abort, the trials of one key take turns until all have ended", async () => {
   const clock = new ManualClock();
   const window = new CallWindow(clock);
   const all: CallPlaces[] = [];

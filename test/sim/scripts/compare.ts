@@ -1,4 +1,4 @@
-/** A script that was right on an earlier release keeps its exit codes and effects, and is as quiet. */
+/** A script that was right on a release keeps its exit codes and effects, and is as quiet. */
 import type { Event } from "./model.ts";
 import { effectsText } from "./observe.ts";
 import type { Run } from "./run.ts";

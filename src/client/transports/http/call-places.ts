@@ -58,7 +58,7 @@ export class CallWindow {
   readonly trials: Lanes;
   /**
    * Set when a call is given up, until the trials have ended. Calls may then change between the
-   * WebSocket and HTTP, so only one trial of a key is sent at a time, or they would pass each other.
+   * WebSocket and HTTP, so only one trial of a key is sent at a time, to keep their order.
    */
   takesTurns = false;
   /** By lane, since a server last took a call. */
