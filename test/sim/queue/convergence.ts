@@ -59,7 +59,7 @@ export class Convergence {
   }
 
   /** An enqueue must wake a consumer waiting at the same node long before its next poll. */
-  async serveWaiting(): Promise<void> {
+  async serveWaiting(delaySeconds = 0): Promise<void> {
     const cluster = this.#cluster;
     for (const node of cluster.nodes) {
       let isServed = false;
@@ -68,7 +68,9 @@ export class Convergence {
         return delivery;
       });
       await cluster.pass(100);
-      void this.#put(node, `for ${node.name}`);
+      void this.#put(node, `for ${node.name}${delaySeconds > 0 ? ", later" : ""}`, delaySeconds);
+      // A due time may be rounded up to a whole second, and a node's clock may run slowly.
+      if (delaySeconds > 0) await cluster.pass((delaySeconds + 3) * 1_000);
       await cluster.pass(cluster.isOnLog ? servedOnLogMsMax : servedMsMax);
       if (!isServed) cluster.violate("P11 progress", `nobody wakes who waits at ${node.name}`);
       await cluster.settled(this.#ack(node, await cluster.settled(waiting)));
@@ -123,8 +125,8 @@ export class Convergence {
     await cluster.settled(this.#ack(node, await cluster.settled(waiting)));
   }
 
-  #put(node: SimNode, payload: string): Promise<unknown> {
-    const request = { queue: this.#queues[0] ?? "", maxAttempts: 9, delaySeconds: 0 };
+  #put(node: SimNode, payload: string, delaySeconds = 0): Promise<unknown> {
+    const request = { queue: this.#queues[0] ?? "", maxAttempts: 9, delaySeconds };
     return this.#cluster.network.call(node, enqueueCall(request, payload), 10_000);
   }
 

@@ -169,6 +169,8 @@ export class QueueSimulation {
     await this.#aftermath.serveWaiting();
     await this.#aftermath.loseAck();
     await this.#aftermath.leaveStream();
+    // An enqueue hands a ready message over directly. A delayed one needs a wake-up.
+    await this.#aftermath.serveWaiting(1);
   }
 
   async cleanUp(): Promise<void> {
