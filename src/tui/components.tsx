@@ -1,6 +1,6 @@
 /** The Ink components: they draw the view model and dispatch key presses. */
 import process from "node:process";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import {
   Box,
   type Key,
@@ -102,6 +102,8 @@ async function stop(): Promise<void> {
   // Stop the whole process group, as the terminal would: the shell waits for the entire job.
   process.kill(0, "SIGTSTP");
   await sleep(stoppedMs);
+  // Timers run before signals. A SIGCONT that is seen after the suspension would draw twice.
+  await nextTurn();
 }
 
 /**
@@ -116,12 +118,15 @@ export function WholeScreen({ fitWindow, isScreenReader, children }: WholeScreen
   /** Releases the terminal, then sets it up again: the shell may have changed its modes. */
   const suspend = async (meanwhile: () => Promise<void>): Promise<void> => {
     if (isSuspended.current) return;
-    isSuspended.current = true;
-    try {
-      await suspendTerminal(meanwhile);
-    } finally {
-      isSuspended.current = false;
-    }
+    // Ink reads keys again before it has finished its redraw, and a Ctrl-Z must count from then on.
+    await suspendTerminal(async () => {
+      isSuspended.current = true;
+      try {
+        await meanwhile();
+      } finally {
+        isSuspended.current = false;
+      }
+    });
     fitWindow();
   };
 

@@ -170,10 +170,13 @@ describe("in a terminal", () => {
     await until(() => expect(terminal.screen()).toBe(before));
   });
 
-  test("Ctrl-Z gives the shell its screen back until fg", async () => {
+  test.each([
+    ["gives the shell its screen back until fg", "ordinary"],
+    ["also works before the redraw after fg has ended", "unflushed"],
+  ])("Ctrl-Z %s", async (_title, scenario) => {
     const terminal = new Terminal("bash --norc --noprofile -i", small);
     open.push(terminal);
-    terminal.type(program.command("ordinary"));
+    terminal.type(program.command(scenario));
     terminal.press("Enter");
     const before = await overview(terminal);
     for (const round of ["first", "second"]) {

@@ -7,6 +7,8 @@ interface Scenario {
   readonly servers: readonly FakeSourceOptions[];
   readonly writable?: boolean;
   readonly crashAfterMs?: number;
+  /** Output appears, but no write calls back, so every key arrives during a redraw. */
+  readonly neverFlushes?: boolean;
 }
 
 const scenarios: Readonly<Record<string, Scenario>> = {
@@ -17,6 +19,7 @@ const scenarios: Readonly<Record<string, Scenario>> = {
   lost: { servers: [{ goodPolls: 1 }] },
   several: { servers: [{ keys: 12, events: 8 }, { keys: 100_000 }, { goodPolls: 1 }] },
   crash: { servers: [{}], crashAfterMs: 500 },
+  unflushed: { servers: [{ events: 30 }], neverFlushes: true },
 };
 
 const scenario = scenarios[process.argv[2] ?? "ordinary"];
@@ -25,6 +28,10 @@ if (scenario.crashAfterMs !== undefined) {
   setTimeout(() => {
     throw new Error("made to crash");
   }, scenario.crashAfterMs);
+}
+if (scenario.neverFlushes) {
+  const write = process.stdout.write.bind(process.stdout);
+  process.stdout.write = (chunk: string | Uint8Array) => write(chunk);
 }
 // The screens are compared with saved snapshots.
 Date.now = () => sampleNowMs;
