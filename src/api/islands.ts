@@ -164,7 +164,7 @@ export interface AcceptorReport extends Marks {
   readonly departures?: readonly Departure[] | undefined;
   /** True if the island has left a cluster, and joined none since. Servers of 0.2.0 omit it. */
   readonly hasLeft?: boolean | undefined;
-  /** The witnesses that did not respond to this island's last poll. */
+  /** The witnesses that were silent at this island's last poll, or were another store. */
   readonly silentWitnesses?: readonly string[] | undefined;
   /** True if this island's server only joins a cluster, and never bootstraps one. */
   readonly onlyJoins?: boolean | undefined;
@@ -226,7 +226,7 @@ export interface IslandPeerStatus
 
 export interface WitnessPeerStatus extends VoterPeerStatus {
   readonly store: string;
-  /** The backend hashes of other islands that report that they cannot reach this witness. */
+  /** The backend hashes of the islands that cannot reach this witness, or find another store. */
   readonly silentTo?: readonly string[] | undefined;
 }
 
@@ -252,6 +252,8 @@ export interface IslandsStatus {
   readonly members: readonly string[];
   /** The servers of `--join` that did not respond; the cluster's bootstrap waits for them. */
   readonly awaited?: readonly string[] | undefined;
+  /** The endpoints of other stores with this backend hash, if they stop its transactions. */
+  readonly duplicates?: readonly string[] | undefined;
   /** The minimum time for which votes are retained. */
   readonly retentionSeconds?: number | undefined;
   readonly islands: readonly IslandPeerStatus[];

@@ -108,6 +108,7 @@ export const islandsStatus: is.Fields<api.IslandsStatus> = {
   left: { kind: "string", allowed: ["server", "island"] },
   members: is.texts,
   awaited: is.optionalTexts,
+  duplicates: is.optionalTexts,
   retentionSeconds: is.optionalInteger,
   ...clusterStatus,
 };

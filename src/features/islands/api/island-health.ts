@@ -9,6 +9,7 @@ import type {
   VoterPeerStatus,
   WitnessPeerStatus,
 } from "../../../api/islands.ts";
+import { addressesText, duplicateProblem, newHashSteps } from "./duplicate-advice.ts";
 
 /** A voter's name in logs and errors. */
 export function voterName(voter: Omit<Voter, "storeId"> & Pick<IslandPeerStatus, "name">): string {
@@ -126,6 +127,9 @@ export interface IslandProblem {
 export function islandProblems(status: IslandsStatus): readonly IslandProblem[] {
   const { config, selfEndpoint } = status;
   if (selfEndpoint === undefined) return isClustered(status) ? [notServed] : [];
+  if (status.duplicates?.length) {
+    return [{ kind: "served twice", blocks: true, ...duplicateProblem(status.duplicates) }];
+  }
   if (config === undefined) return [notBootstrapped(status)];
   const exclusion = exclusionOf(status);
   if (exclusion !== undefined) return [exclusion];
@@ -289,12 +293,14 @@ export function problemsOf(
     const fix = isListed ? `${leave} completes that` : "lockd txn list there shows them";
     return problem("leaving", isListed ? "is leaving" : "has left, and ends its transactions", fix);
   }
-  if (!island.reachable) return problem("away", ...absenceOf(island, leave));
+  const away = island.reachable ? [] : problem("away", ...absenceOf(island, leave));
   if (copies.length > 0) {
-    const where = [endpoint, ...copies].map((one) => one?.replace(/^https?:\/\//, ""));
-    const text = `is served from a store and from its copy, at ${where.join(" and ")}`;
-    return problem("served twice", text, "stop the copy's server; the two stores diverge");
+    const text = `is served from a store and from its copy, at ${addressesText([endpoint, ...copies])}`;
+    const cure = `to make it an island of its own, ${newHashSteps()}`;
+    const fix = `stop the copy's server; the two stores diverge; ${cure}`;
+    return [...away, ...problem("served twice", text, fix)];
   }
+  if (!island.reachable) return away;
   if (island.role === "foreign") {
     const fix = "two clusters never merge: take it off --join, and run lockd tc leave for it";
     return problem("foreign", "belongs to another cluster", fix);
@@ -343,7 +349,9 @@ function silentElsewhere(
   const names = islands.filter(({ backendHash }) => silentTo.includes(backendHash)).map(islandName);
   if (!reachable || names.length === 0) return [];
   const text = `${names.join(" and ")} cannot use the witness ${store}`;
-  const fix = "every server needs its credentials; see tc.witness.silent in the log there";
+  const fix =
+    "that URL must be the same store on every server, so mount a directory everywhere; " +
+    "every server needs its credentials; see tc.witness.silent in the log there";
   return [{ kind: "away", blocks: false, text, fix }];
 }
 

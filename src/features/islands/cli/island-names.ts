@@ -20,7 +20,7 @@ export async function islandsByName(input: ConnectInput): Promise<readonly Named
   return namedIslands(await clientConfig(input), input.env);
 }
 
-function urlsOf(endpoints: string | undefined): readonly string[] {
+export function urlsOf(endpoints: string | undefined): readonly string[] {
   const parsed = orUndefined(() => parseEndpoints(endpoints ?? "", {})) ?? [];
   return parsed.flatMap(({ url }) => normalEndpoint(url) ?? []);
 }
@@ -122,12 +122,16 @@ export class IslandNames {
       throw new UsageError(`several islands are named "${text}"; use one of their hashes: ${all}`);
     }
     if (ofCluster[0] !== undefined) return ofCluster[0].backendHash;
-    const hashes = [...new Set(this.#backends.map(({ backendHash }) => backendHash))];
-    if (hashes.includes(text)) return text;
-    const fitting = hashes.filter((hash) => hash.startsWith(text.toLowerCase()));
-    if (text.length < prefixLengthMin || fitting.length === 0) return this.#hashAt(urlsOf(text));
+    const fitting = this.#hashesFor(text);
+    if (fitting.length === 0) return this.#hashAt(urlsOf(text));
     if (fitting.length === 1) return fitting[0];
     throw new UsageError(`several backend hashes begin with "${text}": ${fitting.join(", ")}`);
+  }
+
+  /** True if `find` takes the text for an address, because no name or hash matches. */
+  isAddress(text: string): boolean {
+    const isName = [...this.#named, ...this.#backends].some(({ name }) => name === text);
+    return !isName && this.#hashesFor(text).length === 0;
   }
 
   /** As `find`. @throws UsageError also when nothing fits */
@@ -144,6 +148,13 @@ export class IslandNames {
     return new UsageError(
       `"${withoutSecrets(text)}" is no name, endpoint or backend hash of an island; ${hint}`,
     );
+  }
+
+  #hashesFor(text: string): readonly string[] {
+    const hashes = [...new Set(this.#backends.map(({ backendHash }) => backendHash))];
+    if (hashes.includes(text)) return [text];
+    if (text.length < prefixLengthMin) return [];
+    return hashes.filter((hash) => hash.startsWith(text.toLowerCase()));
   }
 
   #nameAt(endpoint: string): string | undefined {

@@ -7,6 +7,7 @@ import { UsageError } from "../../../api/usage-error.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../../../client/retry/retry.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { describeFailure } from "../../../platform/text.ts";
+import { duplicateRefusal } from "../api/duplicate-advice.ts";
 import { isClustered, islandProblems } from "../api/island-health.ts";
 
 /**
@@ -129,6 +130,11 @@ export async function joinCluster(own: Lockd, other: Lockd, options: JoinOptions
     const why = "each already has other islands or a witness, and clusters never merge";
     throw failure("tc_not_joined", `${self} was not announced: ${why}`);
   }
+  const refuseDuplicate = (status: IslandsStatus): void => {
+    const why = duplicateRefusal(status, { ...before, endpoint: self });
+    if (why !== undefined) throw failure("tc_not_joined", `${self} cannot join: ${why}`);
+  };
+  if (!isSameCluster(before, theirs)) refuseDuplicate(theirs);
   const request = { selfEndpoint: self };
   // A server that has left the cluster stays out until it gets the announcement itself. That call
   // may fail, because a server need not trust its own CA.
@@ -138,6 +144,7 @@ export async function joinCluster(own: Lockd, other: Lockd, options: JoinOptions
   const notYet = new Error("the island is still joining");
   const poll = async () => {
     const [status, ours] = await Promise.all([statusOf(other), statusOf(own)]);
+    if (!isSameCluster(status, ours)) refuseDuplicate(status);
     const island = status.islands.find(
       (one) => one.backendHash === before.backendHash || one.endpoint === self,
     );

@@ -8,6 +8,7 @@ import type { IslandsStatus } from "../../../api/islands.ts";
 import type { Lockd } from "../../../api/lockd.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
+import { duplicateProblem } from "../api/duplicate-advice.ts";
 
 /** Milliseconds for which a status is cached: less than it takes to replace a server. */
 const statusMsMax = 1_000;
@@ -89,6 +90,10 @@ function memberOf(status: IslandsStatus, name: string): ClusterMember {
     throw notOneClusterError(
       `${name} is no island; serve it with --self and --join, and connect to that`,
     );
+  }
+  if (status.duplicates?.length) {
+    const { text, fix } = duplicateProblem(status.duplicates, `the store of ${endpoint}`);
+    throw notOneClusterError(`${text}; ${fix}`);
   }
   if (status.left === "server") throw notOneClusterError(`${endpoint} ${hasLeftText}`);
   if (config?.islands.includes(backendHash) !== true) {

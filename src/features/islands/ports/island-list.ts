@@ -28,7 +28,10 @@ export interface IslandList {
   readonly servers: readonly ListedServer[];
   /** The serials of revoked certificates. */
   readonly revoked: readonly string[];
-  /** The servers of removed islands, oldest first, so that their certificates can be revoked. */
+  /**
+   * Oldest first: the servers of removed islands, so that their certificates can be revoked, and
+   * the old addresses of others.
+   */
   readonly former?: readonly ListedServer[] | undefined;
   /**
    * True if this server's island has left its cluster. It stays standalone until a server is
@@ -62,6 +65,10 @@ export function withServer(list: IslandList, server: ListedServer): IslandList {
   const after = { ...before, ...Object.fromEntries(provided), endpoint: server.endpoint, serials };
   const servers = [...list.servers.filter((one) => one !== before), after];
   return { ...list, servers: servers.sort((a, b) => (a.endpoint < b.endpoint ? -1 : 1)) };
+}
+
+export function serialsOf({ serials = [], presented = [] }: ListedServer): readonly string[] {
+  return [...serials, ...presented];
 }
 
 const formerMax = 256;

@@ -4,15 +4,19 @@ import { isIslandName } from "../../../../api/island-name.ts";
 import type { DepartOptions, DepartRequest, DepartResult } from "../../../../api/islands.ts";
 import { writeFields } from "../../../../api/operations/fields.ts";
 import { islandCalls } from "../../../../api/operations/islands.ts";
+import { orUndefined } from "../../../../api/or-undefined.ts";
 import { confirm } from "../../../../cli/input/prompt.ts";
 import { type FormatFlags, formatOf, note, writeResult } from "../../../../cli/output/output.ts";
 import { asLines } from "../../../../cli/output/plain-text.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../../../../client/retry/retry.ts";
 import { SystemClock } from "../../../../platform/clock.ts";
+import { configDirectory } from "../../../../platform/files/home-directory.ts";
 import { describeFailure, plainText } from "../../../../platform/text.ts";
 import { checkIsIsland, type WaitOptions } from "../../client/cluster.ts";
 import type { ClusterView } from "./cluster-command.ts";
 import { warnOfOneVoter } from "./cluster-output.ts";
+import { responds } from "./leave-server.ts";
+import { islandInput, type LeaveView } from "./leaving-island.ts";
 
 const pollMs = 500;
 
@@ -28,7 +32,7 @@ export async function leaveIsland(
   const { status, names } = view;
   checkIsIsland(status);
   if (flags.finish) return await finish(view, text, flags, wait);
-  const island = await islandInput(view, text);
+  const island = await islandInput(await leaveView(view), text);
   const label = plainText(island.name ?? names.label(island.backendHash ?? ""));
   const say = noting(flags);
   if (status.left === "island" && island.backendHash === status.backendHash) {
@@ -69,7 +73,9 @@ async function finish(
   flags: FormatFlags,
   wait: Omit<WaitOptions, "clock">,
 ): Promise<void> {
-  const island = isIslandName(text) ? { name: text } : await islandInput(view, text);
+  const island = isIslandName(text)
+    ? { name: text }
+    : await islandInput(await leaveView(view), text);
   const result = await depart(view, { ...island, finish: true }, wait, noting(flags));
   const label = `former island ${plainText(result.name ?? text)}`;
   if (!result.isApart) {
@@ -80,15 +86,16 @@ async function finish(
   await writeResult(flags, json, asLines(`The ${label} now serves by itself.`));
 }
 
-/** Only the server knows the names of islands that were removed, or never admitted. */
-async function islandInput({ names, input }: ClusterView, text: string): Promise<DepartRequest> {
-  const backendHash = await names.find(text, input).catch((error: unknown) => {
-    if (isIslandName(text) && describeFailure(error).code === "transport") return undefined;
-    throw error;
-  });
-  if (backendHash !== undefined) return { backendHash };
-  if (isIslandName(text)) return { name: text };
-  throw names.unknown(text);
+async function leaveView(view: ClusterView): Promise<LeaveView> {
+  const { IslandFile } = await import("../../storage/island-file.ts");
+  const { input, connection } = view;
+  const list = orUndefined(() => new IslandFile(configDirectory(input.env)).current);
+  const { servers = [], former = [] } = list ?? {};
+  return {
+    ...view,
+    listed: [...servers, ...former.toReversed()],
+    responds: (endpoint) => responds({ ...input, credentials: connection.credentials }, endpoint),
+  };
 }
 
 function depart(

@@ -29,7 +29,8 @@ async function runsAt(input: ConnectInput, endpoints: readonly string[]): Promis
   return responses.includes(true);
 }
 
-async function responds(input: ConnectInput, endpoint: string): Promise<boolean> {
+/** True if a server responds there, even as a standby. */
+export async function responds(input: ConnectInput, endpoint: string): Promise<boolean> {
   // The user's --server-name is that of another server.
   const flags = { ...input.flags, "server-name": undefined };
   const typed = new Set([...input.typed, "server-name"]);

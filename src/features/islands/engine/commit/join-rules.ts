@@ -12,6 +12,7 @@ import { conflict, type StoredTxn } from "../../../../engine/transactions/txn-re
 import type { ClusterRole } from "../../../../engine/transactions/txn-scope.ts";
 import { isOlder } from "../../../../engine/txn-ids.ts";
 import { crc32 } from "../../../../platform/bytes/checksums.ts";
+import { duplicateError } from "../../api/duplicate-advice.ts";
 import { isLeaving } from "../consensus/acceptor-state.ts";
 import type { Island } from "../consensus/island.ts";
 import type { VoteRecords } from "../consensus/vote-records.ts";
@@ -19,7 +20,7 @@ import { isAlone, nameOf } from "../consensus/voters.ts";
 
 interface Dependencies extends Pick<LocalLayers, "settings" | "leased"> {
   readonly votes: VoteRecords;
-  readonly island: () => Pick<Island, "unlearned"> | undefined;
+  readonly island: () => Pick<Island, "unlearned" | "directory"> | undefined;
 }
 
 /** `DistributedJoins` documents the methods. */
@@ -64,9 +65,14 @@ export class JoinRules {
     return island()?.unlearned.isOverdue(txnId) ? conflict(txnId, "the votes are cast") : undefined;
   }
 
-  /** @throws txn_conflict for a distributed transaction that is new to an island that is leaving */
+  /**
+   * @throws tc_unavailable beside a duplicate of this store; txn_conflict for a distributed
+   * transaction that is new to an island that is leaving
+   */
   checkTakesPart(view: View, txnId: string, { record }: StoredTxn): void {
-    const { votes, settings, leased } = this.#deps;
+    const { votes, settings, leased, island } = this.#deps;
+    const duplicates = island()?.directory.duplicates.conflicting ?? [];
+    if (duplicates.length > 0) throw duplicateError(duplicates);
     const acceptorState = votes.acceptorState(view);
     if (acceptorState === undefined || !isLeaving(acceptorState, settings.backendHash)) return;
     if (record?.state === "pending" || leased.expiresAtMs(txnId) > view.nowMs) return;

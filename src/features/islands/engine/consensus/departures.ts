@@ -15,7 +15,7 @@ import { failure } from "../../../../api/errors.ts";
 import type * as api from "../../../../api/islands.ts";
 import { islandCalls } from "../../../../api/operations/islands.ts";
 import { toSeconds } from "../../../../engine/time/seconds.ts";
-import type { ListedServer } from "../../ports/island-list.ts";
+import { type ListedServer, serialsOf } from "../../ports/island-list.ts";
 import { reasonOf } from "../membership/dependencies.ts";
 import { applyConfig, detach, hasDeparted, withDepartures } from "./acceptor-state.ts";
 import { checkConfig } from "./checked-votes.ts";
@@ -126,8 +126,10 @@ export class Departures {
     const { servers = [], former = [] } = node.islandList?.current ?? {};
     const known = [
       ...islands.map((backendHash) => ({ backendHash, name: directory.islandName(backendHash) })),
-      ...servers,
-      ...former.toReversed(),
+      // An entry with the hash of a current island may have the name of its duplicate.
+      ...[...servers, ...former.toReversed()].filter(
+        (one) => !islands.includes(one.backendHash ?? ""),
+      ),
       ...removed.map((backendHash) => ({ backendHash, name: directory.islandName(backendHash) })),
     ];
     const field = request.backendHash ? "backendHash" : "name";
@@ -146,14 +148,14 @@ export class Departures {
     return former.filter(
       (one) =>
         (backendHash ? one.backendHash === backendHash : name && one.name === name) &&
-        [...(one.serials ?? []), ...(one.presented ?? [])].some((it) => revoked.includes(it)) &&
+        serialsOf(one).some((it) => revoked.includes(it)) &&
         !servers.some(({ endpoint }) => endpoint === one.endpoint),
     );
   }
 
   /**
    * Step 3 for revoked servers. It calls them by endpoint, because an island that has replaced them
-   * has their name and, if its store has the same path, their backend hash too.
+   * has their name and may have their backend hash too.
    */
   async #finish(config: api.VoterConfig, gone: readonly ListedServer[]): Promise<api.DepartResult> {
     this.#checkStarted(config);

@@ -12,7 +12,7 @@ import { methodsOf, type PlainOperation } from "../../../../api/operations/opera
 import { voterIn } from "../../api/island-health.ts";
 import type { ListedServer } from "../../ports/island-list.ts";
 import type { IslandServices, PolledIsland } from "./dependencies.ts";
-import { isAmong } from "./voters.ts";
+import { DuplicateStores } from "./duplicate-stores.ts";
 import { type WitnessDependencies, Witnesses } from "./witnesses.ts";
 
 export interface PeerStatus<Report extends AcceptorReport = AcceptorReport> {
@@ -20,8 +20,6 @@ export interface PeerStatus<Report extends AcceptorReport = AcceptorReport> {
   readonly seenAtMs: number;
   /** False if the last attempt failed. */
   readonly isReachable: boolean;
-  /** The endpoints at which the last poll found other stores with the same backend hash. */
-  readonly copies?: readonly string[] | undefined;
 }
 
 export interface Poll {
@@ -46,6 +44,7 @@ type Dependencies = Pick<
 
 export class Directory {
   readonly witnesses: Witnesses;
+  readonly duplicates: DuplicateStores;
   /** URLs of the witnesses that failed the last poll, whether or not they have ever responded. */
   readonly #unreachableWitnesses = new Set<string>();
   /** The servers of `--join` that did not respond to the last poll. */
@@ -70,6 +69,7 @@ export class Directory {
     this.#deps = deps;
     this.#own = own;
     this.witnesses = new Witnesses(deps);
+    this.duplicates = new DuplicateStores(deps);
   }
 
   get islands(): ReadonlyMap<string, PeerStatus<PolledIsland>> {
@@ -81,12 +81,14 @@ export class Directory {
     return this.#deps.node.join.filter((endpoint) => !this.#responded.has(endpoint));
   }
 
-  /** The witnesses that are voters, and did not respond to the last poll. */
+  /** The witnesses that are voters, and at the last poll were silent or were another store. */
   get silentWitnesses(): readonly string[] {
     const voters = this.#deps.acceptorState().config?.voters ?? [];
-    return [...this.#unreachableWitnesses].filter((url) =>
-      voters.some(({ store }) => store === url),
-    );
+    return voters.flatMap(({ store, storeId }) => {
+      if (store === undefined) return [];
+      const found = this.#witnesses.get(store)?.report.storeId ?? storeId;
+      return this.#unreachableWitnesses.has(store) || found !== storeId ? store : [];
+    });
   }
 
   /** The islands that were last seen in this cluster. */
@@ -139,10 +141,11 @@ export class Directory {
   }
 
   /**
-   * As `isOutsideCluster`. Such a server cannot ask this cluster's voters, even if it is the
-   * leader.
+   * As `isOutsideCluster`, and true for a duplicate. Such a server cannot coordinate for this
+   * cluster, even if it is the leader.
    */
   isOutsideClusterAt(endpoint: string): boolean {
+    if (this.duplicates.endpoints.includes(endpoint)) return true;
     const seen = [...this.#islands.values()].find(({ report }) => report.endpoint === endpoint);
     return seen !== undefined && this.isOutsideCluster(seen.report.backendHash);
   }
@@ -150,11 +153,14 @@ export class Directory {
   /** An island's endpoints: first the one at which it last responded, then the registered ones. */
   endpointsOf(backendHash: string): readonly string[] {
     const seen = this.#islands.get(backendHash)?.report.endpoint;
-    const registered = this.#deps.node.backends().get(backendHash) ?? [];
+    const listed = this.#listedAs(backendHash).map(({ endpoint }) => endpoint);
+    // A duplicate registers under the same hash, but is never listed.
+    const registered = (this.#deps.node.backends().get(backendHash) ?? [])
+      .filter((one) => listed.length === 0 || listed.includes(one))
+      .filter((one) => !this.duplicates.endpointsOf(backendHash).includes(one));
     const known = [...new Set([...(seen === undefined ? [] : [seen]), ...registered])];
     if (known.length > 0) return known;
-    const { former = [] } = this.#deps.node.islandList?.current ?? {};
-    return former.flatMap((one) => (one.backendHash === backendHash ? one.endpoint : []));
+    return listed.length > 0 ? listed : this.#formerOf(backendHash).map(({ endpoint }) => endpoint);
   }
 
   /** As `endpointsOf`, with the standbys, and without endpoints that another island has taken. */
@@ -170,7 +176,7 @@ export class Directory {
     for (const { endpoint } of listed.length > 0 ? former : []) {
       if (!listed.includes(endpoint)) all.delete(endpoint);
     }
-    return [...all];
+    return [...all].filter((one) => !this.duplicates.endpointsOf(backendHash).includes(one));
   }
 
   /**
@@ -183,7 +189,18 @@ export class Directory {
     const successor = this.#hashes.get(endpoint) ?? backendHash;
     const isReplaced =
       successor !== backendHash && this.#islands.get(successor)?.report.name === name;
-    return isReplaced ? undefined : (name ?? this.#listedAs(backendHash)[0]?.name);
+    return isReplaced ? undefined : (name ?? this.#listedName(backendHash));
+  }
+
+  #listedName(backendHash: string): string | undefined {
+    const { node, acceptorState } = this.#deps;
+    const [listed, ...others] = this.#listedAs(backendHash).map(({ name }) => name);
+    // Releases before 0.7.0 have listed duplicates under the island's hash.
+    if (listed !== undefined) return others.every((name) => name === listed) ? listed : undefined;
+    if (!acceptorState().config?.islands.includes(backendHash)) return undefined;
+    // An island has only former entries if another has taken its address while it is down.
+    const { name } = this.#formerOf(backendHash)[0] ?? {};
+    return node.islandList?.current.servers.some((one) => one.name === name) ? undefined : name;
   }
 
   /** An island or witness in messages. A name that several islands have would say too little. */
@@ -199,6 +216,12 @@ export class Directory {
   #listedAs(backendHash: string): readonly ListedServer[] {
     const { servers = [] } = this.#deps.node.islandList?.current ?? {};
     return servers.filter((one) => one.backendHash === backendHash);
+  }
+
+  /** The newest first. */
+  #formerOf(backendHash: string): readonly ListedServer[] {
+    const { former = [] } = this.#deps.node.islandList?.current ?? {};
+    return former.filter((one) => one.backendHash === backendHash).reverse();
   }
 
   /** For each unreachable island: the island of `present` that responds at its last endpoint. */
@@ -217,12 +240,14 @@ export class Directory {
   async pollIslands(): Promise<Poll> {
     const { node, backendHash, acceptorState } = this.#deps;
     const others = (acceptorState().config?.islands ?? []).filter((hash) => hash !== backendHash);
-    const known = others.flatMap((hash) => this.endpointsOf(hash));
+    const { duplicates } = this;
+    const known = [...others.flatMap((hash) => this.endpointsOf(hash)), ...duplicates.endpoints];
     const endpoints = [
       ...new Set([node.self, ...node.liveMembers(), ...node.join, ...known]),
     ].sort();
     const responded = new Set<string>();
     const owners = new Map<string, string>();
+    const doubtful = new Set<string>();
     const refusing: string[] = [];
     const expired: string[] = [];
     const ask = async (endpoint: string): Promise<readonly PolledIsland[]> => {
@@ -231,7 +256,10 @@ export class Directory {
           ? this.#own.standing({})
           : this.callAt(endpoint, islandCalls.standing, {}));
         responded.add(endpoint);
-        return [this.noteIsland({ ...found, backendHash: found.backendHash ?? "", endpoint })];
+        const island = { ...found, backendHash: found.backendHash ?? "", endpoint };
+        if (duplicates.note(island)) this.noteIsland(island);
+        else doubtful.add(island.backendHash);
+        return [island];
       } catch (error) {
         const { cause } = error as { cause?: { by?: string; isExpired?: boolean } };
         if (cause?.by === "them") refusing.push(endpoint);
@@ -243,10 +271,17 @@ export class Directory {
       }
     };
     const found = (await Promise.all(endpoints.map(ask))).flat();
-    for (const [standby, owner] of owners) if (responded.has(owner)) responded.add(standby);
+    const islands = duplicates.originalsAmong(found);
+    for (const one of found) if (!islands.includes(one)) doubtful.add(one.backendHash);
+    for (const one of islands) if (doubtful.has(one.backendHash)) this.noteIsland(one);
+    for (const [standby, owner] of owners) {
+      duplicates.forget(standby);
+      if (responded.has(owner)) responded.add(standby);
+    }
     const servers = [...responded].flatMap((endpoint) => {
       const owner = found.find((one) => one.endpoint === (owners.get(endpoint) ?? endpoint));
-      return owner ? { endpoint, name: owner.name, backendHash: owner.backendHash } : [];
+      if (!owner || duplicates.endpointsOf(owner.backendHash).includes(owner.endpoint)) return [];
+      return { endpoint, name: owner.name, backendHash: owner.backendHash };
     });
     for (const { endpoint, backendHash: hash } of servers) {
       this.#hashes.set(endpoint, hash);
@@ -256,10 +291,9 @@ export class Directory {
     for (const endpoint of node.join) if (responded.has(endpoint)) this.#responded.add(endpoint);
     const listed = node.join.map((endpoint) => owners.get(endpoint) ?? endpoint);
     for (const one of found) if (listed.includes(one.endpoint)) this.#listed.add(one.backendHash);
-    const byHash = Map.groupBy(found, (island) => island.backendHash);
-    const islands = [...byHash.values()].flatMap((same) => this.#original(same));
     for (const [hash, seen] of this.#islands) {
-      if (!byHash.has(hash)) this.#islands.set(hash, { ...seen, isReachable: false });
+      const isReachable = islands.some((one) => one.backendHash === hash);
+      if (!isReachable) this.#islands.set(hash, { ...seen, isReachable });
     }
     this.refusing = refusing;
     this.expired = expired;
@@ -267,31 +301,9 @@ export class Directory {
     return { islands, responded, servers };
   }
 
-  noteIsland(island: PolledIsland, copies?: readonly string[]): PolledIsland {
-    const seen = { report: island, seenAtMs: this.#deps.clock.wallMs(), isReachable: true };
-    this.#islands.set(island.backendHash, { ...seen, copies });
-    return island;
-  }
-
-  /**
-   * Picks the original among servers with one backend hash. A copy of a store has the hash of its
-   * original, and must not receive the calls that are meant for the original.
-   */
-  #original(same: readonly PolledIsland[]): readonly PolledIsland[] {
-    const voters = this.#deps.acceptorState().config?.voters ?? [];
-    const own = same.find(({ endpoint }) => endpoint === this.#deps.node.self);
-    const voter = same.find((island) => isAmong(voters, island));
-    const one = own ?? voter ?? same.find(({ config }) => config !== undefined) ?? same[0];
-    if (one === undefined || same.length === 1) return same;
-    const copies = same.flatMap(({ storeId, endpoint }) =>
-      storeId === one.storeId ? [] : endpoint,
-    );
-    if (copies.length > 0) {
-      const endpoints = same.map(({ endpoint }) => endpoint).join(" ");
-      const advice = "a store and its copy are both served; stop one";
-      this.#deps.log("error", "tc.island.twice", { endpoints, advice });
-    }
-    return [this.noteIsland(one, copies.length > 0 ? copies : undefined)];
+  noteIsland(report: PolledIsland): void {
+    const seen = { report, seenAtMs: this.#deps.clock.wallMs(), isReachable: true };
+    this.#islands.set(report.backendHash, seen);
   }
 
   /** Reads a witness's acceptor state; undefined if it does not respond. */

@@ -297,8 +297,9 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
     const name = directory.islandName(backendHash);
     const address = { backendHash, name, endpoint, endpoints: directory.serversOf(backendHash) };
     const lag = proposer.lagOf(backendHash);
+    const copies = directory.duplicates.endpointsOf(backendHash);
     const troubles = {
-      copies: seen?.isReachable ? seen.copies : undefined,
+      copies: copies.length > 0 ? copies : undefined,
       leaving: isLeaving(deps.acceptorState(), backendHash) || undefined,
       refuses: address.endpoints.some((one) => directory.refusing.includes(one)) || undefined,
       expired: address.endpoints.some((one) => directory.expired.includes(one)) || undefined,
@@ -316,8 +317,10 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
       .filter(([hash, { report }]) => hash !== own && report.silentWitnesses?.includes(store))
       .map(([hash]) => hash);
     const seen = peerStatusOf(config, voter, directory.statusOf(voter));
+    if (seen.reachable && directory.silentWitnesses.includes(store)) silentTo.push(own);
     return [{ store, ...seen, ...(silentTo.length > 0 ? { silentTo } : {}) }];
   });
+  const { conflicting } = directory.duplicates;
   return {
     backendHash: own,
     name: node.islandName,
@@ -331,6 +334,7 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
     left: node.isStandalone ? "island" : node.hasLeft ? "server" : undefined,
     members: node.liveMembers(),
     awaited: directory.awaited,
+    duplicates: conflicting.length > 0 ? conflicting : undefined,
     retentionSeconds: toSeconds(deps.retentionMs),
     islands,
     witnesses,

@@ -6,7 +6,7 @@
  */
 import type * as api from "../../../../api/islands.ts";
 import { type Monotonic, pause } from "../../../../ports/clock.ts";
-import { withServer } from "../../ports/island-list.ts";
+import { withJoining } from "../membership/known-servers.ts";
 import { Mutex } from "../membership/loop.ts";
 import {
   abandonBootstrap,
@@ -214,9 +214,11 @@ export class MembershipReconciler {
   }
 
   async #bootstrap({ islands: all, responded }: Poll): Promise<boolean> {
-    const { node, acceptor } = this.#deps;
+    const { node, acceptor, directory } = this.#deps;
+    // The poll leaves out a duplicate of this store, so each would found a cluster of its own.
+    if (directory.duplicates.conflicting.length > 0) return true;
     const islands = all
-      .filter(({ config }) => !config || !this.#deps.directory.isUnlistedSingle(config))
+      .filter(({ config }) => !config || !directory.isUnlistedSingle(config))
       .sort((one, other) => Number(one.onlyJoins ?? false) - Number(other.onlyJoins ?? false));
     const missing = node.join.filter((endpoint) => !responded.has(endpoint));
     if (missing.length > 0) this.#warnOnce("tc.founding.waiting", { missing: missing.join(" ") });
@@ -337,9 +339,7 @@ export class MembershipReconciler {
       .map(({ report }) => report)
       .filter(({ backendHash }) => !hasDeparted(this.#deps.acceptorState(), backendHash));
     // If this store is emptied later, only the list shows that this island is not alone.
-    for (const { endpoint, name } of newcomers) {
-      await node.islandList?.change((list) => withServer(list, { endpoint, name }));
-    }
+    for (const one of newcomers) await node.islandList?.change((list) => withJoining(list, one));
     const named = [...newcomers, ...returned].map(({ backendHash }) => backendHash);
     const islands = [...new Set([...config.islands.filter((hash) => !isGone(hash)), ...named])];
     if (islands.join() !== config.islands.join()) {
@@ -386,7 +386,7 @@ export class MembershipReconciler {
     });
     const islands = members.map(({ storeId, backendHash }) => ({ storeId, backendHash }));
     // A copy that is served beside its original must not take the original's vote.
-    if (directory.islands.get(this.#deps.backendHash)?.copies !== undefined) {
+    if (directory.duplicates.endpointsOf(this.#deps.backendHash).length > 0) {
       if (!isAmong(config.voters, this.#deps.acceptorState())) return false;
     }
     const successors = directory.successorsAmong(members);

@@ -24,7 +24,9 @@ interface Lease extends Member {
 }
 
 export interface MembershipHost {
-  /** The last known endpoints of the other islands, however old. */
+  /** False for an entry of `--join` whose island has left or moved. */
+  isInCluster(endpoint: string): boolean;
+  /** The current `--join` list, and the last known endpoints of the other islands, however old. */
   islandEndpoints(): readonly string[];
   /** Called when the members, or `isComplete`, may have changed. */
   changed(): void;
@@ -280,7 +282,6 @@ export class Membership {
     if (this.#host.isStandalone()) return [];
     const known = [...this.#live(this.#leases), ...this.#live(this.#former)];
     return this.#others([
-      ...this.#deps.join,
       ...known.map(({ endpoint }) => endpoint),
       ...this.#host.islandEndpoints(),
       ...[...this.#responses.values()].flat(),
@@ -289,7 +290,8 @@ export class Membership {
 
   #leaveRecipients(): readonly string[] {
     if (this.#host.isStandalone()) return [];
-    return this.#others([...this.#deps.join, ...this.list().endpoints, ...this.#responses.keys()]);
+    const join = this.#deps.join.filter((endpoint) => this.#host.isInCluster(endpoint));
+    return this.#others([...join, ...this.list().endpoints, ...this.#responses.keys()]);
   }
 
   #others(endpoints: readonly string[]): readonly string[] {

@@ -7,6 +7,7 @@ import type * as api from "../../../../api/cluster.ts";
 import { endpointRule, normalEndpoint } from "../../../../api/endpoints.ts";
 import { failure } from "../../../../api/errors.ts";
 import { clusterCalls } from "../../../../api/operations/cluster.ts";
+import type { ListedServer } from "../../ports/island-list.ts";
 import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./dependencies.ts";
 import { Loop, Mutex } from "./loop.ts";
 import type { OwnedStore } from "./owned-store.ts";
@@ -111,6 +112,21 @@ export class Registry {
     if (failures === "") return;
     const fields = { backend_hash: backendHash, error: failures };
     this.#deps.telemetry.warn("tc.rm.replicator", "tc.rm.forget.failed", fields);
+  }
+
+  /**
+   * Drops from this copy the endpoints of listed islands that are not their servers. A live member
+   * that is not listed yet keeps its entry, since it may just have moved.
+   */
+  async retainListed(servers: readonly ListedServer[]): Promise<void> {
+    for (const [backendHash, endpoints] of this.#backends) {
+      if (!servers.some((one) => one.backendHash === backendHash)) continue;
+      for (const endpoint of endpoints) {
+        const there = servers.find((one) => one.endpoint === endpoint)?.backendHash;
+        const isKept = there ? there === backendHash : this.#members().includes(endpoint);
+        if (!isKept) await this.#apply("unregister", { backendHash, endpoint });
+      }
+    }
   }
 
   async #replicate(verb: Verb, pair: Pair): Promise<void> {

@@ -8,8 +8,14 @@ import type * as api from "../../../../api/cluster.ts";
 import { failure } from "../../../../api/errors.ts";
 import type { DepartRequest, Revocation } from "../../../../api/islands.ts";
 import { clusterCalls } from "../../../../api/operations/cluster.ts";
-import { type IslandList, type ListedServer, withFormer } from "../../ports/island-list.ts";
+import {
+  type IslandList,
+  type ListedServer,
+  serialsOf,
+  withFormer,
+} from "../../ports/island-list.ts";
 import { callPeer, type NodeServices, type PeerAccess } from "./dependencies.ts";
+import { isListedAt } from "./known-servers.ts";
 
 type Dependencies = Pick<NodeServices, "self" | "islandList" | "certificates"> & PeerAccess;
 
@@ -22,8 +28,6 @@ interface Remaining {
   /** True if this server belongs to the removed island. */
   readonly isOwn: boolean;
 }
-
-const serialsOf = ({ serials = [], presented = [] }: ListedServer) => [...serials, ...presented];
 
 /** A server that has never been admitted is known only by its island's name. */
 function isOf({ backendHash, name }: DepartRequest, server: ListedServer): boolean {
@@ -64,7 +68,7 @@ export class Revocations {
   async learn(endpoint: string, response: api.AnnounceResult): Promise<void> {
     const { presented = [], holdsCa, revoked = [] } = response;
     await this.#deps.islandList?.change((list) => {
-      if (!list.servers.some((one) => one.endpoint === endpoint)) return list;
+      if (!isListedAt(list, endpoint, response)) return list;
       const servers = list.servers.map((one) => {
         const all = [...new Set([...(one.presented ?? []), ...presented])];
         return one.endpoint === endpoint ? { ...one, presented: all, holdsCa } : one;

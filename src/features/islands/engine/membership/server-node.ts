@@ -17,7 +17,7 @@ import {
   standaloneError,
 } from "./dependencies.ts";
 import { Election } from "./election.ts";
-import { withConfig } from "./known-servers.ts";
+import { isListedAt, withConfig, withMoves } from "./known-servers.ts";
 import { Membership } from "./membership.ts";
 import { OwnedStore, Ownership } from "./owned-store.ts";
 import { Registry } from "./registry.ts";
@@ -44,6 +44,8 @@ export class ServerNode implements ClusterNode {
   readonly #revocations: Revocations;
   /** By endpoint: the last responses of the servers that are not in the list of islands. */
   readonly #unrecorded = new Map<string, api.AnnounceResult>();
+  /** By endpoint: the serial of the server certificate that last responded there. */
+  readonly #serials = new Map<string, string | undefined>();
   #isStandalone: boolean;
   #started: Promise<{ readonly hasJoined: boolean }> | undefined;
   #stopped: Promise<void> | undefined;
@@ -73,6 +75,7 @@ export class ServerNode implements ClusterNode {
     this.#revocations = new Revocations(deps, (endpoint) => this.#membership.removeAt(endpoint));
     this.#registry = new Registry(deps, () => this.liveMembers());
     this.#membership = new Membership(deps, this.#identity, {
+      isInCluster: (endpoint) => this.#isInCluster(endpoint),
       islandEndpoints: () => [...this.join, ...this.#islandEndpoints()],
       onResponse: (endpoint, response) => {
         this.#learnFrom(endpoint, response).catch((error: unknown) => {
@@ -101,15 +104,19 @@ export class ServerNode implements ClusterNode {
   async recordServers(config: VoterConfig | undefined, seen: readonly ListedServer[]) {
     // A server that is alone writes no file, so that its store and its address can still move.
     const isAlone = this.join.length <= 1 && seen.every(({ endpoint }) => endpoint === this.self);
-    await this.islandList?.change((list) =>
-      config === undefined || list.left ? list : withConfig(list, config, isAlone ? [] : seen),
-    );
+    this.#serials.set(this.self, this.#deps.certificates?.().presented?.[0]);
+    const list = await this.islandList?.change((before) => {
+      if (config === undefined || before.left) return before;
+      return withMoves(withConfig(before, config, isAlone ? [] : seen), seen, this.#serials);
+    });
+    if (list === undefined) return;
     // A server's first response usually comes before it is listed.
-    for (const { endpoint } of this.islandList?.current.servers ?? []) {
-      const response = this.#unrecorded.get(endpoint);
-      if (response !== undefined) await this.#revocations.learn(endpoint, response);
+    for (const [endpoint, response] of this.#unrecorded) {
+      if (!isListedAt(list, endpoint, response)) continue;
+      await this.#revocations.learn(endpoint, response);
       this.#unrecorded.delete(endpoint);
     }
+    await this.#registry.retainListed(list.servers);
   }
 
   get hasLeft(): boolean {
@@ -310,7 +317,9 @@ export class ServerNode implements ClusterNode {
 
   async #learnFrom(endpoint: string, response: api.AnnounceResult): Promise<void> {
     if (this.islandList === undefined) return;
-    const isListed = this.islandList.current.servers.some((one) => one.endpoint === endpoint);
+    this.#serials.set(endpoint, response.presented?.[0]);
+    this.#unrecorded.delete(endpoint);
+    const isListed = isListedAt(this.islandList.current, endpoint, response);
     if (isListed) await this.#revocations.learn(endpoint, response);
     else this.#unrecorded.set(endpoint, response);
     // A standby does not poll the islands, so it lists those that its store's owner knows.
@@ -329,6 +338,13 @@ export class ServerNode implements ClusterNode {
 
   #status(): ReturnType<ActiveIsland["status"]> | undefined {
     return this.#deps.ownership.store?.island.status();
+  }
+
+  /** A server without a name has no list that drops departed islands, so the status counts too. */
+  #isInCluster(endpoint: string): boolean {
+    const { config, islands = [] } = this.#status() ?? {};
+    const isKnown = islands.some(({ endpoints = [] }) => endpoints.includes(endpoint));
+    return this.join.includes(endpoint) && (config === undefined || isKnown);
   }
 
   #islandEndpoints(): readonly string[] {

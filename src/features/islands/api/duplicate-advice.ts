@@ -1,0 +1,47 @@
+/** What users are told about two stores that have one backend hash. */
+import { failure, type LockdError } from "../../../api/errors.ts";
+import type { IslandPeerStatus, IslandsStatus } from "../../../api/islands.ts";
+
+const cause = "one is a copy, or both were created at one path before lockd 0.7.0";
+
+/** The steps that give a store a new hash. `flags` select the store. */
+export function newHashSteps(flags = ""): string {
+  return `run lockd backup FILE${flags}, move the store aside, and run lockd restore FILE${flags}`;
+}
+
+/** Names are printed in place of URLs, and here one name would stand for both stores. */
+export function addressesText(endpoints: readonly (string | undefined)[]): string {
+  return endpoints.flatMap((one) => one?.replace(/^https?:\/\//, "") ?? []).join(" and ");
+}
+
+export function duplicateProblem(endpoints: readonly string[], subject = "this store") {
+  const other = `the one at ${addressesText(endpoints)}`;
+  return {
+    text: `${subject} has the same backend hash as ${other}, so a transaction could split: ${cause}`,
+    fix: `to give one of them a new hash and keep its data, stop its server, ${newHashSteps()}`,
+  };
+}
+
+export function duplicateError(endpoints: readonly string[]): LockdError {
+  const { text, fix } = duplicateProblem(endpoints);
+  return failure("tc_unavailable", `${text}; ${fix}`);
+}
+
+/** Why a store cannot join the cluster of `status`, if another island has its backend hash. */
+export function duplicateRefusal(
+  { islands }: IslandsStatus,
+  own: Pick<IslandPeerStatus, "name"> & { backendHash: string | undefined; endpoint: string },
+  flags?: string,
+): string | undefined {
+  const other = islands.find(({ backendHash, name, endpoint, copies = [] }) => {
+    const isOther =
+      copies.includes(own.endpoint) || (name !== own.name && endpoint !== own.endpoint);
+    return backendHash === own.backendHash && isOther;
+  });
+  if (other === undefined) return undefined;
+  return (
+    `its store has the backend hash of the island ${other.name ?? other.endpoint}: ${cause}; ` +
+    `to give it a new hash and keep its data, stop what uses it, ${newHashSteps(flags)}; ` +
+    "then repeat this command unchanged"
+  );
+}

@@ -1,0 +1,114 @@
+/**
+ * Tells an island from other stores with its backend hash: copies, and directories that a release
+ * before 0.7.0 has created at the same path. Such a store must not get the island's calls or vote.
+ */
+import type { AcceptorReport } from "../../../../api/islands.ts";
+import type { IslandServices, PolledIsland } from "./dependencies.ts";
+import { isAlone, isAmong } from "./voters.ts";
+
+type Dependencies = Pick<IslandServices, "node" | "backendHash" | "acceptorState" | "log">;
+
+type Identity = Pick<AcceptorReport, "storeId" | "name">;
+
+/** A clone of a whole disk keeps even the store id, so the names must be equal too. */
+function isSameStore(one: Identity, other: Identity): boolean {
+  return one.storeId === other.storeId && one.name === other.name;
+}
+
+export class DuplicateStores {
+  readonly #deps: Dependencies;
+  /** The duplicates that responded to the last poll. */
+  #found: readonly PolledIsland[] = [];
+  /** By endpoint: the duplicates of this island. A silent one stays, as clients may reach it. */
+  readonly #ofOwn = new Map<string, PolledIsland>();
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+  }
+
+  /** Where the last poll found duplicates of that island. */
+  endpointsOf(backendHash: string): readonly string[] {
+    return this.#found.flatMap((one) => (one.backendHash === backendHash ? one.endpoint : []));
+  }
+
+  /** The endpoints of all known duplicates. */
+  get endpoints(): readonly string[] {
+    return [...this.#found.map(({ endpoint }) => endpoint), ...this.conflicting];
+  }
+
+  /**
+   * The duplicates of this island that keep it out of distributed transactions, because each of the
+   * two stores would decide alone. One refusal is enough, so a cluster goes on beside a lone store.
+   */
+  get conflicting(): readonly string[] {
+    const { node, acceptorState } = this.#deps;
+    if (this.#ofOwn.size === 0 || node.isStandalone) return [];
+    const { config: own } = acceptorState();
+    const conflicts = ({ config, endpoint, name }: PolledIsland): boolean => {
+      if (own === undefined) return this.#found.some((one) => one.endpoint === endpoint);
+      if (config === undefined) return false;
+      if (!isAlone(config)) return isAlone(own) || config.clusterId !== own.clusterId;
+      return isAlone(own) && (name !== node.islandName || node.join.includes(endpoint));
+    };
+    return [...this.#ofOwn.values()].filter(conflicts).map(({ endpoint }) => endpoint);
+  }
+
+  /** Records a response to a poll. False if it may be from a duplicate. */
+  note(island: PolledIsland): boolean {
+    const { node, backendHash, acceptorState } = this.#deps;
+    const { endpoint } = island;
+    if (endpoint === node.self) return true;
+    const own = { storeId: acceptorState().storeId, name: node.islandName };
+    if (island.backendHash === backendHash && !isSameStore(island, own)) {
+      this.#ofOwn.set(endpoint, island);
+      return false;
+    }
+    this.forget(endpoint);
+    return !this.endpointsOf(island.backendHash).includes(endpoint) && !this.#isMisnamed(island);
+  }
+
+  /** Called when the server at that endpoint turns out to serve no duplicate of this island. */
+  forget(endpoint: string): void {
+    this.#ofOwn.delete(endpoint);
+  }
+
+  /** Takes all responses to a poll, and returns one for each island. */
+  originalsAmong(responses: readonly PolledIsland[]): readonly PolledIsland[] {
+    const byHash = Map.groupBy(responses, ({ backendHash }) => backendHash);
+    const originals = [...byHash.values()].flatMap((same) => this.#original(same) ?? []);
+    this.#found = responses.filter((one) => !originals.some((it) => isSameStore(it, one)));
+    for (const [backendHash, same] of byHash) {
+      if (this.endpointsOf(backendHash).length === 0) continue;
+      const endpoints = same.map(({ endpoint }) => endpoint).join(" ");
+      const advice = "two stores have one backend hash; see lockd tc list";
+      this.#deps.log("error", "tc.island.twice", { endpoints, advice });
+    }
+    return originals;
+  }
+
+  #original(same: readonly PolledIsland[]): PolledIsland | undefined {
+    const { node, acceptorState } = this.#deps;
+    const { voters = [], clusterId } = acceptorState().config ?? {};
+    const candidates = same.filter((one) => !this.#isMisnamed(one));
+    const members = candidates.filter(({ config }) => config && config.clusterId === clusterId);
+    return (
+      same.find(({ endpoint }) => endpoint === node.self) ??
+      candidates.find((one) => isAmong(voters, one)) ??
+      members.find(({ endpoint }) => node.join.includes(endpoint)) ??
+      members[0] ??
+      candidates.find(({ config }) => config !== undefined) ??
+      candidates[0]
+    );
+  }
+
+  /** True for a store outside the cluster whose hash is listed under another name and address. */
+  #isMisnamed({ backendHash, config, endpoint, name }: PolledIsland): boolean {
+    const { node, acceptorState } = this.#deps;
+    const { islands = [], clusterId } = acceptorState().config ?? {};
+    if (!islands.includes(backendHash) || config?.clusterId === clusterId) return false;
+    const { servers = [] } = node.islandList?.current ?? {};
+    return servers.some(
+      (one) => one.backendHash === backendHash && one.name !== name && one.endpoint !== endpoint,
+    );
+  }
+}
