@@ -14,6 +14,7 @@ import {
   type Connection,
   connect,
   otherTargetsAdvice,
+  warnOfIgnoredIsland,
   warnOfIslandKeys,
 } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
@@ -274,6 +275,7 @@ export abstract class BaseCommand extends Command {
     await this.#connection?.lockd.close();
     this.#connection = connection;
     this.#noteInheritedIsland(input);
+    await warnOfIgnoredIsland(this.input, connection);
     await warnOfIslandKeys(this.#keysToCheck, input, connection);
     return connection;
   }

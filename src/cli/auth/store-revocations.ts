@@ -11,7 +11,7 @@ import { firstGiven } from "../../platform/values.ts";
 import { bundleExists } from "../../security/bundle-file.ts";
 import { filesOfBundle, isSeparate } from "../../security/separate-files.ts";
 import { loadConfig, serverValue } from "../connection/config-file.ts";
-import { connect } from "../connection/connect.ts";
+import { connect, warnOfIgnoredIsland } from "../connection/connect.ts";
 import { type ConnectInput, locationText } from "../connection/mode.ts";
 import type { FormatFlags } from "../output/output.ts";
 import { inlineStoreOf } from "../store/store-options.ts";
@@ -90,8 +90,10 @@ export async function onServersStore<Result extends object>(
       return undefined;
     }
   }
-  const { lockd, mode, worksInline } = await connect(input);
+  const connection = await connect(input);
+  const { lockd, mode, worksInline } = connection;
   try {
+    await warnOfIgnoredIsland(provided, connection);
     return { ...(await call(lockd)), location: locationText(mode), isServed: !worksInline() };
   } finally {
     await lockd.close();

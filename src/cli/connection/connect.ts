@@ -70,7 +70,7 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   // Validated in inline mode too, so that bad values fail early.
   const limits = timeLimits(input.flags, config);
   const failureRetries = retriesOf(input, config);
-  await noteIgnoredStore(input, config, mode);
+  warnOfTarget(input, await ignoredStoreWarning(input, config, mode));
   if (mode.kind === "inline") return await openInline(input, config, mode);
   if (input.typed.has("store") && mode.source !== "--island") {
     const advice = "add --inline to use that store, which may have other locks than the server";
@@ -111,9 +111,19 @@ export async function warnOfIslandKeys(
   connection: Connection,
 ): Promise<void> {
   for (const key of keys.filter((typed) => typed.includes("@"))) {
-    const { warnOfIslandSuffix } = await import("../../features/islands/cli/island-suffix.ts");
+    const { warnOfIslandSuffix } = await import("../../features/islands/cli/ignored-island.ts");
     await warnOfIslandSuffix(key.trim(), input, connection.lockd);
   }
+}
+
+/** Warns if a server on the command line overrides an `--island` there that means another. */
+export async function warnOfIgnoredIsland(input: ConnectInput, { lockd, mode }: Connection) {
+  const { typed, flags } = input;
+  const flag = ["endpoint", "server"].find((name) => typed.has(name));
+  if (flag === undefined || !typed.has("island") || !flags.island) return;
+  if (mode.kind !== "server" || mode.source !== "--server") return;
+  const { ignoredIslandWarning } = await import("../../features/islands/cli/ignored-island.ts");
+  warnOfTarget(input, await ignoredIslandWarning(input, flag, { ...mode, lockd }));
 }
 
 /** Where else a command could connect, if it has failed because its server is silent. */
@@ -166,12 +176,7 @@ function noteDefaultStore(input: ConnectInput, config: LoadedConfig, mode: Mode)
   noteEnvFile(input.env, /^LOCKD_(STORE|CONFIG|CONFIG_DIR|CONTEXT|CLIENT_(STORE|SERVER|ISLAND))$/);
 }
 
-async function noteIgnoredStore(
-  input: ConnectInput,
-  config: LoadedConfig,
-  mode: Mode,
-): Promise<void> {
-  const warning = await ignoredStoreWarning(input, config, mode);
+function warnOfTarget(input: ConnectInput, warning: string | undefined): void {
   if (warning === undefined) return;
   if (input.typed.has("json") && input.isLongRunning !== true) {
     // A failure's JSON must remain all that is on stderr.
@@ -277,6 +282,7 @@ export async function connectEach(input: ConnectInput, options: EachOptions) {
   );
   const good = opened.flatMap((one) => (one.status === "fulfilled" ? [one.value] : []));
   const failed = opened.find((one) => one.status === "rejected");
+  if (good[0] !== undefined) await warnOfIgnoredIsland(input, good[0]);
   if (failed === undefined) return good;
   await Promise.allSettled(good.map(({ lockd }) => lockd.close()));
   throw failed.reason;
@@ -305,7 +311,7 @@ async function endpoints(
 ): Promise<ConnectionTarget[]> {
   const mode = selectMode(input, config);
   if (mode.kind === "inline") return [[withoutSecrets(mode.storeUrl), input]];
-  await noteIgnoredStore(input, config, mode);
+  warnOfTarget(input, await ignoredStoreWarning(input, config, mode));
   const split = (text: string) => (each ? listItems([text]) : [text]);
   const { home, island: name = "" } = mode;
   if (home === undefined) {

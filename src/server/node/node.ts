@@ -24,10 +24,11 @@ import type { Standby } from "../../storage/standby.ts";
 import type { StoreFaults } from "../../storage/store-faults.ts";
 import type { StoreLocation } from "../../storage/store-location.ts";
 import type { Route } from "../endpoints/route.ts";
-import { isLoopbackAddress, type ListenerAddress } from "../listener.ts";
+import type { ListenerAddress } from "../listener.ts";
 import type { HandOver, RunningServer, ServerOptions } from "../server.ts";
 import type { ServerCertificates } from "./certificates.ts";
 import type { NodeContext } from "./context.ts";
+import { warnIfLocalOnly, warnIfNameIsLoopback } from "./loopback-warnings.ts";
 import type { HaOptions, NodeOptions } from "./options.ts";
 import { Ownership } from "./ownership.ts";
 import {
@@ -155,6 +156,7 @@ class Node {
     this.#server = server;
     certificates?.serve(server, clock, ended);
     if (location.kind === "log") warnIfLocalOnly([server.endpoints[0], options.ha.self], telemetry);
+    warnIfNameIsLoopback(options.listen, server.endpoints[0], telemetry);
     // Join before claiming the store: a server that cannot join must not displace its predecessor.
     await islands.join();
     await ownership.start([options.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
@@ -283,20 +285,6 @@ function effectiveHaOptions(
   const fields = { requested: ha.mode, mode: "failover", reason: "the store is local" };
   telemetry.warn("server.lifecycle.init", "ha.mode.override", fields);
   return { ...ha, mode: "failover" };
-}
-
-/** Every user of a shared log must reach its owner, at the address that the log names. */
-function warnIfLocalOnly(endpoints: readonly (string | undefined)[], telemetry: Telemetry): void {
-  const endpoint = endpoints.find((url = "") => {
-    const host = URL.parse(url)?.hostname.replace(/^\[|\]$/g, "") ?? "";
-    return url.startsWith("unix:") || host === "localhost" || isLoopbackAddress(host);
-  });
-  if (endpoint === undefined) return;
-  telemetry.warn("server.lifecycle.init", "ha.loopback", {
-    endpoint,
-    problem: "other machines cannot use this shared log while a server on loopback owns it",
-    fix: "give --listen and --self addresses that they reach, unless --self names a proxy",
-  });
 }
 
 async function ownerSocket(

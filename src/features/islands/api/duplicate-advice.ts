@@ -30,7 +30,7 @@ export function duplicateError(endpoints: readonly string[]): LockdError {
 /** Why a store cannot join the cluster of `status`, if another island has its backend hash. */
 export function duplicateRefusal(
   { islands }: IslandsStatus,
-  own: Pick<IslandPeerStatus, "name"> & { backendHash: string | undefined; endpoint: string },
+  own: Pick<IslandPeerStatus, "name" | "backendHash"> & { readonly endpoint: string },
   flags?: string,
 ): string | undefined {
   const other = islands.find(({ backendHash, name, endpoint, copies = [] }) => {

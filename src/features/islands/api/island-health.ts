@@ -341,6 +341,9 @@ function silentWitness(store: string): IslandProblem {
   return { kind: "away", blocks: false, text: `the witness ${store} does not respond`, fix };
 }
 
+export const sameWitnessAdvice =
+  "that URL must be the same store on every server, so check the mount or the host name";
+
 /** A witness that other islands cannot reach goes unnoticed until this island is lost. */
 function silentElsewhere(
   { islands }: IslandsStatus,
@@ -349,9 +352,8 @@ function silentElsewhere(
   const names = islands.filter(({ backendHash }) => silentTo.includes(backendHash)).map(islandName);
   if (!reachable || names.length === 0) return [];
   const text = `${names.join(" and ")} cannot use the witness ${store}`;
-  const fix =
-    "that URL must be the same store on every server, so mount a directory everywhere; " +
-    "every server needs its credentials; see tc.witness.silent in the log there";
+  const access = "every server needs its credentials; see tc.witness.silent in the log there";
+  const fix = `${sameWitnessAdvice}; ${access}`;
   return [{ kind: "away", blocks: false, text, fix }];
 }
 

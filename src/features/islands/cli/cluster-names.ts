@@ -7,6 +7,7 @@ import { hash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { setTimeout } from "node:timers/promises";
+import { normalEndpoint } from "../../../api/endpoints.ts";
 import { LockdConfigError } from "../../../api/errors.ts";
 import { isIslandName } from "../../../api/island-name.ts";
 import type { IslandsStatus } from "../../../api/islands.ts";
@@ -23,6 +24,7 @@ import {
 } from "../../../cli/connection/mode.ts";
 import { openServer, routeTo, timeLimits } from "../../../cli/connection/server-options.ts";
 import { listedLeases } from "../../../cli/lease/listed-leases.ts";
+import { parseEndpoints } from "../../../client/transports/http/endpoints.ts";
 import { SystemClock } from "../../../platform/clock.ts";
 import { configDirectory } from "../../../platform/files/home-directory.ts";
 import {
@@ -78,6 +80,12 @@ export function namedIslands(config: LoadedConfig, env: NodeJS.ProcessEnv): read
     all.push({ name, flag: "context", ...target, hasBundle });
   }
   return all;
+}
+
+/** The normalised URLs of a list of servers; none if it is invalid. */
+export function urlsOf(endpoints: string | undefined): readonly string[] {
+  const parsed = orUndefined(() => parseEndpoints(endpoints ?? "", {})) ?? [];
+  return parsed.flatMap(({ url }) => normalEndpoint(url) ?? []);
 }
 
 export const leftAdvice =

@@ -1,16 +1,13 @@
 /** From the names that people give islands to backend hashes, and back. */
-import { normalEndpoint } from "../../../api/endpoints.ts";
 import { LockdTransportError } from "../../../api/errors.ts";
 import { shortHash } from "../../../api/island-name.ts";
 import type { IslandsStatus } from "../../../api/islands.ts";
 import { nearest } from "../../../api/nearest.ts";
-import { orUndefined } from "../../../api/or-undefined.ts";
 import { UsageError } from "../../../api/usage-error.ts";
 import { type ConnectInput, clientConfig } from "../../../cli/connection/mode.ts";
-import { parseEndpoints } from "../../../client/transports/http/endpoints.ts";
 import { describeFailure, withoutSecrets } from "../../../platform/text.ts";
 import { uniqueName } from "../api/island-health.ts";
-import { type NamedIsland, namedIslands } from "./cluster-names.ts";
+import { type NamedIsland, namedIslands, urlsOf } from "./cluster-names.ts";
 import { connectIsland } from "./named-islands.ts";
 
 /** The fewest leading characters that may stand for a hash. */
@@ -18,11 +15,6 @@ const prefixLengthMin = 4;
 
 export async function islandsByName(input: ConnectInput): Promise<readonly NamedIsland[]> {
   return namedIslands(await clientConfig(input), input.env);
-}
-
-export function urlsOf(endpoints: string | undefined): readonly string[] {
-  const parsed = orUndefined(() => parseEndpoints(endpoints ?? "", {})) ?? [];
-  return parsed.flatMap(({ url }) => normalEndpoint(url) ?? []);
 }
 
 export function islandAt(all: readonly NamedIsland[], endpoint: string): NamedIsland | undefined {

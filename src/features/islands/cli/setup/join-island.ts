@@ -9,13 +9,18 @@ import { reasonOf, UsageError } from "../../../../api/usage-error.ts";
 import { resolveConfigPath } from "../../../../cli/auth/bundle-paths.ts";
 import { type ConnectInput, defaultStoreUrl } from "../../../../cli/connection/mode.ts";
 import { note } from "../../../../cli/output/output.ts";
-import { TlsRefusal } from "../../../../client/transports/http/tls-refusal.ts";
 import { SystemClock } from "../../../../platform/clock.ts";
-import { shellWord, withoutSecrets } from "../../../../platform/text.ts";
+import { describeFailure, shellWord, withoutSecrets } from "../../../../platform/text.ts";
 import { pause } from "../../../../ports/clock.ts";
-import { readBlocks, readClient } from "../../../../security/bundle-file.ts";
+import { readBlocks } from "../../../../security/bundle-file.ts";
 import { isStorageBlock } from "../../../../security/storage-keys.ts";
-import { islandProblems, isNoMember, quorumOf } from "../../api/island-health.ts";
+import { duplicateRefusal } from "../../api/duplicate-advice.ts";
+import {
+  islandProblems,
+  isNoMember,
+  quorumOf,
+  sameWitnessAdvice,
+} from "../../api/island-health.ts";
 import { statusOf } from "../../client/cluster.ts";
 import { enrolServer } from "../../client/enrol.ts";
 import { isPinnedCa, type Token } from "../../security/token.ts";
@@ -31,6 +36,7 @@ import {
   saveSettings,
   serveIsland,
 } from "./island-setup.ts";
+import { refuseDuplicateStore, refuseUnusableCertificates } from "./join-refusals.ts";
 
 const pollMs = 100;
 
@@ -53,14 +59,20 @@ export async function joinIsland(input: ConnectInput, request: JoinRequest): Pro
   const { directory, self, knownName: expectedName } = setup;
   if (self === `https://${token.address}`) {
     const way = "run this on the new machine, or give it another LOCKD_CONFIG_DIR and --listen";
-    throw new UsageError(`${self} is the server that made the token; ${way}`);
+    throw new UsageError(`${self} is the server that made the token; ${way}${cloneAdvice(setup)}`);
   }
   refuseOtherCa(directory, (ca) => isPinnedCa(token, ca));
   if (request.serves) await refuseRunningServer(setup);
   const storageBlocks = await storageKeysFor(setup, request);
-  const enrolment = await enrolServer({ directory, token, self, storageBlocks, expectedName });
+  const enrolling = enrolServer({ directory, token, self, storageBlocks, expectedName });
+  const enrolment = await enrolling.catch((cause: unknown) => {
+    const { detail } = describeFailure(cause);
+    if (!detail.endsWith("belongs to another island")) throw cause;
+    throw failure("invitation_invalid", detail + cloneAdvice(setup), { cause });
+  });
   const { name, witness, inviterEndpoint: inviter } = enrolment;
   if (!request.serves) await refuseUnusableCertificates(directory, enrolment);
+  if (token.kind === "island") await refuseDuplicateStore(setup, enrolment);
   // Servers of 0.2.0 do not read islands.json, so the config file has the list too.
   const list = [self, inviter].join();
   await saveSettings(setup, { "island-name": name, "tc-join": list, "tc-only-join": "true" });
@@ -77,29 +89,16 @@ export async function joinIsland(input: ConnectInput, request: JoinRequest): Pro
     const read = async () => node.lockd.islands.status({});
     // A standby's token also replaces the expired certificates of an island's only server.
     const isStandby = token.kind === "standby" && !(await read().catch(() => false));
-    return await (isStandby ? standBy(join) : admission(read, join)).finally(() => other.close());
+    const report = isStandby ? standBy(setup, join) : admission(read, join);
+    return await report.finally(() => other.close());
   });
 }
 
-/**
- * A repeated token only finds the files of its first use, which may be of no use any more. A silent
- * inviter is no failure, because islands start in any order. @throws tc_not_joined
- */
-async function refuseUnusableCertificates(directory: string, enrolment: Enrolment): Promise<void> {
-  const refuse = (why: string): never => {
-    throw failure("tc_not_joined", `this server needs a new token from lockd tc invite: ${why}`);
-  };
-  const { IslandFile } = await import("../../storage/island-file.ts");
-  if (new IslandFile(directory).current.left) refuse(`${enrolment.name} has left its cluster`);
-  const bundle = path.join(directory, "tc-client.pem");
-  if (readClient(bundle).leaf.validToDate.getTime() < Date.now()) refuse(`${bundle} has expired`);
-  // An island that was down when it was made to leave does not know of that.
-  const inviter = clientOf(enrolment.inviterEndpoint, bundle);
-  await statusOf(inviter)
-    .catch(({ cause }: Error) => {
-      if (cause instanceof TlsRefusal && cause.by === "them") refuse(cause.message);
-    })
-    .finally(() => inviter.close());
+/** A machine from the image of another has that one's config directory. */
+function cloneAdvice({ directory, knownName }: IslandSetup): string {
+  if (knownName === undefined) return "";
+  const way = "if it was copied from that machine, move it away and repeat this command";
+  return `; ${directory} belongs to the island ${knownName}: ${way}`;
 }
 
 /** The blocks of `--storage-key`. @throws UsageError if they do not open the store */
@@ -154,7 +153,7 @@ async function statusWhen(
   }
 }
 
-async function standBy(join: Joining): Promise<SetupReport> {
+async function standBy(setup: IslandSetup, join: Joining): Promise<SetupReport> {
   const { name, self, other } = join;
   const status = await statusWhen(
     () => statusOf(other),
@@ -162,6 +161,11 @@ async function standBy(join: Joining): Promise<SetupReport> {
     join,
   );
   if (status === undefined) throw await notJoined(join);
+  // A standby polls no witness, so nothing else would show this before a takeover.
+  for (const { store, role } of status.witnesses) {
+    if (role !== "voter" || (await probeWitness(setup, store).catch(() => true))) continue;
+    note(`warning: the witness ${store} is empty here; ${sameWitnessAdvice}`);
+  }
   return { json: { joined: true }, lines: [`Joined as a standby of ${name}.`] };
 }
 
@@ -174,7 +178,7 @@ function isAdmitted({ config, islands, backendHash: own }: IslandsStatus): boole
 
 async function admission(read: () => Promise<IslandsStatus>, join: Joining): Promise<SetupReport> {
   const admitted = await statusWhen(read, isAdmitted, join);
-  if (admitted === undefined) throw await notJoined(join);
+  if (admitted === undefined) throw await notJoined(join, await read().catch(() => undefined));
   const isSettled = (status: IslandsStatus): boolean => {
     const { islands = [], voters = [], named } = status.config ?? {};
     const candidates = Math.max(islands.length, join.witness === undefined ? 0 : 3);
@@ -198,9 +202,11 @@ function joinedReport(status: IslandsStatus): SetupReport {
   const voters = (config?.voters ?? []).map(({ backendHash: hash }) =>
     hash ? nameOf(hash) : "witness",
   );
-  const { needed } = quorumOf(status);
+  const { needed, missing } = quorumOf(status);
   const spare = voters.length - needed;
-  const tolerance = spare === 0 ? "" : ` Any ${spare === 1 ? "one" : spare} may fail.`;
+  const isWhole =
+    missing.length === 0 && !status.witnesses.some(({ silentTo }) => silentTo?.length);
+  const tolerance = spare > 0 && isWhole ? ` Any ${spare === 1 ? "one" : spare} may fail.` : "";
   const lines = [`Joined. Voters: ${voters.join(", ")}.${tolerance}`];
   const own = nameOf(backendHash);
   if (spare > 0 && !voters.includes(own)) {
@@ -214,9 +220,12 @@ function joinedReport(status: IslandsStatus): SetupReport {
 }
 
 /** Asks the inviter, to find out which of the two addresses is unreachable. */
-async function notJoined({ self, inviterEndpoint: inviter, other }: Joining): Promise<Error> {
+async function notJoined(join: Joining, own?: IslandsStatus): Promise<Error> {
+  const { name, self, inviterEndpoint: inviter, other } = join;
   const why = await statusOf(other).then(
     (status) => {
+      const duplicate = own && duplicateRefusal(status, { ...own, name, endpoint: self });
+      if (duplicate !== undefined) return duplicate;
       const isReached = status.islands.some((one) => one.endpoint === self && one.reachable);
       if (!isReached) return `${inviter} cannot reach ${self}; open that port, or correct --self`;
       const problem = islandProblems(status).find(({ blocks }) => blocks);

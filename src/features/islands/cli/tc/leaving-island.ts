@@ -4,7 +4,7 @@ import type { DepartRequest } from "../../../../api/islands.ts";
 import { UsageError } from "../../../../api/usage-error.ts";
 import { describeFailure } from "../../../../platform/text.ts";
 import type { ListedServer } from "../../ports/island-list.ts";
-import { urlsOf } from "../island-names.ts";
+import { urlsOf } from "../cluster-names.ts";
 import type { ClusterView } from "./cluster-command.ts";
 
 export interface LeaveView extends Pick<ClusterView, "input" | "status" | "names"> {
@@ -45,7 +45,8 @@ export async function islandInput(view: LeaveView, text: string): Promise<Depart
 /** @throws UsageError if the island does not respond at these URLs, and runs at another */
 async function refuseOldAddress(view: LeaveView, urls: readonly string[], found?: string) {
   const { status, names, listed } = view;
-  const hash = found ?? listed.find(({ endpoint }) => urls.includes(endpoint))?.backendHash;
+  const last = listed.find(({ endpoint, backendHash }) => backendHash && urls.includes(endpoint));
+  const hash = found ?? last?.backendHash;
   const island = status.islands.find(({ backendHash }) => backendHash === hash);
   if (island?.reachable !== true || urls.includes(island.endpoint ?? "")) return;
   if (found && (await Promise.all(urls.map(view.responds))).includes(true)) return;

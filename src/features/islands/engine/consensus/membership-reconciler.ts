@@ -155,6 +155,13 @@ export class MembershipReconciler {
     const wanted = haveAllStarted ? config?.voters.flatMap(({ store }) => store ?? []) : [...urls];
     if (isNeeded)
       await Promise.all((wanted ?? []).map(async (url) => learn(await directory.pollWitness(url))));
+    for (const store of directory.silentWitnesses) {
+      if (!directory.statusOf({ store })?.isReachable) continue;
+      this.#warnOnce("tc.witness.silent", {
+        store,
+        error: "another store than the voter is there",
+      });
+    }
     this.#deps.proposer.retain([...(acceptorState().config?.islands ?? []), ...urls]);
     await directory.witnesses.retain([...urls]);
     return poll;
