@@ -20,6 +20,8 @@
 # its input closes, it ends the service and deletes the data. Exit code 3: not installed.
 # S3 key and secret: lockd-test, lockd-test-secret. Azure account and key: lockdtest, bG9ja2Q=.
 # With AZURITE_PEM, a file of certificate and key, Azurite speaks TLS and takes Entra ID's tokens.
+# AZURITE_ACCOUNT=NAME:KEY replaces its account. On a test host, TEST_LISTEN=0.0.0.0 opens MinIO,
+# Azurite and PostgreSQL to the other hosts.
 #
 # PostgreSQL has the superuser postgres, and the role app, which owns the database app. The password
 # of both is lockd-test-secret. POSTGRES_SETTINGS="NAME=VALUE ..." changes the stock settings. With
@@ -35,6 +37,7 @@ PATH=$home/minio-server/bin:$home/azurite/node_modules/.bin:$PATH
 for bin in /usr/lib/postgresql/*/bin "$home"/{postgres,pgbouncer,kubectl}/bin; do PATH=$bin:$PATH; done
 PATH=${POSTGRES_BIN:+$POSTGRES_BIN:}$PATH:/usr/sbin
 verb=${1:-} name=${2:-} port=${3:-}
+address=${TEST_LISTEN:-127.0.0.1}
 
 needs() {
   command -v "$1" >/dev/null && return
@@ -88,7 +91,8 @@ from_npm() {
 
 install_programs() {
   from_debian tmux zsh fish dash busybox curl jq python3 make cc:build-essential tini ps:procps \
-    setpriv:util-linux systemd-analyze:systemd mkfs.btrfs:btrfs-progs faketime xz:xz-utils
+    setpriv:util-linux systemd-analyze:systemd mkfs.btrfs:btrfs-progs faketime xz:xz-utils \
+    ip:iproute2 script:bsdutils
 }
 
 install_ceph() { from_debian radosgw ceph-mon ceph-osd ceph:ceph-common; }
@@ -229,7 +233,7 @@ run_minio() {
   needs minio "scripts/service.sh install minio"
   MINIO_ROOT_USER=lockd-test MINIO_ROOT_PASSWORD=lockd-test-secret MINIO_UPDATE=off \
     MINIO_BROWSER=off spawn minio server --quiet --certs-dir "$data/certs" \
-    --address "127.0.0.1:$port" "$data/objects"
+    --address "$address:$port" "$data/objects"
   await answers /minio/health/cluster
   echo "http://127.0.0.1:$port"
 }
@@ -237,12 +241,12 @@ run_minio() {
 run_azurite() {
   needs azurite-blob "scripts/service.sh install azurite"
   PATH=$root/node_modules/.bin:$PATH
-  local tls=()
+  local tls=() account=${AZURITE_ACCOUNT:-lockdtest:bG9ja2Q=}
   [ -z "${AZURITE_PEM:-}" ] || tls=(--oauth basic --cert "$AZURITE_PEM" --key "$AZURITE_PEM")
-  AZURITE_ACCOUNTS=lockdtest:bG9ja2Q= spawn azurite-blob --blobHost 127.0.0.1 --blobPort "$port" \
+  AZURITE_ACCOUNTS=$account spawn azurite-blob --blobHost "$address" --blobPort "$port" \
     --inMemoryPersistence --disableTelemetry --silent ${tls[@]+"${tls[@]}"}
   await listens
-  echo "http${AZURITE_PEM:+s}://127.0.0.1:$port/lockdtest"
+  echo "http${AZURITE_PEM:+s}://127.0.0.1:$port/${account%:*}"
 }
 
 # One monitor on the next port, one storage daemon that keeps its data in memory, one gateway.
@@ -302,8 +306,9 @@ run_postgres() {
       "${owner[@]}" postgres --single -F -D db postgres >>log 2>&1
   fi
   # shellcheck disable=SC2086 # several words
-  printf '%s\n' "listen_addresses='127.0.0.1'" "unix_socket_directories=''" "port=$port" \
+  printf '%s\n' "listen_addresses='$address'" "unix_socket_directories=''" "port=$port" \
     ${POSTGRES_SETTINGS:-} >>db/postgresql.conf
+  [ "$address" = 127.0.0.1 ] || echo "host all all samenet scram-sha-256" >>db/pg_hba.conf
   start_postgres
 }
 

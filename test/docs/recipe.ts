@@ -16,6 +16,19 @@ export function recipe(file: string, heading?: string): string {
   return recipes(file, heading)[0];
 }
 
+/** Names each line of a recipe whose commands run on different machines. None may be left out. */
+export function commandsOf<const Name extends string>(
+  block: string,
+  names: readonly Name[],
+): Record<Name, string> {
+  const lines = block.trimEnd().split("\n");
+  assert.equal(lines.length, names.length, `expected ${names.join(", ")} in:\n${block}`);
+  return Object.fromEntries(names.map((name, at) => [name, lines[at]])) as Record<Name, string>;
+}
+
+/** For the recipes that run `./deploy.sh`. */
+export const deployScript = "#!/bin/sh\necho deployed\n";
+
 /** The README's first block in that language that contains these words. */
 export function readmeBlock(language: string, words = ""): string {
   const readme = readFileSync(path.join(import.meta.dirname, "../../README.md"), "utf8");

@@ -31,7 +31,8 @@ const root = path.join(import.meta.dirname, "../..");
 export const serviceScript = path.join(root, "scripts/service.sh");
 /** The folder into which that script installs. */
 export const servicesHome = path.resolve(root, process.env.TEST_SERVICES || "tmp/services");
-const notInstalled = 3;
+/** The script's exit code for a service that is missing. */
+export const notInstalled = 3;
 const running = new Map<Service, Promise<Started>>();
 
 /** Installs what is not there yet. The script says so on stderr, which is passed through. */
