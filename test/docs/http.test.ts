@@ -1,16 +1,18 @@
 /** The recipes for HTTP run as printed. `REWRITE=1` puts the real responses into the pages. */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { hostname } from "node:os";
 import path from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { withNumberedIds } from "../../scripts/recording/normalise.ts";
 import { Sandbox } from "../e2e/sandbox.ts";
+import { type Host, hostsOf } from "../support/hosts.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { needsProgram } from "../support/needs.ts";
 import { startRealServer } from "../support/real-server.ts";
 import { servicesHome } from "../support/services.ts";
 import { until } from "../support/until.ts";
 import { shellBlocks } from "./documented-commands.ts";
+import { recipe } from "./recipe.ts";
+import { secureServer } from "./secure-server.ts";
 
 const guideFile = path.join(import.meta.dirname, "../../docs/guides/http.md");
 const referenceFile = path.join(import.meta.dirname, "../../docs/reference/http.md");
@@ -145,43 +147,38 @@ test.each(["expired", "unreachable"])("the lock is renewed until it is %s", asyn
 /** The default from Python 3.13 on. */
 const withStrictTls = `${withTls}tls.verify_flags |= ssl.VERIFY_X509_STRICT\n`;
 
-/** Calls the local port under the name `host`, which need not resolve. */
-async function expectTrusted(host: string, port: string): Promise<void> {
+/** Calls the server on `locks` under another name, which need not resolve. */
+async function expectTrusted(client: Host, name: string): Promise<void> {
   const python = `import socket, urllib.request\n${withStrictTls}
-connection = socket.create_connection(("127.0.0.1", ${port}))
-tls.wrap_socket(connection, server_hostname="${host}".strip("[]"))`;
-  const curl = `curl -fsS --cacert client.pem --cert own.pem --connect-to ::127.0.0.1:${port}`;
-  const script = `${curl} 'https://${host}/v1/get?key=a&public=1'\npython3 -c '${python}'`;
-  expect(await sandbox.runScript(script), host).toMatchObject({ code: 0, stderr: "" });
+connection = socket.create_connection(("locks", 9341))
+tls.wrap_socket(connection, server_hostname="${name}".strip("[]"))`;
+  const curl = "curl -fsS --cacert client.pem --cert own.pem --connect-to ::locks:9341";
+  const script = `${curl} 'https://${name}/v1/get?key=a&public=1'\npython3 -c '${python}'`;
+  expect(await client.run(script), name).toMatchObject({ code: 0, stderr: "" });
 }
 
-test("curl and Python trust a bootstrapped server under each of its names", async () => {
+test("curl and Python on another host trust a server under each of its names", async (context) => {
+  const { locks, client } = await hostsOf(context, ["locks", "client"]);
+  await locks.serve(`export LOCKD_SELF=https://locks.localhost\n${secureServer.serve}`);
+  client.write("client.pem", locks.read("/etc/lockd/client.pem"));
   const [calling = ""] = shellBlocks(secure);
-  sandbox.env.LOCKD_CONFIG_DIR = sandbox.directory;
-  const flags = "--bootstrap . --store mem:// --listen 127.0.0.1:0 --self https://locks.localhost";
-  const server = sandbox.start(["serve", ...flags.split(" ")]);
-  onTestFinished(async () => {
-    server.child.kill("SIGKILL");
-    await server.ended;
-  });
-  const port = () => /https:\/\/127\.0\.0\.1:(\d+)/.exec(server.stdout() + server.stderr())?.[1];
-  await until(() => port() !== undefined);
-  const url = `https://localhost:${port()}`;
   const asking = "curl -s --cacert client.pem --cert own.pem $URL/openapi.json | jq .openapi";
-  const called = await sandbox.runScript(calling.replace("https://localhost:9341", url) + asking);
-  expect(called.stdout, called.stderr).toMatch(/"message_id".*\n"3\.1\.0"\n$/);
-  const running = startWorker(url, worker.replace("\n", `\n${withStrictTls}`));
+  expect(await client.output(calling + asking)).toMatch(/"message_id".*\n"3\.1\.0"\n$/);
+
+  client.profile.push(`export ${/^URL=.*/m.exec(calling)?.[0]}`);
+  client.write("worker.py", worker.replace("\n", `\n${withStrictTls}`));
+  client.write("locking.py", locking.replace("\n", `\n${withStrictTls}`));
+  const running = client.start("python3 worker.py");
   await until(() => expect(running.stdout() + running.stderr()).toBe("mail to ada@example.org\n"));
-  const locked = startWorker(url, locking.replace("\n", `\n${withStrictTls}`));
-  expect(await locked.ended).toMatchObject({ code: 0, stdout: pages });
-  const machine = /^[a-z][a-z\d.-]*$/i.test(hostname()) ? [hostname()] : [];
-  for (const host of ["127.0.0.1", "[::1]", "locks.localhost", ...machine]) {
-    await expectTrusted(host, port() ?? "");
+  expect(await client.output("python3 locking.py")).toBe(pages);
+
+  for (const name of ["localhost", "127.0.0.1", "[::1]", "locks.localhost"]) {
+    await expectTrusted(client, name);
   }
-  await expect(expectTrusted("locks.example.org", port() ?? "")).rejects.toThrow();
-  const security = readFileSync(path.join(guideFile, "../../operations/security.md"), "utf8");
-  await sandbox.runScript(shellBlocks(security.split("## Host names")[1] ?? "")[0] ?? "");
-  await until(() => expectTrusted("locks.example.org", port() ?? ""));
+  await expect(expectTrusted(client, "locks.example.org")).rejects.toThrow();
+  locks.profile.push("export LOCKD_CONFIG_DIR=/etc/lockd");
+  await locks.output(recipe("operations/security.md", "Host names"));
+  await until(() => expectTrusted(client, "locks.example.org"));
 });
 
 /** Beyond the page: every module can be imported, and the calls with bytes and states work. */
