@@ -1,12 +1,14 @@
 /** Every recipe for backups and retention runs as printed; backups also run on a bucket. */
-import { copyFileSync, mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, utimesSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { freePort } from "../../examples/support/free-port.ts";
-import { type ProcessResult, type RunningProcess, Sandbox } from "../e2e/sandbox.ts";
+import { type ProcessResult, Sandbox } from "../e2e/sandbox.ts";
+import { serveBucket } from "../support/host-services.ts";
+import { hostsOf } from "../support/hosts.ts";
 import { S3Server } from "../support/s3-server.ts";
 import { shellBlocks } from "./documented-commands.ts";
 import { pages } from "./pages.ts";
+import { commandsOf } from "./recipe.ts";
 
 const recipes = shellBlocks(pages().get("docs/operations/backup.md") ?? "");
 const [first = "", nightly = "", newMachine = "", moving = "", removal = "", retention = ""] =
@@ -16,19 +18,15 @@ const [remote = ""] = referenceRecipes;
 
 let sandbox: Sandbox;
 let s3: S3Server;
-let servers: RunningProcess[];
 
 beforeEach(async () => {
   sandbox = new Sandbox();
   s3 = await S3Server.start();
-  servers = [];
   Object.assign(sandbox.env, s3.env, sandbox.pathEnv());
   for (const folder of ["backups", "etc"]) mkdirSync(at(folder));
 });
 
 afterEach(async () => {
-  for (const { child } of servers) child.kill("SIGKILL");
-  await Promise.all(servers.map(({ ended }) => ended));
   await s3.stop();
   sandbox.remove();
 });
@@ -36,14 +34,13 @@ afterEach(async () => {
 const at = (name: string): string => path.join(sandbox.directory, name);
 
 /** Replaces a recipe's paths and hosts with those of this test, and nothing else. */
-function localise(recipe: string, replacements: Readonly<Record<string, string>> = {}): string {
+function localise(recipe: string): string {
   const all = {
     "disk:///var/lib/lockd": `disk://${at("var")}`,
     "aws://my-bucket/lockd": `'${s3.awsUrl("target")}'`,
     "/etc/lockd": at("etc"),
     "PATH=/usr/local/bin": `PATH=${sandbox.directory}`,
     "cd /backups": `cd ${at("backups")}`,
-    ...replacements,
   };
   return Object.entries(all).reduce((text, [name, own]) => text.replaceAll(name, own), recipe);
 }
@@ -54,23 +51,17 @@ async function expectSuccess(script: string): Promise<ProcessResult> {
   return ended;
 }
 
-/** Runs a script whose last line is `lockd serve`; resolves with the server's address. */
-async function startServer(script: string): Promise<string> {
-  const address = `127.0.0.1:${await freePort()}`;
-  const own = `set -e; export LOCKD_LISTEN=${address} LOCKD_SELF=https://${address}`;
-  const text = `${own}\n${script.replace(/^lockd serve/m, "exec $&")}`;
-  const server = sandbox.startProgram(["/bin/sh", "-c", text]);
-  servers.push(server);
-  await server.waitForStderr("listening");
-  return address;
+/** Creates a CA, a server bundle, and an encrypted store with a key in each of two namespaces. */
+function fillingScript(store: string): string {
+  return `lockd auth new ca; lockd auth new server
+    export LOCKD_BUNDLE=$LOCKD_CONFIG_DIR/server.pem LOCKD_STORE='${store}'
+    for name in orders billing; do lockd run k -n $name -- lockd set /n=1; done`;
 }
 
-/** Creates a CA, a server bundle, and an encrypted store with a key in each of two namespaces. */
-async function fillStore(store: string): Promise<void> {
-  await expectSuccess(`lockd auth new ca; lockd auth new server
-    export LOCKD_BUNDLE=$LOCKD_CONFIG_DIR/server.pem LOCKD_STORE='${store}'
-    for name in orders billing; do lockd run k -n $name -- lockd set /n=1; done`);
-}
+const inEtc = "export LOCKD_CONFIG_DIR=/etc/lockd";
+
+/** Test hosts have no SSH server, so this leaves the command and its input for the named host. */
+const sshScript = '#!/bin/sh\necho "$2" >"/mnt/shared/$1.sh"\ncat >"/mnt/shared/$1.input"\n';
 
 test("no recipe is left out", () => {
   expect(recipes).toHaveLength(6);
@@ -81,37 +72,51 @@ describe.each(["directory", "bucket"])("on a %s", (kind) => {
   const storeAt = (name: string): string =>
     kind === "bucket" ? s3.awsUrl(name) : `disk://${at(name)}`;
 
-  test("the first recipe saves and restores", async () => {
-    await fillStore(storeAt("source"));
-    writeFileSync(at("ssh"), '#!/bin/sh\ncd "$1" && exec sh -c "$2"\n', { mode: 0o755 });
-    const { stdout } = await expectSuccess(
-      `export LOCKD_STORE='${storeAt("source")}'\n${localise(first)}`,
-    );
-    expect(stdout.match(/2 keys/g)).toHaveLength(4);
-    expect(readdirSync(at("backups"))).toEqual(["lockd.backup"]);
+  const storeOnHost = (name: string): string =>
+    kind === "bucket" ? `aws://my-bucket/${name}` : `disk:///var/lib/${name}`;
+
+  test("the first recipe saves and restores", async (context) => {
+    const { locks, backups, bucket } = await hostsOf(context, ["locks", "backups", "bucket"]);
+    locks.profile.push(await serveBucket(context, bucket), "export AWS_REGION=eu-north-1", inEtc);
+    await locks.output(fillingScript(storeOnHost("source")));
+    locks.write("bin/ssh", sshScript);
+    locks.profile.push(`export PATH=/root/bin:$PATH LOCKD_STORE=${storeOnHost("source")}`);
+    expect((await locks.output(first)).match(/2 keys/g)).toHaveLength(4);
+    await backups.output("sh /mnt/shared/backups.sh </mnt/shared/backups.input");
+    backups.write("ca.pem", locks.read("/etc/lockd/ca.pem"));
+    const restore = "lockd restore lockd.backup --store disk:///var/lib/lockd --bundle ca.pem";
+    expect(await backups.output(restore)).toContain("restored 2 keys");
   });
 
-  test("a new machine is restored, and then saved every night and from elsewhere", async () => {
-    await fillStore(`disk://${at("old")}`);
-    await expectSuccess(`lockd backup lockd.backup --store disk://${at("old")}`);
-    copyFileSync(at("config/ca.pem"), at("etc/ca.pem"));
-    const store = { "disk:///var/lib/lockd": `'${storeAt("new")}'` };
-    const locks = await startServer(localise(newMachine, store));
+  test("a new machine is restored, then saved every night and from elsewhere", async (context) => {
+    const hosts = await hostsOf(context, ["old", "locks", "spare", "pc", "bucket"]);
+    const { old, locks, spare, pc, bucket } = hosts;
+    old.profile.push(inEtc);
+    await old.output(`${fillingScript("disk:///var/lib/lockd")}\nlockd backup lockd.backup`);
+    for (const file of ["/etc/lockd/ca.pem", "lockd.backup"]) locks.write(file, old.read(file));
+    if (kind === "bucket") {
+      const access = [await serveBucket(context, bucket), "export AWS_REGION=eu-north-1"];
+      for (const server of [locks, spare]) server.profile.push(...access);
+      const onBucket = newMachine.replaceAll("disk:///var/lib/lockd", storeOnHost("lockd"));
+      await locks.serve(`${onBucket.trimEnd()} --self https://locks:9341`);
+    } else await locks.serve(newMachine);
 
-    writeFileSync(at("backups/lockd-old.backup"), "");
-    utimesSync(at("backups/lockd-old.backup"), 0, 0);
-    expect((await expectSuccess(localise(nightly))).stdout).toContain("2 keys");
-    expect(readdirSync(at("backups"))).toEqual([expect.stringMatching(/^lockd-2.*\.backup$/)]);
+    await locks.output("mkdir /backups; touch --date @0 /backups/lockd-old.backup");
+    expect(await locks.output(nightly)).toContain("2 keys");
+    expect(await locks.output("ls -A /backups")).toMatch(/^lockd-2.*\.backup\n$/);
     if (kind === "bucket") {
       // The owner does check rights, and a bundle that is named is not replaced.
       const named = nightly.replace("--force", "--force --bundle /etc/lockd/client.pem");
-      expect((await sandbox.runScript(localise(named))).stderr).toContain("namespace_forbidden");
+      expect((await locks.run(named)).stderr).toContain("namespace_forbidden");
     }
 
-    rmSync(at("lockd.backup"));
-    const spare = await startServer(`lockd serve --store '${storeAt("spare")}'`);
-    const hosts = { "--server locks": `--server ${locks}`, "--server spare": `--server ${spare}` };
-    expect((await expectSuccess(localise(remote, hosts))).stdout).toContain("restored 2 keys");
+    spare.write(".lockd/server.pem", old.read("/etc/lockd/server.pem"));
+    await spare.serve(`lockd serve --store ${storeOnHost("spare")} --self https://spare:9341`);
+    const commands = commandsOf(remote, ["issueReader", "issueWriter", "backUp", "restore"]);
+    await locks.output([inEtc, commands.issueReader, commands.issueWriter].join("\n"));
+    for (const file of ["backup.pem", "restore.pem"]) pc.write(file, locks.read(file));
+    await pc.output(commands.backUp);
+    expect(await pc.output(commands.restore)).toContain("restored 2 keys");
   });
 
   test("the nightly script keeps old backups when the store is missing or empty", async () => {
@@ -134,7 +139,7 @@ describe.each(["directory", "bucket"])("on a %s", (kind) => {
 });
 
 test("a store is moved from a directory to a bucket", async () => {
-  await fillStore(`disk://${at("var")}`);
+  await expectSuccess(fillingScript(`disk://${at("var")}`));
   const get = "lockd get k -n orders --public --store aws://my-bucket/lockd";
   expect((await expectSuccess(localise(moving + get))).stdout).toContain('"n": 1');
 });

@@ -1,81 +1,67 @@
-/** Every recipe of docs/operations/stores.md runs as printed, but for its store and its secrets. */
-import { writeFileSync } from "node:fs";
-import path from "node:path";
-import { expect, onTestFinished, test } from "vitest";
-import { machinesOf } from "../e2e/machines.ts";
-import { Sandbox } from "../e2e/sandbox.ts";
-import { azureContainer } from "../support/azure-container.ts";
-import { freshDatabase } from "../support/postgres.ts";
-import { S3Server } from "../support/s3-server.ts";
-import { shellBlocks } from "./documented-commands.ts";
-import { pages } from "./pages.ts";
+/** Every recipe of docs/operations/stores.md runs as printed, on test hosts. */
+import { expect, test } from "vitest";
+import { serveAzure, serveBucket, servePostgres } from "../support/host-services.ts";
+import { type Host, hostsOf } from "../support/hosts.ts";
+import { commandsOf, deployScript, recipe, recipes } from "./recipe.ts";
 
-const recipes = shellBlocks(pages().get("docs/operations/stores.md") ?? "");
-const [onS3 = "", onAzure = "", onPostgres = "", onNfs = "", withServer = ""] = recipes;
+const all = recipes("operations/stores.md");
+const [onS3, onAzure = "", onPostgres = "", onNfs = "", withServer = ""] = all;
 
-function writeDeployScript({ directory }: Sandbox): void {
-  writeFileSync(path.join(directory, "deploy.sh"), "#!/bin/sh\necho deployed\n", { mode: 0o755 });
-}
-
-async function expectDeployment(recipe: string, env: object = {}): Promise<void> {
-  const sandbox = new Sandbox();
-  onTestFinished(() => sandbox.remove());
-  Object.assign(sandbox.env, env);
-  writeDeployScript(sandbox);
-  const { code, stdout, stderr } = await sandbox.runScript(recipe);
-  expect(code, stdout + stderr).toBe(0);
-  expect(stdout).toMatch(/ConditionalPut[\s\S]*\ndeployed\n$/);
+/** The rising fencing token shows that the machines use one store. */
+async function expectDeployments(machines: readonly Host[], script: string): Promise<void> {
+  for (const [before, machine] of machines.entries()) {
+    machine.write("deploy.sh", `${deployScript}echo "$LOCKD_CLIENT_FENCING_TOKEN"\n`);
+    const output = RegExp(`ConditionalPut.*\ndeployed\n${before + 1}\n$`, "s");
+    expect(await machine.output(script)).toMatch(output);
+  }
 }
 
 test("no recipe is left out", () => {
-  expect(recipes).toHaveLength(5);
+  expect(all).toHaveLength(5);
 });
 
-test("S3", async () => {
-  const s3 = await S3Server.start();
-  onTestFinished(() => s3.stop());
-  s3.region = "eu-north-1";
-  await expectDeployment(onS3.replace("aws://my-bucket/lockd", `'${s3.awsUrl()}'`), s3.env);
+test("S3", async (context) => {
+  const { a, b, s3 } = await hostsOf(context, ["a", "b", "s3"]);
+  await expectDeployments([a, b], `${await serveBucket(context, s3)}\n${onS3}`);
 });
 
 test("Azure", async (context) => {
-  const { url, keyEnv } = await azureContainer(context);
-  await expectDeployment(
-    onAzure
-      .replace("=secret", `=${keyEnv.LOCKD_AZURE_ACCOUNT_KEY}`)
-      .replace("azure://account/container/lockd", `'${url}'`),
-  );
+  const { a, b, azure } = await hostsOf(context, ["a", "b", "azure"]);
+  await expectDeployments([a, b], `${await serveAzure(context, azure)}\n${onAzure}`);
 });
 
-test("PostgreSQL", async (context) => {
-  const { bareUrl, env } = await freshDatabase(context);
-  await expectDeployment(
-    onPostgres
-      .replace("=secret", `='${env.PGPASSWORD}'`)
-      .replace("postgres://app@db/shop", `'${bareUrl}'`),
-  );
+test("PostgreSQL, and the guide's job that runs once a day on one machine", async (context) => {
+  const { a, b, db } = await hostsOf(context, ["a", "b", "db"]);
+  await servePostgres(context, db);
+  await expectDeployments([a, b], onPostgres);
+
+  const { configure } = commandsOf(onPostgres, ["configure", "verify", "deploy"]);
+  for (const machine of [a, b]) machine.profile.push(configure);
+  const daily = recipe("guides/run.md", "Once a day, on one of several machines");
+  const { first, second, ask, forget } = commandsOf(daily, ["first", "second", "ask", "forget"]);
+  expect(await a.output(first)).toBe("runs\n");
+  const skipped = { code: 0, stdout: "", stderr: expect.stringContaining("skipped: ") };
+  expect(await b.run(second)).toEqual(skipped);
+  expect(await b.output(ask)).toMatch(/"a-\d+"/);
+  await b.output(forget);
+  expect(await a.output(first)).toBe("runs\n");
 });
 
-test("NFS, with a local directory in place of the mount", async () => {
-  await expectDeployment(
-    onNfs
-      .replace(/^sudo .*\n/gm, "")
-      .replace("disk:///mnt/nfs/lockd", '"$&?shared=1"')
-      .replaceAll("/mnt/nfs", "$PWD/nfs"),
-  );
+test("NFS, with a shared local directory in place of the export", async (context) => {
+  const { a, b } = await hostsOf(context, ["a", "b"]);
+  const script = onNfs
+    .replace(/(^sudo .*\n)+/m, "mkdir /mnt/nfs; mount --bind /mnt/shared /mnt/nfs\n")
+    .replace("disk:///mnt/nfs/lockd", "'$&?shared=1'");
+  await expectDeployments([a, b], script);
 });
 
 test("a connected machine finds the server in the store", async (context) => {
-  const { a, web, sandbox } = await machinesOf(context, ["a", "web"]);
-  const store = `disk://${sandbox.directory}/store?shared=1`;
-  const [serve = "", run = ""] = withServer
-    .replace("/etc/lockd", a.directory)
-    .replace("locks-a:9341", a.address)
-    .split(/ *#.*\n/);
-  await a.serve(...serve.split(" ").slice(2), "--store", store, "--listen", a.address);
-  await web.output("connect", await a.token("--client", "web"));
-  writeDeployScript(sandbox);
-  const { code, stdout, stderr } = await web.shell(`export LOCKD_STORE='${store}'; ${run}`);
-  expect(code, stderr).toBe(0);
-  expect(stdout).toBe("deployed\n");
+  const { "locks-a": locks, web, db } = await hostsOf(context, ["locks-a", "web", "db"]);
+  const store = [await servePostgres(context, db), "export LOCKD_STORE=postgres://app@db/shop"];
+  for (const machine of [locks, web]) machine.profile.push(...store);
+  const { serve, deploy } = commandsOf(withServer, ["serve", "deploy"]);
+  await locks.serve(serve);
+  await web.output(await locks.output("LOCKD_CONFIG_DIR=/etc/lockd lockd tc invite --client web"));
+  web.write("deploy.sh", deployScript);
+  expect(await web.output(deploy)).toBe("deployed\n");
 });
