@@ -134,7 +134,7 @@ async function redeem(request: EnrolRequest, key: string, deps: IssuerDependenci
 }
 
 /** Adds a new server, or moves it if an earlier request named another address. */
-function withNewcomer(
+export function withNewcomer(
   list: IslandList,
   server: { readonly name: string; readonly endpoint: string; readonly serials: readonly string[] },
   kind: Invitation["kind"],
