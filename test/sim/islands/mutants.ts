@@ -6,8 +6,13 @@ import type { Play } from "./simulation.ts";
 
 export const islandSources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src"),
-  roots: ["engine/engine", "features/islands/engine/commit/island-code"],
-  isCopied: (file) => /^engine\/((core-)?engine$|transactions\/)|\/(consensus|commit)\//.test(file),
+  roots: [
+    "engine/engine",
+    "features/islands/engine/commit/island-code",
+    "features/islands/engine/membership/server-node",
+  ],
+  isCopied: (file) =>
+    /^engine\/((core-)?engine$|transactions\/)|\/(consensus|commit|membership)\//.test(file),
 };
 
 export interface IslandMutant {

@@ -33,6 +33,9 @@ export interface Gate {
 
 type Reply = { readonly answer: string } | { readonly error: Error };
 
+const refused = { error: new Error("connection refused") };
+const distrusted = { error: new Error("the certificate is revoked", { cause: { by: "them" } }) };
+
 export class PeerNetwork {
   /** Milliseconds that are added to the way of every message. */
   latencyMs = 0;
@@ -74,7 +77,6 @@ export class PeerNetwork {
     { timeoutMs, signal }: PeerCall,
   ): Promise<Result> {
     const to = this.#stage.servers.find((server) => server.endpoint === endpoint);
-    if (to === undefined) throw new RangeError(`nobody listens at ${endpoint}`);
     const { promise, resolve, reject } = Promise.withResolvers<Result>();
     const end = (reply: Reply): void => {
       timer.cancel();
@@ -91,28 +93,35 @@ export class PeerNetwork {
     signal?.addEventListener("abort", giveUp, { once: true });
     const { process } = from.node;
     const { life } = process;
+    if (to === undefined) {
+      this.#stage.scheduler.after(1, () => process.deliver(life, () => end(refused)));
+      return promise;
+    }
     const message = { from, to, name: operation.name, request, isResponse: false };
     const reply = (answer: Reply): void => {
       const back = { ...message, from: to, to: from, isResponse: true };
       this.#send(back, () => process.deliver(life, () => end(answer)));
     };
-    const arrive = (): void => this.#serve(message, operation, reply);
+    // Either server may have another address or certificate by the time the message arrives.
+    const { nodeId, enrolled } = from;
+    const arrive = (): void => {
+      const { revoked } = to.islandList.current;
+      if (to.endpoint !== endpoint || !to.node.process.up || to.isGone) reply(refused);
+      else if (enrolled?.presented.some((serial) => revoked.includes(serial))) reply(distrusted);
+      else this.#serve({ ...message, nodeId }, operation, reply);
+    };
     this.#send(message, arrive);
     if (this.#stage.islandFaults.strikes("peer-doubled")) this.#send(message, arrive);
     return promise;
   }
 
   #serve<Request, Result>(
-    { from, to, name, request }: Message,
+    { from, to, name, request, nodeId }: Message & { readonly nodeId: string },
     operation: PlainOperation<Request, Result>,
     reply: (reply: Reply) => void,
   ): void {
     const { process } = to.node;
-    if (!process.up || to.isGone) {
-      reply({ error: new Error("connection refused") });
-      return;
-    }
-    const caller = { identity: from.name, nodeId: from.name, require: () => {} };
+    const caller = { identity: from.name, nodeId, require: () => {} };
     const run = async (): Promise<Reply> => {
       if (!to.isActive && operation.standby !== true) throw failure("node_passive", "starting");
       const answer = await operation.run(to.node.engine, JSON.parse(request), { caller });

@@ -1,7 +1,7 @@
 /** An island: one server with the product's engine and membership, and the store under it. */
 
 import type { Engine, FullEngineOptions } from "../../../src/engine/engine.ts";
-import { ServerNode } from "../../../src/features/islands/engine/membership/server-node.ts";
+import type { ServerNode } from "../../../src/features/islands/engine/membership/server-node.ts";
 import type { ClusterNode, Witness } from "../../../src/features/islands/ports/peers.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import { type Telemetry, telemetryOf } from "../../../src/ports/telemetry.ts";
@@ -17,9 +17,25 @@ export function timedId(wallMs: number, rest: string): string {
   return (Math.floor(wallMs / 1000) * 8).toString(32).padStart(7, "0") + rest.slice(-13);
 }
 
+/** What `tc init` or `tc join` leaves in a config directory. */
+export interface Enrolled {
+  readonly islandName: string;
+  readonly nodeId: string;
+  /** The serials of its server certificate and its TC client certificate. */
+  readonly presented: readonly string[];
+  readonly onlyJoins: boolean;
+}
+
 export class Server {
+  /** A letter. Unless the server is enrolled, it is also island name, node id, hash and host. */
   readonly name: string;
-  readonly endpoint: string;
+  /** These three change only while the server is down. */
+  endpoint: string;
+  backendHash: string;
+  enrolled: Enrolled | undefined;
+  holdsCa = false;
+  /** It serves a copy of another server's store, and no client uses it. */
+  isStray = false;
   readonly node: SimNode;
   disk: Disk;
   /** These two are read at each start. */
@@ -48,6 +64,7 @@ export class Server {
     this.#stage = stage;
     this.name = name;
     this.endpoint = endpointOf(name);
+    this.backendHash = name;
     this.join = join.map(endpointOf);
     this.disk = new Disk(name, `/${name}`, stage.oracle);
     const truth = (): StoreTruth => this.disk.truth;
@@ -70,6 +87,10 @@ export class Server {
       isFull: () => this.isFull,
       island: (options) => this.#boot(options),
     });
+  }
+
+  get nodeId(): string {
+    return this.enrolled?.nodeId ?? this.name;
   }
 
   get isServing(): boolean {
@@ -98,7 +119,7 @@ export class Server {
 
   /** `lockd tc leave` without a name: the server is no member until it starts again. */
   async leave(): Promise<void> {
-    const caller = { identity: this.name, nodeId: this.name, require: () => {} };
+    const caller = { identity: this.name, nodeId: this.nodeId, require: () => {} };
     await this.#membership?.leave({}, { caller });
   }
 
@@ -111,6 +132,7 @@ export class Server {
     const { network, code, layout, scheduler } = this.#stage;
     const { clock } = options;
     const { fanOut } = layout;
+    const { enrolled, backendHash } = this;
     const xid = (): string => {
       const id = options.random.xid();
       return timedId(clock.wallMs(), id.slice(0, 5) + id.slice(9, 16) + id.slice(-1));
@@ -118,7 +140,7 @@ export class Server {
     const random = { ...options.random, xid };
     const telemetry = this.#telemetry();
     const peers = network.peersOf(this, clock);
-    const membership = new ServerNode({
+    const membership = new code.ServerNode({
       clock,
       random,
       telemetry,
@@ -127,8 +149,12 @@ export class Server {
       leaseMs: layout.leaseMs,
       self: this.endpoint,
       join: this.join,
-      nodeId: this.name,
+      nodeId: this.nodeId,
       ...(layout.hasNames && { islandName: this.name, islandList: this.islandList }),
+      ...(enrolled && {
+        islandName: enrolled.islandName,
+        certificates: () => ({ presented: enrolled.presented, holdsCa: this.holdsCa }),
+      }),
     });
     this.#membership = membership;
     const island = {
@@ -136,11 +162,12 @@ export class Server {
       fanOut,
       place: this.disk.place,
       isRestored: this.isRestored,
+      onlyJoins: enrolled?.onlyJoins,
       node: layout.allLead ? leading(membership, clock) : membership,
       openWitness: async (url: string) => this.#witness(url),
       forgetIntervalMs: layout.forgetIntervalMs,
     };
-    const transactions = { ...options.transactions, backendHash: this.name };
+    const transactions = { ...options.transactions, backendHash };
     const engine = new code.Engine({ ...options, random, telemetry, transactions, island });
     this.isActive = false;
     const started = (): void => {

@@ -2,6 +2,7 @@
 
 import { Engine } from "../../../src/engine/engine.ts";
 import { islandCode } from "../../../src/features/islands/engine/commit/island-code.ts";
+import { ServerNode } from "../../../src/features/islands/engine/membership/server-node.ts";
 import { Chaos } from "../chaos.ts";
 import { Rng } from "../rng.ts";
 import type { Replayed } from "../seed-selection.ts";
@@ -17,6 +18,8 @@ import { fanOuts } from "./troubles.ts";
 /** A directed run: it replaces the random clients and faults, and leaves the timing to chance. */
 export interface Play {
   readonly layout: Pick<Layout, "joins"> & Partial<Layout>;
+  /** It ends with a settled cluster, so no operator repairs `--join` lists or removes islands. */
+  readonly settles?: boolean;
   run(on: Director): Promise<unknown>;
 }
 
@@ -95,10 +98,12 @@ async function playOut(director: Director, seed: number, play: Play | undefined)
   if (play === undefined) hasLost = await runWithFaults(director, seed % 8 === 7);
   else await play.run(director);
   stage.heal();
-  for (const server of stage.living) {
-    if (!operator.updateJoin(server) && !server.node.process.up) server.node.restart();
+  if (play?.settles !== true) {
+    for (const server of stage.living) {
+      if (!operator.updateJoin(server) && !server.node.process.up) server.node.restart();
+    }
+    await settleDown(director, hasLost);
   }
-  await settleDown(director, hasLost);
   await audit(stage, clients.transfers);
   await probe(stage, clients);
   if (play === undefined) await survive(director, drawOutage(stage));
@@ -108,7 +113,7 @@ async function playOut(director: Director, seed: number, play: Play | undefined)
 /** Runs one seed to its end, or to its first violation. */
 export async function runIslandsSeed(
   seed: number,
-  { trace = false, code = { Engine, islandCode }, play }: IslandsOptions = {},
+  { trace = false, code = { Engine, islandCode, ServerNode }, play }: IslandsOptions = {},
 ): Promise<IslandsReport> {
   const rng = new Rng(seed, "islands");
   const layout = play === undefined ? drawLayout(rng) : { ...forPlays, ...play.layout };

@@ -2,6 +2,7 @@
 import { LockdError } from "../../../src/api/errors.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import type { islandCode } from "../../../src/features/islands/engine/commit/island-code.ts";
+import type { ServerNode } from "../../../src/features/islands/engine/membership/server-node.ts";
 import type { FanOutSettings } from "../../../src/features/islands/ports/peers.ts";
 import { Faults } from "../faults.ts";
 import { CallerGone, Links } from "../links.ts";
@@ -18,6 +19,7 @@ import { drawIslandFaults, drawUsualFaults, type IslandFault } from "./troubles.
 export interface IslandCode {
   readonly Engine: typeof Engine;
   readonly islandCode: typeof islandCode;
+  readonly ServerNode: typeof ServerNode;
 }
 
 export interface Layout {
@@ -58,7 +60,7 @@ export class Stage {
   readonly oracle = new Oracle(this);
   readonly network = new PeerNetwork(this);
   readonly links: Links<Reply<unknown>>;
-  readonly servers: readonly Server[];
+  readonly servers: Server[];
   /** By URL. */
   readonly witnesses = new Map<string, Disk>();
   /** How often the run has reached the situations that it exists for. */
@@ -87,7 +89,7 @@ export class Stage {
   }
 
   get living(): readonly Server[] {
-    return this.servers.filter(({ isGone }) => !isGone);
+    return this.servers.filter(({ isGone, isStray }) => !isGone && !isStray);
   }
 
   /** The living servers whose islands have not left. */
@@ -98,6 +100,11 @@ export class Stage {
   /** The servers that a client may use in one transaction with this one, itself included. */
   clusterOf(server: Server): readonly Server[] {
     if (server.isApart) return [server];
+    if (server.enrolled !== undefined) {
+      // An island that joins again is a cluster of its own until it is admitted.
+      const idOf = ({ disk, name }: Server) => disk.acceptorState?.config?.clusterId ?? name;
+      return this.members.filter((one) => idOf(one) === idOf(server));
+    }
     return this.members.filter(({ name }) => this.oracle.areTogether(server.name, name));
   }
 
