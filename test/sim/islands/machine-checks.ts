@@ -3,12 +3,15 @@ import { islandNameOf, type Machines } from "./machines.ts";
 import type { Server } from "./server.ts";
 
 /** Waits until the members that run agree with the table. No operator helps them. */
-export function settle(machines: Machines): Promise<void> {
+export function settle(machines: Machines, { needsLeader = false } = {}): Promise<void> {
   return machines.eventually("the machines", async () => {
     const problems: string[] = [];
     for (const server of machines.members.filter((one) => one !== machines.absent)) {
       const found = server.isServing
-        ? [...(await statusProblems(machines, server)), ...listProblems(machines, server)]
+        ? [
+            ...(await statusProblems(machines, server, needsLeader)),
+            ...listProblems(machines, server),
+          ]
         : ["it does not serve"];
       problems.push(...found.map((text) => `on ${server.name} (${islandNameOf(server)}), ${text}`));
     }
@@ -31,7 +34,11 @@ function row(name: string | undefined, backendHash: string | undefined, at: unkn
 
 const rowOf = (server: Server) => row(islandNameOf(server), server.backendHash, server.endpoint);
 
-async function statusProblems({ members, absent, on }: Machines, server: Server) {
+async function statusProblems(
+  { members, absent, on }: Machines,
+  server: Server,
+  needsLeader: boolean,
+) {
   const status = await server.node.engine.islands.status({});
   const { islands, config, awaited = [], members: live } = status;
   if (config === undefined) return ["the store is in no cluster"];
@@ -47,7 +54,10 @@ async function statusProblems({ members, absent, on }: Machines, server: Server)
       refuses,
   );
   const lost = config.voters.filter((one) => !absent && !on.operator.diskOf(one, config));
+  // The lease of a leader that has stopped outlasts it, and the next operation need not wait.
+  const hasLeader = members.some((one) => one.leads && one.endpoint === status.leaderEndpoint);
   return [
+    ...(hasLeader || !needsLeader ? [] : [`the leader is said to be at ${status.leaderEndpoint}`]),
     ...differences("the status", shown, members.map(rowOf)),
     ...differences(
       "the configuration",

@@ -125,6 +125,28 @@ const operations = {
     machines.setAddress(copy, endpointOf(copy.name));
     return true;
   },
+
+  /** A store of an earlier release has a member's hash, and joins once it has a new one. */
+  async duplicates(machines, server) {
+    const { stage, on } = machines;
+    const [name] = machines.freeNames;
+    if (name === undefined || machines.absent) return false;
+    const twin = await newMachine(machines);
+    Object.assign(twin, { backendHash: server.backendHash, isStray: true });
+    const isDown = !server.holdsCa && stage.rng.chance(0.5);
+    if (isDown) await machines.stop(server);
+    await machines.join(twin, name);
+    await on.wait(stage.rng.between(5_000, 30_000));
+    const isAdmitted = twin.disk.acceptorState?.config !== undefined;
+    on.check("one store", !isAdmitted, `${twin.name} is admitted with the hash of ${server.name}`);
+    if (isDown) await machines.start(server);
+    await probe(stage, on.clients);
+    await machines.stop(twin);
+    await machines.newStore(twin);
+    twin.isStray = false;
+    await machines.start(twin);
+    return true;
+  },
 } satisfies Record<string, Operation>;
 
 type OperationName = keyof typeof operations;
@@ -140,6 +162,7 @@ const weights: Record<OperationName, number> = {
   "machines replaced": 2,
   "certificates replaced": 1,
   "stray copies": 1,
+  duplicates: 1,
 };
 
 async function newMachine(machines: Machines): Promise<Server> {
@@ -199,7 +222,7 @@ async function step(machines: Machines, choices: readonly OperationName[] | unde
     stage.count(name);
     break;
   }
-  await settle(machines);
+  await settle(machines, { needsLeader: rng.chance(0.5) });
   await machines.transfers;
 }
 
@@ -221,7 +244,7 @@ export function machinePlay(choices?: readonly OperationName[]): Play {
         [...disk.records.keys()].map((id) => `${name} keeps ${id}`),
       ),
     ]);
-    await settle(machines);
+    await settle(machines, { needsLeader: true });
   };
   return { layout: { joins: {}, allLead: false, hasNames: true }, settles: true, run };
 }

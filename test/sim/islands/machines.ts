@@ -179,8 +179,14 @@ export class Machines {
     const { stage, on } = this;
     const others = () => this.running.filter((one) => one !== server);
     await this.eventually("progress", async () => (others().length > 0 ? [] : "all are down"));
-    let at = stage.rng.pick(this.running);
-    const request = await this.resolve(at, text);
+    let at = server;
+    let request: DepartRequest | undefined;
+    // A member that has just returned may not know the address yet.
+    await this.eventually("the island meant", async () => {
+      at = stage.rng.pick(this.running);
+      request = await this.resolve(at, text);
+      return request?.backendHash === undefined ? `tc leave ${text} finds no island` : [];
+    });
     const wrong = `tc leave ${text} on ${at.name} means ${JSON.stringify(request)}`;
     on.check("the island meant", request?.backendHash === server.backendHash, wrong);
     server.mayLag = true;

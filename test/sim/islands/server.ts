@@ -34,7 +34,7 @@ export class Server {
   backendHash: string;
   enrolled: Enrolled | undefined;
   holdsCa = false;
-  /** It serves a copy of another server's store, and no client uses it. */
+  /** Its store has another server's hash, and no client uses it. */
   isStray = false;
   readonly node: SimNode;
   disk: Disk;
