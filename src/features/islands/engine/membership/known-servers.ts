@@ -105,6 +105,17 @@ export function withMoves(
   return next;
 }
 
+/** Adds to the certificates that a listed server has presented. */
+export function withPresented(
+  list: IslandList,
+  server: ListedServer,
+  serials: readonly string[],
+): IslandList {
+  if (serials.every((one) => serialsOf(server).includes(one))) return list;
+  const presented = [...new Set([...(server.presented ?? []), ...serials])];
+  return withServer(list, { ...server, presented });
+}
+
 /** False if the response is from another island than the list has at that endpoint. */
 export function isListedAt(list: IslandList, endpoint: string, response: AnnounceResult): boolean {
   const listed = list.servers.find((one) => one.endpoint === endpoint);

@@ -17,7 +17,7 @@ import {
   standaloneError,
 } from "./dependencies.ts";
 import { Election } from "./election.ts";
-import { isListedAt, withConfig, withMoves } from "./known-servers.ts";
+import { isListedAt, withConfig, withMoves, withPresented } from "./known-servers.ts";
 import { Membership } from "./membership.ts";
 import { OwnedStore, Ownership } from "./owned-store.ts";
 import { Registry } from "./registry.ts";
@@ -104,10 +104,14 @@ export class ServerNode implements ClusterNode {
   async recordServers(config: VoterConfig | undefined, seen: readonly ListedServer[]) {
     // A server that is alone writes no file, so that its store and its address can still move.
     const isAlone = this.join.length <= 1 && seen.every(({ endpoint }) => endpoint === this.self);
-    this.#serials.set(this.self, this.#deps.certificates?.().presented?.[0]);
+    const { presented = [] } = this.#deps.certificates?.() ?? {};
+    this.#serials.set(this.self, presented[0]);
     const list = await this.islandList?.change((before) => {
       if (config === undefined || before.left) return before;
-      return withMoves(withConfig(before, config, isAlone ? [] : seen), seen, this.#serials);
+      const next = withMoves(withConfig(before, config, isAlone ? [] : seen), seen, this.#serials);
+      // After a move, this server finds its own entry by its certificate too.
+      const own = next.servers.find(({ endpoint }) => endpoint === this.self);
+      return own && own.name === this.islandName ? withPresented(next, own, presented) : next;
     });
     if (list === undefined) return;
     // A server's first response usually comes before it is listed.
