@@ -13,6 +13,7 @@ import {
   type ListedServer,
   serialsOf,
   withFormer,
+  withServer,
 } from "../../ports/island-list.ts";
 import { callPeer, type NodeServices, type PeerAccess } from "./dependencies.ts";
 import { isListedAt } from "./known-servers.ts";
@@ -48,6 +49,30 @@ function withRevoked(list: IslandList, serials: readonly string[]): IslandList {
   return { ...list, revoked: [...new Set([...revoked, ...added])] };
 }
 
+/**
+ * Moves to `former` what is listed under this name from before a departure. A server that has missed
+ * the departure would else keep the old address, and mix revoked certificates with the new ones.
+ */
+function withoutPredecessors(list: IslandList, name: string): IslandList {
+  const isRevoked = (serial: string): boolean => list.revoked.includes(serial);
+  let next = list;
+  for (const server of list.servers) {
+    if (server.name !== name || !serialsOf(server).some(isRevoked)) continue;
+    const { serials = [], presented = [] } = server;
+    const [earlier, current] = serials.some(isRevoked) ? [serials, []] : [[], serials];
+    next = withFormer(next, [
+      { ...server, serials: earlier, presented: presented.filter(isRevoked) },
+    ]);
+    const rest = {
+      ...server,
+      serials: current,
+      presented: presented.filter((one) => !isRevoked(one)),
+    };
+    if (serialsOf(rest).length > 0) next = withServer(next, rest);
+  }
+  return next;
+}
+
 export class Revocations {
   readonly #deps: Dependencies;
   readonly #onGone: (endpoint: string) => void;
@@ -73,7 +98,12 @@ export class Revocations {
         const all = [...new Set([...(one.presented ?? []), ...presented])];
         return one.endpoint === endpoint ? { ...one, presented: all, holdsCa } : one;
       });
-      return withRevoked({ ...list, servers }, this.#concernsThisServer(revoked) ? [] : revoked);
+      const next = withRevoked(
+        { ...list, servers },
+        this.#concernsThisServer(revoked) ? [] : revoked,
+      );
+      const isValid = presented.length > 0 && !presented.some((one) => next.revoked.includes(one));
+      return isValid && response.name ? withoutPredecessors(next, response.name) : next;
     });
   }
 
