@@ -156,8 +156,13 @@ export class Revocations {
     const valid = leaving.filter((one) => !serialsOf(one).some((it) => earlier.includes(it)));
     const holdsCa = (valid.length > 0 ? valid : leaving.slice(-1)).some((one) => one.holdsCa);
     const isCaGone = holdsCa && !staying.some((one) => one.holdsCa);
+    // An island that leaves may be the last that knows of an earlier revocation.
+    const request = {
+      ...island,
+      serials: isOwn ? [...new Set([...earlier, ...serials])] : serials,
+    };
     const ask = ({ endpoint }: ListedServer) =>
-      callPeer(this.#deps, endpoint, clusterCalls.revoke, { ...island, serials }).then(
+      callPeer(this.#deps, endpoint, clusterCalls.revoke, request).then(
         ({ revoked }) => revoked,
         (): readonly string[] => [],
       );
