@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { expectSameTraces } from "../same-traces.ts";
 import { outage } from "./leaderless-plays.ts";
+import { machinePlay } from "./machine-plays.ts";
 import { islandMutants } from "./mutants.ts";
 import { failureKinds } from "./outages.ts";
 import { plays } from "./plays.ts";
@@ -12,6 +13,15 @@ test("the same seed gives the same trace, also in a copy of the source", async (
   await expectSameTraces(1, {
     run: runIslandsSeed,
     replay: (seed) => runIslandsSeed(seed, { code }),
+    isBusy: ({ counts }) => (counts.transactions ?? 0) > 5,
+  });
+});
+
+test("the same seed gives the same trace while machines move", async () => {
+  const run = (seed: number) => runIslandsSeed(seed, { play: machinePlay() });
+  await expectSameTraces(1, {
+    run,
+    replay: run,
     isBusy: ({ counts }) => (counts.transactions ?? 0) > 5,
   });
 });
@@ -39,7 +49,7 @@ test.each(islandMutants)("found within the budget: $name", async (mutant) => {
   const report = await search(mutant);
   // A patch that only breaks the code proves nothing.
   expect(report?.violations[0]?.property).toMatch(
-    /^(one |nobody left|progress|no pause|no late join|leader only|applied when)/,
+    /^(one |nobody left|progress|no pause|no late join|leader only|applied when|the machines)/,
   );
   const { violations } = await runIslandsSeed(report?.seed ?? 0, { play: mutant.play });
   expect(violations).toEqual([]);

@@ -88,7 +88,7 @@ const operations = {
   /** Only the name stays. */
   async "machines replaced"(machines, server) {
     const { stage, on } = machines;
-    if (!on.operator.canSpare(server)) return false;
+    if (machines.running.length < 2 || !on.operator.canSpare(server)) return false;
     const backup = await loseStore(machines, server);
     await machines.leave(server, stage.rng.pick([islandNameOf(server), server.endpoint]));
     await machines.newStore(server, backup);
@@ -100,7 +100,8 @@ const operations = {
 
   /** The machine is lost, but its store is not: a standby's token enrols the next one. */
   async "certificates replaced"(machines, server) {
-    if (server.holdsCa) return false;
+    // The only member that runs may have the only record of a revocation.
+    if (machines.running.length < 2 || server.holdsCa) return false;
     server.node.crash();
     await server.islandList.change(() => emptyIslandList);
     await machines.join(server, islandNameOf(server), "standby");

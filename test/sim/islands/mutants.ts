@@ -1,6 +1,7 @@
 /** The rules by which islands agree, each taken away. */
 import path from "node:path";
 import type { Patch, Sources } from "../patched-source.ts";
+import { machinePlay } from "./machine-plays.ts";
 import { plays } from "./plays.ts";
 import type { Play } from "./simulation.ts";
 
@@ -34,6 +35,7 @@ const resolutions = "features/islands/engine/commit/resolutions";
 const router = "features/islands/engine/commit/distributed-router";
 const leaderCalls = "features/islands/engine/commit/leader-calls";
 const fanOut = "features/islands/engine/commit/fan-out";
+const knownServers = "features/islands/engine/membership/known-servers";
 
 export const islandMutants: readonly IslandMutant[] = [
   {
@@ -343,5 +345,25 @@ export const islandMutants: readonly IslandMutant[] = [
     bug: "a decision waits for a removed island until its deadline",
     play: plays.lostParticipant,
     patches: [["engine/transactions/recovery", "removed.includes(backendHash)", "false"]],
+  },
+  {
+    name: "oldAddress",
+    bug: "a server that has moved keeps its old address",
+    play: machinePlay(["moves"]),
+    patches: [[knownServers, "if (now === undefined) continue;", "continue;"]],
+  },
+  {
+    name: "takenAddress",
+    bug: "an island gets the certificates of the one whose address it takes",
+    play: machinePlay(["swaps"]),
+    patches: [[knownServers, "isSameIsland(before, server)", "true"]],
+  },
+  {
+    name: "duplicate",
+    bug: "a store with the hash of an island that is down takes its place",
+    play: machinePlay(["duplicates"]),
+    patches: [
+      ["features/islands/engine/consensus/duplicate-stores", "one.name !== name &&", "false &&"],
+    ],
   },
 ];
