@@ -105,6 +105,26 @@ export function withMoves(
   return next;
 }
 
+/**
+ * On an island's first response from an endpoint: its other entries that it does not know itself.
+ * Only this reveals a move to a server that has also missed a change of certificates.
+ */
+export function outdatedBy(
+  list: IslandList,
+  endpoint: string,
+  response: AnnounceResult,
+): readonly ListedServer[] {
+  const { name, islands = [], presented = [] } = response;
+  const isKnown = list.servers.some((one) => one.endpoint === endpoint && one.presented?.length);
+  const own = islands.find((one) => one.name === name && one.endpoint === endpoint);
+  if (isKnown || presented.length === 0 || own?.endpoints === undefined) return [];
+  const current = [...own.endpoints, ...response.endpoints, endpoint];
+  return list.servers.filter(
+    (one) =>
+      one.name === name && one.backendHash === own.backendHash && !current.includes(one.endpoint),
+  );
+}
+
 /** Adds to the certificates that a listed server has presented. */
 export function withPresented(
   list: IslandList,

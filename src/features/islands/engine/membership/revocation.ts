@@ -16,7 +16,7 @@ import {
   withServer,
 } from "../../ports/island-list.ts";
 import { callPeer, type NodeServices, type PeerAccess } from "./dependencies.ts";
-import { isListedAt } from "./known-servers.ts";
+import { isListedAt, outdatedBy } from "./known-servers.ts";
 
 type Dependencies = Pick<NodeServices, "self" | "islandList" | "certificates"> & PeerAccess;
 
@@ -99,7 +99,7 @@ export class Revocations {
         return one.endpoint === endpoint ? { ...one, presented: all, holdsCa } : one;
       });
       const next = withRevoked(
-        { ...list, servers },
+        withFormer({ ...list, servers }, outdatedBy(list, endpoint, response)),
         this.#concernsThisServer(revoked) ? [] : revoked,
       );
       const isValid = presented.length > 0 && !presented.some((one) => next.revoked.includes(one));
