@@ -71,7 +71,11 @@ const operations = {
     if (other === undefined || !on.operator.canSpare(server)) return false;
     const backup = await loseStore(machines, server);
     await machines.newStore(server, backup);
-    if (stage.rng.chance(0.5)) await server.islandList.change(() => other.islandList.current);
+    if (stage.rng.chance(0.5)) {
+      // The config directory is new too: it has no `tc-join`, and another server's list.
+      server.join = [];
+      await server.islandList.change(() => other.islandList.current);
+    }
     await machines.start(server);
     await machines.eventually("progress", async () => {
       const { islands } = server.disk.acceptorState?.config ?? {};

@@ -74,7 +74,7 @@ export class Machines {
     const address = this.stage.rng.pick(addresses.filter((one) => !taken.includes(one)));
     for (const server of this.stage.living.filter(({ endpoint }) => endpoint === address)) {
       if (server.node.process.up) server.reboot(100);
-      this.setAddress(server, endpointOf(server.name));
+      this.setAddress(server, `${endpointOf(server.name)}:9341`);
     }
     return address;
   }
