@@ -91,7 +91,8 @@ export class Election {
       return { leaderId: this.#id, leaderEndpoint: this.#deps.self, term: lead.term, expiresAtMs };
     }
     const info = this.grantor.info();
-    if (info.leaderId !== this.#id) return info;
+    // The others would take a former leader at this address for this server, and keep following it.
+    if (info.leaderId !== this.#id && info.leaderEndpoint !== this.#deps.self) return info;
     return { ...info, leaderId: undefined, leaderEndpoint: undefined };
   }
 
@@ -207,7 +208,9 @@ export class Election {
     const { telemetry, leaseMs } = this.#deps;
     const startMs = this.#nowMs;
     const quorum = majorityOf(peers);
-    const { grants } = this.#isEligible ? await this.#renew(term, peers) : { grants: 0 };
+    // A renewal names no address, so a leader that has moved needs a new election.
+    const mayResume = this.#isEligible && this.grantor.grant.holder?.endpoint === this.#deps.self;
+    const { grants } = mayResume ? await this.#renew(term, peers) : { grants: 0 };
     if (grants < quorum) {
       void this.#release(term, peers);
       return 0;
