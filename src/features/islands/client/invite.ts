@@ -10,7 +10,7 @@ import { type Claims, claimsFrom, claimUris, wildcard } from "../../../security/
 import { certificateBlock, issueCa, keyBlock } from "../../../security/issue.ts";
 import { checkCaIsValid } from "../../../security/issue-bundle.ts";
 import { saveBundle } from "../../../security/save-bundle.ts";
-import { type ListedServer, withServer } from "../ports/island-list.ts";
+import { isDisplaced, type ListedServer, withServer } from "../ports/island-list.ts";
 import { newKey, saveLeafBundle, saveServerBundles } from "../security/enrolled-bundles.ts";
 import {
   deleteExpiredInvitations,
@@ -163,6 +163,8 @@ async function checkName({ directory, kind, name }: InvitationOptions): Promise<
     throw new UsageError(`there is an island ${name} already; ${advice}`);
   }
   if (kind === "standby" && !isInUse) {
+    const { IslandFile } = await import("../storage/island-file.ts");
+    if (isDisplaced(new IslandFile(directory).current, name)) return;
     throw new UsageError(`there is no island ${name} for a standby; see 'lockd tc list'`);
   }
 }

@@ -71,6 +71,13 @@ export function serialsOf({ serials = [], presented = [] }: ListedServer): reado
   return [...serials, ...presented];
 }
 
+/** True if another island has taken this one's address, and its certificates are still valid. */
+export function isDisplaced({ servers, former = [], revoked }: IslandList, name: string): boolean {
+  const last = former.findLast((one) => one.name === name && serialsOf(one).length > 0);
+  if (last === undefined || serialsOf(last).some((one) => revoked.includes(one))) return false;
+  return servers.some(({ endpoint }) => endpoint === last.endpoint);
+}
+
 const formerMax = 256;
 
 /** Moves these servers to `former`. */

@@ -25,7 +25,12 @@ import {
 import { claimsText, readClaims } from "../../../security/claims.ts";
 import { isRevoked } from "../../../security/revoked-certificates.ts";
 import type { ServerCertificates } from "../../../server/node/certificates.ts";
-import { type IslandList, type IslandListStore, withServer } from "../ports/island-list.ts";
+import {
+  type IslandList,
+  type IslandListStore,
+  isDisplaced,
+  withServer,
+} from "../ports/island-list.ts";
 import { readEnrolled, recordEnrolled } from "../security/enrolled-clients.ts";
 import {
   type Binding,
@@ -147,7 +152,10 @@ export function withNewcomer(
   const isFixed = listed?.backendHash !== undefined && listed.endpoint !== endpoint;
   if (isFixed || serials.some((one) => list.revoked.includes(one))) throw used(name);
   const others = list.servers.filter((one) => one !== listed);
-  const isNameInUse = own.name === name || others.some((one) => one.name === name);
+  const isNameInUse =
+    own.name === name ||
+    others.some((one) => one.name === name) ||
+    (kind === "standby" && isDisplaced(list, name));
   if (listed === undefined && isNameInUse !== (kind === "standby")) {
     const problem = isNameInUse ? `there is an island ${name} already` : `${name} has left`;
     throw failure("invitation_invalid", `the invitation is outdated: ${problem}`);
