@@ -21,7 +21,7 @@ import {
 } from "../../../../engine/transactions/txn-record.ts";
 import { requireRights, rightsFor } from "../../../../engine/transactions/txn-rights.ts";
 import { Acceptor } from "../consensus/acceptor.ts";
-import { notAnIsland } from "../consensus/errors.ts";
+import { notAnIsland, refuseIfLeftSince } from "../consensus/errors.ts";
 import type { Island } from "../consensus/island.ts";
 import type { VoteRecords } from "../consensus/vote-records.ts";
 import { isAlone } from "../consensus/voters.ts";
@@ -74,10 +74,7 @@ export class PaxosDecider {
     const decision =
       (await this.#decideAsSoleVoter(proposal)) ?? (await this.#decideByMajority(proposal));
     this.#enlistments.delete(txnId);
-    // An island that has left meanwhile has asked only itself, which binds nobody in its cluster.
-    if (island?.leftAt !== undefined && island.leftAt !== leftAt) {
-      throw failure("tc_unavailable", "this island has left its cluster", { outcomeUnknown: true });
-    }
+    refuseIfLeftSince({ leftAt }, island ?? {});
     // Queued now, because the fan-out that follows takes long if an island is down.
     island?.proposer.broadcast({ txnId, state: decision.state as Outcome });
     return decision;

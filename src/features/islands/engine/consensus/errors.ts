@@ -20,6 +20,14 @@ export function txnOfFormerCluster(txnId: string): LockdError {
   return failure("txn_not_found", detail);
 }
 
+type Departed = { readonly leftAt?: number | undefined };
+
+/** An island that has left meanwhile asks only itself, which binds nobody in its former cluster. */
+export function refuseIfLeftSince(before: Departed, now: Departed): void {
+  if (now.leftAt === undefined || now.leftAt === before.leftAt) return;
+  throw failure("tc_unavailable", "this island has left its cluster", { outcomeUnknown: true });
+}
+
 export function noLeader(): LockdError {
   return failure("tc_unavailable", "no leader is elected at the moment", { retryAfterMs: 1_000 });
 }

@@ -9,7 +9,7 @@ import { applyConfig } from "./acceptor-state.ts";
 import { ballotAbove, firstBallot, highest, isYes, leastBinding } from "./ballots.ts";
 import type { IslandServices } from "./dependencies.ts";
 import type { Directory } from "./directory.ts";
-import { notBootstrapped, txnForgotten } from "./errors.ts";
+import { notBootstrapped, refuseIfLeftSince, txnForgotten } from "./errors.ts";
 import { slowVoterMs, VoteQueue } from "./vote-queue.ts";
 import { majorityOf } from "./voters.ts";
 
@@ -89,11 +89,13 @@ export class Proposer {
    * nothing is decided. @throws as `decide`
    */
   async inquire(txnId: string): Promise<api.Outcome | undefined> {
+    const before = this.#deps.acceptorState();
     const config = this.#config();
     const ask = this.#txnRequest(config, { txnId, ballot: firstBallot });
     const round = await this.#round(config, ask, () => true);
     const told = learnedIn(round, txnId);
     if (told !== undefined) return told;
+    refuseIfLeftSince(before, this.#deps.acceptorState());
     const { accepted } = highest(votesOf(round));
     if (accepted !== undefined) return this.decide(txnId, accepted.state);
     if (!round.isWon) throw this.#noMajority(txnId, config, round);
@@ -166,7 +168,9 @@ export class Proposer {
     const { clock, random, fanOut, ended } = this.#deps;
     const untilMs = clock.monotonicMs() + fanOut.timeoutMs;
     let ballot = instance.isFirst ? firstBallot : ballotAbove(firstBallot, random.fraction);
+    const before = this.#deps.acceptorState();
     for (let attempt = 0; ; attempt += 1) {
+      refuseIfLeftSince(before, this.#deps.acceptorState());
       const config = instance.config();
       const { state, round } = await this.#attempt(instance, config, ballot);
       if (state !== undefined) return state;

@@ -50,8 +50,8 @@ function withRevoked(list: IslandList, serials: readonly string[]): IslandList {
 }
 
 /**
- * Moves to `former` what is listed under this name from before a departure. A server that has missed
- * the departure would else keep the old address, and mix revoked certificates with the new ones.
+ * Moves to `former` what is listed under this name from before a departure. Otherwise a server that
+ * has missed the departure would keep the old address, and mix revoked certificates with new ones.
  */
 function withoutPredecessors(list: IslandList, name: string): IslandList {
   const isRevoked = (serial: string): boolean => list.revoked.includes(serial);
