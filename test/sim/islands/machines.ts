@@ -165,9 +165,9 @@ export class Machines {
     const status = await at.node.engine.islands.status({});
     const names = await IslandNames.of(input, { status, queried: at.endpoint });
     const { servers, former = [] } = at.islandList.current;
-    const responds = async (endpoint: string) =>
-      this.stage.servers.some((one) => one.endpoint === endpoint && one.isServing);
-    const view = { input, status, names, responds, listed: [...servers, ...former.toReversed()] };
+    const hashAt = async (endpoint: string) =>
+      this.stage.servers.find((one) => one.endpoint === endpoint && one.isServing)?.backendHash;
+    const view = { input, status, names, hashAt, listed: [...servers, ...former.toReversed()] };
     return islandInput(view, text).catch((error: unknown) => {
       if (error instanceof UsageError) return undefined;
       throw error;

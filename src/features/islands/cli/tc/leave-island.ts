@@ -15,7 +15,7 @@ import { describeFailure, plainText } from "../../../../platform/text.ts";
 import { checkIsIsland, type WaitOptions } from "../../client/cluster.ts";
 import type { ClusterView } from "./cluster-command.ts";
 import { warnOfOneVoter } from "./cluster-output.ts";
-import { responds } from "./leave-server.ts";
+import { hashAt } from "./leave-server.ts";
 import { islandInput, type LeaveView } from "./leaving-island.ts";
 
 const pollMs = 500;
@@ -94,7 +94,7 @@ async function leaveView(view: ClusterView): Promise<LeaveView> {
   return {
     ...view,
     listed: [...servers, ...former.toReversed()],
-    responds: (endpoint) => responds({ ...input, credentials: connection.credentials }, endpoint),
+    hashAt: (endpoint) => hashAt({ ...input, credentials: connection.credentials }, endpoint),
   };
 }
 

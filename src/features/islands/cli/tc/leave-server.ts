@@ -25,20 +25,21 @@ async function runsAt(input: ConnectInput, endpoints: readonly string[]): Promis
     ...(input.present?.(found) ?? found),
     serverNames,
   });
-  const responses = await Promise.all(endpoints.map((at) => responds({ ...input, present }, at)));
-  return responses.includes(true);
+  const responses = await Promise.all(endpoints.map((at) => hashAt({ ...input, present }, at)));
+  return responses.some((hash) => hash !== undefined);
 }
 
-/** True if a server responds there, even as a standby. */
-export async function responds(input: ConnectInput, endpoint: string): Promise<boolean> {
+/** The backend hash of the server there: "" for a standby, undefined if none responds. */
+export async function hashAt(input: ConnectInput, endpoint: string): Promise<string | undefined> {
   // The user's --server-name is that of another server.
   const flags = { ...input.flags, "server-name": undefined };
   const typed = new Set([...input.typed, "server-name"]);
   const { lockd } = await connect(inputAt({ ...input, flags, typed }, [endpoint]));
   const call = withoutRetries({ timeoutMs: probeMsMax });
   const members = await lockd.cluster.members({}, call).catch(() => undefined);
+  const status = members && (await lockd.islands.status({}, call).catch(() => undefined));
   await lockd.close();
-  return members !== undefined;
+  return members && (status?.backendHash ?? "");
 }
 
 interface Left {

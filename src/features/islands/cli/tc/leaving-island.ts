@@ -10,8 +10,8 @@ import type { ClusterView } from "./cluster-command.ts";
 export interface LeaveView extends Pick<ClusterView, "input" | "status" | "names"> {
   /** The current and then the former servers in this machine's `islands.json`, newest first. */
   readonly listed: readonly ListedServer[];
-  /** True if a server responds at that endpoint, even as a standby. */
-  responds(endpoint: string): Promise<boolean>;
+  /** The backend hash of the server at that endpoint: "" for a standby, undefined if silent. */
+  hashAt(endpoint: string): Promise<string | undefined>;
 }
 
 /**
@@ -42,17 +42,23 @@ export async function islandInput(view: LeaveView, text: string): Promise<Depart
   );
 }
 
-/** @throws UsageError if the island does not respond at these URLs, and runs at another */
+/** @throws UsageError if the island is not at these URLs: it runs elsewhere, or another is there */
 async function refuseOldAddress(view: LeaveView, urls: readonly string[], found?: string) {
   const { status, names, listed } = view;
   const last = listed.find(({ endpoint, backendHash }) => backendHash && urls.includes(endpoint));
   const hash = found ?? last?.backendHash;
   const island = status.islands.find(({ backendHash }) => backendHash === hash);
-  if (island?.reachable !== true || urls.includes(island.endpoint ?? "")) return;
-  if (found && (await Promise.all(urls.map(view.responds))).includes(true)) return;
+  if (island === undefined) return;
   const label = names.label(island.backendHash);
-  throw new UsageError(
-    `${label} runs at ${island.endpoint}, not at ${urls.join(" or ")}, and stays; ` +
-      `to make the whole island leave: lockd tc leave ${label}`,
-  );
+  const refuse = (why: string): never => {
+    throw new UsageError(`${why}; to make the whole island leave: lockd tc leave ${label}`);
+  };
+  // Another island may have taken the address since the last poll.
+  const hashes = found ? await Promise.all(urls.map(view.hashAt)) : [];
+  if (hashes.some((one) => one === found || one === "")) return;
+  const address = urls.join(" or ");
+  if (island.reachable && !urls.includes(island.endpoint ?? "")) {
+    refuse(`${label} runs at ${island.endpoint}, not at ${address}, and stays`);
+  }
+  if (hashes.some(Boolean)) refuse(`another store than that of ${label} responds at ${address}`);
 }

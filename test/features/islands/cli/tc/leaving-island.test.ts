@@ -17,6 +17,8 @@ const islands = [
   island("down", ["first", "second"], false),
 ];
 
+const responding = { [at("live")]: "", [at("old")]: "", [at("first")]: "hash-of-us" };
+
 function meant(text: string, contexts: readonly NamedIsland[] = []) {
   const view = {
     input: { flags: {}, typed: new Set<string>(), env: {} },
@@ -26,7 +28,7 @@ function meant(text: string, contexts: readonly NamedIsland[] = []) {
       { name: "us", backendHash: "hash-of-us", endpoint: at("old") },
       { name: "ap", backendHash: "hash-of-ap", endpoint: at("ap") },
     ],
-    responds: async (endpoint: string) => [at("live"), at("old")].includes(endpoint),
+    hashAt: async (endpoint: string) => responding[endpoint],
   };
   return islandInput(view, text);
 }
@@ -46,6 +48,7 @@ test.each([
   [at("dead"), /^eu runs at https:..owner.*lockd tc leave eu$/],
   ["dead", /lockd tc leave eu$/],
   [at("old"), /^us runs at .*lockd tc leave us$/],
+  [at("first"), /^another store than that of down responds/],
   [at("unknown"), /is no name.*lockd tc leave NAME$/],
 ])("%s is refused", async (text, message) => {
   await expect(meant(text)).rejects.toThrow(message);
