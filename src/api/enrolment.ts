@@ -34,6 +34,8 @@ export interface Enrolment extends IssuedCertificates {
   readonly servers: readonly { readonly name?: string | undefined; readonly endpoint: string }[];
   /** For a new server: the cluster's witness, if the invitation names one. */
   readonly witness?: string | undefined;
+  /** For a new server: the island that had its address before, if any. */
+  readonly formerIsland?: string | undefined;
   /** For a server: the serials that the responding server refuses. */
   readonly revoked: readonly string[];
 }

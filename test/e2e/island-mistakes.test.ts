@@ -50,7 +50,7 @@ test("a duplicate joins after the advised steps, with its token", { timeout }, a
 
 test("tc leave takes a standby's address only while it runs", { timeout }, async (context) => {
   const { expect } = context;
-  const { eu, us, standby, sandbox } = await machinesOf(context, ["eu", "us", "standby"]);
+  const { eu, us, standby, ap, sandbox } = await machinesOf(context, ["eu", "us", "standby", "ap"]);
   const store = ["--store", `disk://${sandbox.directory}/store?shared=1`];
   await eu.setUp("init", "eu");
   await us.setUp("join", await eu.token("us"), ...store);
@@ -63,4 +63,8 @@ test("tc leave takes a standby's address only while it runs", { timeout }, async
   expect(await leave()).toMatchObject({ code: 2, stderr });
   await standby.serve();
   expect(await leave()).toMatchObject({ code: 0, stdout: expect.stringContaining("us has left") });
+
+  const flags = ["--listen", standby.address, "--no-serve"];
+  const reused = await ap.run(["tc", "join", await eu.token("ap"), ...flags]);
+  expect(reused.stderr).toContain(`warning: ${standby.url} was the address of us; clients`);
 });

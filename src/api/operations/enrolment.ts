@@ -1,6 +1,7 @@
 /** The one call that needs no issued certificate. It is not part of `Lockd`. */
 import type { Enrolment, EnrolRequest } from "../enrolment.ts";
 import * as is from "./fields.ts";
+import { name as islandName } from "./islands.ts";
 import type { Operation } from "./operation.ts";
 
 const enrol: Operation<EnrolRequest, Enrolment> = {
@@ -28,6 +29,7 @@ const enrol: Operation<EnrolRequest, Enrolment> = {
     inviterEndpoint: is.text,
     servers: is.listOf({ name: is.optionalText, endpoint: is.text }),
     witness: is.optionalText,
+    formerIsland: islandName,
     revoked: is.texts,
   },
 };

@@ -199,7 +199,7 @@ async function leaveByOldAddress(machines: Machines, server: Server, old: string
   });
   const request = await machines.resolve(at, old);
   const found = machines.members.find(({ backendHash }) => backendHash === request?.backendHash);
-  const text = `tc leave ${old} on ${at.name} expels ${found?.name}, which runs at ${found?.endpoint}`;
+  const text = `tc leave ${old} on ${at.name} expels ${found?.name} at ${found?.endpoint}`;
   machines.on.check("the island meant", request === undefined || found?.endpoint === old, text);
 }
 

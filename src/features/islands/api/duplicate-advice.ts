@@ -4,10 +4,13 @@ import type { IslandPeerStatus, IslandsStatus } from "../../../api/islands.ts";
 
 const cause = "one is a copy, or both were created at one path before lockd 0.7.0";
 
-/** The steps that give a store a new hash. `flags` select the store. */
-export function newHashSteps(flags = ""): string {
+/** The steps that give a store a new hash. `store` is its URL, quoted for a shell. */
+function newHashSteps(store = "URL"): string {
+  const flags = ` --inline --store ${store}`;
   return `run lockd backup FILE${flags}, move the store aside, and run lockd restore FILE${flags}`;
 }
+
+export const duplicateCure = `if it is meant to be an island with another name, ${newHashSteps()}`;
 
 /** Names are printed in place of URLs, and here one name would stand for both stores. */
 export function addressesText(endpoints: readonly (string | undefined)[]): string {
@@ -15,10 +18,10 @@ export function addressesText(endpoints: readonly (string | undefined)[]): strin
 }
 
 export function duplicateProblem(endpoints: readonly string[], subject = "this store") {
-  const other = `the one at ${addressesText(endpoints)}`;
+  const same = `the same backend hash as the one at ${addressesText(endpoints)}`;
   return {
-    text: `${subject} has the same backend hash as ${other}, so a transaction could split: ${cause}`,
-    fix: `to give one of them a new hash and keep its data, stop its server, ${newHashSteps()}`,
+    text: `${subject} has ${same}, so a transaction could split: ${cause}`,
+    fix: `stop the second store's server; ${duplicateCure}`,
   };
 }
 
@@ -31,7 +34,7 @@ export function duplicateError(endpoints: readonly string[]): LockdError {
 export function duplicateRefusal(
   { islands }: IslandsStatus,
   own: Pick<IslandPeerStatus, "name" | "backendHash"> & { readonly endpoint: string },
-  flags?: string,
+  store?: string,
 ): string | undefined {
   const other = islands.find(({ backendHash, name, endpoint, copies = [] }) => {
     const isOther =
@@ -41,7 +44,7 @@ export function duplicateRefusal(
   if (other === undefined) return undefined;
   return (
     `its store has the backend hash of the island ${other.name ?? other.endpoint}: ${cause}; ` +
-    `to give it a new hash and keep its data, stop what uses it, ${newHashSteps(flags)}; ` +
+    `to give it a new hash and keep its data, stop what uses it, ${newHashSteps(store)}; ` +
     "then repeat this command unchanged"
   );
 }

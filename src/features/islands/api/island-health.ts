@@ -9,7 +9,7 @@ import type {
   VoterPeerStatus,
   WitnessPeerStatus,
 } from "../../../api/islands.ts";
-import { addressesText, duplicateProblem, newHashSteps } from "./duplicate-advice.ts";
+import { addressesText, duplicateCure, duplicateProblem } from "./duplicate-advice.ts";
 
 /** A voter's name in logs and errors. */
 export function voterName(voter: Omit<Voter, "storeId"> & Pick<IslandPeerStatus, "name">): string {
@@ -295,9 +295,9 @@ export function problemsOf(
   }
   const away = island.reachable ? [] : problem("away", ...absenceOf(island, leave));
   if (copies.length > 0) {
-    const text = `is served from a store and from its copy, at ${addressesText([endpoint, ...copies])}`;
-    const cure = `to make it an island of its own, ${newHashSteps()}`;
-    const fix = `stop the copy's server; the two stores diverge; ${cure}`;
+    const where = addressesText([endpoint, ...copies]);
+    const text = `is served from a store and from its copy, at ${where}`;
+    const fix = `stop the copy's server; the two stores diverge; ${duplicateCure}`;
     return [...away, ...problem("served twice", text, fix)];
   }
   if (!island.reachable) return away;
@@ -339,6 +339,11 @@ function absenceOf({ name, expired, refuses }: IslandPeerStatus, leave: string):
 function silentWitness(store: string): IslandProblem {
   const fix = "see tc.witness.silent in the server's log; lockd tc vote names another one";
   return { kind: "away", blocks: false, text: `the witness ${store} does not respond`, fix };
+}
+
+export function reusedAddressText(endpoint: string, formerIsland: string): string {
+  const effect = "clients that still name it now use another island, with other locks";
+  return `${endpoint} was the address of ${formerIsland}; ${effect}`;
 }
 
 export const sameWitnessAdvice =

@@ -78,6 +78,12 @@ export function isDisplaced({ servers, former = [], revoked }: IslandList, name:
   return servers.some(({ endpoint }) => endpoint === last.endpoint);
 }
 
+/** The name of the island that had this server's address before, if that is another. */
+export function formerIslandAt({ former = [] }: IslandList, server: ListedServer) {
+  const last = former.findLast(({ endpoint, name }) => name && endpoint === server.endpoint);
+  return last?.name === server.name ? undefined : last?.name;
+}
+
 const formerMax = 256;
 
 /** Moves these servers to `former`. */

@@ -26,6 +26,7 @@ import { claimsText, readClaims } from "../../../security/claims.ts";
 import { isRevoked } from "../../../security/revoked-certificates.ts";
 import type { ServerCertificates } from "../../../server/node/certificates.ts";
 import {
+  formerIslandAt,
   type IslandList,
   type IslandListStore,
   isDisplaced,
@@ -135,7 +136,10 @@ async function redeem(request: EnrolRequest, key: string, deps: IssuerDependenci
   const serials = serialsOfIssued(binding).join(",");
   telemetry.info(sys, "enrolment.issued", { kind, name, endpoint: self, serials });
   const inviterEndpoint = deps.island?.self ?? endpoint;
-  return { ...response(ca, holder, binding, deps), inviterEndpoint, witness: self && witness };
+  const formerIsland =
+    self && formerIslandAt(islandOf(deps).list.current, { name, endpoint: self });
+  const forServer = { witness: self && witness, formerIsland };
+  return { ...response(ca, holder, binding, deps), inviterEndpoint, ...forServer };
 }
 
 /** Adds a new server, or moves it if an earlier request named another address. */

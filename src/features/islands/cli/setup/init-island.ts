@@ -124,6 +124,10 @@ async function checkedWitness(setup: IslandSetup, text: string): Promise<string>
       throw new Error("it is this island's store; name a store in a third place");
     }
     if (!(await probeWitness(setup, url))) return url;
+    const { IslandFile } = await import("../../storage/island-file.ts");
+    const { servers } = new IslandFile(setup.directory).current;
+    // A machine that replaces a lost one finds its own cluster's votes. The server checks that.
+    if (setup.knownName === undefined && servers.some(({ clusterId }) => clusterId)) return url;
     throw new Error("it has the votes of another cluster; use a new prefix");
   } catch (error) {
     const { detail } = describeFailure(error);

@@ -19,6 +19,7 @@ import {
   islandProblems,
   isNoMember,
   quorumOf,
+  reusedAddressText,
   sameWitnessAdvice,
 } from "../../api/island-health.ts";
 import { statusOf } from "../../client/cluster.ts";
@@ -73,6 +74,9 @@ export async function joinIsland(input: ConnectInput, request: JoinRequest): Pro
   const { name, witness, inviterEndpoint: inviter } = enrolment;
   if (!request.serves) await refuseUnusableCertificates(directory, enrolment);
   if (token.kind === "island") await refuseDuplicateStore(setup, enrolment);
+  if (enrolment.formerIsland && expectedName === undefined) {
+    note(`warning: ${reusedAddressText(self, enrolment.formerIsland)}`);
+  }
   // Servers of 0.2.0 do not read islands.json, so the config file has the list too.
   const list = [self, inviter].join();
   await saveSettings(setup, { "island-name": name, "tc-join": list, "tc-only-join": "true" });
@@ -97,7 +101,7 @@ export async function joinIsland(input: ConnectInput, request: JoinRequest): Pro
 /** A machine from the image of another has that one's config directory. */
 function cloneAdvice({ directory, knownName }: IslandSetup): string {
   if (knownName === undefined) return "";
-  const way = "if it was copied from that machine, move it away and repeat this command";
+  const way = "if it was copied from that machine, move it away, and use the same token again";
   return `; ${directory} belongs to the island ${knownName}: ${way}`;
 }
 
@@ -227,7 +231,8 @@ async function notJoined(join: Joining, own?: IslandsStatus): Promise<Error> {
       const duplicate = own && duplicateRefusal(status, { ...own, name, endpoint: self });
       if (duplicate !== undefined) return duplicate;
       const isReached = status.islands.some((one) => one.endpoint === self && one.reachable);
-      if (!isReached) return `${inviter} cannot reach ${self}; open that port, or correct --self`;
+      if (!isReached)
+        return `${inviter} cannot reach ${self}; open that port, or correct --self or --listen`;
       const problem = islandProblems(status).find(({ blocks }) => blocks);
       return problem ? `${problem.text}; ${problem.fix}` : "see tc.*.waiting in the servers' logs";
     },

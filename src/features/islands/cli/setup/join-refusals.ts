@@ -21,7 +21,7 @@ export async function refuseDuplicateStore(setup: IslandSetup, enrolment: Enrolm
   const status = await inviterStatus(setup.directory, enrolment).catch(() => undefined);
   const own = { backendHash, name: enrolment.name, endpoint: setup.self };
   const store = shellWord(withoutSecrets(setup.options.storeUrl));
-  const why = status && duplicateRefusal(status, own, ` --inline --store ${store}`);
+  const why = status && duplicateRefusal(status, own, store);
   if (why !== undefined) throw failure("tc_not_joined", `${own.name} cannot join: ${why}`);
 }
 

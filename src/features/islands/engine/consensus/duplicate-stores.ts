@@ -44,9 +44,11 @@ export class DuplicateStores {
     const { node, acceptorState } = this.#deps;
     if (this.#ofOwn.size === 0 || node.isStandalone) return [];
     const { config: own } = acceptorState();
-    const conflicts = ({ config, endpoint, name }: PolledIsland): boolean => {
+    const conflicts = ({ config, endpoint, name, storeId }: PolledIsland): boolean => {
       if (own === undefined) return this.#found.some((one) => one.endpoint === endpoint);
       if (config === undefined) return false;
+      // The others use the store that votes, and would never see what is committed in its copy.
+      if (isAmong(own.voters, { storeId }) && !isAmong(own.voters, acceptorState())) return true;
       if (!isAlone(config)) return isAlone(own) || config.clusterId !== own.clusterId;
       return isAlone(own) && (name !== node.islandName || node.join.includes(endpoint));
     };

@@ -8,27 +8,14 @@ import type * as api from "../../../../api/islands.ts";
 import { type Monotonic, pause } from "../../../../ports/clock.ts";
 import { withJoining } from "../membership/known-servers.ts";
 import { Mutex } from "../membership/loop.ts";
-import {
-  abandonBootstrap,
-  applyConfig,
-  hasDeparted,
-  raiseWatermarks,
-  withDepartures,
-} from "./acceptor-state.ts";
+import { applyConfig, hasDeparted, raiseWatermarks, withDepartures } from "./acceptor-state.ts";
 import { invite } from "./admission.ts";
+import { abandonLostBootstrap, bootstrap } from "./bootstrap.ts";
 import type { IslandServices, PolledIsland } from "./dependencies.ts";
 import type { Poll } from "./directory.ts";
 import type { Proposer } from "./proposer.ts";
 import type { Reconfigurer } from "./reconfiguration.ts";
-import {
-  bootstrapConfig,
-  bootstrapProgress,
-  dueVoters,
-  isAlone,
-  isAmong,
-  isSameVoters,
-  isVoting,
-} from "./voters.ts";
+import { dueVoters, isAlone, isAmong, isSameVoters, isVoting } from "./voters.ts";
 import { advanceWatermark, type WatermarkDependencies } from "./watermarks.ts";
 
 /** Milliseconds between rounds: when idle, while something is unfinished, and at the least. */
@@ -39,7 +26,7 @@ const witnessPollMs = 60_000;
 
 interface Dependencies
   extends Pick<IslandServices, "random" | "fanOut" | "forgetIntervalMs" | "ended" | "log">,
-    Pick<IslandServices, "backendHash">,
+    Pick<IslandServices, "backendHash" | "version">,
     WatermarkDependencies {
   readonly proposer: Proposer;
   readonly reconfigurer: Reconfigurer;
@@ -60,7 +47,8 @@ interface Dependencies
  *   if it is the first, all of `--join` respond, and none of the candidates has a configuration.
  * - Departed: it has left the cluster, and only finishes its departure and the start of voters.
  * - Member: another island is the first. This one adds its own witness, and starts voters that are
- *   still waiting in a second round of the same epoch (`#unstartedEpoch`).
+ *   still waiting in a second round of the same epoch (`#unstartedEpoch`). The second island also
+ *   passes a vote on to the first, if that has replaced a voter.
  * - First: it does the same, but starts voters at once. It then takes the first step that is due:
  *   it ends an abandoned reconfiguration, admits islands, or adjusts the voters. After such a step
  *   the next round follows without the usual pause. A round without one raises the watermark, if
@@ -179,8 +167,13 @@ export class MembershipReconciler {
     if (node.isInvitedBack) await this.#deps.departures().rejoin();
     const poll = await this.poll();
     const { config, votesFrom } = acceptorState();
-    if (config === undefined) return this.#bootstrap(poll);
-    if (await this.#abandonLostBootstrap(config)) return true;
+    if (config === undefined) {
+      const missing = node.join.filter((endpoint) => !poll.responded.has(endpoint)).join(" ");
+      if (missing !== "") this.#warnOnce("tc.founding.waiting", { missing });
+      if (await bootstrap(this.#deps, poll)) this.wake();
+      return true;
+    }
+    if (await abandonLostBootstrap(this.#deps, config)) return true;
     if (votesFrom > this.#deletedBelow) await acceptor.votes.deleteOlder(votesFrom, ended);
     this.#deletedBelow = votesFrom;
     const isGone = ({ backendHash }: { backendHash: string }) =>
@@ -206,7 +199,7 @@ export class MembershipReconciler {
       return true;
     }
     const others = poll.islands.filter((one) => !isOurs(one));
-    if (!isFirst) return others.length > 0;
+    if (!isFirst) return (await this.#passVoteToFirst(config, members)) || others.length > 0;
     if (
       (await this.#endAbandonedChange(config)) ||
       (await this.#admit(config, others)) ||
@@ -218,58 +211,6 @@ export class MembershipReconciler {
     // An island that is about to join a cluster must not get ahead of that cluster's watermarks.
     if (!isAlone(config) || others.length === 0) await this.#advanceWatermarkIfDue(config);
     return false;
-  }
-
-  async #bootstrap({ islands: all, responded }: Poll): Promise<boolean> {
-    const { node, acceptor, directory } = this.#deps;
-    // The poll leaves out a duplicate of this store, so each would found a cluster of its own.
-    if (directory.duplicates.conflicting.length > 0) return true;
-    const islands = all
-      .filter(({ config }) => !config || !directory.isUnlistedSingle(config))
-      .sort((one, other) => Number(one.onlyJoins ?? false) - Number(other.onlyJoins ?? false));
-    const missing = node.join.filter((endpoint) => !responded.has(endpoint));
-    if (missing.length > 0) this.#warnOnce("tc.founding.waiting", { missing: missing.join(" ") });
-    const isFirst = islands[0]?.endpoint === node.self && islands[0].onlyJoins !== true;
-    if (missing.length > 0 || !isFirst || islands.some(({ config }) => config)) return true;
-    const config = bootstrapConfig(
-      islands.map(({ storeId, backendHash }) => ({ storeId, backendHash })),
-    );
-    await acceptor.change(undefined, (now) => applyConfig(now, config));
-    this.#deps.log("info", "tc.voters.founded", {
-      islands: islands.length,
-      voters: config.voters.length,
-    });
-    this.wake();
-    return true;
-  }
-
-  /**
-   * Abandons a bootstrap that cannot complete: it needs all its voters, and one of them has been
-   * emptied or has joined a rival bootstrap. True if it was abandoned.
-   */
-  async #abandonLostBootstrap(config: api.VoterConfig): Promise<boolean> {
-    const { acceptor, random, acceptorState, log } = this.#deps;
-    if (config.epoch > 1) return false;
-    // A store that was moved since is no longer among the voters. It needs a rival cluster as proof
-    // that no voter has started.
-    const hasRival = config.voters.some((voter) => {
-      const { clusterId } = this.#deps.directory.liveReport(voter)?.config ?? config;
-      return clusterId !== config.clusterId;
-    });
-    if (!hasRival && !isAmong(config.voters, acceptorState())) return false;
-    const progress = config.voters.map((voter) => {
-      const seen = this.#deps.directory.statusOf(voter);
-      return seen?.isReachable === true ? bootstrapProgress(config, voter, seen.report) : "unknown";
-    });
-    if (!progress.includes("lost") || progress.includes("unknown") || progress.includes("started"))
-      return false;
-    const newId = random.uuid();
-    const { config: remaining } = await acceptor.change(undefined, (now) =>
-      abandonBootstrap(now, newId),
-    );
-    if (remaining === undefined)
-      log("warn", "tc.founding.abandoned", { cluster_id: config.clusterId });
-    return remaining === undefined;
   }
 
   /**
@@ -385,10 +326,18 @@ export class MembershipReconciler {
     await invite(this.#deps, newcomer, { config, joinsFrom, votesFrom });
   }
 
+  /** If the first island is an empty or restored store, it may not know which one it replaces. */
+  async #passVoteToFirst(config: api.VoterConfig, members: readonly PolledIsland[]) {
+    const { directory, node } = this.#deps;
+    const isSuccessor = directory.successorsAmong(members.slice(0, 1)).size > 0;
+    return isSuccessor && members[1]?.endpoint === node.self && this.#adjustVoters(config, members);
+  }
+
   async #adjustVoters(config: api.VoterConfig, members: readonly PolledIsland[]): Promise<boolean> {
     const { directory, reconfigurer } = this.#deps;
     const witnesses = config.voters.flatMap(({ store }) => {
-      const seen = store === undefined ? undefined : directory.statusOf({ store });
+      if (store === undefined || members.some((one) => this.#findsVoterAt(store, one))) return [];
+      const seen = directory.statusOf({ store });
       return seen?.isReachable === true ? { storeId: seen.report.storeId, store } : [];
     });
     const islands = members.map(({ storeId, backendHash }) => ({ storeId, backendHash }));
@@ -401,6 +350,15 @@ export class MembershipReconciler {
     if (isSameVoters(voters, config.voters)) return false;
     await reconfigurer.change(config, { voters });
     return true;
+  }
+
+  /**
+   * A server that lacks a mount must not give the witness's vote to a directory of its own. Servers
+   * of other versions may not report a witness that was emptied, so they do not count.
+   */
+  #findsVoterAt(witness: string, { endpoint, version, silentWitnesses }: PolledIsland): boolean {
+    const isPeer = endpoint !== this.#deps.node.self && version === this.#deps.version;
+    return isPeer && !silentWitnesses?.includes(witness);
   }
 
   async #advanceWatermarkIfDue(config: api.VoterConfig): Promise<void> {

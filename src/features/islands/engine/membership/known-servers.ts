@@ -25,6 +25,7 @@ export function withConfig(
     const before = list.servers.find(({ endpoint }) => endpoint === server.endpoint);
     const isKnown = before?.clusterId === clusterId && before.backendHash === server.backendHash;
     next = withOneName(withAddressFree(next, server), server);
+    if (before?.name === server.name) next = withReplacedStore(next, before, server);
     next = withServer(next, isKnown ? server : { ...server, clusterId, epoch });
   }
   const removed = next.servers.filter(
@@ -47,6 +48,13 @@ export function withConfig(
 export function withJoining(list: IslandList, server: ListedServer): IslandList {
   const { endpoint, name } = server;
   return withServer(withAddressFree(list, server), { endpoint, name });
+}
+
+/** A restored store has no other record of the address of the store that it replaces. */
+function withReplacedStore(list: IslandList, before: ListedServer | undefined, now: ListedServer) {
+  const { backendHash = now.backendHash } = before ?? {};
+  if (backendHash === now.backendHash) return list;
+  return { ...withFormer(list, [{ endpoint: now.endpoint, backendHash }]), servers: list.servers };
 }
 
 /** A restored island keeps its name, and a renamed one its hash. */

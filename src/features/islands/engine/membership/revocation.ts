@@ -121,7 +121,8 @@ export class Revocations {
         before,
         before.servers.filter((one) => isOf(island, one)),
       );
-      const used = list.servers.flatMap(serialsOf);
+      const { presented = [] } = this.#deps.certificates?.() ?? {};
+      const used = [...list.servers.flatMap(serialsOf), ...presented];
       const own = (list.former ?? []).filter((one) => isOf(island, one));
       const issued = own.flatMap((one) => one.serials ?? []).filter((one) => !used.includes(one));
       return withRevoked(list, [...serials, ...issued]);

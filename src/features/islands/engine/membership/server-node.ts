@@ -7,7 +7,12 @@ import { failure } from "../../../../api/errors.ts";
 import type { DepartRequest, Revocation, VoterConfig } from "../../../../api/islands.ts";
 import type { LockdCall } from "../../../../api/lockd.ts";
 import { within } from "../../../../ports/clock.ts";
-import type { IslandListStore, ListedServer } from "../../ports/island-list.ts";
+import { reusedAddressText } from "../../api/island-health.ts";
+import {
+  formerIslandAt,
+  type IslandListStore,
+  type ListedServer,
+} from "../../ports/island-list.ts";
 import type { ActiveIsland, ClusterNode, Leader } from "../../ports/peers.ts";
 import {
   type ClusterOptions,
@@ -106,6 +111,7 @@ export class ServerNode implements ClusterNode {
     const isAlone = this.join.length <= 1 && seen.every(({ endpoint }) => endpoint === this.self);
     const { presented = [] } = this.#deps.certificates?.() ?? {};
     this.#serials.set(this.self, presented[0]);
+    const known = this.islandList?.current.servers ?? [];
     const list = await this.islandList?.change((before) => {
       if (config === undefined || before.left) return before;
       const next = withMoves(withConfig(before, config, isAlone ? [] : seen), seen, this.#serials);
@@ -114,6 +120,12 @@ export class ServerNode implements ClusterNode {
       return own && own.name === this.islandName ? withPresented(next, own, presented) : next;
     });
     if (list === undefined) return;
+    for (const { endpoint, name } of list.servers) {
+      const former = formerIslandAt(list, { endpoint, name });
+      if (!former || known.some((one) => one.endpoint === endpoint && one.name === name)) continue;
+      const problem = reusedAddressText(endpoint, former);
+      this.#deps.telemetry.warn("tc.cluster.store", "tc.address.reused", { name, problem });
+    }
     // A server's first response usually comes before it is listed.
     for (const [endpoint, response] of this.#unrecorded) {
       if (!isListedAt(list, endpoint, response)) continue;

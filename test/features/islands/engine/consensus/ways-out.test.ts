@@ -115,7 +115,10 @@ test("a copy beside its original is reported everywhere, and gets no vote", asyn
     fixture.store("a1").objects.set(name, object);
   await fixture.run(fixture.start("a1"));
   await fixture.clock.advance(12_000);
-  for (const server of fixture.running) {
+  expect((await problems(fixture, "a1")).join()).toMatch(/hash as the one at d1.test.*; stop the/);
+  const onCopy = stage(fixture, "a1", fixture.txnId());
+  await expect(onCopy).rejects.toMatchObject({ code: "tc_unavailable" });
+  for (const server of fixture.running.filter((one) => one !== "a1")) {
     expect((await problems(fixture, server)).join()).toMatch(
       /from its copy, at .*a1.test.*; stop the/,
     );

@@ -1,5 +1,6 @@
 /** What the other servers keep of an address that is no longer in use. */
 import { expect, test } from "vitest";
+import { withServer } from "../../../../../src/features/islands/ports/island-list.ts";
 import { asServer, endpointOf, hashOf, Islands } from "../../../../support/islands.ts";
 
 const servers = ["a1", "b1", "c1"];
@@ -46,4 +47,49 @@ test("a standby that is down while its island is renamed stays a server of it", 
   await fixture.clock.advance(12_000);
   const left = await fixture.run(fixture.engine("a1").islands.depart({ name: "renamed" }));
   expect(left.revoked).toEqual(["b1", "b2"]);
+});
+
+test.each([
+  ["with names", name],
+  ["without names", () => undefined],
+])("%s, a new store at the first address takes over a named vote", async (_, nameOf) => {
+  let first = hashOf("a");
+  const hash = (server: string) => (server === "a1" ? first : hashOf(server));
+  const options = { servers: ["a1", "b1"], name: nameOf, hash, witness: true };
+  const fixture = await Islands.bootstrapped(options);
+  fixture.abort("a1");
+  fixture.emptyStore("a1");
+  first = "restored";
+  await fixture.run(fixture.start("a1"));
+  await fixture.clock.advance(20_000);
+  const { islands } = await fixture.engine("a1").islands.status({});
+  expect(islands.at(-1)).toMatchObject({ backendHash: "restored", role: "voter" });
+  expect(islands[0]?.endpoint).toBe(nameOf("a1") && endpointOf("a1"));
+});
+
+test("a store that is restored at another address keeps its certificates", async () => {
+  const presented = (server: string) => [name(server)];
+  const hash = (server: string) => (server === "b2" ? "restored" : hashOf(server));
+  const fixture = await Islands.bootstrapped({ servers, name, presented, hash });
+  await fixture.clock.advance(6_000);
+  fixture.abort("b1");
+  fixture.emptyStore("b1");
+  const own = { endpoint: endpointOf("b1"), serials: ["b"] };
+  await fixture.list("b2").change(() => withServer(fixture.list("b1").current, own));
+  await fixture.run(fixture.start("b2"));
+  await fixture.clock.advance(20_000);
+  await fixture.run(fixture.engine("a1").islands.depart({ backendHash: hashOf("b") }));
+  await fixture.clock.advance(12_000);
+  expect(fixture.running.flatMap((one) => fixture.list(one).current.revoked)).toEqual([]);
+});
+
+test("a server warns once when an island takes the address of another", async () => {
+  const fixture = await Islands.bootstrapped({ servers, name });
+  const { config } = await fixture.engine("a1").islands.status({});
+  const seen = [{ endpoint: endpointOf("b1"), name: "c", backendHash: hashOf("c") }];
+  await fixture.node("a1").recordServers(config, seen);
+  await fixture.node("a1").recordServers(config, seen);
+  expect(fixture.logs.filter(({ event }) => event === "tc.address.reused")).toMatchObject([
+    { fields: { name: "c", problem: expect.stringContaining("was the address of b;") } },
+  ]);
 });
