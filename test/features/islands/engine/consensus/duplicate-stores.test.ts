@@ -1,8 +1,11 @@
 /** Stores that have one backend hash: those of the servers `a1` and `d1`. */
 import { describe, expect, test } from "vitest";
+import type { Lockd } from "../../../../../src/api/lockd.ts";
 import { islandProblems } from "../../../../../src/features/islands/api/island-health.ts";
+import { joinCluster } from "../../../../../src/features/islands/client/cluster.ts";
+import { OneCluster } from "../../../../../src/features/islands/client/one-cluster.ts";
 import { withServer } from "../../../../../src/features/islands/ports/island-list.ts";
-import { endpointOf, hashOf, Islands } from "../../../../support/islands.ts";
+import { asServer, endpointOf, hashOf, Islands } from "../../../../support/islands.ts";
 import { decide, shown, stage } from "./steps.ts";
 
 const name = (server: string): string => server.charAt(0);
@@ -16,6 +19,8 @@ async function expectRefusal(fixture: Islands, server: string, other: string): P
   const refusal = { code: "tc_unavailable", detail: text };
   await expect(stage(fixture, server, fixture.txnId())).rejects.toMatchObject(refusal);
   expect(islandProblems(await statusOf(fixture, server))).toMatchObject([{ blocks: true, text }]);
+  const admission = new OneCluster(fixture.clock).admit(fixture.engine(server), {});
+  await expect(admission).rejects.toMatchObject({ code: "not_one_cluster", message: text });
 }
 
 async function expectCommit(fixture: Islands, on: readonly string[]): Promise<void> {
@@ -117,5 +122,49 @@ describe("a cluster of three", () => {
     await expect(leave()).rejects.toMatchObject({ code: "invalid_voters" });
     await start(fixture, ["a1"]);
     expect(await leave()).toMatchObject({ backendHash: undefined, revoked: ["dd"], config });
+  });
+});
+
+test("two clusters that each have one of the stores refuse once those have met", async () => {
+  const now = { join: ["a1", "b1"] };
+  const fixture = new Islands({ servers, name, hash, join: () => now.join });
+  await start(fixture, now.join);
+  now.join = ["c1", "d1"];
+  await start(fixture, now.join);
+  now.join = pair;
+  await start(fixture, pair);
+  await expectRefusal(fixture, "a1", "d1");
+  await expectRefusal(fixture, "d1", "a1");
+});
+
+describe("tc join without a token refuses a duplicate", () => {
+  async function refusedJoin(nameOf: (server: string) => string | undefined): Promise<Islands> {
+    const join = (server: string) => (server === "d1" ? [] : servers);
+    const fixture = await Islands.bootstrapped({ servers, name: nameOf, hash, join });
+    await start(fixture, ["d1"]);
+    const clientOf = (server: string) => {
+      const announce: Lockd["cluster"]["announce"] = (request) =>
+        fixture.node(server).announce(request, asServer("d1"));
+      return { islands: fixture.engine(server).islands, cluster: { announce } } as Lockd;
+    };
+    const joining = joinCluster(clientOf("d1"), clientOf("b1"), {
+      self: endpointOf("d1"),
+      clock: fixture.clock,
+      waitMs: 30_000,
+      signal: new AbortController().signal,
+      withNames: async (text) => text,
+    });
+    const detail = expect.stringContaining("its store has the backend hash of the island");
+    await expect(fixture.run(joining)).rejects.toMatchObject({ code: "tc_not_joined", detail });
+    return fixture;
+  }
+
+  test("with another name, and does not announce it", async () => {
+    const fixture = await refusedJoin(name);
+    expect(fixture.node("b1").liveMembers()).toEqual(servers.map(endpointOf));
+  });
+
+  test("without a name, and the cluster goes on", async () => {
+    await expectCommit(await refusedJoin(() => undefined), servers);
   });
 });
