@@ -1,0 +1,35 @@
+/** What servers say about a path or a name that means something else on each machine. */
+import { expect, test } from "vitest";
+import { type Host, hostsOf } from "../support/hosts.ts";
+import { until } from "../support/until.ts";
+
+test("tc join warns of a witness that is not shared, also on a standby", async (context) => {
+  const { eu, us, standby } = await hostsOf(context, ["eu", "us", "standby"]);
+  const witness = "disk:///root/witness";
+  const join = async (host: Host, invitation: string, flags = "") => {
+    const command = (await eu.output(`lockd tc invite ${invitation}`)).trim();
+    const server = host.startServer(`${command} --store 'disk:///mnt/shared/us?shared=1' ${flags}`);
+    await until(() => expect(server.stdout()).toContain("Joined"));
+    return server;
+  };
+  await eu.output(`lockd tc init eu --no-serve --witness ${witness}`);
+  await eu.serve("lockd serve");
+
+  const report = (await join(us, "us")).stdout();
+  expect(report).toContain("Joined. Voters: eu, us, witness.");
+  expect(report).not.toContain("may fail");
+  expect(report).toContain(`cannot use the witness ${witness}`);
+
+  standby.write("us.key", us.read(".lockd/server.pem"));
+  const { ended } = await join(standby, "us --standby", "--storage-key us.key");
+  await standby.stopServer("KILL");
+  expect((await ended).stderr).toContain(`warning: the witness ${witness} is empty here`);
+});
+
+test("a server warns if the name in --listen is a loopback address", async (context) => {
+  const { eu } = await hostsOf(context, ["eu"]);
+  const server = eu.startServer("lockd tc init eu --listen eu:9341");
+  await until(() => expect(server.stdout()).toContain("Island eu serves"));
+  await eu.stopServer("TERM");
+  expect((await server.ended).stderr).toContain("eu resolves to a loopback address here");
+});
