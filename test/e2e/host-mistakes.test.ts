@@ -33,3 +33,25 @@ test("a server warns if the name in --listen is a loopback address", async (cont
   await eu.stopServer("TERM");
   expect((await server.ended).stderr).toContain("eu resolves to a loopback address here");
 });
+
+test("a new address replaces one that still reaches the server", async (context) => {
+  const { eu, us } = await hostsOf(context, ["eu", "us"]);
+  const init = "lockd tc init eu --no-serve --witness disk:///mnt/shared/witness";
+  await eu.output(init);
+  await eu.serve("lockd serve");
+  const command = (await eu.output("lockd tc invite us")).trim();
+  const server = us.startServer(`${command} --self https://${us.address}:9341`);
+  await until(() => expect(server.stdout()).toContain("Joined"));
+  await us.stopServer("TERM");
+  await us.serve("sed -i 's|^self:.*|self: https://us:9341|' .lockd/config.yaml\nlockd serve");
+  for (const host of [eu, us]) {
+    await until(async () =>
+      expect(await host.output("lockd tc list --json")).not.toContain(us.address),
+    );
+  }
+
+  // The witness has votes now, so only a machine with the cluster's files may name it.
+  await eu.stopServer("KILL");
+  expect((await eu.run(`LOCKD_CONFIG_DIR=/root/new ${init}`)).stderr).toContain("another cluster");
+  await eu.output(`rm -r .lockd/config.yaml .lockd/store\n${init}`);
+});

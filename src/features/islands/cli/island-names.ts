@@ -150,8 +150,10 @@ export class IslandNames {
   }
 
   #nameAt(endpoint: string): string | undefined {
-    const hash = this.#hashAt([endpoint]);
-    return (hash && this.nameOf(hash)) ?? islandAt(this.#named, endpoint)?.name;
+    // A store that was replaced at this address is still listed, but has lost its name.
+    const there = this.#backends.filter(({ endpoints }) => endpoints.includes(endpoint));
+    const [name] = there.flatMap(({ backendHash }) => this.nameOf(backendHash) ?? []);
+    return name ?? islandAt(this.#named, endpoint)?.name;
   }
 
   #hashOf({ backendHash, endpoints }: NamedIsland): string | undefined {

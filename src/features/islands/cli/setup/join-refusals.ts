@@ -11,6 +11,9 @@ import { statusOf } from "../../client/cluster.ts";
 import { clientOf } from "./connect-client.ts";
 import type { IslandSetup } from "./island-setup.ts";
 
+/** Milliseconds for the store, or for the server that owns it, to tell its hash. */
+const storeMsMax = 5_000;
+
 /**
  * If the store or the inviter cannot be asked now, the other servers refuse a duplicate later.
  * @throws tc_not_joined if the cluster lists the store's backend hash for another island
@@ -30,7 +33,8 @@ async function existingHash({ input, options }: IslandSetup): Promise<string | u
   if (!(await storeExists(options.storeUrl, { settings: options.blobs }))) return undefined;
   const flags = { store: options.storeUrl, inline: true };
   const { lockd } = await connect({ flags, typed: new Set(Object.keys(flags)), env: input.env });
-  return (await lockd.islands.status({}).finally(() => lockd.close())).backendHash;
+  const call = { signal: AbortSignal.timeout(storeMsMax) };
+  return (await lockd.islands.status({}, call).finally(() => lockd.close())).backendHash;
 }
 
 function inviterStatus(directory: string, { inviterEndpoint }: Enrolment) {

@@ -34,6 +34,8 @@ export interface AcceptorState extends Marks {
   readonly leftAt?: number | undefined;
   /** The island has left a cluster, and joins none until an operator says so. */
   readonly isApart?: true | undefined;
+  /** The endpoints of other stores with this backend hash that decide transactions without it. */
+  readonly duplicates?: readonly string[] | undefined;
 }
 
 export interface OpenOptions extends Pick<AcceptorState, "place" | "backendHash"> {

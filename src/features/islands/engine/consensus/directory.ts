@@ -12,7 +12,7 @@ import { methodsOf, type PlainOperation } from "../../../../api/operations/opera
 import { voterIn } from "../../api/island-health.ts";
 import type { ListedServer } from "../../ports/island-list.ts";
 import type { IslandServices, PolledIsland } from "./dependencies.ts";
-import { DuplicateStores } from "./duplicate-stores.ts";
+import { DuplicateStores, withoutAliases } from "./duplicate-stores.ts";
 import { type WitnessDependencies, Witnesses } from "./witnesses.ts";
 
 export interface PeerStatus<Report extends AcceptorReport = AcceptorReport> {
@@ -38,7 +38,7 @@ type RemoteIsland = Pick<Islands, "vote" | "book" | "standing" | "admit" | "clos
 
 type Dependencies = Pick<
   IslandServices,
-  "node" | "peers" | "backendHash" | "acceptorState" | "log"
+  "node" | "peers" | "backendHash" | "acceptor" | "acceptorState" | "log"
 > &
   WitnessDependencies;
 
@@ -238,13 +238,8 @@ export class Directory {
 
   /** Asks every known server for the acceptor state of its store. Never rejects. */
   async pollIslands(): Promise<Poll> {
-    const { node, backendHash, acceptorState } = this.#deps;
-    const others = (acceptorState().config?.islands ?? []).filter((hash) => hash !== backendHash);
+    const { node } = this.#deps;
     const { duplicates } = this;
-    const known = [...others.flatMap((hash) => this.endpointsOf(hash)), ...duplicates.endpoints];
-    const endpoints = [
-      ...new Set([node.self, ...node.liveMembers(), ...node.join, ...known]),
-    ].sort();
     const responded = new Set<string>();
     const owners = new Map<string, string>();
     const doubtful = new Set<string>();
@@ -270,8 +265,9 @@ export class Directory {
         return [];
       }
     };
-    const found = (await Promise.all(endpoints.map(ask))).flat();
-    const islands = duplicates.originalsAmong(found);
+    const found = (await Promise.all(this.#endpointsToPoll().map(ask))).flat();
+    const current = withoutAliases(found, node.liveMembers());
+    const islands = duplicates.originalsAmong(current);
     for (const one of found) if (!islands.includes(one)) doubtful.add(one.backendHash);
     for (const one of islands) if (doubtful.has(one.backendHash)) this.noteIsland(one);
     for (const [standby, owner] of owners) {
@@ -279,7 +275,7 @@ export class Directory {
       if (responded.has(owner)) responded.add(standby);
     }
     const servers = [...responded].flatMap((endpoint) => {
-      const owner = found.find((one) => one.endpoint === (owners.get(endpoint) ?? endpoint));
+      const owner = current.find((one) => one.endpoint === (owners.get(endpoint) ?? endpoint));
       if (!owner || duplicates.endpointsOf(owner.backendHash).includes(owner.endpoint)) return [];
       return { endpoint, name: owner.name, backendHash: owner.backendHash };
     });
@@ -299,6 +295,15 @@ export class Directory {
     this.expired = expired;
     this.awaited = node.join.filter((endpoint) => !responded.has(endpoint));
     return { islands, responded, servers };
+  }
+
+  #endpointsToPoll(): readonly string[] {
+    const { node, backendHash, acceptorState } = this.#deps;
+    const others = (acceptorState().config?.islands ?? []).filter((hash) => hash !== backendHash);
+    const known = others.flatMap((hash) => this.endpointsOf(hash));
+    const doubtful = [...this.duplicates.endpoints, ...this.duplicates.possibleOriginals];
+    const all = [node.self, ...node.liveMembers(), ...node.join, ...known, ...doubtful];
+    return [...new Set(all)].sort();
   }
 
   noteIsland(report: PolledIsland): void {

@@ -122,6 +122,7 @@ export class MembershipReconciler {
       });
     const poll = await directory.pollIslands();
     for (const island of poll.islands) await learn(island);
+    await directory.duplicates.save();
     const { config } = acceptorState();
     await this.#deps.node.recordServers(config, poll.servers).catch((error: unknown) => {
       this.#warnOnce("tc.islands_file.failed", { error: String(error) });
@@ -342,7 +343,8 @@ export class MembershipReconciler {
     });
     const islands = members.map(({ storeId, backendHash }) => ({ storeId, backendHash }));
     // A copy that is served beside its original must not take the original's vote.
-    if (directory.duplicates.endpointsOf(this.#deps.backendHash).length > 0) {
+    const { duplicates } = directory;
+    if (duplicates.endpointsOf(this.#deps.backendHash).length + duplicates.conflicting.length > 0) {
       if (!isAmong(config.voters, this.#deps.acceptorState())) return false;
     }
     const successors = directory.successorsAmong(members);

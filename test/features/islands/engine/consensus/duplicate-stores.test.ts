@@ -72,6 +72,8 @@ describe.each([
     fixture.abort("d1");
     await fixture.clock.advance(12_000);
     await expectRefusal(fixture, "a1", "d1");
+    await start(fixture, ["a1"]);
+    await expectRefusal(fixture, "a1", "d1");
 
     now.hash = hashOf;
     fixture.emptyStore("d1");
@@ -111,7 +113,7 @@ describe("a cluster of three", () => {
     await expectCommit(fixture, servers);
   });
 
-  test("keeps the original when a duplicate leaves that an earlier release has listed", async () => {
+  test("keeps the original when a duplicate with an outdated entry leaves", async () => {
     const fixture = await Islands.bootstrapped({ servers, name });
     const { config } = await statusOf(fixture, "b1");
     fixture.abort("a1");
@@ -167,4 +169,47 @@ describe("tc join without a token refuses a duplicate", () => {
   test("without a name, and the cluster goes on", async () => {
     await expectCommit(await refusedJoin(() => undefined), servers);
   });
+});
+
+test("a restart without the duplicate in --join ends the refusal", async () => {
+  let join: readonly string[] = [];
+  const fixture = new Islands({ servers: pair, hash, join: () => join });
+  await start(fixture, pair);
+  join = pair;
+  await start(fixture, pair);
+  fixture.abort("d1");
+  join = [];
+  await start(fixture, ["a1"]);
+  await expectCommit(fixture, ["a1"]);
+});
+
+test.each([
+  ["a voter", "d1"],
+  ["an island without a vote", "e1"],
+])("the copy of %s stays a copy while its original restarts", async (_, original) => {
+  const as = (server: string): string => (server === "a1" ? original : server);
+  const fixture = await Islands.bootstrapped({
+    servers: ["b1", "c1", "d1", "e1"],
+    name: (server) => name(as(server)),
+    hash: (server) => hashOf(as(server)),
+    presented: (server) => [as(server)],
+  });
+  const { config } = await statusOf(fixture, "b1");
+  const seen = async () =>
+    (await statusOf(fixture, "b1")).islands.find((one) => one.name === name(original));
+  for (const entry of fixture.store(original).objects) fixture.store("a1").objects.set(...entry);
+  await start(fixture, ["a1"]);
+  fixture.abort(original);
+  await fixture.clock.advance(20_000);
+  await start(fixture, [original]);
+  expect(await seen()).toMatchObject({ endpoints: [endpointOf(original)], reachable: true });
+  expect((await statusOf(fixture, "b1")).config).toEqual(config);
+  await expectCommit(fixture, ["b1", original]);
+
+  // With both stopped, starting the copy is a move.
+  for (const server of ["a1", original]) fixture.abort(server);
+  await fixture.clock.advance(12_000);
+  await start(fixture, ["a1"]);
+  expect(await seen()).toMatchObject({ endpoints: [endpointOf("a1")], reachable: true });
+  await expectCommit(fixture, ["b1", "a1"]);
 });
