@@ -14,7 +14,7 @@ import {
 import { type KeyRecord, recordName } from "../key-record.ts";
 import type { KeyDependencies } from "../key-transactions.ts";
 import { keep } from "../transition.ts";
-import { type LeaseClaim, leaseEnd, type TtlLimits } from "./lease-rules.ts";
+import { type LeaseClaim, leaseEnd, mayHaveForgottenLoss, type TtlLimits } from "./lease-rules.ts";
 import { keepLeaseAlive, releaseLease } from "./release.ts";
 
 interface HolderDependencies extends KeyDependencies, TtlLimits {
@@ -60,9 +60,11 @@ export async function release(
   const expectedChanges = rollback ? undefined : checkExpectedChanges(request);
   const expectedVersion = parseDecimal(request.expectedVersion, "invalid_body", "the version");
   let wasReleased = false;
+  let isInDoubt = false;
   const ended = await deps.keys.transact(name, (record, nowMs, view) => {
     // Our own write may have ended the lease. A binding outlives a release, but not an expiry.
     wasReleased = view.isOvertaken || record.binding?.leaseId === claim.leaseId;
+    isInDoubt = !rollback && mayHaveForgottenLoss(record, claim.leaseId);
     requireWriter(caller, record, claim);
     const checked = { claim, rollback, decide, isJoined, expectedChanges, expectedVersion };
     // The floors tell a record that a retention has deleted from one that the store has lost.
@@ -70,7 +72,11 @@ export async function release(
     const current = needsFloors ? deps.keys.floors.readFirstRecord(view, name) : record;
     return releaseLease(current, checked, nowMs);
   });
-  if (ended.released) return ended;
+  if (ended.released) {
+    if (!isInDoubt) return ended;
+    const recorded = await deps.transactions().outcomeOf(claim.txnId ?? "");
+    return recorded === "rollback" ? { released: true, lost: true } : ended;
+  }
   if (ended.lease === undefined) {
     const recorded = await deps.transactions().outcomeOf(claim.txnId ?? "");
     if (recorded === "rollback") return { released: true, lost: true };

@@ -107,6 +107,12 @@ export function isUndecided(
 /** Lost leases remembered per key: a slow holder may release after several others held it. */
 const lostLeasesMax = 4;
 
+/** True if the lease has ended, and later losses may have pushed its own out of the record. */
+export function mayHaveForgottenLoss({ lease, lostLeases }: KeyRecord, leaseId: string): boolean {
+  const isFull = (lostLeases?.length ?? 0) >= lostLeasesMax;
+  return isFull && lease?.id !== leaseId;
+}
+
 /** Clears lease and staging; the way every lease ends without a commit. */
 export function rolledBack(record: KeyRecord, nowMs: number): Cleaned {
   return {
