@@ -57,7 +57,8 @@ test(
   slow,
   async (context) => {
     const { eu, us, pc } = await cluster(context);
-    const { cluster_id: id } = (await listOn(eu)).config;
+    const { config, backend_hash: oldHash } = await listOn(eu);
+    const { cluster_id: id } = config;
     let n = 0;
     for (const order of [
       [us, eu],
@@ -79,6 +80,8 @@ test(
     await until(async () => expect((await listOn(eu)).awaited).toEqual([us.url]));
     expect((await listOn(eu)).config).toBeUndefined();
     await us.serve();
+    // The empty store is a new island. The old one can be removed once its vote has passed on.
+    await until(() => us.output("tc", "remove", oldHash, "--yes"));
     await untilHealthy(eu, us);
     expect((await listOn(eu)).config.cluster_id).toBe(id);
     await count(pc, "a@eu", "b@us");
