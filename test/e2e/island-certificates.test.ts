@@ -1,5 +1,5 @@
 /** The manual's ways out for an enrolled island whose certificates or machine are gone. */
-import { copyFileSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { copyFileSync, cpSync, readdirSync, renameSync, rmSync } from "node:fs";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { newKey, saveServerBundles } from "../../src/features/islands/security/enrolled-bundles.ts";
@@ -72,6 +72,7 @@ test("the first island is rebuilt from its two bundles", slow, async (context) =
   const clusterOn = async (one: Machine) =>
     JSON.parse(await one.output("tc", "list", "--json")).config.cluster_id;
   const id = await clusterOn(us);
+  const oldHash = JSON.parse(await eu.output("tc", "list", "--json")).backend_hash;
   await eu.kill();
   const lost = readdirSync(eu.directory).filter((one) => !["ca.pem", "server.pem"].includes(one));
   for (const name of lost) rmSync(at(eu, name), { recursive: true });
@@ -80,6 +81,7 @@ test("the first island is rebuilt from its two bundles", slow, async (context) =
   await eu.setUp("init", "eu");
   // The other island may report a healthy cluster before it has noticed the empty store.
   await until(async () => expect(await clusterOn(eu)).toBe(id));
+  await until(() => us.output("tc", "remove", oldHash, "--yes"));
   await until(() => us.output("check", "islands"));
 });
 
@@ -113,6 +115,8 @@ test(
     const { eu, us, ap, eu2, sandbox } = await machinesOf(context, ["eu", "us", "ap", "eu2"]);
     const store = `${sandbox.directory}/eu-store`;
     const witness = `disk://${sandbox.directory}/witness`;
+    await eu.output("run", "first", "--store", `disk://${store}`, "--", "true");
+    cpSync(store, `${store}.new`, { recursive: true });
     await eu.setUp("init", "eu", "--witness", witness, "--store", `disk://${store}`);
     await us.setUp("join", await eu.token("us"));
     await ap.setUp("join", await eu.token("ap"));
@@ -124,8 +128,9 @@ test(
     copyFileSync(at(eu, "ca.pem"), at(us, "ca.pem"));
     expect((await us.run(["doctor"])).stdout).not.toContain("can neither invite nor renew");
 
-    // The replacement's store has the same path, as it would on another machine.
+    // The replacement's store has the same hash, like one from before 0.7.0 at the same path.
     renameSync(store, `${store}.old`);
+    renameSync(`${store}.new`, store);
     await eu2.setUp("join", await us.token("eu"), "--store", `disk://${store}`);
     await eu2.kill();
     renameSync(store, `${store}.new`);
