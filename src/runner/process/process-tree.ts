@@ -155,10 +155,12 @@ function membersAmong(table: readonly ProcessEntry[], tree: ProcessTree): readon
   // Reading an environment is slow, and what is older than the command cannot be part of it.
   const related = familyOf(others, roots);
   const unknown = others.filter((entry) => entry.startTime >= startTime && !related.has(entry.pid));
-  for (const [pid, environment] of environmentsOf(unknown)) {
-    const leaseIds = variableIn(environment, runLeasesVariable)?.split(":");
-    if (leaseIds?.includes(tree.leaseId)) roots.push(pid);
-  }
+  const isMarked = (environment: readonly string[]): boolean =>
+    variableIn(environment, runLeasesVariable)?.split(":").includes(tree.leaseId) ?? false;
+  // Only an empty result ends a caller's search. Any other must not delay a signal.
+  const hasRelated = others.some(({ pid }) => related.has(pid));
+  const environments = environmentsOf(unknown, (read) => hasRelated || read.some(isMarked));
+  for (const [pid, environment] of environments) if (isMarked(environment)) roots.push(pid);
   for (const stray of strays(tree, table)) {
     if (sharedGroup !== undefined && isOwnStray(stray, sharedGroup, table)) roots.push(stray.pid);
   }

@@ -12,6 +12,7 @@ import { statSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { busyMsMax } from "../../platform/files/sqlite-failure.ts";
+import { sleepSync } from "../../platform/sleep-sync.ts";
 import { StoreFailure } from "../../ports/store.ts";
 
 interface Patience {
@@ -80,7 +81,7 @@ export class DirectoryMutex {
       if (performance.now() - startedMs >= blockMs) {
         throw new StoreFailure("unavailable", `${this.#directory} is busy with other writes`);
       }
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, pollMs);
+      sleepSync(pollMs);
     }
   }
 

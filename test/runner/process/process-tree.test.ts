@@ -1,10 +1,13 @@
 /** Finding a command's processes where their mark cannot be read, as on a system without /proc. */
 import { spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { expect, test, vi } from "vitest";
+import { hasProc } from "../../../src/runner/process/process-table.ts";
 import {
   leftovers,
   type ProcessTree,
+  runLeasesVariable,
   sendTo,
   signalLeftovers,
   signalTree,
@@ -27,6 +30,27 @@ test("a process that was signalled is still found when its parent has died", asy
   await once(parent, "exit");
   expect(leftovers(tree, new Set()).map(({ pid }) => pid)).toEqual([child]);
 });
+
+test.for([0, 100_000])(
+  "an orphan is found in the middle of exec, with %i more bytes of environment",
+  async (bytes, context) => {
+    if (!hasProc()) context.skip("needs /proc");
+    const leaseId = randomUUID();
+    const env = { PATH: process.env.PATH, FILL: "x".repeat(bytes), [runLeasesVariable]: leaseId };
+    const again = `kill -0 ${process.pid} && exec sh -c "$0" "$0"`;
+    const child = spawn("sh", ["-c", again, again], { env, stdio: "ignore" });
+    context.onTestFinished(() => void child.kill("SIGKILL"));
+    await once(child, "spawn");
+    // The wait for it must not run out on a busy machine.
+    const clock = vi.spyOn(performance, "now").mockReturnValue(0);
+    context.onTestFinished(() => clock.mockRestore());
+    const outsiders = new Set<number>();
+    for (let round = 0; round < 100; round += 1) {
+      const found = leftovers({ leaseId, scope: "tree", pid: undefined }, outsiders);
+      expect(found.map(({ pid }) => pid)).toEqual([child.pid]);
+    }
+  },
+);
 
 test("ps gives the start time by which such a process is recognized", async (context) => {
   needsProgram("ps", context);
