@@ -6,7 +6,7 @@ import path from "node:path";
 import type { DepartRequest } from "../../../src/api/islands.ts";
 import { UsageError } from "../../../src/api/usage-error.ts";
 import { IslandNames } from "../../../src/features/islands/cli/island-names.ts";
-import { islandInput } from "../../../src/features/islands/cli/tc/leaving-island.ts";
+import { islandInput } from "../../../src/features/islands/cli/tc/island-argument.ts";
 import { withServer } from "../../../src/features/islands/ports/island-list.ts";
 import {
   type IssuerDependencies,

@@ -15,8 +15,8 @@ import { describeFailure, plainText } from "../../../../platform/text.ts";
 import { checkIsIsland, type WaitOptions } from "../../client/cluster.ts";
 import type { ClusterView } from "./cluster-command.ts";
 import { warnOfOneVoter } from "./cluster-output.ts";
+import { islandInput, type LeaveView } from "./island-argument.ts";
 import { hashAt } from "./leave-server.ts";
-import { islandInput, type LeaveView } from "./leaving-island.ts";
 
 const pollMs = 500;
 
@@ -75,7 +75,7 @@ async function finish(
 ): Promise<void> {
   const island = isIslandName(text)
     ? { name: text }
-    : await islandInput(await leaveView(view), text);
+    : await islandInput(await leaveView(view), text, { finish: true });
   const result = await depart(view, { ...island, finish: true }, wait, noting(flags));
   const label = `former island ${plainText(result.name ?? text)}`;
   if (!result.isApart) {

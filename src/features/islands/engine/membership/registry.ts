@@ -7,7 +7,7 @@ import type * as api from "../../../../api/cluster.ts";
 import { endpointRule, normalEndpoint } from "../../../../api/endpoints.ts";
 import { failure } from "../../../../api/errors.ts";
 import { clusterCalls } from "../../../../api/operations/cluster.ts";
-import type { ListedServer } from "../../ports/island-list.ts";
+import type { IslandList } from "../../ports/island-list.ts";
 import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./dependencies.ts";
 import { Loop, Mutex } from "./loop.ts";
 import type { OwnedStore } from "./owned-store.ts";
@@ -115,13 +115,14 @@ export class Registry {
   }
 
   /**
-   * Drops from this copy the endpoints of listed islands that are not their servers. A live member
-   * that is not listed yet keeps its entry, since it may just have moved.
+   * Drops from this copy the old addresses of listed islands. A live member may just have moved
+   * back to one, and an address that was never listed may have been registered by hand.
    */
-  async retainListed(servers: readonly ListedServer[]): Promise<void> {
+  async dropOldAddresses({ servers, former = [] }: IslandList): Promise<void> {
+    const known = [...servers, ...former].map(({ endpoint }) => endpoint);
     for (const [backendHash, endpoints] of this.#backends) {
       if (!servers.some((one) => one.backendHash === backendHash)) continue;
-      for (const endpoint of endpoints) {
+      for (const endpoint of endpoints.filter((one) => known.includes(one))) {
         const there = servers.find((one) => one.endpoint === endpoint)?.backendHash;
         const isKept = there ? there === backendHash : this.#members().includes(endpoint);
         if (!isKept) await this.#apply("unregister", { backendHash, endpoint });

@@ -132,7 +132,7 @@ export class ServerNode implements ClusterNode {
       await this.#revocations.learn(endpoint, response);
       this.#unrecorded.delete(endpoint);
     }
-    await this.#registry.retainListed(list.servers);
+    await this.#registry.dropOldAddresses(list);
   }
 
   get hasLeft(): boolean {

@@ -93,3 +93,23 @@ test("a server warns once when an island takes the address of another", async ()
     { fields: { name: "c", problem: expect.stringContaining("was the address of b;") } },
   ]);
 });
+
+test("an endpoint that was registered by hand for a named island stays", async () => {
+  const fixture = await Islands.bootstrapped({ servers, name });
+  const endpoint = endpointOf("proxy");
+  await fixture.run(fixture.node("a1").register({ backendHash: hashOf("b"), endpoint }));
+  await fixture.clock.advance(40_000);
+  for (const server of servers) {
+    expect(fixture.node(server).backends().get(hashOf("b"))).toEqual([endpointOf("b1"), endpoint]);
+  }
+});
+
+test("a standby that is listed under its island's old name is revoked by that name", async () => {
+  const fixture = await Islands.bootstrapped({ servers, name, presented: (one) => [one] });
+  const standby = { endpoint: endpointOf("b2"), backendHash: hashOf("b"), serials: ["b2"] };
+  await fixture.list("a1").change((list) => withServer(list, { ...standby, name: "old" }));
+  await fixture.clock.advance(12_000);
+  const { islands } = fixture.engine("a1");
+  expect((await fixture.run(islands.depart({ name: "b" }))).revoked).toEqual(["b1"]);
+  expect((await fixture.run(islands.depart({ name: "old" }))).revoked).toEqual(["b2"]);
+});

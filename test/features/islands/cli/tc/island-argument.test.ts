@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { IslandsStatus } from "../../../../../src/api/islands.ts";
 import type { NamedIsland } from "../../../../../src/features/islands/cli/cluster-names.ts";
 import { IslandNames } from "../../../../../src/features/islands/cli/island-names.ts";
-import { islandInput } from "../../../../../src/features/islands/cli/tc/leaving-island.ts";
+import { islandInput } from "../../../../../src/features/islands/cli/tc/island-argument.ts";
 
 const at = (host: string): string => `https://${host}:9341`;
 
@@ -19,7 +19,7 @@ const islands = [
 
 const responding = { [at("live")]: "", [at("old")]: "", [at("first")]: "hash-of-us" };
 
-function meant(text: string, contexts: readonly NamedIsland[] = []) {
+function meant(text: string, contexts: readonly NamedIsland[] = [], finish = false) {
   const view = {
     input: { flags: {}, typed: new Set<string>(), env: {} },
     status: { islands } as unknown as IslandsStatus,
@@ -30,7 +30,7 @@ function meant(text: string, contexts: readonly NamedIsland[] = []) {
     ],
     hashAt: async (endpoint: string) => responding[endpoint],
   };
-  return islandInput(view, text);
+  return islandInput(view, text, { finish });
 }
 
 test.each([
@@ -62,4 +62,8 @@ test("a context with an outdated address does not expel the island that has it n
   const context = { flag: "context", backendHash: undefined, hasBundle: false } as const;
   const outdated = { ...context, name: "us", endpoints: at("owner") };
   await expect(meant("us", [outdated])).rejects.toThrow("lockd tc leave hash-of-us");
+});
+
+test("--finish takes the address of a former island whose replacement has its hash", async () => {
+  expect(await meant(at("dead"), [], true)).toEqual({ backendHash: "hash-of-eu" });
 });

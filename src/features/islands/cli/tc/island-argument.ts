@@ -1,6 +1,6 @@
 /** Which island `lockd tc leave ISLAND` means. An address may be outdated, and a leave is final. */
 import { isIslandName } from "../../../../api/island-name.ts";
-import type { DepartRequest } from "../../../../api/islands.ts";
+import type { DepartOptions, DepartRequest } from "../../../../api/islands.ts";
 import { UsageError } from "../../../../api/usage-error.ts";
 import { describeFailure } from "../../../../platform/text.ts";
 import type { ListedServer } from "../../ports/island-list.ts";
@@ -18,7 +18,11 @@ export interface LeaveView extends Pick<ClusterView, "input" | "status" | "names
  * Only the server knows the names of islands that were removed, or never admitted.
  * @throws UsageError
  */
-export async function islandInput(view: LeaveView, text: string): Promise<DepartRequest> {
+export async function islandInput(
+  view: LeaveView,
+  text: string,
+  { finish }: DepartOptions = {},
+): Promise<DepartRequest> {
   const { names, input, status, listed } = view;
   const isAddress = names.isAddress(text);
   // A host that has the name of a former island may serve another island now.
@@ -27,7 +31,8 @@ export async function islandInput(view: LeaveView, text: string): Promise<Depart
     if (isIslandName(text) && describeFailure(error).code === "transport") return undefined;
     throw error;
   });
-  if (isAddress) await refuseOldAddress(view, urlsOf(text), backendHash);
+  // `--finish` expels no island, and is meant for a server at an old address.
+  if (isAddress && !finish) await refuseOldAddress(view, urlsOf(text), backendHash);
   if (backendHash === undefined) {
     if (isIslandName(text)) return { name: text };
     throw new UsageError(`${names.unknown(text).message}; to make one leave: lockd tc leave NAME`);
