@@ -13,7 +13,7 @@ import type { ClusterRole } from "../../../../engine/transactions/txn-scope.ts";
 import { isOlder } from "../../../../engine/txn-ids.ts";
 import { crc32 } from "../../../../platform/bytes/checksums.ts";
 import { duplicateError } from "../../api/duplicate-advice.ts";
-import { isLeaving } from "../consensus/acceptor-state.ts";
+import { hasDeparted, isLeaving } from "../consensus/acceptor-state.ts";
 import type { Island } from "../consensus/island.ts";
 import type { VoteRecords } from "../consensus/vote-records.ts";
 import { isAlone, nameOf } from "../consensus/voters.ts";
@@ -75,7 +75,11 @@ export class JoinRules {
     if (duplicates.length > 0) throw duplicateError(duplicates);
     const acceptorState = votes.acceptorState(view);
     if (acceptorState === undefined || !isLeaving(acceptorState, settings.backendHash)) return;
-    if (record?.state === "pending" || leased.expiresAtMs(txnId) > view.nowMs) return;
+    if (record?.state === "pending") return;
+    // A removed island becomes standalone once it finds no pending record, and could never end one
+    // that is written after that search.
+    const isRemoved = hasDeparted(acceptorState, settings.backendHash);
+    if (!isRemoved && leased.expiresAtMs(txnId) > view.nowMs) return;
     const detail = "this island is leaving its cluster, and joins no new transaction over islands";
     throw failure("txn_conflict", detail);
   }

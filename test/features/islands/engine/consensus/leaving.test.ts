@@ -1,6 +1,7 @@
 /** An island leaves its cluster for good. */
 import { describe, expect, test } from "vitest";
 import { islandProblems } from "../../../../../src/features/islands/api/island-health.ts";
+import { acceptorStateName } from "../../../../../src/features/islands/engine/consensus/vote-records.ts";
 import { withServer } from "../../../../../src/features/islands/ports/island-list.ts";
 import { pause } from "../../../../../src/ports/clock.ts";
 import {
@@ -178,6 +179,33 @@ describe("an island that is down", () => {
       undefined,
     ]);
     await expectApart(fixture, "a1", ["b1", "c1"]);
+  });
+
+  test("stages nothing under an earlier lease while it becomes standalone", async () => {
+    const fixture = await Islands.bootstrapped({ servers: three });
+    const c = fixture.engine("c1");
+    const lease = await c.acquire({ key: "k", owner: "x", txnId: fixture.txnId() });
+    fixture.down("c1");
+    await depart(fixture, "a1", "c1");
+    const store = fixture.store("c1");
+    const apply = store.apply.bind(store);
+    const detaching = Promise.withResolvers<void>();
+    const updated = Promise.withResolvers<void>();
+    store.apply = async (batch) => {
+      const result = await apply(batch);
+      if (!Buffer.from(store.objects.get(acceptorStateName)?.bytes ?? []).includes("isApart")) {
+        return result;
+      }
+      store.apply = apply;
+      detaching.resolve();
+      return updated.promise.then(() => result);
+    };
+    fixture.heal();
+    await fixture.run(detaching.promise);
+    await expect(fixture.run(c.update(lease, Buffer.from("{}")))).rejects.toThrow("is leaving");
+    updated.resolve();
+    await expectApart(fixture, "c1", ["a1", "b1"]);
+    expect(await shown(fixture, "c1")).toBeUndefined();
   });
 
   test.each([false, true])("and returns revoked gets its outcomes; finish: %s", async (finish) => {
