@@ -194,6 +194,13 @@ export class Departures {
     }
     this.#checkStarted(config);
     const present = operator.stores(config);
+    // Witnesses could complete the removal, but an island that is down may not know of them, and a
+    // standalone island tells it nothing.
+    const staying = config.islands.filter((hash) => hash !== backendHash);
+    if (isListed && !present.some((one) => staying.includes(one.backendHash ?? ""))) {
+      const advice = "bring one back; if that can never be, make those leave instead";
+      throw failure("tc_unavailable", `none of the islands that would stay responds; ${advice}`);
+    }
     const epoch = config.epoch + (isListed ? 1 : 0);
     const responses = await Promise.all(
       present.flatMap(({ backendHash: hash }) =>

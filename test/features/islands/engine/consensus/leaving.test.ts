@@ -138,6 +138,27 @@ describe("an island that runs", () => {
     expect(islandProblems(await statusOf(fixture, "a1"))).toEqual([]);
   });
 
+  test.each(["returns", "is lost"])("stays while the only other is down, which %s", async (end) => {
+    const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
+    fixture.abort("b1");
+    const voters = [{ store: witnessUrl }];
+    await fixture.run(fixture.engine(await fixture.elected()).islands.nameVoters({ voters }));
+    await expect(depart(fixture, "a1", "a1")).rejects.toThrow("islands that would stay");
+    const txnId = fixture.txnId();
+    await stage(fixture, "a1", txnId);
+    expect(await decide(fixture, "a1", txnId, "commit")).toBe("commit");
+    if (end === "is lost") {
+      expect((await depart(fixture, "a1", "b1")).config.islands).toEqual([hashOf("a1")]);
+      return;
+    }
+    await fixture.run(fixture.start("b1"));
+    await depart(fixture, "a1", "a1");
+    // The other island learns of the removal when it next polls the witness.
+    await fixture.until(async () => (await statusOf(fixture, "b1")).config?.islands.length === 1);
+    await expectApart(fixture, "a1", ["b1"]);
+    expect(await decide(fixture, "b1", txnId, "rollback")).toBe("txn_conflict");
+  });
+
   test("keeps its votes until the new voters have copied them", async () => {
     const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const txnId = fixture.txnId();
