@@ -113,8 +113,8 @@ export class Operator {
   /** An empty store waits for every listed server, also for one that never joined and is gone. */
   async unlistAbsent(server: Server): Promise<void> {
     const present = this.#joinList(server);
-    const isKept = (one: ListedServer) =>
-      one.clusterId !== undefined || present.includes(one.endpoint);
+    const isKept = ({ clusterId = "", endpoint }: ListedServer) =>
+      this.#stage.oracle.wasFounded(clusterId) || present.includes(endpoint);
     await server.islandList.change((list) => ({ ...list, servers: list.servers.filter(isKept) }));
     this.updateJoin(server);
   }

@@ -38,6 +38,11 @@ export class Oracle {
     return this.#configs.size;
   }
 
+  /** False for a bootstrap in which no store has started to vote. */
+  wasFounded(clusterId: string): boolean {
+    return this.#together.has(clusterId);
+  }
+
   violate(property: string, key: string, text: string): void {
     this.#stage.note(`VIOLATION ${property} ${key}: ${text}`);
     this.violations.push({ property, key, text, atMs: this.#stage.scheduler.now });

@@ -1,7 +1,8 @@
 /** Islands with one list end up in one cluster, in whatever order they start and meet. */
 import { describe, expect, test } from "vitest";
+import { islandProblems } from "../../../../../src/features/islands/api/island-health.ts";
 import { acceptorStateName } from "../../../../../src/features/islands/engine/consensus/vote-records.ts";
-import { hashOf, Islands } from "../../../../support/islands.ts";
+import { endpointOf, hashOf, Islands } from "../../../../support/islands.ts";
 
 const configOf = async (fixture: Islands, server: string) =>
   (await fixture.engine(server).islands.status({})).config;
@@ -195,4 +196,38 @@ describe("an empty store and a cluster that its list does not name", () => {
     await fixture.untilConverged();
     expect(fixture.logs.map(({ event }) => event)).toContain("tc.cluster.joined");
   });
+});
+
+test("a lost server of an abandoned bootstrap is awaited until its entry is deleted", async () => {
+  const servers = ["a1", "b1", "c1"];
+  let listOfA = servers;
+  const fixture = new Islands({
+    servers,
+    join: (name) => (name === "a1" ? listOfA : ["b1", "c1"]),
+    name: (server) => server.charAt(0),
+  });
+  fixture.intercept = ({ from, name }) => {
+    if ((from === "a1") !== (name === "tc.standing")) throw new Error("lost");
+  };
+  await fixture.run(Promise.all(servers.map((name) => fixture.start(name))));
+  await fixture.until(() => fixture.list("a1").current.servers.length === 3);
+  fixture.intercept = ({ from, to, name }) => {
+    if (to === "a1" || (from === "a1" && name !== "tc.standing")) throw new Error("lost");
+  };
+  await logged(fixture, "a1", "tc.founding.abandoned", "");
+  for (const name of ["a1", "c1"]) fixture.abort(name);
+  fixture.intercept = undefined;
+  const { islands } = fixture.engine(await fixture.elected());
+  await fixture.run(islands.remove({ backendHash: hashOf("c1") }));
+  listOfA = ["a1", "b1"];
+  await fixture.run(fixture.start("a1"));
+  await logged(fixture, "b1", "tc.admission.waiting", "has yet to hear from");
+  const [problem] = islandProblems(await fixture.engine("a1").islands.status({}));
+  expect(problem?.text).toContain(endpointOf("c1"));
+  expect(problem?.fix).toContain("out of islands.json");
+  await fixture.list("a1").change((list) => {
+    return { ...list, servers: list.servers.filter(({ name }) => name !== "c") };
+  });
+  await fixture.untilConverged();
+  expect((await configOf(fixture, "a1"))?.islands).toEqual(["b1", "a1"].map(hashOf));
 });
