@@ -194,13 +194,7 @@ export class Departures {
     }
     this.#checkStarted(config);
     const present = operator.stores(config);
-    // Witnesses could complete the removal, but an island that is down may not know of them, and a
-    // standalone island tells it nothing.
-    const staying = config.islands.filter((hash) => hash !== backendHash);
-    if (isListed && !present.some((one) => staying.includes(one.backendHash ?? ""))) {
-      const advice = "bring one back; if that can never be, make those leave instead";
-      throw failure("tc_unavailable", `none of the islands that would stay responds; ${advice}`);
-    }
+    if (isListed) this.#checkVotersKnown(config, backendHash);
     const epoch = config.epoch + (isListed ? 1 : 0);
     const responses = await Promise.all(
       present.flatMap(({ backendHash: hash }) =>
@@ -266,6 +260,22 @@ export class Departures {
 
   #nameOf(backendHash: string): string {
     return nameOf({ backendHash, name: this.#deps.directory.islandName(backendHash) });
+  }
+
+  /**
+   * Witnesses could complete a removal by themselves. But an island that is down may not know of
+   * them, and a standalone island tells it nothing.
+   */
+  #checkVotersKnown(config: api.VoterConfig, leaving: string): void {
+    const witnesses = config.voters.filter(({ store }) => store !== undefined);
+    const findsVoters = (hash: string): boolean => {
+      const { isReachable, report } = this.#deps.directory.islands.get(hash) ?? {};
+      if (hash === leaving || report?.config?.clusterId !== config.clusterId) return false;
+      return isReachable || report.config.voters.some((one) => isAmong(witnesses, one));
+    };
+    if (config.islands.some(findsVoters)) return;
+    const advice = "bring one back; if that can never be, make those leave instead";
+    throw failure("tc_unavailable", `none of the islands that would stay responds; ${advice}`);
   }
 
   #checkStarted(config: api.VoterConfig): void {

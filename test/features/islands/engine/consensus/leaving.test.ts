@@ -159,6 +159,16 @@ describe("an island that runs", () => {
     expect(await decide(fixture, "b1", txnId, "rollback")).toBe("txn_conflict");
   });
 
+  test("leaves while the only other is down, if that one knows the witness", async () => {
+    const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true });
+    await fixture.clock.advance(6_000);
+    fixture.abort("b1");
+    await depart(fixture, "a1", "a1");
+    await fixture.run(fixture.start("b1"));
+    await fixture.until(async () => (await statusOf(fixture, "b1")).config?.islands.length === 1);
+    await expectApart(fixture, "a1", ["b1"]);
+  });
+
   test("keeps its votes until the new voters have copied them", async () => {
     const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const txnId = fixture.txnId();
