@@ -25,7 +25,7 @@ import {
   checkProposals,
   checkVotes,
 } from "./checked-votes.ts";
-import { txnForgotten } from "./errors.ts";
+import { txnForgotten, txnOfFormerCluster } from "./errors.ts";
 import { type VoteRecords, votesPerBatchMax } from "./vote-records.ts";
 import { isVoting } from "./voters.ts";
 
@@ -110,6 +110,8 @@ export class Acceptor {
       return undefined;
     }
     if (isOlder(txnId, acceptorState.votesFrom)) throw txnForgotten(txnId);
+    // The island may have left while the request waited, as for a silent leader.
+    if (isOlder(txnId, acceptorState.leftAt ?? 0)) throw txnOfFormerCluster(txnId);
     const { told, accepted } = this.votes.vote(view, acceptorState, txnId);
     const state = told ?? accepted?.state ?? wanted;
     const writes = this.votes.learnWrites(view, acceptorState, txnId, state);

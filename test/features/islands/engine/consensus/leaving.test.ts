@@ -169,6 +169,28 @@ describe("an island that runs", () => {
     await expectApart(fixture, "a1", ["b1"]);
   });
 
+  test("does not decide alone what it had forwarded to the leader before it left", async () => {
+    const fixture = await Islands.bootstrapped({ servers: three });
+    const txnId = fixture.txnId();
+    await stage(fixture, "b1", txnId);
+    const forwarded = Promise.withResolvers<void>();
+    const left = Promise.withResolvers<void>();
+    fixture.intercept = async ({ from, name }) => {
+      if (from !== "c1" || name !== "txn.decide") return;
+      forwarded.resolve();
+      await left.promise;
+      throw new Error("lost");
+    };
+    const clusterId = (await statusOf(fixture, "c1")).config?.clusterId;
+    const commit = fixture.engine("c1").transactions.decide({ txnId, state: "commit", clusterId });
+    const ended = commit.catch((error: unknown) => error);
+    await fixture.run(forwarded.promise);
+    await depart(fixture, "a1", "c1");
+    left.resolve();
+    expect(await fixture.run(ended)).toMatchObject({ code: "txn_not_found" });
+    expect(await decide(fixture, "b1", txnId, "rollback")).toBe("rollback");
+  });
+
   test("keeps its votes until the new voters have copied them", async () => {
     const fixture = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const txnId = fixture.txnId();
