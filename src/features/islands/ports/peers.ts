@@ -92,8 +92,8 @@ export interface ClusterNode extends Cluster {
   lastTerm(): number;
   /** The registry: endpoints by backend hash. */
   backends(): ReadonlyMap<string, readonly string[]>;
-  /** Unregisters all endpoints of a backend, on all members that respond. */
-  forget(backendHash: string): Promise<void>;
+  /** Unregisters a backend on all members that respond. False if none of them had it. */
+  forget(backendHash: string): Promise<boolean>;
   /**
    * Called when this server owns its store. Until `ended`, the node persists its records there,
    * registers the island and may lead; `changed` is called when members or leader change. If `join`

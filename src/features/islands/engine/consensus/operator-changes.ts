@@ -70,7 +70,6 @@ export class OperatorChanges {
     return this.#asLeader(async (config) => {
       const name = this.#deps.directory.nameOf({ backendHash });
       const isIsland = config.islands.includes(backendHash);
-      if (!isIsland && !node.backends().has(backendHash)) throw invalid(`${name} is not known`);
       const seen = this.#deps.directory.islands.get(backendHash);
       if (seen?.isReachable && node.liveMembers().includes(seen.report.endpoint)) {
         throw invalid(`${name} responds at ${seen.report.endpoint}; stop it first`);
@@ -83,7 +82,9 @@ export class OperatorChanges {
       const islands = config.islands.filter((hash) => hash !== backendHash);
       const voters = dueVoters({ ...config, islands }, this.stores(config));
       const result = isIsland ? await this.change(config, { islands, voters }) : { config };
-      await node.forget(backendHash);
+      // A member that has missed a removal may be the only one that still has the entry.
+      const wasRegistered = await node.forget(backendHash);
+      if (!isIsland && !wasRegistered) throw invalid(`${name} is not known`);
       return result;
     });
   }

@@ -96,12 +96,14 @@ export class Registry {
 
   /**
    * Unregisters a backend everywhere. Skips members that do not respond: often the removed island
-   * is one.
+   * is one. False if no member had it.
    */
-  async forget(backendHash: string): Promise<void> {
+  async forget(backendHash: string): Promise<boolean> {
+    let wasKnown = false;
     const forgetAt = async (member: string, { backends }: api.Registry): Promise<void> => {
       const { endpoints = [] } = backends.find((one) => one.backendHash === backendHash) ?? {};
       for (const endpoint of endpoints) {
+        wasKnown = true;
         await this.#applyAt(member, "unregister", { backendHash, endpoint });
       }
     };
@@ -109,9 +111,10 @@ export class Registry {
     const failures = await this.#atEach(this.#others(), async (member) =>
       forgetAt(member, await callPeer(this.#deps, member, clusterCalls.registry, {})),
     );
-    if (failures === "") return;
+    if (failures === "") return wasKnown;
     const fields = { backend_hash: backendHash, error: failures };
     this.#deps.telemetry.warn("tc.rm.replicator", "tc.rm.forget.failed", fields);
+    return wasKnown;
   }
 
   /**

@@ -242,7 +242,7 @@ export class ServerNode implements ClusterNode {
     return this.#registry.backends;
   }
 
-  forget(backendHash: string): Promise<void> {
+  forget(backendHash: string): Promise<boolean> {
     return this.#registry.forget(backendHash);
   }
 

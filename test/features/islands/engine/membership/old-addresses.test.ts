@@ -113,3 +113,13 @@ test("a standby that is listed under its island's old name is revoked by that na
   expect((await fixture.run(islands.depart({ name: "b" }))).revoked).toEqual(["b1"]);
   expect((await fixture.run(islands.depart({ name: "old" }))).revoked).toEqual(["b2"]);
 });
+
+test("tc remove drops a backend that only another server has in its registry", async () => {
+  const fixture = await Islands.bootstrapped({ servers });
+  const gone = { backendHash: "gone", endpoint: endpointOf("gone") };
+  await fixture.run(fixture.node("c1").register({ ...gone, replicate: "1" }));
+  const remove = () => fixture.run(fixture.engine("a1").islands.remove(gone));
+  await remove();
+  expect(fixture.node("c1").backends().has("gone")).toBe(false);
+  await expect(remove()).rejects.toThrow("is not known");
+});
