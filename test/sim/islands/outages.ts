@@ -4,6 +4,7 @@
  */
 import type { VoterConfig } from "../../../src/api/islands.ts";
 import { majorityOf } from "../../../src/features/islands/engine/consensus/voters.ts";
+import { epochMs } from "../sim-clock.ts";
 import type { Director } from "./director.ts";
 import type { Server } from "./server.ts";
 import type { Stage } from "./stage.ts";
@@ -62,6 +63,11 @@ export function drawOutage({ rng }: Stage): Outage {
 export async function survive(on: Director, outage: Outage): Promise<void> {
   const { stage, operator } = on;
   const { rng, network } = stage;
+  // A clock that was ahead by more than the retention has closed the ids up to a time yet to come.
+  const disks = [...stage.living.map(({ disk }) => disk), ...stage.witnesses.values()];
+  const closed = disks.map((disk) => disk.acceptorState?.joinsFrom ?? 0);
+  const aheadMs = Math.max(...closed) * 1000 - epochMs - stage.scheduler.now;
+  if (aheadMs > 0) await on.wait(aheadMs);
   const leader = await expendableLeader(on);
   if (leader === undefined) return;
   const others = stage.clusterOf(leader).filter((server) => server !== leader);
