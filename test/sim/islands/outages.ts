@@ -67,7 +67,7 @@ export async function survive(on: Director, outage: Outage): Promise<void> {
   const disks = [...stage.living.map(({ disk }) => disk), ...stage.witnesses.values()];
   const closed = disks.map((disk) => disk.acceptorState?.joinsFrom ?? 0);
   const aheadMs = Math.max(...closed) * 1000 - epochMs - stage.scheduler.now;
-  if (aheadMs > 0) await on.wait(aheadMs);
+  if (stage.layout.hasWrongClocks && aheadMs > 0) await on.wait(aheadMs);
   const leader = await expendableLeader(on);
   if (leader === undefined) return;
   const others = stage.clusterOf(leader).filter((server) => server !== leader);
