@@ -59,6 +59,8 @@ export interface ServerOptions
   readonly sparesLoopback?: boolean | undefined;
   /** How long holders get to finish at shutdown; 0 skips the drain. */
   readonly drainGraceMs: number;
+  /** True if the store outlasts this process, so that holders can go on after a restart. */
+  readonly keepsLeases?: boolean | undefined;
   /** Limit of the whole shutdown; 0 for none. */
   readonly shutdownTimeoutMs: number;
   /** Runs after the drain, when holders no longer need the cluster, and before listeners close. */
@@ -194,8 +196,9 @@ async function stopServer(
   const { clock, telemetry } = options;
   const startedAt = clock.monotonicMs();
   const budgetMs = options.shutdownTimeoutMs === 0 ? Infinity : options.shutdownTimeoutMs;
-  // Clients release their leases when a drain is announced. In a handover they should keep them.
   router.draining = handOver === undefined;
+  // At an announcement, some clients commit whatever they have staged so far.
+  router.announcesDrain = router.draining && options.keepsLeases !== true;
   if (handOver === undefined) await drain(options, router, budgetMs);
   else {
     const quiet = async (): Promise<void> => {
@@ -218,7 +221,8 @@ async function stopServer(
 }
 
 /** Rejects new acquires, and waits for active leases to end. */
-async function drain(options: ServerOptions, { lockd }: Router, budgetMs: number): Promise<void> {
+async function drain(options: ServerOptions, router: Router, budgetMs: number): Promise<void> {
+  const { lockd } = router;
   const { clock, telemetry } = options;
   const startedAt = clock.monotonicMs();
   const graceMs = Math.min(options.drainGraceMs, drainShare * budgetMs);
@@ -230,7 +234,7 @@ async function drain(options: ServerOptions, { lockd }: Router, budgetMs: number
       active_leases: activeLeases,
       grace_period: `${graceMs}ms`,
       force_release: false,
-      notify_clients: true,
+      notify_clients: router.announcesDrain,
     });
     while (lockd.liveLeases() > 0 && clock.monotonicMs() - startedAt < graceMs) {
       telemetry.debug(sys, "shutdown.drain.wait", { active_leases: lockd.liveLeases() });

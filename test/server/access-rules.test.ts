@@ -88,6 +88,7 @@ test("responding without checking the access rule is a bug, and nothing is sent"
       search: "",
       server: {
         draining: false,
+        announcesDrain: false,
         cluster: noCluster,
         lockd: undefined as unknown as ServedLockd,
         callerOf: () => undefined,

@@ -42,6 +42,7 @@ async function serving(body: () => AsyncIterable<Uint8Array>, size: number) {
 const lockd = {} as ServedLockd;
 const idle = {
   draining: false,
+  announcesDrain: false,
   cluster: noCluster,
   lockd,
   callerOf: () => undefined,

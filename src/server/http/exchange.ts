@@ -41,8 +41,9 @@ export class StreamBroken extends Error {
 
 /** What an exchange needs of its server: drain state, engine and callers. */
 interface ExchangeServer {
-  /** True while the server announces its shutdown. */
   readonly draining: boolean;
+  /** True while every response announces the shutdown. */
+  readonly announcesDrain: boolean;
   readonly lockd: ServedLockd;
   readonly cluster: Cluster;
   readonly gate?: OwnershipGate | undefined;
@@ -87,6 +88,8 @@ export class Exchange implements LockdCall, ResponseReader {
   operation: AnyOperation | undefined;
   parsedRequest: unknown;
   result: unknown;
+  /** True for a health check that reports a drain even if holders are not told of it. */
+  reportsDrain = false;
   readonly #server: ExchangeServer;
   #isAccessChecked = false;
   /** Only clients that ask get the header that announces the WebSocket protocol. */
@@ -333,7 +336,8 @@ export class Exchange implements LockdCall, ResponseReader {
     const isCacheable = this.request.method === "GET" || this.request.method === "HEAD";
     if (isCacheable && !headers.includes("Cache-Control")) all.push("Cache-Control", "no-store");
     // Checked only now: the request may have been waiting since before the drain began.
-    if (this.#server.draining) all.push("Shutdown-Imminent", "true");
+    const { draining, announcesDrain } = this.#server;
+    if (this.reportsDrain ? draining : announcesDrain) all.push("Shutdown-Imminent", "true");
     if (this.#announcesWebSocket) all.push(webSocketHeader, webSocketProtocol);
     return all;
   }

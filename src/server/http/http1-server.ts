@@ -196,7 +196,7 @@ function refuse(
   const headers = ["X-Correlation-Id", router.correlationIdFor(why.request?.["x-correlation-id"])];
   headers.push("Content-Type", "application/json", ...(why.headers ?? []));
   headers.push("Content-Length", String(json.length));
-  if (router.draining) headers.push("Shutdown-Imminent", "true");
+  if (router.announcesDrain) headers.push("Shutdown-Imminent", "true");
   headers.push("Date", new Date().toUTCString(), "Connection", "close");
   let head = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ""}\r\n`;
   for (let at = 0; at < headers.length; at += 2) head += `${headers[at]}: ${headers[at + 1]}\r\n`;

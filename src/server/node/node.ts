@@ -240,6 +240,7 @@ class Node {
       sparesLoopback: options.sparesLoopback,
       bodyIdleTimeoutMs: options.bodyIdleTimeoutMs,
       drainGraceMs: options.drainGraceMs,
+      keepsLeases: location.kind !== "memory",
       shutdownTimeoutMs: options.shutdownTimeoutMs,
       lockd: () => ownership.owned().lockd(),
       featureRoutes,

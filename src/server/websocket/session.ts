@@ -74,7 +74,7 @@ class WebSocketSession implements CallSession {
   }
 
   send(packet: string): void {
-    if (this.#deps.router.draining && !this.#hasAnnouncedDrain) {
+    if (this.#deps.router.announcesDrain && !this.#hasAnnouncedDrain) {
       this.#hasAnnouncedDrain = true;
       this.#notify({ draining: true });
     }
