@@ -100,7 +100,7 @@ describe("client and server", () => {
     expect(error).toMatchObject({ staged: true });
   });
 
-  it("a draining server gets its leases back with the next response", async () => {
+  it("a draining server in memory tells its holders with the next response", async () => {
     const session = await client.acquire(request);
     await session.save("kept");
     const stopping = server.server.stop();
@@ -110,7 +110,8 @@ describe("client and server", () => {
     expect(error).toMatchObject({ code: "shutdown_draining" });
     await session.keepAlive();
     expect(session.signal.reason).toBeInstanceOf(ServerDrainingError);
+    expect(await client.describe("orders/1")).toMatchObject({ leaseId: session.leaseId });
+    await session.release();
     await stopping;
-    expect(session.released).toBe(true);
   });
 });

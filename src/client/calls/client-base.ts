@@ -13,12 +13,21 @@ import type { ResolvedSessionOptions } from "./client-options.ts";
 export type DrainListener = (endpoint: string) => void;
 
 /** An open session, as its client sees it. */
-interface OpenSession {
-  readonly key: string;
+export interface OpenSession {
+  readonly txnId: string;
   readonly leaseId: string;
   readonly fencingToken: number;
   readonly endpoint: string;
-  readonly lease: { atEnd(run: (leaseOver: boolean) => void): void };
+  readonly lease: {
+    readonly over: boolean;
+    readonly dirty: boolean;
+    readonly isCommitted: boolean;
+    atEnd(run: (leaseOver: boolean) => void): void;
+  };
+  /** True if its changes may be incomplete until its holder commits them. */
+  readonly needsOwnCommit: boolean;
+  /** Absent in a session of 0.6.0 or before. The list grows as more sessions join. */
+  joinSessions?(inTransaction: readonly OpenSession[]): void;
   /** Its server is about to shut down. */
   drain(): Promise<void>;
   /** The client is closing, and releases its leases. */
@@ -35,6 +44,8 @@ export class ClientShared {
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
   readonly sessions = new BusySet<OpenSession>();
+  /** The sessions of each transaction, for as long as one of them is open. */
+  readonly sessionsByTxn = new BusyMap<string, OpenSession[]>();
   /** The acquires that are under way, each as the function that abandons it. */
   readonly acquires = new BusySet<() => Promise<void>>();
   /** Fencing tokens by their lease ids, for calls that name the lease only. */
@@ -58,11 +69,7 @@ export class ClientShared {
   #onDraining(endpoint: string): void {
     if (!this.options.drainAware) return;
     for (const session of this.sessions) {
-      if (session.endpoint !== endpoint) continue;
-      session.drain().catch((error: unknown) => {
-        const fields = { endpoint, key: session.key, error: String(error) };
-        this.options.logger.warn("client.drain.release_failed", fields);
-      });
+      if (session.endpoint === endpoint) void session.drain();
     }
   }
 }
@@ -130,11 +137,16 @@ export class ClientBase<Shared extends ClientShared = ClientShared> {
   /** Registers a new session, so that it is notified of a draining server and of `close`. */
   adopt<S extends OpenSession>(session: S): S {
     const { shared } = this;
-    const { leaseId, fencingToken } = session;
+    const { leaseId, fencingToken, txnId } = session;
+    const inTransaction = shared.sessionsByTxn.get(txnId) ?? [];
+    inTransaction.push(session);
+    if (txnId !== "") shared.sessionsByTxn.set(txnId, inTransaction);
+    session.joinSessions?.(inTransaction);
     shared.sessions.add(session);
     shared.tokens.set(leaseId, fencingToken);
     session.lease.atEnd((leaseOver) => {
       shared.sessions.delete(session);
+      if (inTransaction.every(({ lease }) => lease.over)) shared.sessionsByTxn.delete(txnId);
       if (!leaseOver) return;
       shared.tokens.delete(leaseId);
       if (shared.stickyLeaseId === leaseId) shared.stickyLeaseId = undefined;

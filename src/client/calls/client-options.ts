@@ -23,7 +23,7 @@ export interface SessionOptions extends CommonOptions {
   namespace?: string | undefined;
   /** Limit for the acquire and first read of `acquireForUpdate`, ms. Default: 900 000. */
   forUpdateTimeoutMs?: number | undefined;
-  /** When a server drains, abort its sessions' signals and release them. Default: true. */
+  /** Abort the signals of a server's leases when it announces its shutdown. Default: true. */
   drainAware?: boolean | undefined;
   /** Store the stack and the causes of a failed job's error, beside its message. Default: true. */
   errorDetails?: boolean | undefined;

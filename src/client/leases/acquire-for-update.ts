@@ -157,7 +157,7 @@ function markedForRerun(error: unknown): unknown {
 async function rollBack(session: Session): Promise<boolean> {
   const { releaseTimeoutMs: timeoutMs } = session.lease.options;
   try {
-    await session.release({ rollback: true, timeoutMs });
+    await session.endLease({ rollback: true, timeoutMs });
     return true;
   } catch {
     session.lease.abandon();

@@ -1,6 +1,11 @@
 import assert from "node:assert";
 import type { AttachmentInfo } from "../../api/attachments.ts";
-import { LeaseLostError, LockdError, SessionClosedError } from "../../api/errors.ts";
+import {
+  LeaseLostError,
+  LockdError,
+  ServerDrainingError,
+  SessionClosedError,
+} from "../../api/errors.ts";
 import type { KeyAddress, LeaseAddress, ReleaseRequest, ReleaseResult } from "../../api/keys.ts";
 import type { BodyOut, Lockd, StateResult, StatusResult } from "../../api/lockd.ts";
 import { literalKey } from "../../api/names.ts";
@@ -109,7 +114,7 @@ export class HeldLease {
   /** Staged attachments by name, to check later whether they were committed. */
   readonly attached = new Map<string, AttachmentInfo>();
   readonly changes = new SerialQueue();
-  readonly abort = new AbortController();
+  abort = new AbortController();
   /** Set when the lease is renewed automatically. */
   keeper: LeaseKeeper | undefined;
   readonly #atEnd: ((leaseOver: boolean) => void)[] = [];
@@ -296,10 +301,16 @@ export class HeldLease {
         ? withDetails(error, { staged: true })
         : error;
     // A call that was in flight during the release does not mean that the lease was lost.
-    if (marked instanceof LeaseLostError && !this.#over) this.abort.abort(marked);
+    if (marked instanceof LeaseLostError && !this.#over) this.stopWork(marked);
     this.#thrown ??= new WeakSet();
     if (typeof marked === "object" && marked !== null) this.#thrown.add(marked);
     return marked;
+  }
+
+  /** Aborts the signal. That keeps its first reason, so one that reports a drain is replaced. */
+  stopWork(reason: unknown): void {
+    if (this.abort.signal.reason instanceof ServerDrainingError) this.abort = new AbortController();
+    this.abort.abort(reason);
   }
 
   /**

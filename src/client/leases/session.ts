@@ -1,7 +1,10 @@
 import { ServerDrainingError } from "../../api/errors.ts";
+import { closedError } from "../../api/transport-call.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { callOptions, protocolSeconds } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
+import type { OpenSession } from "../calls/client-base.ts";
+import { isFirstWarning, warnProgram } from "../calls/client-options.ts";
 import { asUnknown, isUnsent, withSending } from "../calls/outcome.ts";
 import { call, type Signatures } from "../calls/signatures.ts";
 import { attachmentStore } from "./attachments.ts";
@@ -25,11 +28,12 @@ const sessionSignatures = {
 } as const satisfies Signatures<LeaseSession, keyof StateAccess | "close">;
 
 /**
- * Who releases the lease. `session`: the session itself, when it is closed or its server drains.
- * `handler`: the code that runs a handler, such as `withLease`; a drain then only aborts the
- * signal. `elsewhere`: whoever acquired the lease outside this client.
+ * Who releases the lease. `session`: the session itself, when it is closed. `handler`: the code
+ * that runs a handler, such as `withLease`. `elsewhere`: whoever acquired it outside this client.
  */
 export type LeaseEnd = "session" | "handler" | "elsewhere";
+
+type ReleaseOptions = Call<{ rollback?: boolean | undefined }>;
 
 /** Whoever is given the lease's id can change the state, so the grant's is then dropped. */
 const watchedLeaseId = {
@@ -53,8 +57,10 @@ export class Session extends StateCalls implements LeaseSession {
   readonly #endedBy: LeaseEnd;
   #attachments: AttachmentStore | undefined;
   #releasing: Promise<void> | undefined;
-  #isGivenUp = false;
-  #drained = false;
+  /** The release by the closing client. */
+  #givingUp: Promise<void> | undefined;
+  /** The client's sessions in this transaction. The release of any of them may decide for all. */
+  #inTransaction: readonly OpenSession[] = [this];
 
   static {
     checkCalls(Session.prototype, sessionSignatures);
@@ -150,7 +156,7 @@ export class Session extends StateCalls implements LeaseSession {
       lost: (error) => {
         const reason = lease.remember(error);
         onLost?.(reason);
-        lease.abort.abort(reason);
+        lease.stopWork(reason);
       },
     });
     lease.keeper = keeper;
@@ -196,7 +202,7 @@ export class Session extends StateCalls implements LeaseSession {
 
   /** Forwards an abort of `signal` to the session's signal; the lease is still renewed. */
   stopWorkWith(signal: AbortSignal): void {
-    const stop = (): void => this.lease.abort.abort(signal.reason);
+    const stop = (): void => this.lease.stopWork(signal.reason);
     if (signal.aborted) stop();
     signal.addEventListener("abort", stop, { once: true });
     this.lease.atEnd(() => signal.removeEventListener("abort", stop));
@@ -206,7 +212,13 @@ export class Session extends StateCalls implements LeaseSession {
     return this.lease.keeper?.stop() ?? Promise.resolve();
   }
 
-  release(o?: Call<{ rollback?: boolean | undefined }>): Promise<void> {
+  release(o?: ReleaseOptions): Promise<void> {
+    if (callOptions(o).rollback) return this.endLease(o).then(() => this.#warnIfCommitted());
+    return this.#givingUp === undefined ? this.endLease(o) : this.#commitAfterClose();
+  }
+
+  /** Releases the lease unless it has ended. A release that is under way takes precedence. */
+  endLease(o?: ReleaseOptions): Promise<void> {
     if (this.lease.over) return Promise.resolve();
     this.#releasing ??= this.#release(o).finally(() => {
       this.#releasing = undefined;
@@ -222,46 +234,84 @@ export class Session extends StateCalls implements LeaseSession {
     await this.#close(this.rollbackOnDispose);
   }
 
-  /** The server is shutting down: aborts the signal, and releases a lease that no handler owns. */
-  async drain(): Promise<void> {
-    if (this.#drained || this.lease.over) return;
-    this.#drained = true;
-    const message = `the server ${this.endpoint} is shutting down`;
-    this.lease.abort.abort(new ServerDrainingError("server_draining", message));
-    if (this.#endedBy === "session") await this.#close(false);
+  joinSessions(inTransaction: readonly OpenSession[]): void {
+    this.#inTransaction = inTransaction;
   }
 
-  /** The client is closing and releases its leases. A handler's unfinished work is discarded. */
+  get needsOwnCommit(): boolean {
+    return this.#endedBy === "handler" || this.rollbackOnDispose;
+  }
+
+  /**
+   * The server is shutting down. Only the holder knows whether its changes are complete, so the
+   * lease stays. A client of 0.6.0, which `tx.on` may be given, expects a promise.
+   */
+  async drain(): Promise<void> {
+    if (this.signal.aborted || this.lease.over) return;
+    const message = `the server ${this.endpoint} is shutting down`;
+    this.lease.abort.abort(new ServerDrainingError("server_draining", message));
+  }
+
+  /** The client is closing and releases its leases. Unfinished work is discarded. */
   async giveUp(): Promise<void> {
     const { lease } = this;
     // Wait for a commit in flight, whose result must not be mistaken for that of this rollback.
     await Promise.allSettled([lease.committing, this.#releasing]);
-    this.#isGivenUp = !lease.over;
-    await this.#close(this.#endedBy === "handler");
+    if (lease.over) return;
+    const isUnfinished = (one: OpenSession) => one.needsOwnCommit && !one.lease.isCommitted;
+    this.#givingUp = this.#close(this.#inTransaction.some(isUnfinished));
+    await this.#givingUp;
   }
 
   /** True if the closing client has released the lease, and not its holder. */
   get isGivenUp(): boolean {
     // The holder's own commit may have got ahead of the rollback.
-    return this.#isGivenUp && !this.lease.isCommitted;
+    return this.#givingUp !== undefined && !this.lease.isCommitted;
   }
 
   /** The client is closing: no more renewals, the lease stays as it is. */
   async abandon(reason: unknown): Promise<void> {
-    this.lease.abort.abort(reason);
+    this.lease.stopWork(reason);
     await this.stopKeepAlive();
   }
 
   async #close(rollback: boolean): Promise<void> {
     if (this.#endedBy !== "elsewhere") {
-      await this.release({ rollback, timeoutMs: this.lease.options.releaseTimeoutMs });
+      const o = { rollback, timeoutMs: this.lease.options.releaseTimeoutMs };
+      await (rollback ? this.endLease(o) : this.release(o));
       return;
     }
     await this.stopKeepAlive();
     this.lease.end(false);
   }
 
-  async #release(o: Call<{ rollback?: boolean | undefined }> | undefined): Promise<void> {
+  get #hasCommittedChanges(): boolean {
+    return this.#inTransaction.some(({ lease }) => lease.dirty && lease.isCommitted);
+  }
+
+  /** @throws unless the closing client has committed the changes, or there are none */
+  async #commitAfterClose(): Promise<void> {
+    await this.#givingUp?.catch(() => {});
+    if (this.lease.isCommitted || this.#hasCommittedChanges) return;
+    if (this.lease.over && !this.#inTransaction.some(({ lease }) => lease.dirty)) return;
+    throw this.lease.mayHaveCommitted ? asUnknown(closedError()) : closedError();
+  }
+
+  #warnIfCommitted(): void {
+    if (!this.#hasCommittedChanges) return;
+    const { options } = this.lease;
+    const cause =
+      this.#givingUp === undefined
+        ? 'an earlier release, or the end of an "await using" block,'
+        : "close({ releaseSessions: true })";
+    if (!isFirstWarning(options, cause)) return;
+    const message =
+      `the rollback of ${JSON.stringify(this.key)} has undone nothing: ${cause} has already ` +
+      "committed the changes. With rollbackOnDispose, only your own release commits";
+    warnProgram(options.logger, "client.lease.late_rollback", message);
+  }
+
+  async #release(o: ReleaseOptions | undefined): Promise<void> {
     const { lease } = this;
     const { rollback = false, signal } = callOptions(o);
     const wasAborted = signal?.aborted;
@@ -295,9 +345,9 @@ export class SessionWithState extends Session implements UpdateSession {
     this.state = state;
   }
 
-  override async release(o?: Call<{ rollback?: boolean | undefined }>): Promise<void> {
+  override async endLease(o?: ReleaseOptions): Promise<void> {
     // An unread state body must not hold up the release.
     await this.state.close().catch(() => {});
-    await super.release(o);
+    await super.endLease(o);
   }
 }

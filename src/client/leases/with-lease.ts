@@ -214,7 +214,10 @@ export async function withAcquired<T>(
       if (!session.released) signal?.throwIfAborted();
     },
     commit: () => session.release(),
-    rollBack: (error) => rollBack(session).then(() => error),
+    async rollBack(error) {
+      if (!session.released) await session.release({ rollback: true }).catch(() => {});
+      return error;
+    },
   });
 }
 
@@ -229,7 +232,7 @@ function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Pr
   let isClosing = false;
   const forget = client.atClose(async () => {
     isClosing = true;
-    lease.abort.abort(closedError());
+    lease.stopWork(closedError());
     const ended = running.catch(() => {});
     await withinGrace(clock, ended, session.signal, closeTimeoutMs);
   });
@@ -252,18 +255,14 @@ function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Pr
       return despiteAbort(clock, signal, (late) => session.release({ signal: late }), unknown);
     },
     async rollBack(error) {
-      await rollBack(session);
+      // If the rollback fails the lease expires anyway; the error of the work matters more.
+      await session.endLease({ rollback: true }).catch(() => {});
       return lease.mayHaveCommitted ? asUnknown(error) : error;
     },
   });
   // The work has reached its first `await`. A later read must also find out if the lease is lost.
   lease.grantedState = undefined;
   return running;
-}
-
-/** If the rollback fails the lease expires anyway; the error of the work matters more. */
-function rollBack(session: LeaseSession): Promise<void> {
-  return session.release({ rollback: true }).catch(() => {});
 }
 
 /** How the lease of a piece of work ends. */

@@ -1,4 +1,4 @@
-import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
+import { LockdApiError, LockdConfigError, ServerDrainingError } from "../../api/errors.ts";
 import { normalizeQueue } from "../../api/names.ts";
 import type { DequeueRequest } from "../../api/queues.ts";
 import { closedError } from "../../api/transport-call.ts";
@@ -237,7 +237,9 @@ async function runHandler(
       throw new Error(`the handler did not end within ${closeTimeoutMs} ms`);
     }
   } catch (error) {
-    outcome = { kind: stopped.aborted ? "stopped" : "failed", error: inspectable(error) };
+    // A server's shutdown is no failure of the job.
+    const isStopped = stopped.aborted || txSignal?.reason instanceof ServerDrainingError;
+    outcome = { kind: isStopped ? "stopped" : "failed", error: inspectable(error) };
   }
   done();
   work.end();

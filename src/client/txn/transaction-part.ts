@@ -333,6 +333,10 @@ class TransactionSession extends Session {
     throw notAllowedError("released");
   }
 
+  override endLease(): Promise<void> {
+    return this.release();
+  }
+
   override async updateAndRelease(): Promise<UpdateResult> {
     throw notAllowedError("committed");
   }

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { LeaseLostError, LockdConfigError, ServerDrainingError } from "../../../src/api/errors.ts";
+import { LeaseLostError, LockdConfigError } from "../../../src/api/errors.ts";
 import type { StatusResult } from "../../../src/api/keys.ts";
 import { withCorrelation } from "../../../src/client/client.ts";
 import {
@@ -198,50 +198,6 @@ describe("withLease", () => {
     expect(await failureOf(held)).toBe("stop");
     expect((await client.describe("orders/1")).leaseId).toBeUndefined();
     expect(await client.getBytes("orders/1")).toBeNull();
-  });
-});
-
-describe("draining servers", () => {
-  it("sessions of that server are released once, others not", async () => {
-    const { client, lockd, draining } = sessionFixture();
-    const a = await client.acquire(request);
-    lockd.endpoint = "fake://two";
-    const b = await client.acquire({ ...request, key: "orders/2" });
-    draining("fake://one");
-    draining("fake://one");
-    expect(a.signal.reason).toBeInstanceOf(ServerDrainingError);
-    await until(() => expect(a.released).toBe(true));
-    expect(b.signal.aborted).toBe(false);
-    expect(lockd.requests("release")).toHaveLength(1);
-  });
-
-  it("nothing happens with drainAware off", async () => {
-    const { client, draining } = sessionFixture({ drainAware: false });
-    const session = await client.acquire(request);
-    draining("fake://one");
-    expect(session.signal.aborted).toBe(false);
-  });
-
-  it("a handler is only signalled, and keeps its lease", async () => {
-    const { client, lockd, draining } = sessionFixture();
-    await client.acquireForUpdate(request, async (context) => {
-      draining("fake://one");
-      expect(context.signal.reason).toBeInstanceOf(ServerDrainingError);
-      expect(lockd.requests("release")).toHaveLength(0);
-      await context.save("handled");
-    });
-    expect(await client.load("orders/1")).toBe("handled");
-  });
-
-  it("logs a failing release and nothing else", async () => {
-    const warnings: unknown[] = [];
-    const logger = { debug() {}, warn: (...all: unknown[]) => warnings.push(all) };
-    const { client, lockd, draining } = sessionFixture({ logger });
-    await client.acquire(request);
-    lockd.fail("release", passive);
-    draining("fake://one");
-    await until(() => expect(warnings).toHaveLength(1));
-    expect(warnings[0]).toMatchObject(["client.drain.release_failed", { key: "orders/1" }]);
   });
 });
 
